@@ -40,13 +40,6 @@ package struct BlockingSocket: ~Copyable {
     }
   }
 
-  /// Everything up to the end of the peer's stream.
-  package borrowing func readAll() throws(ReactorError) -> [UInt8] {
-    var bytes: [UInt8] = []
-    while try readSome(into: &bytes) {}
-    return bytes
-  }
-
   /// Appends what comes next; false at the end of the peer's stream.
   package borrowing func readSome(into bytes: inout [UInt8]) throws(ReactorError) -> Bool {
     let start = bytes.count

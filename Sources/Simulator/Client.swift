@@ -1,4 +1,5 @@
 import Engine
+import KVClientCore
 import Wire
 
 /// A client: one connection at a time to one node, one request at a time.
@@ -9,7 +10,7 @@ struct Client {
   var pipe = -1
   var generation = 0
   var host = 0
-  var received: [UInt8] = []
+  var response = HTTPResponse()
   var request: Workload.Request?
   var call: UInt64 = 0
   /// Whether the host's cluster had taken a write then.
@@ -22,45 +23,6 @@ struct Client {
   /// The only host it asks, and what it was told last; of clients that follow a script.
   var target: Int?
   var told = ""
-}
-
-/// An answer, taken apart.
-struct HTTPAnswer {
-  var status = 0
-  var tag: String?
-  var body: [UInt8] = []
-  /// The server closes the connection behind it.
-  var isLast = false
-
-  /// Reads the first whole answer; nil if there is none yet.
-  init?(_ bytes: [UInt8]) {
-    var end = 0
-    while true {
-      guard end + 4 <= bytes.count else { return nil }
-      if bytes[end] == 13, bytes[end + 2] == 13, bytes[end + 1] == 10, bytes[end + 3] == 10 { break }
-      end += 1
-    }
-    let lines = String(decoding: bytes[..<end], as: UTF8.self).split(separator: "\r\n")
-    guard let line = lines.first, line.hasPrefix("HTTP/1.1 "), let status = Int(line.dropFirst(9).prefix(3)) else {
-      return nil
-    }
-    self.status = status
-    var count = 0
-    for field in lines.dropFirst() {
-      let parts = field.split(separator: ":", maxSplits: 1)
-      guard parts.count == 2 else { continue }
-      let value = String(parts[1].drop { $0 == " " })
-      switch parts[0].lowercased() {
-      case "etag": tag = value
-      case "content-length": count = Int(value) ?? 0
-      case "connection": isLast = value == "close"
-      default: break
-      }
-    }
-    if status < 200 || status == 204 || status == 304 { count = 0 }
-    guard bytes.count >= end + 4 + count else { return nil }
-    body = [UInt8](bytes[(end + 4)..<(end + 4 + count)])
-  }
 }
 
 extension World {
@@ -117,7 +79,7 @@ extension World {
     var end = Pipe.End(party: -1 - number, incarnation: 0)
     end.isOpen = true
     clients[number].phase = .connecting
-    clients[number].received = []
+    clients[number].response = HTTPResponse()
     clients[number].pipe = open(from: end, to: clients[number].host)
     clients[number].generation = pipeGeneration
     alarm(number, at: now + World.second)
@@ -175,8 +137,10 @@ extension World {
     case .synchronize: break
     case .accept: if clients[number].phase == .connecting { ask(number) }
     case .bytes:
-      clients[number].received += segment.bytes
-      if let answer = HTTPAnswer(clients[number].received) { take(answer, number) }
+      do { try clients[number].response.receive(segment.bytes) } catch {
+        return checker.violate(.answersMakeSense, "c\(number) can't read an answer: \(error)", now)
+      }
+      if clients[number].response.isComplete { take(clients[number].response, number) }
     case .finish, .reset:
       let phase = clients[number].phase
       hangUp(number)
@@ -188,11 +152,11 @@ extension World {
     }
   }
 
-  private mutating func take(_ answer: HTTPAnswer, _ number: Int) {
-    clients[number].received = []
+  private mutating func take(_ answer: HTTPResponse, _ number: Int) {
+    clients[number].response = HTTPResponse()
     // A refusal of the connection comes unasked.
     guard clients[number].phase == .waiting, let request = clients[number].request else { return hangUp(number) }
-    if answer.isLast { hangUp(number) }
+    if answer["connection"] == "close" { hangUp(number) }
     if request.setsMap { return rest(number) }
     if request.transfer != nil { return takeTransfer(answer, request, number) }
     if !request.parts.isEmpty { return takeBatch(answer, request, number) }
@@ -229,11 +193,11 @@ extension World {
   // MARK: Batches
 
   /// The answer to a batch: each of its operations has one of its own, or none is known.
-  private mutating func takeBatch(_ answer: HTTPAnswer, _ request: Workload.Request, _ number: Int) {
+  private mutating func takeBatch(_ answer: HTTPResponse, _ request: Workload.Request, _ number: Int) {
     report.answers[answer.status, default: 0] += 1
     let text = String(decoding: answer.body, as: UTF8.self)
     var outcomes: [History.Operation.Outcome] = []
-    let items = answer.status == 200 ? HTTPAnswer.items(text) : []
+    let items = answer.status == 200 ? HTTPResponse.items(text) : []
     if answer.status == 200, items.count != request.parts.count {
       checker.violate(.answersMakeSense, "\(items.count) answers to a batch of \(request.parts.count): \(text)", now)
       return rest(number)
@@ -277,7 +241,7 @@ extension World {
   // MARK: What a client has seen
 
   /// A read that names a revision shows nothing older.
-  private mutating func checkMinimum(_ request: Workload.Request, _ answer: HTTPAnswer, _ number: Int) {
+  private mutating func checkMinimum(_ request: Workload.Request, _ answer: HTTPResponse, _ number: Int) {
     let key = workload.keys[request.key]
     guard let minimum = request.minimum, !options.mayLoseMajority,
       checker.writtenClusters < 2, hosts[clients[number].host].control?.cluster == clients[number].seenIn,
@@ -458,7 +422,9 @@ extension World {
   }
 }
 
-extension HTTPAnswer {
+extension HTTPResponse {
+  var tag: String? { self["etag"] }
+
   /// One answer in that to a batch.
   struct Item {
     var status = 0

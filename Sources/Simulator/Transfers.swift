@@ -1,4 +1,5 @@
 import Engine
+import KVClientCore
 
 /// An atomic batch that moves a number from one account to another and reads all of them. So whatever happens, what it
 /// reads has the sum 0.
@@ -18,9 +19,9 @@ struct Transfer {
       (method, path) = ("POST", "batch")
       body = "{\"atomic\":true,\"operations\":[" + operations.joined(separator: ",") + "]}"
     }
-    let key = attempt.map { "Idempotency-Key: \($0)\r\n" } ?? ""
-    let head = "\(method) /v1/\(path) HTTP/1.1\r\nHost: kvd\r\n\(key)Content-Length: \(body.utf8.count)\r\n\r\n"
-    return Array((head + body).utf8)
+    var request = HTTPRequest(method, "/v1/\(path)", host: "kvd")
+    if let attempt { request.fields.append("Idempotency-Key: \(attempt)") }
+    return request.bytes(body: Array(body.utf8))
   }
 }
 
@@ -55,7 +56,7 @@ extension Workload {
 
 extension World {
   /// The answer to an atomic batch, or to what set the map up.
-  mutating func takeTransfer(_ answer: HTTPAnswer, _ request: Workload.Request, _ number: Int) {
+  mutating func takeTransfer(_ answer: HTTPResponse, _ request: Workload.Request, _ number: Int) {
     report.answers[answer.status, default: 0] += 1
     guard let operations = request.transfer?.operations else {
       if answer.status == 200 { workload.isBankReady = true }
@@ -64,7 +65,7 @@ extension World {
     let text = String(decoding: answer.body, as: UTF8.self)
     switch answer.status {
     case 200:
-      let items = HTTPAnswer.items(text)
+      let items = HTTPResponse.items(text)
       guard items.count == operations.count else {
         checker.violate(.answersMakeSense, "\(items.count) answers to an atomic batch: \(text)", now)
         return rest(number)

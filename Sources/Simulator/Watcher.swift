@@ -1,4 +1,5 @@
 import Engine
+import KVClientCore
 import Wire
 
 /// A client that watches the workload's keys, as a browser does: when its connection ends it goes on at any node,
@@ -9,8 +10,8 @@ struct Watcher {
   var host = 0
   /// The number of the alarm that counts.
   var alarm = 0
-  var received: [UInt8] = []
-  var hasHead = false
+  var response = HTTPResponse()
+  var events = EventStream()
   /// The revision of each key that there is, to its knowledge, and of those that this connection told about.
   var revisions: [String: String] = [:]
   var told: [String: Revision] = [:]
@@ -44,8 +45,8 @@ extension World {
     hangUpWatcher(number)
     let choices = isHealing ? core : Array(hosts.indices)
     watchers[number].host = choices[chance.below(choices.count)]
-    watchers[number].received = []
-    watchers[number].hasHead = false
+    watchers[number].response = HTTPResponse()
+    watchers[number].events = EventStream()
     watchers[number].told = [:]
     if watchers[number].mark == nil { watchers[number].revisions = [:] }
     var end = Pipe.End(party: -1 - clients.count - number, incarnation: 0)
@@ -71,11 +72,10 @@ extension World {
     switch segment.kind {
     case .synchronize: break
     case .accept:
-      let last = watchers[number].mark.map { "Last-Event-ID: \($0)\r\n" } ?? ""
-      push(place, 0, .bytes, Array("GET /v1/watch?prefix=\(World.watched) HTTP/1.1\r\nHost: kvd\r\n\(last)\r\n".utf8))
-    case .bytes:
-      watchers[number].received += segment.bytes
-      readEvents(number)
+      var request = HTTPRequest("GET", "/v1/watch?prefix=\(World.watched)", host: "kvd")
+      if let mark = watchers[number].mark { request.fields.append("Last-Event-ID: \(mark)") }
+      push(place, 0, .bytes, request.bytes())
+    case .bytes: readEvents(segment.bytes, number)
     case .finish, .reset:
       hangUpWatcher(number)
       alarmWatcher(number, at: now + 10_000_000 + chance.below(300_000_000))
@@ -84,35 +84,29 @@ extension World {
 
   // MARK: Events
 
-  private mutating func readEvents(_ number: Int) {
-    let bytes = watchers[number].received
-    var start = 0
-    if !watchers[number].hasHead {
-      guard let end = bytes.firstRange(of: Array("\r\n\r\n".utf8)) else { return }
-      guard bytes.starts(with: "HTTP/1.1 200".utf8) else { return }  // it is refused, and the connection ends
-      watchers[number].hasHead = true
-      start = end.upperBound
+  private mutating func readEvents(_ bytes: [UInt8], _ number: Int) {
+    do { try watchers[number].response.receive(bytes) } catch {
+      return checker.violate(.answersMakeSense, "w\(number) can't read an answer: \(error)", now)
     }
-    while let end = bytes[start...].firstRange(of: [10, 10]) {
-      takeEvent(bytes[start..<end.lowerBound], number)
-      start = end.upperBound
-    }
-    watchers[number].received.removeFirst(start)
+    guard watchers[number].response.status == 200 else { return }  // a refusal ends the connection
+    let body = exchange(&watchers[number].response.body, with: [])
+    for event in watchers[number].events.read(body) { takeEvent(event, number) }
   }
 
-  private mutating func takeEvent(_ bytes: ArraySlice<UInt8>, _ number: Int) {
+  private mutating func takeEvent(_ event: EventStream.Event, _ number: Int) {
     // What matters is in front of the value.
-    let lines = String(decoding: bytes.prefix(8000), as: UTF8.self).split(separator: "\n", maxSplits: 2)
-    guard lines.count > 1, lines[0].hasPrefix("event: ") else { return }
-    let name = lines[0].dropFirst(7)
-    if trace.isOn { trace.add(now, "w\(number)", "n\(watchers[number].host) \(name) \(lines[1].prefix(80))") }
+    let (name, data) = (event.name, String(decoding: event.data.prefix(8000), as: UTF8.self))
+    if trace.isOn {
+      let line = event.id.map { "id: " + $0 } ?? "data: " + data
+      trace.add(now, "w\(number)", "n\(watchers[number].host) \(name) \(line.prefix(80))")
+    }
     if name == "mark" {
-      watchers[number].mark = String(lines[1].dropFirst(4))
+      watchers[number].mark = event.id
       if watchers[number].isLast { compare(number) }
       return
     }
     if name == "reset" {
-      let void = Set(lines[1].split { !$0.isNumber }.compactMap { Int($0) })
+      let void = Set(data.split { !$0.isNumber }.compactMap { Int($0) })
       for key in workload.keys where void.contains(key.partition) {
         watchers[number].revisions[key.name] = nil
         watchers[number].told[key.name] = nil
@@ -120,10 +114,10 @@ extension World {
       return
     }
     func member(_ name: String) -> String? {
-      lines[1].firstRange(of: "\"\(name)\":\"").map { String(lines[1][$0.upperBound...].prefix { $0 != "\"" }) }
+      data.firstRange(of: "\"\(name)\":\"").map { String(data[$0.upperBound...].prefix { $0 != "\"" }) }
     }
     guard let key = member("key"), let tag = member("revision"), let revision = Revision(tag: tag) else {
-      return checker.violate(.answersMakeSense, "the event \(lines[1])", now)
+      return checker.violate(.answersMakeSense, "the event \(data)", now)
     }
     if let before = watchers[number].told[key], revision.offset <= before.offset {
       checker.violate(.watchersFollow, "w\(number) was told \(tag) of \(key) behind \(before)", now)

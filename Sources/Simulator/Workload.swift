@@ -1,4 +1,5 @@
 import Engine
+import KVClientCore
 import Wire
 
 /// What clients ask for: keys of several kinds, and for each the operations that make sense of it.
@@ -285,21 +286,20 @@ struct Workload {
       if keys[request.key].kind != .log { query = "op=append" + (query.isEmpty ? "" : "&" + query) }
       body = Array(value.utf8)
     }
-    var head = "\(method) /\(keys[request.key].path)\(query.isEmpty ? "" : "?" + query) HTTP/1.1\r\nHost: kvd\r\n"
+    var head = HTTPRequest(method, "/" + keys[request.key].path + (query.isEmpty ? "" : "?" + query), host: "kvd")
     switch request.condition {
     case nil: break
-    case .exists: head += "If-Match: *\r\n"
-    case .absent: head += "If-None-Match: *\r\n"
-    case .matches(let tag): head += "If-Match: \(tag)\r\n"
-    case .differs(let tag): head += "If-None-Match: \(tag)\r\n"
+    case .exists: head.fields.append("If-Match: *")
+    case .absent: head.fields.append("If-None-Match: *")
+    case .matches(let tag): head.fields.append("If-Match: \(tag)")
+    case .differs(let tag): head.fields.append("If-None-Match: \(tag)")
     }
-    if let attempt = request.attempt { head += "Idempotency-Key: \(attempt)\r\n" }
-    if let body { head += "Content-Length: \(body.count)\r\n" }
-    return Array((head + "\r\n").utf8) + (body ?? [])
+    if let attempt = request.attempt { head.fields.append("Idempotency-Key: \(attempt)") }
+    return head.bytes(body: body)
   }
 
   private static func text(_ method: String, _ path: String, _ body: String) -> [UInt8] {
-    Array("\(method) /\(path) HTTP/1.1\r\nHost: kvd\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)".utf8)
+    HTTPRequest(method, "/" + path, host: "kvd").bytes(body: Array(body.utf8))
   }
 
   /// An operation of a batch.

@@ -34,12 +34,6 @@ enum ClientToken {
     } catch { return [] }
   }
 
-  /// The header field with it, and its line end; nothing if there is no token.
-  static func field() throws(ClientFailure) -> String {
-    let token = try current()
-    return token.isEmpty ? "" : "Authorization: Bearer \(String(decoding: token, as: UTF8.self))\r\n"
-  }
-
   /// A token without the line end that came with it; no other character may get into a header.
   private static func checked(_ token: [UInt8]) throws(ClientFailure) -> [UInt8] {
     let token = [UInt8](token.split { $0 == 32 || (9...13).contains($0) }.joined(separator: [32]))

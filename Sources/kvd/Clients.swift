@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVClientCore
 import Reactor
 
 /// Where a small client sends its request: `http://host:port/key`, or a key at KVD_HTTP or 127.0.0.1:3000.
@@ -63,40 +64,53 @@ struct Target {
     return String(decoding: encoded, as: UTF8.self)
   }
 
-  /// Sends one request and returns status and body; HTTP/1.0, so that the body ends with the connection.
+  /// Sends one request over a connection of its own, and reads the response to its end.
   ///
-  /// - Parameter patience: seconds that each step may take; 0 for as long as it takes.
-  /// - Throws: `ReactorError` or `ClientFailure`, also where the answer breaks off.
+  /// - Parameters:
+  ///   - patience: seconds that each step may take; 0 for as long as it takes.
+  ///   - receive: gets the body of a 200 in pieces as they come, which is then not kept.
+  /// - Throws: `ReactorError` or `ClientFailure`, also where the answer breaks off, and what `receive` throws.
   func request(
-    _ method: String, body: [UInt8] = [], fields: [String] = [], patience: Int = 0
-  ) throws -> (status: Int, body: [UInt8]) {
-    let token = try ClientToken.field()
+    _ method: String, body: [UInt8] = [], fields: [String] = [], patience: Int = 0,
+    receive: (([UInt8]) throws -> Void)? = nil
+  ) throws -> HTTPResponse {
+    var request = HTTPRequest(method, path, host: address, token: try ClientToken.current())
+    request.fields += fields + ["Connection: close"]
     let connection = try BlockingSocket(connectingTo: SocketAddress.parse(address), patience: patience)
-    let length = ["PUT", "POST"].contains(method) ? "Content-Length: \(body.count)\r\n" : ""
-    let rest = token + length + fields.map { $0 + "\r\n" }.joined()
-    let head = Array("\(method) \(path) HTTP/1.0\r\nHost: \(address)\r\n\(rest)\r\n".utf8)
     do {
-      try connection.write(head + body)
+      try connection.write(request.bytes(body: ["PUT", "POST"].contains(method) ? body : nil))
     } catch {
       // A node that refuses a value says why before it has all of it, and takes no more.
-      if let answer = try? connection.readAll(), let said = try? read(answer) { return said }
+      if let refusal = try? response(from: connection, receive) { return refusal }
       throw error
     }
-    return try read(connection.readAll())
+    return try response(from: connection, receive)
   }
 
-  private func read(_ answer: [UInt8]) throws -> (status: Int, body: [UInt8]) {
-    guard let end = answer.firstRange(of: Array("\r\n\r\n".utf8)), answer.count > 12,
-      let status = Int(String(decoding: answer[9..<12], as: UTF8.self))
-    else { throw ClientFailure(description: "\(address) did not answer in HTTP.") }
-    let body = [UInt8](answer[end.upperBound...])
-    let name = "content-length:"
-    for line in String(decoding: answer[..<end.lowerBound], as: UTF8.self).split(separator: "\r\n")
-    where line.lowercased().hasPrefix(name) {
-      guard let count = Int(line.dropFirst(name.count).filter { $0 != " " }), count > body.count else { break }
-      throw ClientFailure(description: "the answer of \(address) broke off after \(body.count) of \(count) bytes.")
+  private func response(
+    from connection: borrowing BlockingSocket, _ receive: (([UInt8]) throws -> Void)?
+  ) throws -> HTTPResponse {
+    var response = HTTPResponse()
+    var bytes: [UInt8] = []
+    while !response.isComplete {
+      bytes.removeAll(keepingCapacity: true)
+      let isOpen = try connection.readSome(into: &bytes)
+      do { try isOpen ? response.receive(bytes) : response.receiveEnd() } catch { throw failure(error) }
+      guard let receive, response.status == 200 else { continue }
+      try receive(response.body)
+      response.body.removeAll(keepingCapacity: true)
     }
-    return (status, body)
+    return response
+  }
+
+  private func failure(_ error: ResponseError) -> ClientFailure {
+    switch error {
+    case .noHead: ClientFailure(description: "\(address) did not answer in HTTP.")
+    case .malformed(let what): ClientFailure(description: "\(address) did not answer in HTTP. It sent \(what).")
+    case .truncated(let received, let length?):
+      ClientFailure(description: "the answer of \(address) broke off after \(received) of \(length) bytes.")
+    case .truncated: ClientFailure(description: "the answer of \(address) broke off. Try again, or ask another node.")
+    }
   }
 
   /// Sends one request and prints the body; exits with 1 unless the answer is a success and was written.

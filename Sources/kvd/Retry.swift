@@ -1,4 +1,5 @@
 import Glibc
+import KVClientCore
 
 /// Asking again where a node can't be reached, or says that it will do shortly.
 enum Retry {
@@ -6,8 +7,8 @@ enum Retry {
 
   /// - Parameter wasReached: the address is right, since it has answered before.
   static func untilAnswered(
-    wasReached: Bool = false, _ ask: () throws -> (status: Int, body: [UInt8])
-  ) throws -> (status: Int, body: [UInt8]) {
+    wasReached: Bool = false, _ ask: () throws -> HTTPResponse
+  ) throws -> HTTPResponse {
     var attempts = 0
     while true {
       attempts += 1

@@ -152,7 +152,8 @@ class TestReplies:
             if number % 5 == 0:
                 return b"HTTP/1.1 204 No Content\r\nX-Long: " + b"y" * 200 + b"\r\n\r\n"
             if number % 5 == 1:
-                return b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 404 Not Found\r\ncontent-length:0\r\n\r\n"
+                end = b"content-length:0" if number % 2 else b"Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0"
+                return b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 404 Not Found\r\n" + end + b"\r\n\r\n"
             return http_answer(b"\r\n\r\nHTTP/1.1 500 No\r\n" * (number % 4), extra=b"X-Long: " + b"z" * 100 + b"\r\n")
 
         def pieces(data):
@@ -192,7 +193,7 @@ class TestReplies:
 
     @pytest.mark.parametrize("reply, word", [
         (b"SSH-2.0-OpenSSH_9.2p1\r\n", "HTTP/1.1"),
-        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "transfer coding"),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "transfer coding"),
         (b"HTTP/1.1 200 OK\r\n\r\n", "Content-Length"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "Content-Length"),
         (http_answer() * 2, "no request"),

@@ -58,19 +58,26 @@ class TestLikeCat:
             assert refused.returncode == 1 and b"No space left" in refused.stderr
         assert run("get", node.url + key, stdout=subprocess.PIPE).stdout == b"x" * size
 
-    def test_get_says_that_an_answer_broke_off(self):
+    @pytest.mark.parametrize("rest, printed, complaint", [
+        (b"Content-Length: 10\r\n\r\nhalf", b"", b"4 of 10 bytes"),
+        (b"Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", b"", b"broke off"),
+        (b"Transfer-Encoding: chunked\r\n\r\n2\r\nal\r\n1\r\nl\r\n0\r\n\r\n", b"all", b""),
+        (b"\r\nall", b"all", b""),
+        (b"Content-Le", b"", b"did not answer in HTTP"),
+    ])
+    def test_get_prints_only_whole_answers(self, rest, printed, complaint):
         with socket.create_server(("127.0.0.1", 0)) as listener:
             def answer():
                 connection, _ = listener.accept()
                 with connection:
                     connection.recv(4096)
-                    connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf")
+                    connection.sendall(b"HTTP/1.1 200 OK\r\n" + rest)
 
             thread = threading.Thread(target=answer)
             thread.start()
-            refused = run("get", "http://127.0.0.1:%d/k" % listener.getsockname()[1], stdout=subprocess.PIPE)
+            got = run("get", "http://127.0.0.1:%d/k" % listener.getsockname()[1], stdout=subprocess.PIPE)
             thread.join()
-        assert refused.returncode == 1 and b"4 of 10 bytes" in refused.stderr and refused.stdout == b""
+        assert (got.returncode, got.stdout) == (1 if complaint else 0, printed) and complaint in got.stderr
 
 
 class TestWords:

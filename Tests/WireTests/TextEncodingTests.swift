@@ -131,6 +131,7 @@ struct TextEncodingTests {
         for from in 0...count {
           withExactBytes(bytes) { bytes, count in
             #expect(kvd_find_control(bytes, from, count) == kvd_find_control_scalar(bytes, from, count))
+            #expect(kvd_find_line_feed(bytes, from, count) == kvd_find_line_feed_scalar(bytes, from, count))
             #expect(kvd_find_target_mark(bytes, from, count) == kvd_find_target_mark_scalar(bytes, from, count))
             #expect(kvd_find_not_word(bytes, from, count) == kvd_find_not_word_scalar(bytes, from, count))
             #expect(kvd_find_not_host(bytes, from, count) == kvd_find_not_host_scalar(bytes, from, count))

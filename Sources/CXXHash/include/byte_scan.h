@@ -53,6 +53,9 @@ static inline ptrdiff_t kvd_first_hit(kvd_hits hits) {
 /* Control characters other than HTAB: what may not stand in a field value, and CR, which ends a line. */
 KVD_BYTE_SCAN(control, ((b < 0x20) & (b != 0x09)) | (b == 0x7F), (b < 0x20 && b != 0x09) || b == 0x7F)
 
+/* The end of a line. */
+KVD_BYTE_SCAN(line_feed, b == '\n', b == '\n')
+
 /* What ends or marks a request target: space, controls, bytes from 0x7F up, '#', '?' and '%'. */
 KVD_BYTE_SCAN(target_mark, ((kvd_v16)(b - 0x21) > 0x5D) | (b == '#') | (b == '?') | (b == '%'),
                    (uint8_t)(b - 0x21) > 0x5D || b == '#' || b == '?' || b == '%')

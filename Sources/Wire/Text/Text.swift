@@ -24,6 +24,12 @@ public enum Text {
     kvd_find_target_mark(bytes, from, count)
   }
 
+  /// Where the first LF at or after `from` is, `count` without one.
+  @inlinable @inline(always)
+  package static func findLineFeed(_ bytes: UnsafePointer<UInt8>, from: Int, _ count: Int) -> Int {
+    kvd_find_line_feed(bytes, from, count)
+  }
+
   /// Copies a literal, whose count is a constant once this is inlined, and answers that count.
   @inlinable @inline(always)
   package static func write(_ literal: StaticString, to bytes: UnsafeMutablePointer<UInt8>) -> Int {

@@ -28,9 +28,8 @@ extension RequestEncoder.Template {
     let rest = String(decoding: value.dropFirst(RequestEncoder.keyDigits), as: UTF8.self)
     switch plan.wire {
     case .http:
-      self.init(
-        "POST \(plan.target.path)v1/logs/load HTTP/1.1\r\nHost: \(plan.target.host)\r\n\(plan.authorization)"
-          + "Content-Length: \(value.count)\r\n\r\n", rest)
+      let head = plan.request("POST", "v1/logs/load").head(bodyCount: value.count)
+      self.init(String(decoding: head, as: UTF8.self), rest)
     case .resp:
       self.init("*5\r\n$4\r\nXADD\r\n$4\r\nload\r\n$1\r\n*\r\n$4\r\ndata\r\n$\(value.count)\r\n", rest + "\r\n")
     case .nats:

@@ -16,6 +16,8 @@ struct LoadClient {
   let due: UnsafeMutablePointer<UInt64>
   /// Requests on their way to the kernel.
   let buffer: UnsafeMutablePointer<UInt8>
+  /// What reads the replies of HTTP, and those of redis and NATS.
+  var responses = ResponseStream(keepsFields: false)
   var parser: ReplyParser
 
   // Of the binary protocol alone.

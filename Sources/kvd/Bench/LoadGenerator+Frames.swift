@@ -26,7 +26,7 @@ extension LoadGenerator {
     do throws(CloseReason) {
       while let frame = try clients[index].stream.next(bytes, &offset) { try take(frame, index, &run) }
     } catch {
-      violated(error.sentence)
+      violated("\(error.sentence)")
     }
   }
 

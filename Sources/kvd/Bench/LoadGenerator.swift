@@ -1,4 +1,5 @@
 import Glibc
+import KVClientCore
 import Reactor
 import Wire
 
@@ -116,7 +117,7 @@ struct LoadGenerator: ~Copyable {
       clients[index].parser.deallocate()
       clients[index].firsts.deallocate()
     }
-    clients.deallocate()
+    clients.deinitialize(count: plan.connections).deallocate()
     owners.deallocate()
   }
 
@@ -291,26 +292,6 @@ struct LoadGenerator: ~Copyable {
     refill(index)
   }
 
-  /// Replies come in the order of the requests.
-  @inline(__always)
-  private mutating func receivedReplies(
-    _ client: UnsafeMutablePointer<LoadClient>, _ bytes: UnsafePointer<UInt8>, _ count: Int, _ run: inout LoadRun
-  ) {
-    var offset = 0
-    while true {
-      let status = client.pointee.parser.next(bytes, count, &offset)
-      if status <= 0 {
-        if status < 0 { violated(client.pointee.parser.violation) }
-        break
-      }
-      guard client.pointee.outstanding > client.pointee.queued else {
-        violated("a reply to no request")
-        break
-      }
-      complete(client, client.pointee.next &- client.pointee.outstanding, status, &run)
-    }
-  }
-
   /// Counts the reply to the request of that number.
   @inline(__always)
   mutating func complete(
@@ -334,7 +315,7 @@ struct LoadGenerator: ~Copyable {
     tally.record(isWrite: run.due & 1 != 0, latency: now > start ? now &- start : 0, count: run.count)
   }
 
-  mutating func violated(_ what: StaticString) {
+  mutating func violated(_ what: String) {
     failure = failure ?? LoadFailure(description: "\(plan.target.name) answered with \(what)")
   }
 
@@ -380,6 +361,7 @@ struct LoadGenerator: ~Copyable {
     client.pointee.queued = 0
     client.pointee.due.update(repeating: LoadClient.answered, count: ringMask + 1)
     client.pointee.parser.reset()
+    client.pointee.responses = ResponseStream(keepsFields: false)
     client.pointee.next = 0
     loop.pointee.close(client.pointee.socket)
     if tally.brokenConnections > LoadGenerator.maximumBroken {

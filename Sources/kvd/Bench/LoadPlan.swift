@@ -1,3 +1,4 @@
+import KVClientCore
 import Reactor
 import Wire
 
@@ -137,15 +138,16 @@ struct LoadPlan: Sendable {
   var backend: Backend
   /// What HTTP and the binary protocol show to be let in; empty for nothing.
   var token: [UInt8] = []
-  /// The header field with it, and its line end.
-  var authorization: String {
-    token.isEmpty ? "" : "Authorization: Bearer \(String(decoding: token, as: UTF8.self))\r\n"
-  }
   /// Who is asked for which key, where all connections of the target's addresses aren't asked for any.
   var owners: KeyOwners?
 
   /// Requests under way on one connection at most, while filling.
   var fillPipeline: Int { valueBytes < RequestEncoder.largeBody ? max(pipeline, 64) : min(pipeline, 2) }
+
+  /// A request of HTTP for what is below the target's path.
+  func request(_ method: String, _ name: String) -> HTTPRequest {
+    HTTPRequest(method, target.path + name, host: target.host, token: token)
+  }
 
   /// One line that names the run.
   var title: String {

@@ -1,4 +1,5 @@
 import Glibc
+import KVClientCore
 import Wire
 
 /// The protocols that `kvd bench` speaks.
@@ -49,6 +50,11 @@ struct RequestEncoder: ~Copyable {
       self.init(text, digits: before.utf8.count)
     }
 
+    /// The head of a request whose target ends with the digits.
+    init(_ request: HTTPRequest, bodyCount: Int?) {
+      self.init(request.head(bodyCount: bodyCount), digits: request.targetEnd - RequestEncoder.keyDigits)
+    }
+
     init(_ request: [UInt8], digits: Int) {
       bytes = .allocate(capacity: request.count)
       bytes.initialize(from: request, count: request.count)
@@ -91,7 +97,7 @@ struct RequestEncoder: ~Copyable {
   }
 
   init(_ plan: LoadPlan) {
-    let (path, host, prefix, valueBytes) = (plan.target.path, plan.target.host, plan.prefix, plan.valueBytes)
+    let (prefix, valueBytes) = (plan.prefix, plan.valueBytes)
     key = Template(prefix, "")
     let value = RequestEncoder.value(valueBytes)
     let once = plan.countsOnce ? RequestEncoder.firstIdempotencyKey() : []
@@ -100,10 +106,9 @@ struct RequestEncoder: ~Copyable {
     var trailer: [UInt8] = []
     switch plan.wire {
     case .http:
-      read = Template("GET \(path)\(prefix)", " HTTP/1.1\r\nHost: \(host)\r\n\(plan.authorization)\r\n")
-      write = Template(
-        "PUT \(path)\(prefix)",
-        " HTTP/1.1\r\nHost: \(host)\r\n\(plan.authorization)Content-Length: \(valueBytes)\r\n\r\n")
+      let name = RequestEncoder.key(0, prefix: prefix)
+      read = Template(plan.request("GET", name), bodyCount: nil)
+      write = Template(plan.request("PUT", name), bodyCount: valueBytes)
     case .resp:
       read = Template("*2\r\n$3\r\nGET\r\n$\(key.count)\r\n\(prefix)", "\r\n")
       write = Template("*3\r\n$3\r\nSET\r\n$\(key.count)\r\n\(prefix)", "\r\n$\(valueBytes)\r\n")

@@ -1,10 +1,10 @@
 import Glibc
 import Wire
 
-/// Counts complete replies in a stream of bytes that may be cut anywhere, and reads their status; values are skipped.
+/// Counts the replies of redis and NATS in bytes that may be cut anywhere, and reads their status; values are skipped.
 ///
-/// Both, HTTP and RESP, are lines that say how many bytes follow. Of a line only its first `lineRoom` bytes matter, so
-/// that a line cut in two needs no more room than that.
+/// Both protocols have lines that say how many bytes follow. Of a line only its first `lineRoom` bytes matter, so that
+/// a line cut in two needs no more room than that.
 struct ReplyParser {
   private static let lineRoom = 64
 
@@ -12,13 +12,11 @@ struct ReplyParser {
   /// RESP: replicas that each request waits for. The write's own reply isn't the request's then, but that of its WAIT.
   private let waits: Int
   /// What the violation was, after `next` reported one.
-  private(set) var violation: StaticString = ""
+  private(set) var violation: String = ""
   /// Bytes of the value still to skip.
   private var skip = 0
   /// The status of the reply under way, 0 before its first line.
   private var status: Int32 = 0
-  /// Of an HTTP reply under way: its Content-Length, -1 if there was none yet.
-  private var length = -1
   /// The first bytes of a line whose end hasn't come, and how many bytes it has so far.
   private let line: UnsafeMutablePointer<UInt8>
   private var lineCount = 0
@@ -35,15 +33,11 @@ struct ReplyParser {
   mutating func reset() {
     skip = 0
     status = 0
-    length = -1
     lineCount = 0
   }
 
-  /// Whether a reply has begun and not ended.
-  var isWithinReply: Bool { skip > 0 || status != 0 || lineCount > 0 }
-
-  /// The status of the next complete reply in `bytes[offset..<count]`, which `offset` is then behind: an HTTP status,
-  /// from 100 to 999, or its like in other protocols. 0: the bytes ended first; below 0: a violation.
+  /// The status of the next complete reply in `bytes[offset..<count]`, which `offset` is then behind, as HTTP would
+  /// have it. 0: the bytes ended first; below 0: a violation.
   @inline(__always)
   mutating func next(_ bytes: UnsafePointer<UInt8>, _ count: Int, _ offset: inout Int) -> Int32 {
     while true {
@@ -80,11 +74,10 @@ struct ReplyParser {
   private mutating func finished() -> Int32 {
     let finished = status
     status = 0
-    length = -1
     return finished
   }
 
-  private mutating func fail(_ what: StaticString) {
+  private mutating func fail(_ what: String) {
     violation = what
     status = -1
   }
@@ -102,67 +95,10 @@ struct ReplyParser {
     let isEnded = count > 0 && bytes[count &- 1] == 13
     let trimmed = isEnded ? count &- 1 : count
     switch wire {
-    case .http: return takeHTTP(bytes, trimmed)
     case .resp: return takeRESP(bytes, trimmed)
     case .nats: return takeNATS(bytes, trimmed)
-    case .binary: preconditionFailure("frames aren't lines")
+    case .http, .binary: preconditionFailure("KVClientCore reads what kvd answers")
     }
-  }
-
-  // MARK: HTTP
-
-  @inline(__always)
-  private mutating func takeHTTP(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Bool {
-    if count == 0 { return endHead() }
-    if status == 0 {
-      takeStatusLine(bytes, count)
-    } else if count > 15 && bytes[14] == UInt8(ascii: ":") && bytes[0] | 0x20 == UInt8(ascii: "c") {
-      if Text.matches(bytes, 14, folded: "content-length") { takeLength(bytes + 15, count &- 15) }
-    } else if count > 17 && bytes[17] == UInt8(ascii: ":") && bytes[0] | 0x20 == UInt8(ascii: "t") {
-      if Text.matches(bytes, 17, folded: "transfer-encoding") { fail("a reply with a transfer coding") }
-    }
-    return false
-  }
-
-  /// `HTTP/1.1 200 OK` (RFC 9112, 4).
-  @inline(__always)
-  private mutating func takeStatusLine(_ bytes: UnsafePointer<UInt8>, _ count: Int) {
-    guard count >= 12, Text.matches(bytes, 7, folded: "http/1."), bytes[8] == 32,
-      let code = Text.parseDecimal(bytes + 9, 3), code >= 100
-    else {
-      fail("a reply that isn't HTTP/1.1")
-      return
-    }
-    status = Int32(code)
-  }
-
-  private mutating func takeLength(_ bytes: UnsafePointer<UInt8>, _ count: Int) {
-    var first = 0
-    var end = count
-    while first < end && (bytes[first] == 32 || bytes[first] == 9) { first += 1 }
-    while end > first && (bytes[end - 1] == 32 || bytes[end - 1] == 9) { end -= 1 }
-    guard length < 0, let value = Text.parseDecimal(bytes + first, end - first, maximum: 1 << 40) else {
-      fail("a reply with no valid Content-Length")
-      return
-    }
-    length = Int(value)
-  }
-
-  /// The empty line: true if no body follows.
-  @inline(__always)
-  private mutating func endHead() -> Bool {
-    if status < 200 {
-      // An interim reply (RFC 9110, 15.2); and an empty line before a status line is nothing at all.
-      status = 0
-      return false
-    }
-    if status == 204 || status == 304 { return true }
-    if length < 0 {
-      fail("a reply without Content-Length")
-      return false
-    }
-    skip = length
-    return skip == 0
   }
 
   // MARK: NATS

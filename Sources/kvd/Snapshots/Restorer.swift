@@ -1,4 +1,5 @@
 import Glibc
+import KVClientCore
 import Wire
 
 /// Writes a snapshot into a cluster: short snapshots of its own, one request each, and long values by themselves. Every
@@ -136,7 +137,7 @@ struct Restorer {
   /// Asks until a node answers that has the answer.
   private mutating func request(
     _ method: String, _ path: String, _ body: [UInt8], _ fields: [String]
-  ) throws(ClientFailure) -> (status: Int, body: [UInt8]) {
+  ) throws(ClientFailure) -> HTTPResponse {
     do {
       let target = try Target("http://\(address)\(path)")
       let answer = try Retry.untilAnswered(wasReached: wasReached) {
@@ -149,7 +150,7 @@ struct Restorer {
     }
   }
 
-  private func refusal(_ answer: (status: Int, body: [UInt8])) -> ClientFailure {
+  private func refusal(_ answer: HTTPResponse) -> ClientFailure {
     ClientFailure(
       description: "\(address): \(String(decoding: answer.body, as: UTF8.self))\n\(summary) before that. "
         + "Run this again to write the rest.")

@@ -1,7 +1,5 @@
 import ArgumentParser
 import Glibc
-import Reactor
-import Wire
 
 /// `kvd snapshot`: all that a cluster has, in one file.
 struct SnapshotCommand: ParsableCommand {
@@ -94,47 +92,12 @@ struct DraftFile: ~Copyable {
 extension Target {
   /// Gets a long answer piece by piece, to its end.
   ///
-  /// - Throws: `ReactorError` or `ClientFailure`, also if the answer breaks off, and what `take` throws.
-  func download(_ take: ([UInt8]) throws -> Void) throws {
-    let token = try ClientToken.field()
+  /// - Throws: `ReactorError` or `ClientFailure`, also if the answer breaks off, and what `receive` throws.
+  fileprivate func download(_ receive: ([UInt8]) throws -> Void) throws {
     // Longer than a node looks for the owner of a partition.
-    let connection = try BlockingSocket(connectingTo: SocketAddress.parse(address), patience: 90)
-    try connection.write(
-      Array("GET \(path) HTTP/1.1\r\nHost: \(address)\r\nConnection: close\r\n\(token)\r\n".utf8))
-    var bytes: [UInt8] = []
-    var end: Int?
-    while end == nil {
-      guard try connection.readSome(into: &bytes) else {
-        throw ClientFailure(description: "\(address) did not answer in HTTP.")
-      }
-      end = bytes.firstRange(of: Array("\r\n\r\n".utf8))?.upperBound
+    let response = try withoutActuallyEscaping(receive) { try request("GET", patience: 90, receive: $0) }
+    guard response.status == 200 else {
+      throw ClientFailure(description: "\(address): \(String(decoding: response.body, as: UTF8.self))")
     }
-    let head = String(decoding: bytes[..<end!], as: UTF8.self)
-    bytes.removeFirst(end!)
-    guard head.dropFirst(9).hasPrefix("200") else {
-      while try connection.readSome(into: &bytes) {}
-      throw ClientFailure(description: "\(address): \(String(decoding: bytes, as: UTF8.self))")
-    }
-    var decoder = ChunkedDecoder()
-    repeat {
-      if try Target.decode(bytes, &decoder, take) { return }
-      bytes.removeAll(keepingCapacity: true)
-    } while try connection.readSome(into: &bytes)
-    throw ClientFailure(description: "the answer of \(address) broke off. Try again, or ask another node.")
-  }
-
-  /// Passes the data in these bytes on; whether the answer ends with them.
-  private static func decode(
-    _ bytes: [UInt8], _ decoder: inout ChunkedDecoder, _ take: ([UInt8]) throws -> Void
-  ) throws -> Bool {
-    var at = 0
-    while at < bytes.count {
-      let step = bytes.withUnsafeBufferPointer { decoder.next($0.baseAddress! + at, $0.count - at) }
-      if step.dataCount > 0 { try take(Array(bytes[(at + step.dataOffset)..<(at + step.dataOffset + step.dataCount)])) }
-      if step.state == .done { return true }
-      if case .failed = step.state { throw ClientFailure(description: "the answer isn't HTTP.") }
-      at += step.consumed
-    }
-    return false
   }
 }
