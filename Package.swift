@@ -46,13 +46,18 @@ let rest: [Target] = [
   .target(name: "Engine", dependencies: ["Wire"], swiftSettings: tested),
   .target(name: "Simulator", dependencies: ["Engine", "KVClientCore", "Wire"], swiftSettings: tested),
   .executableTarget(name: "simulate", dependencies: ["Engine", "Reactor", "Simulator"], swiftSettings: settings),
+  .target(
+    name: "Load",
+    dependencies: [
+      "KVClient", "KVClientCore", "Reactor", "Wire", .product(name: "Histogram", package: "hdrhistogram-swift"),
+    ],
+    swiftSettings: settings),
   .executableTarget(
     name: "kvd",
     dependencies: [
-      "CDashboard", "CSodium", "Engine", "KVClient", "KVClientCore", "Reactor", "Wire",
+      "CDashboard", "CSodium", "Engine", "KVClientCore", "Load", "Reactor", "Wire",
       .product(name: "ArgumentParser", package: "swift-argument-parser"),
       .product(name: "Logging", package: "swift-log"),
-      .product(name: "Histogram", package: "hdrhistogram-swift"),
     ],
     swiftSettings: settings),
   .executableTarget(

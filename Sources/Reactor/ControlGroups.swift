@@ -200,18 +200,5 @@ private func folders(_ path: String, _ controllers: [Substring], _ mounts: [Moun
 
 /// The text of a file of the kernel's, at most 1 MiB; nil if it can't be read.
 func readText(_ path: String) -> String? {
-  let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-  guard descriptor >= 0 else { return nil }
-  defer { close(descriptor) }
-  var bytes: [UInt8] = []
-  let piece = 16 << 10
-  while bytes.count < 1 << 20 {
-    let start = bytes.count
-    bytes.append(contentsOf: repeatElement(0, count: piece))
-    let count = bytes.withUnsafeMutableBytes { read(descriptor, $0.baseAddress! + start, piece) }
-    bytes.removeLast(piece - max(0, count))
-    if count < 0 { return nil }
-    if count == 0 { break }
-  }
-  return String(decoding: bytes, as: UTF8.self)
+  readFile(path, limit: 1 << 20).map { String(decoding: $0, as: UTF8.self) }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Engine
+import Reactor
 import Wire
 
 /// The command line's words about who may do what.

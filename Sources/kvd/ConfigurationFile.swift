@@ -1,4 +1,5 @@
 import Engine
+import Reactor
 import Wire
 
 /// The configuration file: a JSON object with the command line's names, and `limits` with the names of `Limits`.

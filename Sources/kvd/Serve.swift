@@ -73,9 +73,3 @@ struct Serve: ParsableCommand {
     return (pairs + cluster.pairs + access.pairs).reduce(into: [:]) { flags, pair in flags[pair.0] = pair.1 }
   }
 }
-
-/// Writes to standard error at once.
-func writeError(_ text: String) {
-  var text = text
-  text.withUTF8 { bytes in _ = Glibc.write(2, bytes.baseAddress, bytes.count) }
-}

@@ -189,20 +189,3 @@ struct ServerSettings {
     return name.isEmpty ? "kvd" : name
   }
 }
-
-/// A file's bytes, at most `limit`; nil if it can't be read.
-func readFile(_ path: String, limit: Int) -> [UInt8]? {
-  let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-  guard descriptor >= 0 else { return nil }
-  defer { close(descriptor) }
-  var bytes = [UInt8](repeating: 0, count: limit)
-  var count = 0
-  while count < limit {
-    let got = bytes.withUnsafeMutableBytes { read(descriptor, $0.baseAddress! + count, limit - count) }
-    if got < 0 && errno == EINTR { continue }
-    if got < 0 { return nil }
-    if got == 0 { break }
-    count += got
-  }
-  return [UInt8](bytes[..<count])
-}

@@ -1,5 +1,5 @@
 /// What the targets of the package may import: `Wire <- Engine <- {Simulator, kvd}`, `Wire <- KVClientCore <- KVClient
-/// <- kvd` and `CIOUring <- Reactor <- {simulate, kvd}`.
+/// <- Load <- kvd` and `CIOUring <- Reactor <- {simulate, Load, kvd}`.
 ///
 /// A folder of Sources that has no row here is a finding, so that a new target states its place.
 let permittedImports: [String: Set<String>] = [
@@ -17,9 +17,10 @@ let permittedImports: [String: Set<String>] = [
   "Simulator": ["Wire", "Engine", "KVClientCore"],
   "simulate": ["Engine", "Reactor", "Simulator", "Glibc", "Musl", "Synchronization"],
   "Reactor": ["CIOUring", "Glibc", "Musl", "Synchronization"],
+  "Load": ["KVClient", "KVClientCore", "Reactor", "Wire", "Dispatch", "Histogram", "Glibc", "Musl", "Synchronization"],
   "kvd": [
-    "CDashboard", "CSodium", "Engine", "KVClient", "KVClientCore", "Reactor", "Wire", "ArgumentParser", "Dispatch",
-    "Histogram", "Logging", "Glibc", "Musl", "Synchronization",
+    "CDashboard", "CSodium", "Engine", "KVClientCore", "Load", "Reactor", "Wire", "ArgumentParser", "Logging", "Glibc",
+    "Musl", "Synchronization",
   ],
 ]
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import Reactor
 
 /// `kvd snapshot`: all that a cluster has, in one file.
 struct SnapshotCommand: ParsableCommand {

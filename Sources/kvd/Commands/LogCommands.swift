@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import Reactor
 import Wire
 
 /// `kvd log`: appends to ordered logs and follows them.

@@ -3,7 +3,7 @@ import Reactor
 import Wire
 
 /// Which requests are sent.
-enum LoadWorkload: Equatable, Sendable {
+package enum LoadWorkload: Equatable, Sendable {
   case get
   case put
   /// Messages of one ordered log, or of a stream of redis.
@@ -32,7 +32,7 @@ enum LoadWorkload: Equatable, Sendable {
 }
 
 /// Who sends the requests of a plan.
-enum LoadMaker: String, CaseIterable, Sendable {
+package enum LoadMaker: String, CaseIterable, Sendable {
   /// `LoadGenerator`, which costs as little as can be.
   case own
   /// `LibraryLoad`: what Swift programs have.
@@ -40,16 +40,16 @@ enum LoadMaker: String, CaseIterable, Sendable {
 }
 
 /// Where the load goes: one server, or several between which the connections are divided.
-struct LoadTarget: Equatable, Sendable {
+package struct LoadTarget: Equatable, Sendable {
   /// As on the command line, for messages.
-  let name: String
-  private(set) var addresses: [SocketAddress]
+  package let name: String
+  package private(set) var addresses: [SocketAddress]
   /// What the URL's scheme says.
-  let wire: LoadProtocol
+  package let wire: LoadProtocol
   /// The authority, for HTTP's Host.
   let host: String
   /// What stands before keys in an HTTP target: "/", "/v1/maps/m/".
-  let path: String
+  package let path: String
 
   private static let schemes: [(name: String, wire: LoadProtocol, port: String)] = [
     ("http://", .http, "80"), ("redis://", .resp, "6379"), ("nats://", .nats, "4222"), ("kvd://", .binary, "3100"),
@@ -58,7 +58,7 @@ struct LoadTarget: Equatable, Sendable {
   /// Reads `http://host:port/path`, `redis://host:port`, `kvd://host:port` or `host:port`.
   ///
   /// - Throws: `ReactorError` if the address is none or its host isn't known.
-  init(_ url: String) throws(ReactorError) {
+  package init(_ url: String) throws(ReactorError) {
     var rest = url[...]
     var port = "3000"
     var wire = LoadProtocol.http
@@ -83,14 +83,14 @@ struct LoadTarget: Equatable, Sendable {
   }
 
   /// The same for the owners of keys.
-  func spread(over owners: KeyOwners) -> LoadTarget {
+  package func spread(over owners: KeyOwners) -> LoadTarget {
     var target = self
     target.addresses = owners.addresses
     return target
   }
 
   /// Servers on this machine.
-  init(_ addresses: [SocketAddress], _ wire: LoadProtocol) {
+  package init(_ addresses: [SocketAddress], _ wire: LoadProtocol) {
     self.addresses = addresses
     self.wire = wire
     name = addresses.map { "\($0)" }.joined(separator: ", ")
@@ -100,46 +100,53 @@ struct LoadTarget: Equatable, Sendable {
 }
 
 /// One run: a load with all its parameters. `kvd bench` makes one for every permutation of its comma lists.
-struct LoadPlan: Sendable {
-  var target: LoadTarget
-  var wire: LoadProtocol
-  var workload: LoadWorkload
-  var distribution: KeyDistribution
+package struct LoadPlan: Sendable {
+  /// Where the load goes, in which protocol, and what it asks for.
+  package var target: LoadTarget
+  package var wire: LoadProtocol
+  package var workload: LoadWorkload = .get
+  package var distribution: KeyDistribution = .uniform
   /// The key space: keys are `prefix` and 12 digits, from 0.
-  var keys: Int
-  var prefix: String
-  var valueBytes: Int
-  var connections: Int
+  package var keys: Int = 1
+  package var prefix: String = ""
+  package var valueBytes: Int = 0
+  package var connections: Int = 1
   /// Requests under way on one connection at most.
-  var pipeline: Int
-  var maker = LoadMaker.own
+  package var pipeline: Int = 1
+  package var maker = LoadMaker.own
   /// Whether a closed loop sends on when half of `pipeline` is answered, not all of it.
-  var slides = false
+  package var slides = false
   /// What writes of the binary protocol are answered with, and how many requests a frame has.
-  var answer = AnswerLevel.reply
-  var batch = 1
+  package var answer = AnswerLevel.reply
+  package var batch = 1
   /// Whether each write of the binary protocol has an idempotency key. Those of the client library always do.
-  var countsOnce = false
+  package var countsOnce = false
   /// Replicas whose confirmation each write of RESP waits for, by a WAIT of its own.
-  var waits = 0
+  package var waits = 0
   /// Requests a second over all connections of an open loop; nil for a closed loop.
-  var rate: Double?
+  package var rate: Double?
   /// Requests to send, nil for as many as the duration has room for.
-  var records: Int?
+  package var records: Int?
   /// Nanoseconds during which requests are sent; their replies are waited for.
-  var duration: UInt64
+  package var duration: UInt64 = 0
   /// Nanoseconds of the same load, not counted, before.
-  var warmup: UInt64
+  package var warmup: UInt64 = 0
   /// Whether every key is written once before.
-  var fills: Bool
-  var seed: UInt64
+  package var fills: Bool = false
+  package var seed: UInt64 = 1
   /// Processes of the server on this machine, whose processor time is reported.
-  var serverPIDs: [Int]
-  var backend: Backend
+  package var serverPIDs: [Int] = []
+  package var backend: Backend
   /// What HTTP and the binary protocol show to be let in; empty for nothing.
-  var token: [UInt8] = []
+  package var token: [UInt8] = []
   /// Who is asked for which key, where all connections of the target's addresses aren't asked for any.
-  var owners: KeyOwners?
+  package var owners: KeyOwners?
+
+  package init(target: LoadTarget, wire: LoadProtocol, backend: Backend) {
+    self.target = target
+    self.wire = wire
+    self.backend = backend
+  }
 
   /// Requests under way on one connection at most, while filling.
   var fillPipeline: Int { valueBytes < RequestEncoder.largeBody ? max(pipeline, 64) : min(pipeline, 2) }

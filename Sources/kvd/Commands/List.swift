@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import Reactor
 
 /// `kvd ls`: a table of the cluster's nodes, again every second on a terminal.
 struct List: ParsableCommand {

@@ -1,3 +1,4 @@
+import Load
 import Reactor
 import Wire
 
@@ -71,13 +72,14 @@ extension Bench {
       throw wrong("client", "own unless the protocol is binary, without --servers, --rate and --answer", "swift")
     }
     guard wire != .binary || target.path == "/" else { throw wrong("url", "no path in the binary protocol", url ?? "") }
-    let duration = try nanoseconds(self.duration ?? (records == nil && servers == nil ? "10s" : "365d"), "duration")
-    let pids = try optionals(serverPID, "server-pid", 1...(1 << 30)).compactMap { $0 }
-    var plan = LoadPlan(
-      target: target, wire: wire, workload: .get, distribution: try keyDistribution(), keys: 1,
-      prefix: try checkedPrefix(), valueBytes: 0, connections: 1, pipeline: 1, rate: nil, records: nil,
-      duration: duration, warmup: try nanoseconds(warmup, "warmup"), fills: fill, seed: seed, serverPIDs: pids,
-      backend: try ReactorProbe.choose(io).backend)
+    var plan = LoadPlan(target: target, wire: wire, backend: try ReactorProbe.choose(io).backend)
+    plan.duration = try nanoseconds(duration ?? (records == nil && servers == nil ? "10s" : "365d"), "duration")
+    plan.serverPIDs = try optionals(serverPID, "server-pid", 1...(1 << 30)).compactMap { $0 }
+    plan.distribution = try keyDistribution()
+    plan.prefix = try checkedPrefix()
+    plan.warmup = try nanoseconds(warmup, "warmup")
+    plan.fills = fill
+    plan.seed = seed
     plan.maker = client
     plan.slides = sliding || servers != nil
     plan.countsOnce = countsOnce

@@ -25,7 +25,7 @@ struct LoadRandom {
 }
 
 /// How often the keys of a key space are asked for.
-enum KeyDistribution: Equatable, Sendable {
+package enum KeyDistribution: Equatable, Sendable {
   /// All alike.
   case uniform
   /// One after another, from the first, and again.

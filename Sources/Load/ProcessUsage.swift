@@ -1,4 +1,5 @@
 import Glibc
+import Reactor
 
 /// What other processes of this machine used.
 enum ProcessUsage {

@@ -3,12 +3,18 @@ import Wire
 
 /// What `kvd bench --servers` prints for one permutation: how long it took until the servers were ready, the
 /// connections open, and all records handed to the kernel, acknowledged, and replied to.
-struct RecordsReport {
+package struct RecordsReport {
   let servers: Int
   let stable: UInt64
   let plan: LoadPlan
   /// In the order in which they ran; each with the nanoseconds that connecting took.
-  var runs: [(answer: AnswerLevel, connected: UInt64, result: LoadResult)] = []
+  package var runs: [(answer: AnswerLevel, connected: UInt64, result: LoadResult)] = []
+
+  package init(servers: Int, stable: UInt64, plan: LoadPlan) {
+    self.servers = servers
+    self.stable = stable
+    self.plan = plan
+  }
 
   static func name(of answer: AnswerLevel) -> String {
     switch answer {
@@ -23,7 +29,7 @@ struct RecordsReport {
   private var connected: UInt64 { runs.map(\.connected).max() ?? 0 }
 
   /// A few lines for people.
-  var text: String {
+  package var text: String {
     let batch = plan.wire == .binary ? ", \(plan.batch) a frame" : ""
     var lines = [
       "\(grouped(Double(plan.records ?? 0))) records, \(servers) servers, \(plan.connections) clients, "
@@ -47,7 +53,7 @@ struct RecordsReport {
   }
 
   /// One line of JSON; times in nanoseconds.
-  var json: String {
+  package var json: String {
     var object = JSONLine()
     object.add("records", UInt64(plan.records ?? 0))
     object.add("servers", UInt64(servers))

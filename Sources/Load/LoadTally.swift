@@ -55,7 +55,7 @@ struct LoadTally {
 }
 
 /// What a phase came to.
-struct LoadResult {
+package struct LoadResult {
   var tally: LoadTally
   /// Nanoseconds from the first request to the last reply.
   var elapsed: UInt64

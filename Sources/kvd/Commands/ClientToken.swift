@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import Reactor
 
 /// Where the small clients find the token that they send: not on the command line, which everybody on the machine sees.
 struct TokenFlags: ParsableArguments {

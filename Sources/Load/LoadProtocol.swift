@@ -3,7 +3,7 @@ import KVClientCore
 import Wire
 
 /// The protocols that `kvd bench` speaks.
-enum LoadProtocol: String, CaseIterable, Sendable {
+package enum LoadProtocol: String, CaseIterable, Sendable {
   /// HTTP/1.1 (RFC 9112): GET and PUT on `/key`, kept alive and pipelined.
   case http
   /// RESP (https://redis.io/docs/latest/develop/reference/protocol-spec/): GET and SET.

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import Load
 import Reactor
 import Wire
 

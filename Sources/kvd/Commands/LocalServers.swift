@@ -1,4 +1,5 @@
 import Glibc
+import Load
 import Reactor
 
 /// Nodes that `kvd bench --servers` starts on this machine, of this very program, and ends with itself.

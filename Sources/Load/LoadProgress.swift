@@ -1,4 +1,5 @@
 import Glibc
+import Reactor
 
 /// The line that says how a phase is going, once a second, on standard error if that is a terminal.
 struct LoadProgress {

@@ -1,9 +1,14 @@
 import Histogram
 
 /// A run and what it came to, as text and as JSON.
-struct LoadReport {
+package struct LoadReport {
   let plan: LoadPlan
   let result: LoadResult
+
+  package init(plan: LoadPlan, result: LoadResult) {
+    self.plan = plan
+    self.result = result
+  }
 
   private var seconds: Double { Double(result.elapsed) / 1e9 }
   private var rate: Double { Double(result.tally.completed) / seconds }
@@ -21,7 +26,7 @@ struct LoadReport {
   // MARK: Text
 
   /// A few lines for people; times are in microseconds.
-  var text: String {
+  package var text: String {
     let tally = result.tally
     var lines = [plan.title]
     lines.append(
@@ -68,11 +73,11 @@ struct LoadReport {
   private func megabytes(_ bytes: UInt64) -> String { decimal(Double(bytes) / 1e6 / seconds, places: 1) }
 
   /// The head of `row`s.
-  static let tableHead = LoadReport.row(
+  package static let tableHead = LoadReport.row(
     ["workload", "value", "keys", "conns", "pipe", "rate", "requests/s", "per CPU-s", "p50 us", "p99 us", "p99.9 us"])
 
   /// One line of a table of several runs.
-  var row: String {
+  package var row: String {
     let latencies = result.tally.latencies
     return LoadReport.row([
       plan.workload.name, "\(plan.valueBytes)", "\(plan.keys)", "\(plan.connections)", "\(plan.pipeline)",
@@ -92,7 +97,7 @@ struct LoadReport {
   // MARK: JSON
 
   /// One line of JSON; latencies are in nanoseconds.
-  var json: String {
+  package var json: String {
     let tally = result.tally
     var object = JSONLine()
     object.add("protocol", plan.wire.rawValue)

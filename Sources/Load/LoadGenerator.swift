@@ -4,8 +4,10 @@ import Reactor
 import Wire
 
 /// Why a run ended early, in a sentence.
-struct LoadFailure: Error, CustomStringConvertible {
-  let description: String
+package struct LoadFailure: Error, CustomStringConvertible {
+  package let description: String
+
+  package init(description: String) { self.description = description }
 }
 
 /// Sends the requests of a plan over its connections and measures the replies, from one thread on one loop.
@@ -21,7 +23,7 @@ struct LoadFailure: Error, CustomStringConvertible {
 ///
 /// What the binary protocol does differently is in `LoadGenerator+Frames.swift`, which keys are asked for in
 /// `LoadGenerator+Keys.swift`.
-struct LoadGenerator: ~Copyable {
+package struct LoadGenerator: ~Copyable {
   /// Bytes that one send of copied requests may have.
   private static let bufferBytes = 64 << 10
   /// Room in a send buffer besides requests: the head of each frame, and greetings.
@@ -56,7 +58,7 @@ struct LoadGenerator: ~Copyable {
   var outstanding = 0
   var failure: LoadFailure?
   /// A signal asked for the end.
-  private(set) var isInterrupted = false
+  package private(set) var isInterrupted = false
 
   // The phase under way.
   var tally = LoadTally()
@@ -74,7 +76,7 @@ struct LoadGenerator: ~Copyable {
   private var nextClient = 0
 
   /// - Throws: `ReactorError` if memory or descriptors are short.
-  init(_ plan: LoadPlan, _ signals: borrowing SignalSource) throws(ReactorError) {
+  package init(_ plan: LoadPlan, _ signals: borrowing SignalSource) throws(ReactorError) {
     self.plan = plan
     var options = LoopOptions(backend: plan.backend)
     options.connections = plan.connections + 8
@@ -124,7 +126,7 @@ struct LoadGenerator: ~Copyable {
   // MARK: Phases
 
   /// Opens every connection.
-  mutating func connect() throws {
+  package mutating func connect() throws {
     for index in 0..<plan.connections { try open(index) }
     let deadline = Clock.monotonic() + LoadGenerator.patience
     while connected < plan.connections {
@@ -139,7 +141,7 @@ struct LoadGenerator: ~Copyable {
   }
 
   /// Writes every key once.
-  mutating func fill() throws {
+  package mutating func fill() throws {
     nextFill = 0
     interval = 0
     // Whatever the run will ask for: a key that wasn't written must be known.
@@ -157,7 +159,7 @@ struct LoadGenerator: ~Copyable {
   }
 
   /// The load, without counting.
-  mutating func warmUp() throws {
+  package mutating func warmUp() throws {
     pace()
     let result = try run("warm-up", count: .max, duration: plan.warmup, depth: plan.pipeline)
     if result.tally.unanswered > 0 && !isInterrupted {
@@ -166,7 +168,7 @@ struct LoadGenerator: ~Copyable {
   }
 
   /// The load that counts.
-  mutating func measure() throws -> LoadResult {
+  package mutating func measure() throws -> LoadResult {
     pace()
     return try run("", count: plan.records ?? .max, duration: plan.duration, depth: plan.pipeline)
   }

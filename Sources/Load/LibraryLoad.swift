@@ -7,7 +7,7 @@ import Wire
 
 /// Makes the load of a plan as Swift programs would: with the client library, in tasks of which each does one operation
 /// after another.
-final class LibraryLoad: Sendable {
+package final class LibraryLoad: Sendable {
   private let plan: LoadPlan
   private let value: [UInt8]
   /// The first keys, made before the load begins: programs have theirs at hand.
@@ -21,7 +21,7 @@ final class LibraryLoad: Sendable {
   /// When the last may begin, monotonic nanoseconds.
   private let end = Atomic<UInt64>(0)
 
-  init(_ plan: LoadPlan) {
+  package init(_ plan: LoadPlan) {
     self.plan = plan
     value = RequestEncoder.value(plan.valueBytes)
     keys = (0..<min(plan.keys, Self.maximumKeys)).map { RequestEncoder.key(UInt64($0), prefix: plan.prefix) }
@@ -32,7 +32,7 @@ final class LibraryLoad: Sendable {
   /// Connects, writes every key if the plan says so, and measures.
   ///
   /// - Throws: `KVError` if no node answers, `LoadFailure` if a key can't be written.
-  func measure() throws -> LoadResult {
+  package func measure() throws -> LoadResult {
     let outcome = Mutex<Result<LoadResult, any Error>?>(nil)
     let isDone = DispatchSemaphore(value: 0)
     Task {
