@@ -78,7 +78,7 @@ struct CoreDepartureTests {
     remove(1, of: cluster, successor: 2)
     cluster.settle()
     #expect(client.takeAnswers().isEmpty && large.takeAnswers().isEmpty)
-    #expect(cluster.nodes[0].cores[0].linkCount(isUp: true) == 1, "the link counts as a member's")
+    #expect(cluster.nodes[0].cores[0].links.count(isUp: true) == 1, "the link counts as a member's")
     cluster.hold(0, 1, false)
     cluster.settle()
     #expect(client.takeAnswers().map(\.status) == [201])

@@ -148,7 +148,7 @@ struct CoreOverloadTests {
     cluster.advance(100)
     let log = (0..<100).map { "log\($0)" }.first { name in
       let partition = Array(name.utf8).withUnsafeBytes { KeyRef.log($0).partition }
-      return cluster.nodes[0].cores[0].links.routes.table[Int(partition.rawValue)].owner == Routes.own
+      return cluster.nodes[0].cores[0].cluster.routes.table[Int(partition.rawValue)].owner == Routes.own
     }!
     cluster.hold(0, 1)
     cluster.hold(0, 2)

@@ -84,7 +84,7 @@ struct CoreSharingTests {
       $0.frameLimit = limit
     }
     cluster.advance(100)
-    #expect(cluster.nodes[1].cores[0].linkCount(isUp: true) == (limit < 4096 ? 0 : 1))
+    #expect(cluster.nodes[1].cores[0].links.count(isUp: true) == (limit < 4096 ? 0 : 1))
     stranger.client.end()
     cluster.checkAtRest()
   }

@@ -24,19 +24,20 @@ let permittedImports: [String: Set<String>] = [
   ],
 ]
 
-/// The folders of the engine, in their order: types of one use only those of folders before it. `Core` is the
-/// vocabulary of all. What connects the folders, the steps of a turn, is in extensions of `Core`, in files named
-/// `Core+…`.
-let engineFolders = [
-  "Core", "Access", "Store", "Topology", "Cluster", "Replication", "Operations", "Connections", "HTTP", "Frames",
-  "Resources",
+/// The folders of the engine, in their order, with the members of `Core` that hold their state. A file names only types
+/// and state of its own folder and of those before it.
+let engineFolders: [(name: String, state: [String])] = [
+  ("Basics", []), ("Access", []), ("Store", ["store"]), ("Topology", []), ("Cluster", ["cluster"]),
+  ("Replication", ["replication"]), ("Connections", ["connections"]), ("Operations", ["operations"]),
+  ("HTTP", ["requests"]), ("Frames", ["frames", "links"]), ("Resources", ["resources"]), ("Core", []),
 ]
 
-/// The folder of the engine that a path belongs to; nil for what connects folders.
+/// The first folder on the path of requests. From here on, folders may extend `Core` with steps of a turn.
+let firstFolderWithSteps = engineFolders.firstIndex { $0.name == "Connections" }!
+
+/// The place of the engine's folder that a path belongs to; nil if it has none.
 func engineFolder(of path: String) -> Int? {
-  let parts = path.split(separator: "/")
-  guard parts.count > 3, parts.starts(with: ["Sources", "Engine"]), !parts.last!.hasPrefix("Core+") else { return nil }
-  return engineFolders.firstIndex(of: String(parts[2]))
+  engineFolders.firstIndex { path.hasPrefix("Sources/Engine/\($0.name)/") }
 }
 
 /// The types that a source declares at its top level, or inside others.
@@ -53,24 +54,34 @@ func declaredTypes(in text: String, nested: Bool) -> Set<String> {
   return found
 }
 
-/// Types of the engine that use one of a folder behind theirs. Names that also stand for nested types say nothing.
+/// Files of the engine that use a folder behind theirs. Names that also stand for nested types say nothing.
 func folderFindings(_ sources: [(path: String, text: String)]) -> [Finding] {
+  let sources = sources.filter { $0.path.hasPrefix("Sources/Engine/") }
   var folders: [String: Int] = [:]
   var nested: Set<String> = []
   for (path, text) in sources {
     nested.formUnion(declaredTypes(in: text, nested: true))
     for name in declaredTypes(in: text, nested: false) { folders[name] = engineFolder(of: path) }
   }
+  for name in nested { folders[name] = nil }
+  folders["Core"] = firstFolderWithSteps
+  return sources.flatMap { folderFindings($0.path, codeOnly($0.text), types: folders) }
+}
+
+private func folderFindings(_ path: String, _ code: String, types: [String: Int]) -> [Finding] {
+  guard let own = engineFolder(of: path) else { return [Finding(path, "its folder isn't among engineFolders")] }
+  let extendsCore = code.contains("extension Core {")
   var findings: [Finding] = []
-  for (path, text) in sources {
-    guard let own = engineFolder(of: path), own > 0 else { continue }
-    for (index, line) in codeOnly(text).textLines.enumerated() {
-      for word in line.split(whereSeparator: { !$0.isLetter && !$0.isNumber && $0 != "_" }) {
-        let name = String(word)
-        guard let folder = folders[name], folder > own, !nested.contains(name) else { continue }
-        findings.append(
-          Finding(path, index + 1, "\(engineFolders[own]) may not use \(name) of \(engineFolders[folder])"))
+  for (index, line) in code.textLines.enumerated() {
+    for chain in line.split(whereSeparator: { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "." }) {
+      let names = chain.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
+      var later = names.filter { types[$0] ?? 0 > own }
+      if extendsCore, let member = names.dropLast().first(where: { $0 != "self" && $0 != "core" }),
+        engineFolders[(own + 1)...].contains(where: { $0.state.contains(member) })
+      {
+        later.append(member)
       }
+      findings += later.map { Finding(path, index + 1, "\(engineFolders[own].name) may not use \($0)") }
     }
   }
   return findings

@@ -26,13 +26,21 @@ import Testing
     #expect(layerFindings("Sources/Engine/HTTP/A.swift", "import Reactor\n").count == 1)
   }
 
-  @Test("a type of a folder behind is found, but not where folders are connected")
+  @Test("a type of a folder behind is found, whatever the file is called")
   func plantedFolder() {
     let operation = (path: "Sources/Engine/Operations/Operation.swift", text: "struct Operation {}\n")
     let text = "struct Store {\n  // Operation\n  var last: Operation?\n}\n"
     #expect(folderFindings([operation, ("Sources/Engine/Store/Store.swift", text)]).map(\.line) == [3])
-    #expect(folderFindings([operation, ("Sources/Engine/Store/Core+Store.swift", text)]) == [])
+    #expect(folderFindings([operation, ("Sources/Engine/Store/Core+Store.swift", text)]).map(\.line) == [3])
     #expect(folderFindings([operation, ("Sources/Engine/Frames/Link.swift", text)]) == [])
+  }
+
+  @Test(
+    "state of a folder behind is found, the core below the path of requests, and a folder without a place",
+    arguments: [("Frames", 0), ("HTTP", 1), ("Store", 2), ("Misc", 1)])
+  func plantedState(folder: String, count: Int) {
+    let text = "extension Core {\n  var count: Int { links.all.count + limits.links.count }\n}\n"
+    #expect(folderFindings([("Sources/Engine/\(folder)/Core+A.swift", text)]).count == count)
   }
 
   @Test("a target that states no place is found")

@@ -19,8 +19,10 @@ enum ClusterGate: UInt8 {
 struct ClusterState: ~Copyable {
   /// nil in a core that was made without a cluster, which may do everything.
   var view: ClusterView?
-  /// `Core.permits(.exactFingerprints)`, which each write with an idempotency key asks.
+  /// `permits(.exactFingerprints)`, which each write with an idempotency key asks.
   var hasExactFingerprints = true
+  /// Where the operations of each partition go.
+  var routes = Routes()
   var gate = ClusterGate.open
   /// Since when requests wait for the gate, and until when (monotonic nanoseconds); `.max` when none does.
   var patience = UInt64.max
@@ -73,5 +75,21 @@ struct ClusterState: ~Copyable {
   deinit {
     owned.deallocate()
     none.deallocate()
+  }
+
+  /// Whether a write of this partition may happen here now.
+  @inline(__always) func mayWrite(_ partition: PartitionID) -> Bool { writable[Int(partition.rawValue)] != 0 }
+
+  /// Whether all nodes of the cluster understand this. What needs it is refused with `Problem.needs` where they don't.
+  @inline(__always)
+  func permits(_ feature: Feature) -> Bool {
+    guard let view else { return true }
+    return view.topology?.permits(feature) ?? false
+  }
+
+  /// Whether a partition has no owner and waits for nodes that are down.
+  func isStalled(_ partition: PartitionID) -> Bool {
+    guard hasLease, let topology = view?.topology else { return false }
+    return topology.isStalled(topology.partitions[Int(partition.rawValue)])
   }
 }

@@ -170,3 +170,12 @@ struct BodyState {
   /// Monotonic nanoseconds when the head came.
   var started: UInt64
 }
+
+/// How many bytes a body may have.
+struct BodyLimit {
+  var bytes: Int
+  /// What the limit is called where it can be changed; empty where it can't.
+  var name: StaticString
+  /// What to do instead, behind a space; empty if there is nothing.
+  var advice: StaticString = ""
+}

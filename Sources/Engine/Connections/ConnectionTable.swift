@@ -81,4 +81,69 @@ struct ConnectionTable: ~Copyable {
     let connection = slots + Int(id.index)
     return connection.pointee.id == id && connection.pointee.state != .free ? connection : nil
   }
+
+  // MARK: What is due when the turn ends, or later
+
+  /// The connection has something to flush when the turn ends.
+  @inline(__always)
+  mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) {
+    if !connection.pointee.isDirty {
+      connection.pointee.isDirty = true
+      dirty.append(connection.pointee.id.index)
+    }
+  }
+
+  /// Room for `count` bytes of an answer at the end of the output; `count` must fit a chunk.
+  @inline(__always)
+  mutating func reserve(_ connection: UnsafeMutablePointer<Connection>, _ count: Int) -> UnsafeMutablePointer<Chunk> {
+    if let last = connection.pointee.output.last, !last.pointee.isGap, last.pointee.tail == nil, last.room >= count {
+      return last
+    }
+    let chunk = chunks.take()
+    connection.pointee.output.append(chunk)
+    return chunk
+  }
+
+  /// Notes `count` bytes written behind the chunk's bytes.
+  @inline(__always)
+  mutating func advance(
+    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int
+  ) {
+    chunk.pointee.count &+= Int32(truncatingIfNeeded: count)
+    connection.pointee.output.unsent &+= count
+    markDirty(connection)
+  }
+
+  /// Answers that were made one by one (behind gaps) leave in one send where they fit one page.
+  @inline(__always)
+  mutating func mergeChunks(
+    _ connection: UnsafeMutablePointer<Connection>, _ first: UnsafeMutablePointer<Chunk>
+  ) {
+    while first.pointee.tail == nil, let next = first.pointee.next, !next.pointee.isGap,
+      first.room >= Int(next.pointee.count)
+    {
+      (first.bytes + Int(first.pointee.count)).copyMemory(from: next.bytes, byteCount: Int(next.pointee.count))
+      first.pointee.count &+= next.pointee.count
+      first.pointee.tail = next.pointee.tail
+      first.pointee.tailCount = next.pointee.tailCount
+      first.pointee.pin = next.pointee.pin
+      first.pointee.frame = next.pointee.frame
+      first.pointee.next = next.pointee.next
+      if connection.pointee.output.last == next { connection.pointee.output.last = first }
+      chunks.give(next)
+    }
+  }
+
+  /// Makes sure that connections are looked at no later than this (monotonic milliseconds).
+  @inline(__always)
+  mutating func schedule(_ time: UInt64) {
+    if time < nextSweep { nextSweep = time }
+  }
+
+  /// Notes a connection that is in the middle of a body.
+  mutating func askForLoan(_ connection: UnsafeMutablePointer<Connection>) {
+    if connection.pointee.isBorrower { return }
+    connection.pointee.isBorrower = true
+    borrowers.append(connection.pointee.id.index)
+  }
 }

@@ -8,13 +8,6 @@ extension Core {
   /// Bytes of a value from which lending begins: fewer come with those that are on their way.
   private static var lendingMinimum: Int { 64 << 10 }
 
-  /// Notes a connection that is in the middle of a body.
-  mutating func askForLoan(_ connection: UnsafeMutablePointer<Connection>) {
-    if connection.pointee.isBorrower { return }
-    connection.pointee.isBorrower = true
-    connections.borrowers.append(connection.pointee.id.index)
-  }
-
   /// Lends each borrower what the value it receives still lacks.
   mutating func lendToBorrowers() {
     for index in connections.borrowers {

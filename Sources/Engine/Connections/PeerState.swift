@@ -142,3 +142,17 @@ struct LongValue {
   /// Monotonic nanoseconds when the frame came.
   var started: UInt64
 }
+
+/// A record that is being received: its frame is there, its value follows and goes where it will stay.
+struct LongRecord {
+  /// The frame, copied; its only section has the record but for the value.
+  let frame: UnsafeMutableRawPointer
+  let slot: MemberSlot
+  /// Where the value goes; nil to let it go by.
+  var staged: StagedValue?
+  var remaining: Int
+  /// Bytes that are counted in `ReplicationState.longRecordBytes`.
+  var counted = 0
+
+  var section: SectionView { SectionView(checked: frame + FrameLayout.headCount) }
+}

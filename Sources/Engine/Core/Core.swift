@@ -13,8 +13,8 @@ package struct Core: ~Copyable {
   package var effects = EffectBuffer()
   /// Messages for the other cores.
   var outboxes: [Outbox]
-  /// The time, and memory for as long as the turn lasts.
-  var turn = Turn()
+  /// Time, chance, and memory for as long as the turn lasts.
+  var turn: Turn
   var store: Store
   /// What this core knows of the cluster.
   var cluster: ClusterState
@@ -28,7 +28,7 @@ package struct Core: ~Copyable {
   /// The same of the binary protocol.
   var frames: FrameBatch
   /// Connections to other nodes.
-  var links: LinkTable
+  var links = LinkTable()
   /// What resources other than keys keep between turns.
   var resources = ResourceState()
   var metrics = Metrics()
@@ -50,7 +50,7 @@ package struct Core: ~Copyable {
     outboxes = (0..<configuration.count).map { _ in Outbox() }
     frames = FrameBatch(frame: configuration.limits.frame)
     cluster = ClusterState(node: UniqueID(high: configuration.nodeID.0, low: configuration.nodeID.1))
-    links = LinkTable(Chance(seed: configuration.nodeID.0 &+ UInt64(configuration.index)))
+    turn = Turn(Chance(seed: configuration.nodeID.0 &+ UInt64(configuration.index)))
   }
 
   deinit {
@@ -148,6 +148,13 @@ package struct Core: ~Copyable {
     flushDirty()
     if !connections.borrowers.isEmpty { lendToBorrowers() }
     balanceMemory()
+  }
+
+  /// Answers the requests that were gathered, in their order.
+  @inline(__always)
+  mutating func runBatch() {
+    if requests.count > 0 { runFullBatch() }
+    if frames.isBusy { runFrameBatch() }
   }
 
   /// Whether the turn answered requests, so that their latency wants the time at its end.

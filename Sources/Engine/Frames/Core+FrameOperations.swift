@@ -35,11 +35,12 @@ extension Core {
     peer.pointee.resumeOffset = 0
     peer.pointee.lastID = id
     peer.pointee.operations &+= UInt64(operations)
-    if isShuttingDown { markDirty(connection) }  // so that it is told, though there may be no answer: see `leave`
+    // So that it is told, though there may be no answer: see `leave`.
+    if isShuttingDown { connections.markDirty(connection) }
     guard peer.pointee.hasAck else { return }
     peer.pointee.hasAck = false
     peer.pointee.wantedAck = id
-    scheduleAck(connection, peer)
+    frames.scheduleAck(connection, peer)
   }
 
   /// Puts an operation into the batch.
@@ -63,7 +64,7 @@ extension Core {
     do {
       try prepare(
         view, record, valueCount: record.length &- record.valueStart, keepsKey: frame.isForwarded, into: operation)
-      try check(operation.pointee.kind, record.map, connection, peer, key: record.key)
+      try connections.access.check(operation.pointee.kind, record.map, connection, peer, key: record.key)
       operation.pointee.isRelayed = frame.isForwarded
       if frame.isForwarded { operation.pointee.source = slot(of: peer) }
       if operation.pointee.key.isCached { try admitCached(view, frame, peer, operation) }
@@ -217,7 +218,7 @@ extension Core {
     if let tags = view.match { operation.pointee.options.ifMatch = tags }
     if let tags = view.noneMatch { operation.pointee.options.ifNoneMatch = tags }
     if let pointer = view.pointer {
-      guard operation.pointee.kind != .increment || permits(.bounds) else { throw .needs(.bounds) }
+      guard operation.pointee.kind != .increment || cluster.permits(.bounds) else { throw .needs(.bounds) }
       operation.pointee.options.pointer = pointer
     }
     if let concern = view.concern {
@@ -231,7 +232,7 @@ extension Core {
       operation.pointee.options.readLevel = .committed
     }
     if let bounds = view.bounds {
-      guard permits(.bounds) else { throw .needs(.bounds) }
+      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
       if let problem = bounds.problem(for: operation.pointee.kind) { throw problem }
       operation.pointee.options.bounds = bounds
     }
@@ -337,7 +338,7 @@ extension Core {
       return
     }
     if replication.isUsed { return putReplicated(operation, entry, hint: hint) }
-    guard mayWrite(partition) else { return run(operation, entry) }
+    guard cluster.mayWrite(partition) else { return run(operation, entry) }
     do {
       let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
       let stored = try putPlainly(operation, expiry: expiry, hint: hint)
@@ -473,7 +474,7 @@ extension Core {
       log(element.kind, nil, outcome, request.id, Int(element.index), connection)
     }
     connection.pointee.output.gaps -= 1
-    if peer.pointee.pending.finish(target.frame) { scheduleAck(connection, peer) }
+    if peer.pointee.pending.finish(target.frame) { frames.scheduleAck(connection, peer) }
     if connection.pointee.output.gaps == 0 {
       sealReply()
       if connection.pointee.state == .open { writeFarewell(connection, peer) }

@@ -27,7 +27,7 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int
   ) {
     metrics.count(.framesSent)
-    advance(connection, chunk, count)
+    connections.advance(connection, chunk, count)
   }
 
   // MARK: REPLY
@@ -152,7 +152,7 @@ extension Core {
     if let last = connection.pointee.output.last, last.pointee.tail != nil || last.room < count {
       return startInPage(connection, last, count)
     }
-    let chunk = reserve(connection, count)
+    let chunk = connections.reserve(connection, count)
     frames.replyChunk = chunk
     frames.replyBase = chunk.end
     frames.replyRoom = chunk.room
@@ -173,7 +173,7 @@ extension Core {
     } else if peer.pointee.pageChunk != last || last.pointee.tail != UnsafeRawPointer(peer.pointee.page)
       || PeerState.pageCount - last.pointee.tailCount < count
     {
-      frames.replyChunk = reserve(connection, count)
+      frames.replyChunk = connections.reserve(connection, count)
       frames.replyBase = frames.replyChunk!.end
       frames.replyRoom = frames.replyChunk!.room
       return
@@ -196,7 +196,7 @@ extension Core {
     metrics.count(.framesSent)
     chunk.pointee.tailCount &+= length
     connection.pointee.output.unsent &+= length
-    markDirty(connection)
+    connections.markDirty(connection)
   }
 
   /// A result that gets a frame of its own, since it doesn't fit a page or isn't copied.
@@ -243,9 +243,9 @@ extension Core {
     // The frame's end goes into the page in front of the value, since a send starts with bytes of a page.
     let head = min(count, Chunk.capacity)
     if count > head { send(frame, count - head, connection) }
-    let chunk = reserve(connection, head)
+    let chunk = connections.reserve(connection, head)
     chunk.end.copyMemory(from: frame + (count - head), byteCount: head)
-    advance(connection, chunk, head)
+    connections.advance(connection, chunk, head)
     let value = UnsafeRawBufferPointer(rebasing: body[valueStart...])
     var pin = result.pin
     if pin.kind != .segment && result.isInLog {
@@ -268,7 +268,7 @@ extension Core {
     let chunk = connections.chunks.take()
     connection.pointee.output.append(chunk)
     chunk.end.copyMemory(from: block, byteCount: 8)
-    advance(connection, chunk, 8)
+    connections.advance(connection, chunk, 8)
     let rest = UnsafeMutableRawPointer.allocate(byteCount: count - 8, alignment: 16)
     rest.copyMemory(from: block + 8, byteCount: count - 8)
     attachTail(connection, chunk, UnsafeRawBufferPointer(start: rest, count: count - 8), .heap)
@@ -287,16 +287,6 @@ extension Core {
   }
 
   // MARK: ACK
-
-  /// An ACK may be due when the turn ends.
-  @inline(__always)
-  mutating func scheduleAck(
-    _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
-  ) {
-    guard !peer.pointee.isAckDue, peer.pointee.wantedAck > peer.pointee.sentAck else { return }
-    peer.pointee.isAckDue = true
-    frames.ackDue.append(connection.pointee.id.index)
-  }
 
   /// Writes the ACKs of this turn, at most one per connection.
   mutating func writeAcks() {
@@ -318,7 +308,7 @@ extension Core {
     guard peer.pointee.wantedAck > peer.pointee.sentAck, applied.id > peer.pointee.sentAck else { return }
     peer.pointee.sentAck = applied.id
     sealReply()
-    let chunk = reserve(connection, AckFrame.frameCount)
+    let chunk = connections.reserve(connection, AckFrame.frameCount)
     AckFrame.write(id: applied.id, operations: applied.operations, to: chunk.end, peer.pointee.outgoing)
     didWriteFrame(connection, chunk, AckFrame.frameCount)
   }

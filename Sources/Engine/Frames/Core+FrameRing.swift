@@ -30,7 +30,7 @@ extension Core {
   }
 
   /// A core without a cluster has everything, for ever.
-  private var ringVersion: UInt64 { max(links.routes.version, 1) }
+  private var ringVersion: UInt64 { max(cluster.routes.version, 1) }
 
   private mutating func ringOutcome(known: UInt64) -> Outcome {
     var page = RingPage(cluster: cluster.id, version: ringVersion)
@@ -41,20 +41,20 @@ extension Core {
   }
 
   private func fill(_ page: inout RingPage) {
-    guard !links.routes.entries.isEmpty else {
+    guard !cluster.routes.entries.isEmpty else {
       page.nodes = [RingPage.Node(id: cluster.node, address: .none, name: Array(configuration.name.utf8))]
       page.owners = [UInt16](repeating: 0, count: partitionCount)
       return
     }
-    var places = [UInt16](repeating: RingPage.nobody, count: links.routes.members.count)
-    for (slot, member) in links.routes.members.enumerated() {
+    var places = [UInt16](repeating: RingPage.nobody, count: cluster.routes.members.count)
+    for (slot, member) in cluster.routes.members.enumerated() {
       guard let member else { continue }
       places[slot] = UInt16(page.nodes.count)
       page.nodes.append(
         RingPage.Node(
-          id: member.id, address: member.peer, state: member.state.rawValue, name: Array(Core.label(member).utf8)))
+          id: member.id, address: member.peer, state: member.state.rawValue, name: Array(member.label.utf8)))
     }
-    page.owners = links.routes.entries.map { entry in
+    page.owners = cluster.routes.entries.map { entry in
       entry.isActive ? entry.owner.map { places[Int($0)] } ?? RingPage.nobody : RingPage.nobody
     }
   }

@@ -238,7 +238,7 @@ extension Core {
     case .ping:
       guard frame.length == FrameLayout.headCount else { return refuse(connection, .malformed) }
       runBatch()
-      let chunk = reserve(connection, FrameLayout.headCount)
+      let chunk = connections.reserve(connection, FrameLayout.headCount)
       FrameLayout.seal(
         chunk.end, length: FrameLayout.headCount, .pong, id: frame.id, peer.pointee.outgoing)
       didWriteFrame(connection, chunk, FrameLayout.headCount)
@@ -248,7 +248,7 @@ extension Core {
       guard CloseFrame.read(frame) != nil else { return refuse(connection, .malformed) }
       runBatch()
       connection.pointee.isLast = true
-      markDirty(connection)
+      connections.markDirty(connection)
     case .hello: refuse(connection, .noGreeting)
     case .request, .welcome, .reply, .ack, .proof, .replicate: refuse(connection, .unknownKind)
     }
@@ -282,7 +282,7 @@ extension Core {
     guard !isNode || (hello.nonce == nil ? keys.acceptsNone : keys.firstKey != nil) else {
       return refuse(connection, .unauthenticated)
     }
-    guard isNode || admit(frame, connection, peer) else { return refuse(connection, .noToken) }
+    guard isNode || connections.access.admit(frame, connection, peer) else { return refuse(connection, .noToken) }
     if isNode { peer.pointee.node = hello.sender }
     peer.pointee.session = hello.session
     peer.pointee.ownSession = newSession()
@@ -294,7 +294,7 @@ extension Core {
       version: version, role: .peer, cluster: cluster.id, sender: cluster.node, receiver: hello.sender,
       session: peer.pointee.ownSession,
       frameLimit: UInt32(limits.frame), valueLimit: UInt32(limits.value), keyLimit: UInt32(limits.key))
-    let chunk = reserve(connection, Greeting.keyedWelcomeCount)
+    let chunk = connections.reserve(connection, Greeting.keyedWelcomeCount)
     if hello.nonce != nil, let key = keys.firstKey {
       welcome.nonce = nonce(connection.pointee.id, key)
       var handshake = FrameHandshake(hello: frame.base)
@@ -355,7 +355,7 @@ extension Core {
     guard let reason = peer.pointee.farewell else { return }
     peer.pointee.farewell = nil
     writeAck(connection, peer)
-    let chunk = reserve(connection, CloseFrame.maximumCount)
+    let chunk = connections.reserve(connection, CloseFrame.maximumCount)
     let count = CloseFrame.write(reason, lastID: peer.pointee.lastID, to: chunk.end, peer.pointee.outgoing)
     didWriteFrame(connection, chunk, count)
   }

@@ -79,7 +79,7 @@ extension Core {
     let bindings = handshake.bindings(welcome, key)
     peer.pointee.incoming = bindings.back
     peer.pointee.outgoing = bindings.toNode
-    let chunk = reserve(connection, ProofFrame.frameCount)
+    let chunk = connections.reserve(connection, ProofFrame.frameCount)
     ProofFrame.write(handshake.code(.proof, key), to: chunk.end, bindings.toNode)
     didWriteFrame(connection, chunk, ProofFrame.frameCount)
     return true

@@ -37,7 +37,7 @@ extension Core {
       receiver: node,
       session: links[link].pointee.session,
       frameLimit: UInt32(limits.frame), valueLimit: UInt32(limits.value), keyLimit: UInt32(limits.key))
-    let chunk = reserve(connection, Greeting.keyedHelloCount)
+    let chunk = connections.reserve(connection, Greeting.keyedHelloCount)
     if let key = configuration.keys.first {
       hello.nonce = nonce(id, key)
       connection.pointee.peer!.pointee.handshake = hello.writeKeyedHello(to: chunk.end)
@@ -60,7 +60,7 @@ extension Core {
     let words = [
       cluster.node.high, cluster.node.low, UInt64(index), UInt64(id.index) << 32 | UInt64(id.generation), monotonic,
       wall,
-      frames.nonces, links.chance.next(),
+      frames.nonces, turn.chance.next(),
     ]
     let code = words.withUnsafeBytes { key.code($0) }
     return UniqueID(high: code.first, low: code.last)
@@ -134,33 +134,6 @@ extension Core {
 
   // MARK: Members
 
-  /// Makes a link to a member, to be dialed when this turn ends.
-  mutating func addLink(to member: Member) -> Int {
-    let free = links.all.firstIndex { !$0.pointee.isInUse }
-    let index = free ?? links.all.count
-    var fresh = Link(member.id, member.peer, index: index)
-    fresh.retryAt = monotonicMilliseconds
-    if free != nil {
-      links[index].pointee = fresh
-    } else {
-      let link = UnsafeMutablePointer<Link>.allocate(capacity: 1)
-      link.initialize(to: fresh)
-      links.all.append(link)
-    }
-    links.nextTick = 0
-    return index
-  }
-
-  /// The node is reached elsewhere than was known: a link that stands stays, another is dialed there at once.
-  mutating func readdress(_ link: UnsafeMutablePointer<Link>, _ address: PeerAddress) {
-    guard link.pointee.address != address else { return }
-    link.pointee.address = address
-    guard link.pointee.state == .waiting else { return }
-    link.pointee.failures = 0
-    link.pointee.retryAt = monotonicMilliseconds
-    links.nextTick = 0
-  }
-
   /// The node isn't a member any more. Nothing else is asked of it, but a node that leaves has perhaps executed what it
   /// was asked before: its answers may be on their way, behind the news.
   mutating func removeLink(_ index: Int) {
@@ -211,7 +184,7 @@ extension Core {
         let peer = connection.pointee.peer
       else { return }
       link.pointee.pinged = now
-      let chunk = reserve(connection, FrameLayout.headCount)
+      let chunk = connections.reserve(connection, FrameLayout.headCount)
       FrameLayout.seal(chunk.end, length: FrameLayout.headCount, .ping, id: now, peer.pointee.outgoing)
       didWriteFrame(connection, chunk, FrameLayout.headCount)
     }
@@ -230,16 +203,6 @@ extension Core {
   }
 
   // MARK: Showing
-
-  /// The state of this core's link to a node, in a word; nil for a node that has none.
-  func linkState(of node: NodeID) -> String? {
-    links.all.first { $0.pointee.isWanted && $0.pointee.node == node }.map { "\($0.pointee.state)" }
-  }
-
-  /// Links of this core that are up, or that should be.
-  func linkCount(isUp: Bool) -> Int {
-    links.all.count { $0.pointee.isWanted && ($0.pointee.state == .up) == isUp }
-  }
 
   // MARK: Losing
 
@@ -331,7 +294,7 @@ extension Core {
   /// other together don't dial together.
   private mutating func backoff(_ failures: Int) -> UInt64 {
     let most = min(UInt64(limits.linkRetry) << UInt64(min(failures, 20)), UInt64(limits.linkRetryMost))
-    return most / 2 + links.chance.below(most / 2 + 1)
+    return most / 2 + turn.chance.below(most / 2 + 1)
   }
 
   /// One that holds a frame doesn't any more.
@@ -370,5 +333,13 @@ extension Core {
   mutating func closeLinksAtEnd() {
     guard links.connectionCount > 0, connections.open == links.connectionCount else { return }
     for link in links.all where link.pointee.connection != nil { lose(link.pointee.index, .removed) }
+  }
+
+  /// What links need once per turn: time, and their frames.
+  mutating func turnLinks() {
+    sealReply()  // links' frames go behind it
+    if monotonicMilliseconds >= links.nextTick { tickLinks() }
+    pumpLinks()
+    if isShuttingDown { closeLinksAtEnd() }
   }
 }

@@ -20,7 +20,7 @@ extension Core {
       let view = OperationView(copy + FrameLayout.headCount)
       let operation = frames.operations  // the batch is empty, so its first slot is free to try the operation out
       try prepare(view, view.record, valueCount: 0, keepsKey: frame.isForwarded, into: operation)
-      try check(operation.pointee.kind, view.record.map, connection, peer, key: view.record.key)
+      try connections.access.check(operation.pointee.kind, view.record.map, connection, peer, key: view.record.key)
       if view.operation == .put {
         long.pointee.staged = try stage(view, operation, count)
       } else {
@@ -113,7 +113,7 @@ extension Core {
     do throws(Problem) {
       try prepare(view, view.record, valueCount: 0, keepsKey: isRelayed, into: operation)
       let connection = entry.connection
-      try check(
+      try connections.access.check(
         operation.pointee.kind, view.record.map, connection, connection.pointee.peer!, key: view.record.key)
       if let staged, staged.hash != operation.pointee.key.hash { throw .mapChanged }
       operation.pointee.isRelayed = isRelayed

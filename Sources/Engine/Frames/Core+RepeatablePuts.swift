@@ -78,7 +78,7 @@ extension Core {
     if replication.isUsed {
       return hasItsShare(entry.pointee.connection) ? nil : putReplicated(operation, hint: hint)
     }
-    guard mayWrite(operation.pointee.key.partition) else { return nil }
+    guard cluster.mayWrite(operation.pointee.key.partition) else { return nil }
     let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
     if expiry == 0 && operation.pointee.contentType.code == 0,
       let stored = store.replacePlainly(

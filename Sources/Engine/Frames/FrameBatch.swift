@@ -112,4 +112,14 @@ struct FrameBatch: ~Copyable {
 
   /// Whether there is something to run or to seal.
   @inline(__always) var isBusy: Bool { count > 0 || reply != nil }
+
+  /// An ACK may be due when the turn ends.
+  @inline(__always)
+  mutating func scheduleAck(
+    _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
+  ) {
+    guard !peer.pointee.isAckDue, peer.pointee.wantedAck > peer.pointee.sentAck else { return }
+    peer.pointee.isAckDue = true
+    ackDue.append(connection.pointee.id.index)
+  }
 }

@@ -1,18 +1,13 @@
+import Wire
+
 /// A core's links to other nodes.
 struct LinkTable: ~Copyable {
   /// By their numbers; a slot may be free.
   var all: [UnsafeMutablePointer<Link>] = []
-  /// Whether some partition has another owner than this node, and where each goes then.
-  var isRouted = false
-  var routes = Routes()
   /// Connections that are links, or are becoming some.
   var connectionCount = 0
   /// When to look at them, in monotonic milliseconds.
   var nextTick = UInt64.max
-  /// Draws the pauses between attempts.
-  var chance: Chance
-
-  init(_ chance: Chance) { self.chance = chance }
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
@@ -36,14 +31,42 @@ struct LinkTable: ~Copyable {
   }
 
   @inline(__always) subscript(_ index: Int) -> UnsafeMutablePointer<Link> { all[index] }
-}
 
-extension Core {
-  /// What links need once per turn: time, and their frames.
-  mutating func turnLinks() {
-    sealReply()  // links' frames go behind it
-    if monotonicMilliseconds >= links.nextTick { tickLinks() }
-    pumpLinks()
-    if isShuttingDown { closeLinksAtEnd() }
+  /// Makes a link to a member, to be dialed when this turn ends.
+  mutating func add(to member: Member, now: UInt64) -> Int {
+    let free = all.firstIndex { !$0.pointee.isInUse }
+    let index = free ?? all.count
+    var fresh = Link(member.id, member.peer, index: index)
+    fresh.retryAt = now
+    if free != nil {
+      all[index].pointee = fresh
+    } else {
+      let link = UnsafeMutablePointer<Link>.allocate(capacity: 1)
+      link.initialize(to: fresh)
+      all.append(link)
+    }
+    nextTick = 0
+    return index
+  }
+
+  /// The node is reached elsewhere than was known: a link that stands stays, another is dialed there at once.
+  mutating func readdress(_ index: Int, _ address: PeerAddress, now: UInt64) {
+    let link = all[index]
+    guard link.pointee.address != address else { return }
+    link.pointee.address = address
+    guard link.pointee.state == .waiting else { return }
+    link.pointee.failures = 0
+    link.pointee.retryAt = now
+    nextTick = 0
+  }
+
+  /// The state of this core's link to a node, in a word; nil for a node that has none.
+  func state(of node: NodeID) -> String? {
+    all.first { $0.pointee.isWanted && $0.pointee.node == node }.map { "\($0.pointee.state)" }
+  }
+
+  /// Links of this core that are up, or that should be.
+  func count(isUp: Bool) -> Int {
+    all.count { $0.pointee.isWanted && ($0.pointee.state == .up) == isUp }
   }
 }

@@ -8,7 +8,7 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ request: UnsafePointer<BatchEntry>, _ outcome: Outcome,
     pin: Pin = .none
   ) {
-    let chunk = reserve(connection, room(for: outcome, connection.pointee.isShared))
+    let chunk = connections.reserve(connection, room(for: outcome, connection.pointee.isShared))
     let style = AnswerStyle(
       isHead: request.pointee.isHead, keepAlive: request.pointee.keepAlive, isHTTP10: request.pointee.isHTTP10)
     write(connection, chunk, style, outcome, pin: pin)
@@ -169,7 +169,7 @@ extension Core {
     } else {
       letGo(pin, given)
     }
-    advance(connection, chunk, written)
+    connections.advance(connection, chunk, written)
   }
 
   /// Makes a large value the tail of a chunk.
@@ -229,21 +229,21 @@ extension Core {
       head.isShared = connection.pointee.isShared
       if status == .serviceUnavailable || status == .tooManyRequests { head.retryAfter = 1 }
       let needed = ResponseHead.maximumCount + ResponseHead.sharedCount + bodyCount
-      let target = chunk.room >= needed ? chunk : reserve(connection, needed)
+      let target = chunk.room >= needed ? chunk : connections.reserve(connection, needed)
       let start = target.bytes + Int(target.pointee.count)
       var written = head.write(into: start, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
       if !style.isHead {
         (start + written).copyMemory(from: room.baseAddress!, byteCount: bodyCount)
         written += bodyCount
       }
-      advance(connection, target, written)
+      connections.advance(connection, target, written)
     }
   }
 
   /// The outcome of a refusal; one without a fixed sentence has its sentence in `problemText`.
   mutating func refused(_ problem: Problem) -> Outcome {
     var outcome = Outcome(problem)
-    if problem.detail.utf8CodeUnitCount == 0 { outcome.value = turn.scratch.copy(resources.problemText) }
+    if problem.detail.utf8CodeUnitCount == 0 { outcome.value = turn.scratch.copy(turn.problemText) }
     return outcome
   }
 

@@ -1,14 +1,5 @@
 import Wire
 
-/// How many bytes a body may have.
-struct BodyLimit {
-  var bytes: Int
-  /// What the limit is called where it can be changed; empty where it can't.
-  var name: StaticString
-  /// What to do instead, behind a space; empty if there is nothing.
-  var advice: StaticString = ""
-}
-
 // Bodies that aren't all there when their head is.
 extension Core {
   /// Starts to receive a body: checks first what can be checked from the head alone, so that a client hears of a fault
@@ -158,9 +149,9 @@ extension Core {
 
   private mutating func writeContinue(_ connection: UnsafeMutablePointer<Connection>) {
     let line: StaticString = "HTTP/1.1 100 Continue\r\n\r\n"
-    let chunk = reserve(connection, line.utf8CodeUnitCount)
+    let chunk = connections.reserve(connection, line.utf8CodeUnitCount)
     (chunk.bytes + Int(chunk.pointee.count)).copyMemory(from: line.utf8Start, byteCount: line.utf8CodeUnitCount)
-    advance(connection, chunk, line.utf8CodeUnitCount)
+    connections.advance(connection, chunk, line.utf8CodeUnitCount)
   }
 
   // MARK: Planning
@@ -188,7 +179,7 @@ extension Core {
   /// The refusal of a body, which says how long it may be.
   mutating func tooLong(_ limit: BodyLimit) -> Problem {
     let name = limit.name.utf8CodeUnitCount > 0 ? " (\(limit.name))" : ""
-    resources.problemText = Array(
+    turn.problemText = Array(
       "The body has more than the \(limit.bytes) bytes that it may have\(name).\(limit.advice)".utf8)
     return Problem(413, "")
   }
@@ -197,7 +188,11 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) throws(Problem) -> BodyPlan {
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
-    if mustCheck(connection, head), let problem = refusal(connection, head, bytes, path) { throw problem }
+    if connections.access.mustCheck(connection, head),
+      let problem = connections.access.refusal(connection, head, bytes, path)
+    {
+      throw problem
+    }
     switch Resource.route(path) {
     case .key(let map, let key):
       let operation = requests.operations  // the batch is empty, so its first slot is free to try the request out

@@ -33,7 +33,7 @@ extension Core {
     }
     // The others have an answer of their own, or none that anybody could want.
     if head.pointee.wantsOld, operation.pointee.kind == .put || operation.pointee.kind == .delete {
-      guard permits(.bounds) else { throw .needs(.bounds) }
+      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
       var bounds = operation.pointee.options.bounds ?? FrameBounds()
       bounds.returnsOld = true
       operation.pointee.options.bounds = bounds
@@ -74,7 +74,7 @@ extension Core {
   /// The refusal of a query word, which names the word and those that are known.
   mutating func unknownWord(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
     let shown = String(decoding: name.prefix(64), as: UTF8.self)
-    resources.problemText = Array("The query word \"\(shown)\" is not known here. Known: \(known).".utf8)
+    turn.problemText = Array("The query word \"\(shown)\" is not known here. Known: \(known).".utf8)
     return Problem(400, "")
   }
 
@@ -123,7 +123,7 @@ extension Core {
       }
     } else if name.equals("touch") {
       guard operation.pointee.kind == .get else { throw Problem(400, "touch goes with GET; use op=touch&ttl=30m.") }
-      guard permits(.bounds) else { throw .needs(.bounds) }
+      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard let milliseconds = Text.parseDuration(value), milliseconds > 0 else { throw .badTimeToLive }
       operation.pointee.kind = .touch
       operation.pointee.options.timeToLive = milliseconds
@@ -135,7 +135,7 @@ extension Core {
     } else if name.equals("min") || name.equals("max") || name.equals("renew") {
       try read(bound: name, value, operation)
     } else if name.equals("wait") {
-      guard permits(.messages) else { throw .needs(.messages) }
+      guard cluster.permits(.messages) else { throw .needs(.messages) }
       // What is new is known at once where the key is owned.
       operation.pointee.options.timeout = try Core.readWait(value)
       operation.pointee.options.range = FrameRange()
@@ -149,7 +149,7 @@ extension Core {
   private func read(
     bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>
   ) throws(Problem) {
-    guard permits(.bounds) else { throw .needs(.bounds) }
+    guard cluster.permits(.bounds) else { throw .needs(.bounds) }
     var bounds = operation.pointee.options.bounds ?? FrameBounds()
     if name.equals("renew") {
       guard value.equals("true") || value.equals("false") else { throw .badRenewal }
@@ -209,7 +209,7 @@ extension Core {
     if words.isSend { return try settleSend(words, operation) }
     if words.answer != nil { throw Problem(400, "answer goes with send.") }
     if words.hasPointer && words.isIncrement {
-      guard permits(.bounds) else { throw .needs(.bounds) }
+      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard operation.pointee.kind == .put else { throw Problem(400, "op goes with POST.") }
       operation.pointee.kind = .increment
     } else if words.hasPointer {
@@ -227,7 +227,7 @@ extension Core {
       operation.pointee.kind = words.isIncrement ? .increment : words.isAppend ? .append : .touch
     }
     if words.isTouch {
-      guard permits(.bounds) else { throw .needs(.bounds) }
+      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard words.hasTimeToLive else { throw .touchNeedsTime }
     }
     if words.hasDelta && !words.isIncrement { throw Problem(400, "by goes with op=incr.") }
@@ -241,7 +241,7 @@ extension Core {
 
   /// The same of a request that a worker is to serve.
   private func settleSend(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>) throws(Problem) {
-    guard permits(.handlers) else { throw .needs(.handlers) }
+    guard cluster.permits(.handlers) else { throw .needs(.handlers) }
     let options = operation.pointee.options
     guard operation.pointee.kind == .put, options.bounds == nil, options.range == nil, !options.hasMinRevision,
       !(words.hasPointer || words.isIncrement || words.isAppend || words.isTouch || words.hasDelta

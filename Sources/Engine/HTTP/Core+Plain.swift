@@ -31,7 +31,7 @@ extension Core {
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
-    guard isHere(hash), !(links.isRouted || replication.isUsed) || mayTakePlain(hash, isPut, connection) else {
+    guard isHere(hash), !(cluster.routes.isRouted || replication.isUsed) || mayTakePlain(hash, isPut, connection) else {
       return 0
     }
     let operation = requests.operations + requests.count
@@ -52,8 +52,8 @@ extension Core {
   private func mayTakePlain(
     _ hash: UInt64, _ isPut: Bool, _ connection: UnsafeMutablePointer<Connection>
   ) -> Bool {
-    guard links.isRouted else { return true }
-    let route = links.routes.table + Int(PartitionID(hash: hash).rawValue)
+    guard cluster.routes.isRouted else { return true }
+    let route = cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
     return isPut
       ? route.pointee.owner == Routes.own && cluster.gate == .open
       : route.pointee.isReadable && !mustFollow(connection, hash)
@@ -75,7 +75,8 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) {
     // A path that starts elsewhere follows empty lines or an authority.
-    guard head.pointee.isPlain, head.pointee.path.offset == 4, !logsRequests, permitsPlain(connection, head, bytes)
+    guard head.pointee.isPlain, head.pointee.path.offset == 4, !logsRequests,
+      connections.access.permitsPlain(connection, head, bytes)
     else { return }
     let start = 4 + Int(head.pointee.path.count)
     let count = Int(head.pointee.headCount) - start
@@ -171,7 +172,7 @@ extension Core {
     _ place: inout AnswerPlace, _ operation: UnsafeMutablePointer<Operation>,
     _ request: UnsafeMutablePointer<BatchEntry>, hint: UnsafeMutablePointer<Slot>?
   ) {
-    guard mayWrite(operation.pointee.key.partition) else {
+    guard cluster.mayWrite(operation.pointee.key.partition) else {
       let connection = place.connection.unsafelyUnwrapped
       finish(&place)
       return runAtLength(connection, operation, request)
@@ -243,7 +244,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?
   ) -> PutResult? {
     guard operations.maps.isEmpty, !operation.pointee.key.isCached, operations.postponed.count < limits.waitingAnswers,
-      mayPut(operation) || problem(of: operation) == nil, mayWrite(operation.pointee.key.partition)
+      mayPut(operation) || problem(of: operation) == nil, cluster.mayWrite(operation.pointee.key.partition)
     else { return nil }
     return try? putPlainly(operation, expiry: 0, hint: hint)
   }
@@ -259,7 +260,7 @@ extension Core {
     let count = requests.plainHead.writeStored(
       isNew: status == 201, revision: revision, to: gap.bytes + Int(gap.pointee.count))
     metrics.answered(.put, status, nanoseconds: monotonic &- gap.pointee.started)
-    advance(connection, gap, count)
+    connections.advance(connection, gap, count)
     unblock(connection)
   }
 
@@ -270,7 +271,7 @@ extension Core {
   private mutating func start(
     _ place: inout AnswerPlace, _ connection: UnsafeMutablePointer<Connection>, _ count: Int
   ) {
-    let chunk = reserve(connection, count)
+    let chunk = connections.reserve(connection, count)
     place.connection = connection
     place.chunk = chunk
     place.at = chunk.bytes + Int(chunk.pointee.count)
@@ -284,7 +285,7 @@ extension Core {
     guard let connection = place.connection else { return }
     place.connection = nil
     let count = place.at - place.from
-    if count > 0 { advance(connection, place.chunk.unsafelyUnwrapped, count) }
+    if count > 0 { connections.advance(connection, place.chunk.unsafelyUnwrapped, count) }
   }
 
   /// Notes everything, at the end of a batch.

@@ -37,7 +37,7 @@ extension Core {
       receiveSlowly(connection, bytes, count)
     }
     boundInput(connection)
-    if connection.pointee.phase == .body { askForLoan(connection) }
+    if connection.pointee.phase == .body { connections.askForLoan(connection) }
   }
 
   /// Goes on where an earlier turn stopped: in a body, or with bytes that were kept.
@@ -174,7 +174,7 @@ extension Core {
       receiveFromInput(connection)
       runBatch()
       if connection.pointee.hasEnded {
-        markDirty(connection)
+        connections.markDirty(connection)
       } else if connection.pointee.state == .open && connection.pointee.isPaused && !connection.pointee.isBlocked {
         connection.pointee.isPaused = false
         effects.append(.resume(connection.pointee.id))
@@ -200,9 +200,9 @@ extension Core {
     connection.pointee.phase = phase
     connection.pointee.phaseStart = monotonicMilliseconds
     switch phase {
-    case .idle: schedule(monotonicMilliseconds + UInt64(limits.idleTimeout))
-    case .head: schedule(monotonicMilliseconds + UInt64(limits.headTimeout))
-    case .body: schedule(monotonicMilliseconds + UInt64(limits.bodyTimeout))
+    case .idle: connections.schedule(monotonicMilliseconds + UInt64(limits.idleTimeout))
+    case .head: connections.schedule(monotonicMilliseconds + UInt64(limits.headTimeout))
+    case .body: connections.schedule(monotonicMilliseconds + UInt64(limits.bodyTimeout))
     }
   }
 }

@@ -17,7 +17,9 @@ extension Core {
         connection: connection, route: .other, isHead: head.pointee.method == .head, keepAlive: head.pointee.keepAlive,
         isHTTP10: !head.pointee.http11, method: head.pointee.method, core: 0, started: started, path: path))
     if !head.pointee.keepAlive || isWindingDown { endBehind(request, connection, path) }
-    if mustCheck(connection, head), let problem = refusal(connection, head, bytes, path) {
+    if connections.access.mustCheck(connection, head),
+      let problem = connections.access.refusal(connection, head, bytes, path)
+    {
       if let staged { discard(staged.pointee) }
       return dispatchFailed(problem, head.pointee.method)
     }
@@ -31,7 +33,7 @@ extension Core {
     let operation = requests.operations + requests.count
     do {
       try prepare(head, bytes, map: map, key: key, into: operation)
-      if operation.pointee.kind == .touch { try checkTouch(connection, head, bytes, map) }
+      if operation.pointee.kind == .touch { try connections.access.checkTouch(connection, head, bytes, map) }
     } catch {
       if let staged { discard(staged.pointee) }
       return dispatchFailed(error, head.pointee.method)
@@ -52,7 +54,8 @@ extension Core {
       fingerprint(operation)
     }
     request.pointee.route = operation.pointee.kind.route
-    if links.isRouted && !operation.pointee.kind.isWrite && mustFollow(connection, operation.pointee.key.hash) {
+    if cluster.routes.isRouted && !operation.pointee.kind.isWrite && mustFollow(connection, operation.pointee.key.hash)
+    {
       readBehindWrites(operation)
     }
     let core = place(of: operation)
@@ -109,15 +112,8 @@ extension Core {
     store.goOn(behind: fetch)
   }
 
-  /// Answers the requests of the batch in their order.
-  @inline(__always)
-  mutating func runBatch() {
-    if requests.count > 0 { runFullBatch() }
-    if frames.isBusy { runFrameBatch() }
-  }
-
   @inline(never)
-  private mutating func runFullBatch() {
+  mutating func runFullBatch() {
     let count = requests.count
     requests.count = 0
     endFetches(requests.fetches + count)

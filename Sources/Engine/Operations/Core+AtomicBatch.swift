@@ -7,7 +7,7 @@ extension Core {
   /// their results.
   @inline(never)
   mutating func executeAtomically(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard permits(.atomicBatches) else { return Outcome(.needs(.atomicBatches)) }
+    guard cluster.permits(.atomicBatches) else { return Outcome(.needs(.atomicBatches)) }
     guard operation.pointee.key.isAtomic else { return Outcome(.notAtomic) }
     guard !operation.pointee.hasOptions || operation.pointee.options.suitsBatch else { return Outcome(.badBatch) }
     guard let count = OperationView.count(in: operation.pointee.body), count > 0 else { return Outcome(.badBatch) }

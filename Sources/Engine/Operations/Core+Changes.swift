@@ -12,7 +12,7 @@ extension Core {
   mutating func readChanges(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> Outcome? {
-    guard permits(.messages) else { return Outcome(.needs(.messages)) }
+    guard cluster.permits(.messages) else { return Outcome(.needs(.messages)) }
     guard let request = ChangePage(operation.pointee.body) else { return Outcome(.badChanges) }
     let key = operation.pointee.key
     let map = ChangeFeed.number(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
@@ -80,7 +80,7 @@ extension Core {
   /// Whether this node may tell what is in a partition.
   func mayTell(_ partition: Int) -> Bool {
     guard partitions.contains(partition) else { return false }
-    guard replication.parts != nil else { return owns(PartitionID(UInt16(partition))) }
+    guard replication.parts != nil else { return cluster.routes.owns(PartitionID(UInt16(partition))) }
     guard cluster.hasLease, let owner = replication.parts![partition - partitions.lowerBound].owner else {
       return false
     }
@@ -90,7 +90,7 @@ extension Core {
   mutating func beginFeed() {
     store.isWatched = true
     let seen = partitions.map { store.committedOffset(of: PartitionID(UInt16($0))) }
-    operations.feed.begin(UInt32(truncatingIfNeeded: links.chance.next()), seen: seen)
+    operations.feed.begin(UInt32(truncatingIfNeeded: turn.chance.next()), seen: seen)
     keepRemovals()
   }
 

@@ -96,7 +96,7 @@ extension Core {
       // Behind one of its partition that waits, since it came later.
       if !operations.held.isEmpty, operations.held.has(partition) { return .fenced }
       // The node that sent it on knows already that the cluster takes writes.
-      if operation.pointee.isRelayed, cluster.gate == .holdsWrites, owns(partition) {
+      if operation.pointee.isRelayed, cluster.gate == .holdsWrites, cluster.routes.owns(partition) {
         return .notYetWritable(passes: true)
       }
       // A copy that had no memory for it would hold up all behind it, removals too.

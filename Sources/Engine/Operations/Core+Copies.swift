@@ -16,7 +16,7 @@ extension Core {
   mutating func answerWhenCopied(_ token: WaitToken, _ outcome: Outcome) {
     let revision = outcome.revision
     let core = core(of: revision.partition)
-    guard replication.isUsed, links.routes.table[Int(revision.partition.rawValue)].isReadable,
+    guard replication.isUsed, cluster.routes.table[Int(revision.partition.rawValue)].isReadable,
       core != index || !hasReached(revision)
     else { return complete(token, outcome) }
     operations.postponed.change(token, .copy, outcome)
@@ -74,7 +74,7 @@ extension Core {
     }
     for request in all {
       // Where there is no copy any more, nobody reads here what is older than the write.
-      let isNeedless = isShuttingDown || !links.routes.table[Int(request.revision.partition.rawValue)].isReadable
+      let isNeedless = isShuttingDown || !cluster.routes.table[Int(request.revision.partition.rawValue)].isReadable
       if request.isGrant ? holds(request.revision) : isNeedless || hasReached(request.revision) {
         if Int(request.sender) == index {
           finishCopy(request.token)

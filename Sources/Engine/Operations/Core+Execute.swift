@@ -18,7 +18,7 @@ extension Core {
     outcome.staleness = staleness(of: key.partition)
     guard key.isCached else { return outcome }
     // A copy isn't in a log.
-    if !owns(key.partition) { outcome.isInLog = false }
+    if !cluster.routes.owns(key.partition) { outcome.isInLog = false }
     if operation.pointee.isRelayed && operation.pointee.kind == .get && outcome.status == 200 {
       lease(key.partition, to: operation.pointee.source)
     }
@@ -27,7 +27,9 @@ extension Core {
 
   @inline(__always)
   private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> Outcome {
-    if operation.pointee.kind.isWrite && !mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
+    if operation.pointee.kind.isWrite && !cluster.mayWrite(operation.pointee.key.partition) {
+      return refuseWrite(operation)
+    }
     if operation.pointee.hasOptions { return executeWithOptions(operation) }
     switch operation.pointee.kind {
     case .get: return executeGet(operation)

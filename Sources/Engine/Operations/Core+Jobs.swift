@@ -7,7 +7,7 @@ extension Core {
   mutating func serveJob(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> Outcome? {
-    guard permits(.handlers) else { return Outcome(.needs(.handlers)) }
+    guard cluster.permits(.handlers) else { return Outcome(.needs(.handlers)) }
     switch operation.pointee.kind {
     case .send: return acceptJob(operation, target)
     case .pullJob: return pullJob(operation, target)
@@ -91,7 +91,7 @@ extension Core {
   /// Why this core takes no job of a key now, as a write of it would be refused; nil if it does.
   private mutating func refusalOfJob(_ operation: UnsafePointer<Operation>) -> Outcome? {
     if replication.isUsed { return problem(of: operation).map { Outcome($0) } }
-    if !mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
+    if !cluster.mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
     let copies = operation.pointee.options.concern.nodes(copies: 1)
     return copies > 1 ? Outcome(.concernUnreachable) : nil
   }
@@ -186,7 +186,7 @@ extension Core {
       }
       let deadline = min(job.deadline, now + UInt64(limits.jobTimeout))
       let revision = current?.tag(in: job.partition)
-      let ticket = operations.jobs.give(number, revision: revision, until: deadline, seed: links.chance.next())
+      let ticket = operations.jobs.give(number, revision: revision, until: deadline, seed: turn.chance.next())
       var page = jobPage(job.topic)
       page.removes = job.topic.isCheck && !sent.isPut
       page.ticket = Revision(

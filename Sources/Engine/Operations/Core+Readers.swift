@@ -108,7 +108,7 @@ extension Core {
     guard replication.parts != nil else { return nil }
     guard cluster.hasLease else { return .readOnlyRead }
     guard let owner = replication.parts![part(partition)].owner, owner.isActive, owner.successor == nil else {
-      return isStalled(partition) ? .stalledRead : .noOwnerRead
+      return cluster.isStalled(partition) ? .stalledRead : .noOwnerRead
     }
     return nil
   }

@@ -46,7 +46,7 @@ extension Core {
   /// How stale a read of this partition may be that this core answers by itself.
   func staleness(of partition: PartitionID) -> Staleness {
     if !cluster.hasLease { return .cutOff }
-    return links.routes.table[Int(partition.rawValue)].owner == Routes.own ? .none : .replica
+    return cluster.routes.table[Int(partition.rawValue)].owner == Routes.own ? .none : .replica
   }
 
   /// Reads, unless the level can't be had here.
@@ -65,7 +65,7 @@ extension Core {
       // The owner can't be asked; what this copy knows that a majority has is as good.
       let outcome = execute(operation)
       if seen(outcome, partition) <= replication.parts![part].replica.committed { return outcome }
-      return Outcome(.notKnownCommitted(passes: !isStalled(partition)))
+      return Outcome(.notKnownCommitted(passes: !cluster.isStalled(partition)))
     }
     if options.readLevel == .linearizable {
       guard cluster.hasLease else { return Outcome(.readOnlyRead) }

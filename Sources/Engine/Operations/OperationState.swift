@@ -84,24 +84,3 @@ struct OperationState: ~Copyable {
     for operation in held.all + feed.all { operation.deallocate() }
   }
 }
-
-extension Core {
-  /// What postponed operations need once per turn: an end where their time is over, another attempt, or the answer that
-  /// can be given by now.
-  mutating func turnOperations() {
-    if operations.feed.isUsed { turnFeed() }
-    if !operations.jobs.isEmpty { turnJobs() }
-    if !resources.pools.isEmpty { turnWorkers() }
-    // Whoever waits still has nothing to hear of: its time may be over.
-    if operations.held.hasWoken { retryHeld() }
-    if operations.postponed.count > 0 { expirePostponed() }
-    if !operations.held.isEmpty || !operations.held.reads.isEmpty { retryHeld() }
-    if !operations.copyRequests.isEmpty { settleCopies() }
-    if !operations.lastWords.isEmpty { giveLastWords() }
-  }
-
-  @inline(never)
-  private mutating func giveLastWords() {
-    for token in operations.takeLastWords(now: isShuttingDown ? .max : monotonic) { concernMet(token) }
-  }
-}

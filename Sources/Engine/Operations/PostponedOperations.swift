@@ -7,22 +7,6 @@ struct Requester {
   var core: Int
 }
 
-/// An answer that waits. It names nothing any more once the answer was given, so a late word about it does no harm.
-package struct WaitToken: Equatable, Hashable, Sendable {
-  /// Its place in the table plus one, and that place's generation above it; 0 for none.
-  package let rawValue: UInt64
-
-  init(rawValue: UInt64) { self.rawValue = rawValue }
-
-  /// Of nobody.
-  static var none: WaitToken { WaitToken(rawValue: 0) }
-
-  init(index: Int, generation: UInt32) { rawValue = UInt64(generation) << 32 | UInt64(index + 1) }
-
-  var index: Int { Int(truncatingIfNeeded: rawValue & 0xFFFF_FFFF) - 1 }
-  var generation: UInt32 { UInt32(truncatingIfNeeded: rawValue >> 32) }
-}
-
 /// What an answer waits for.
 enum WaitReason: UInt8 {
   /// The write was executed here; its concern isn't met yet.

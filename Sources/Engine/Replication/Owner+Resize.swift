@@ -12,7 +12,7 @@ package struct Surroundings: Sendable {
   package var isUp: [Bool]
   /// Whether it is active: neither newcomer nor about to leave.
   package var isActive: [Bool]
-  /// Whether one more partition may be handed over now: see `Core+HandOver`.
+  /// Whether one more partition may be handed over now: see `HandOvers`.
   package var mayHandOver = true
 
   package init(replicas: SlotList, replicationFactor: UInt8, isUp: [Bool], isActive: [Bool]) {

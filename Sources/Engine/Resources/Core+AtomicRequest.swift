@@ -6,13 +6,13 @@ extension Core {
   mutating func serveAtomicBatch(
     _ items: [BatchItem], _ terms: BatchTerms, _ entry: BatchEntry
   ) throws(Problem) {
-    guard permits(.atomicBatches) else { throw .needs(.atomicBatches) }
+    guard cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
     let first = items[0].operation.key
     let map = UnsafeRawBufferPointer(start: first.map, count: first.mapCount)
     var body: [UInt8] = []
     for (place, item) in items.enumerated() {
       if let problem = item.problem {
-        resources.problemText = Array("Nothing was changed. operations[\(place)]: ".utf8) + Outcome(problem).sentence
+        turn.problemText = Array("Nothing was changed. operations[\(place)]: ".utf8) + Outcome(problem).sentence
         throw Problem(problem.status, "")
       }
       let key = item.operation.key
@@ -36,7 +36,7 @@ extension Core {
       fingerprint(&operation)
       run(BatchItem(operation: operation), 0, gather, (0..<coreCount).map { isOverloaded($0) })
     }
-    if links.isRouted {
+    if cluster.routes.isRouted {
       for item in items where item.operation.kind.isWrite { noteRelayed(entry.connection, item.operation.key.hash) }
     }
     finishIfDone(gather)

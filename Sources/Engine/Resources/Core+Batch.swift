@@ -33,7 +33,7 @@ extension Core {
     }
     if isAtomic && !items.isEmpty { return try serveAtomicBatch(items, terms, entry) }
     if terms.idempotencyKey.count > 0 { try nameWrites(&items, terms.idempotencyKey) }
-    if links.isRouted { putInOrder(&items, entry.connection) }
+    if cluster.routes.isRouted { putInOrder(&items, entry.connection) }
     let gather = Gather(entry, kind: .batch, expected: items.count)
     gather.parts = [[UInt8]](repeating: [], count: items.count)
     // Asked once: the batch itself is bounded, and half of it refused would help nobody.
@@ -194,9 +194,9 @@ extension Core {
     if key.count > limits.key { fields.problem = .keyTooLong }
     if fields.timeToLive > 0 && !kind.hasValue { fields.problem = .needlessTimeToLive }
     if let bounds = fields.bounds {
-      fields.problem = bounds.problem(for: kind) ?? (permits(.bounds) ? fields.problem : .needs(.bounds))
+      fields.problem = bounds.problem(for: kind) ?? (cluster.permits(.bounds) ? fields.problem : .needs(.bounds))
     }
-    do { try check(connection, kind.role, fields.mapName) } catch { fields.problem = error }
+    do { try connections.access.check(connection, kind.role, fields.mapName) } catch { fields.problem = error }
     var operation = Operation(kind: kind, key: KeyRef(map: fields.map, key: key))
     if kind == .put {
       guard let value = fields.value else { throw Problem(400, "A put needs a value.") }

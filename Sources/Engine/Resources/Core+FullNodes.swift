@@ -69,7 +69,7 @@ extension Core {
   }
 
   private func name(ofFull node: NodeID) -> String {
-    node == ownID ? configuration.name : cluster.view?.topology?.member(node).map(Core.label) ?? node.short
+    node == ownID ? configuration.name : cluster.view?.topology?.member(node).map(\.label) ?? node.short
   }
 
   /// Puts the names of full nodes behind the sentence of a refusal.

@@ -99,7 +99,7 @@ extension Core {
   private mutating func stepList(_ gather: Gather) {
     gather.listing.slots = UInt32(min(Core.sliceSlots, gather.slotsLeft))
     gather.listing.end = UInt16(gather.scope.upperBound)
-    if links.isRouted {
+    if cluster.routes.isRouted {
       let place = boundList(gather)
       if place.rawValue < 0 { return relayList(gather, place) }
     }
@@ -250,7 +250,7 @@ extension Core {
   private func endOfCopies(_ question: FrameListing, ownersOnly: Bool) -> UInt16 {
     var end = question.partition + 1
     while end < min(question.end, UInt16(partitionCount)) {
-      let route = links.routes.table[Int(end)]
+      let route = cluster.routes.table[Int(end)]
       guard route.owner == Routes.own || (route.isReadable && !ownersOnly) else { break }
       end += 1
     }
@@ -260,7 +260,7 @@ extension Core {
   /// The same as an operation that came from another node: a page's head as `FrameListing`, and the keys.
   mutating func list(_ operation: UnsafePointer<Operation>) -> Outcome {
     if operation.pointee.kind == .listValues {
-      guard permits(.listings) else { return Outcome(.needs(.listings)) }
+      guard cluster.permits(.listings) else { return Outcome(.needs(.listings)) }
       guard ListingTerms(operation.pointee.body) != nil else { return Outcome(.badListing) }
     }
     let key = operation.pointee.key
@@ -268,7 +268,7 @@ extension Core {
     var text: [UInt8] = [UInt8](repeating: 0, count: FrameListing.count)
     var keys: [UInt8] = []
     var question = operation.pointee.options.listing
-    if links.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached) }
+    if cluster.routes.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached) }
     let page = listHere(
       map: map, prefix: UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1), question,
       terms: operation.pointee.body, into: &keys)
@@ -299,7 +299,7 @@ extension Core {
       gather.listing.partition = next.partition
       gather.listing.tag = next.tag
       gather.expected = 1
-      if !links.isRouted && core(of: PartitionID(next.partition)) != index { return stepList(gather) }
+      if !cluster.routes.isRouted && core(of: PartitionID(next.partition)) != index { return stepList(gather) }
       register(gather)
       resources.deferredLists.append(gather)
       return

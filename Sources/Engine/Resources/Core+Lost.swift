@@ -25,7 +25,7 @@ extension Core {
     }
     gather.listing.keys = UInt32(gather.lost.limit)
     gather.lost.nodes = [configuration.name]
-    gather.lost.partitions = links.routes.entries
+    gather.lost.partitions = cluster.routes.entries
     var own: [UInt8] = []
     gather.prefix.withUnsafeBytes { appendLost(LossPlace(text: $0), gather.listing.keys, to: &own) }
     own.withUnsafeBytes { _ = gather.lost.add($0) }
@@ -89,7 +89,7 @@ extension Core {
 
   private func label(ofLink link: Int) -> String {
     let node = links[link].pointee.node
-    return cluster.view?.topology?.member(node).map(Core.label) ?? node.short
+    return cluster.view?.topology?.member(node).map(\.label) ?? node.short
   }
 
   // MARK: This core's ledger
@@ -144,7 +144,7 @@ extension Core {
       $0.object("failover") {
         $0.add("epoch", entry.failover.rawValue)
         let member = cluster.view?.topology?.member(entry.owner)
-        $0.add("owner", member.map(Core.label) ?? (entry.owner == ownID ? configuration.name : entry.owner.short))
+        $0.add("owner", member.map(\.label) ?? (entry.owner == ownID ? configuration.name : entry.owner.short))
       }
     }
     var head = [UInt8](repeating: 0, count: LostPage.entryHead)

@@ -21,8 +21,8 @@ extension Core {
     guard settings.mode == .replicated || !map.isEmpty else {
       throw Problem(400, "mode is replicated for the map default; give what needs another one a map of its own.")
     }
-    guard settings.mode != .atomic || permits(.atomicBatches) else { throw .needs(.atomicBatches) }
-    guard settings.mode != .checked || permits(.handlers) else { throw .needs(.handlers) }
+    guard settings.mode != .atomic || cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
+    guard settings.mode != .checked || cluster.permits(.handlers) else { throw .needs(.handlers) }
     guard let view = cluster.view else { return setAlone(map, name, settings, gather) }
     guard let topology = view.topology, !view.isForming else { throw seeking }
     guard settings.replicas <= UInt16(topology.copies) else { throw .tooManyReplicas }

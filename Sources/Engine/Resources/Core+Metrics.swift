@@ -38,7 +38,7 @@ extension Core {
     let gauges: [Int] = [
       connections.open, store.count, store.usedBytes, configuration.memoryLimit, store.liveBytes, store.deadBytes,
       store.expiredTotal, store.evictedTotal, written.reduce(0, +),
-      linkCount(isUp: true), linkCount(isUp: false), operations.postponed.count,
+      links.count(isUp: true), links.count(isUp: false), operations.postponed.count,
       links.all.reduce(0) { $0 + $1.pointee.operations },
       resources.commitCount.total, Int(replication.ledger.total),
     ]

@@ -35,7 +35,7 @@ extension Core {
     }
     for slot in isOwner.indices where isOwner[slot] && slot != Int(own) {
       progress.owners += 1
-      let link = slot < links.routes.linkOfSlot.count ? links.routes.linkOfSlot[slot] : -1
+      let link = slot < cluster.routes.linkOfSlot.count ? cluster.routes.linkOfSlot[slot] : -1
       if link >= 0, links[link].pointee.state == .up { progress.reachable += 1 }
     }
     return progress

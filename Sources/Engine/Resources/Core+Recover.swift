@@ -26,7 +26,7 @@ extension Core {
     guard topology.stalledCount > 0 || !cluster.hasLease else { throw .nothingToRecover }
     var lost: [Member] = []
     for name in names {
-      let matches = topology.members.compactMap { $0 }.filter { "\($0.id)" == name || Core.label($0) == name }
+      let matches = topology.members.compactMap { $0 }.filter { "\($0.id)" == name || $0.label == name }
       // Of those of one name that are gone one may have been replaced by another.
       let missing = matches.filter { member in
         member.id != ownID && view.health.first { $0.id == member.id }?.state != .healthy
@@ -41,7 +41,7 @@ extension Core {
       $0.array("lost") {
         for member in lost {
           $0.object {
-            $0.add("name", Core.label(member))
+            $0.add("name", member.label)
             $0.add("id", "\(member.id)")
           }
         }

@@ -78,6 +78,19 @@ extension Core {
       throw core.unknownWord(name, known: "none; the settings are in the body")
     }
   }
+
+  /// What resources go on with once per turn.
+  mutating func turnResources() {
+    if !resources.deferredLists.isEmpty { runDeferredLists() }
+    if !resources.pendingSettings.isEmpty { finishSettings() }
+    if resources.digests.part != nil { addDigests() }
+    if monotonic >= resources.nextSnapshot { resumeSnapshots() }
+    if !resources.readyStreams.isEmpty { resumeStreams() }
+    if monotonic >= resources.watches.deadline { turnWatches() }
+    if monotonic >= resources.nextRepetition { repeatAppends() }
+    if store.hasLogs, resources.nextTrim == .max { resources.nextTrim = monotonic + 1_000_000_000 }
+    if monotonic >= resources.nextTrim { trimLogs() }
+  }
 }
 
 /// Appends a Swift string as a JSON string.

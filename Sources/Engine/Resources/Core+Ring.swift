@@ -48,14 +48,14 @@ extension Core {
       guard cluster.view == nil else { throw .seeking }
       return loneRingText(key)
     }
-    func label(_ slot: MemberSlot) -> String { topology.members[Int(slot)].map(Core.label) ?? "?" }
+    func label(_ slot: MemberSlot) -> String { topology.members[Int(slot)].map(\.label) ?? "?" }
     var json = JSONWriter()
     if let key {
       let entry = topology.partitions[Int(key.partition.rawValue)]
       let owner = entry.owner.flatMap { topology.members[Int($0)] }
       json.object {
         $0.add("partition", key.partition.rawValue)
-        $0.add("owner", owner.map(Core.label))
+        $0.add("owner", owner.map(\.label))
         $0.array("replicas") { for slot in entry.replicas { $0.add(nil, label(slot)) } }
         $0.array("synced") { for slot in entry.synced { $0.add(nil, label(slot)) } }
         $0.add("epoch", entry.epoch.rawValue)
@@ -68,7 +68,7 @@ extension Core {
         $0.array("nodes") {
           for case let member? in topology.members {
             $0.object {
-              $0.add("name", Core.label(member))
+              $0.add("name", member.label)
               $0.add("id", "\(member.id)")
               $0.add("http", "\(member.http)")
               // Nobody has told a node without others where it is reached.

@@ -13,19 +13,16 @@ extension Endpoint {
 // `Authorization` with an event stream. `HttpOnly` hides it from scripts, and `SameSite=Strict` keeps it out of the
 // requests of other sites' pages.
 extension Core {
-  /// What the cookie is called.
-  private static let cookie: StaticString = "kvd-token="
-
   mutating func serveSession(_ request: Endpoint.Request) throws(Problem) {
     var line: [UInt8] = []
     func add(_ text: StaticString) { appendJSON(text, to: &line) }
     add("Set-Cookie: ")
-    add(Core.cookie)
+    add(AccessState.cookie)
     if request.head.pointee.method == .delete {
       add("; Max-Age=0")
     } else if connections.access.isGuarded {
       let field = UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.authorization)
-      guard let token = Core.bearerToken(field) else { throw .noToken }
+      guard let token = AccessState.bearerToken(field) else { throw .noToken }
       guard connections.access.table.grant(for: token) != nil else { throw .unknownToken }
       line += token
     }
@@ -43,23 +40,13 @@ extension Core {
     var head = ResponseHead(.noContent)
     head.keepAlive = entry.keepAlive
     head.http10 = entry.isHTTP10
-    let chunk = reserve(entry.connection, ResponseHead.maximumCount + fields.count)
+    let chunk = connections.reserve(entry.connection, ResponseHead.maximumCount + fields.count)
     let count = head.write(into: chunk.end, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
     // In front of the empty line.
     let end = chunk.end + (count - 2)
     fields.withUnsafeBytes { end.copyMemory(from: $0.baseAddress!, byteCount: fields.count) }
     (end + fields.count).storeBytes(of: UInt16(0x0A0D).littleEndian, as: UInt16.self)
     metrics.answered(entry.route, 204)
-    advance(entry.connection, chunk, count + fields.count)
-  }
-
-  /// The token in a Cookie field; nil if it has none.
-  static func sessionToken(_ field: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-    for part in field.split(separator: UInt8(ascii: ";")) {
-      let pair = UnsafeRawBufferPointer(rebasing: part.drop { $0 == UInt8(ascii: " ") })
-      guard pair.starts(Core.cookie), pair.count > Core.cookie.utf8CodeUnitCount else { continue }
-      return UnsafeRawBufferPointer(rebasing: pair[Core.cookie.utf8CodeUnitCount...])
-    }
-    return nil
+    connections.advance(entry.connection, chunk, count + fields.count)
   }
 }

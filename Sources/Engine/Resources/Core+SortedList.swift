@@ -50,7 +50,7 @@ extension Core {
     case .number:
       if !words.after.isEmpty { listing.terms.behind = try bound(words.after) }
     }
-    guard permits(.listings) else { throw .needs(.listings) }
+    guard cluster.permits(.listings) else { throw .needs(.listings) }
     if listing.hasOrder { gather.slotsLeft = mostSorted }
     gather.sorted = listing
   }

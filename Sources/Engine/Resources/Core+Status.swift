@@ -20,13 +20,10 @@ extension Endpoint {
 // What the node says of itself and of its cluster. It is what this node knows, which may be old on a node that is cut
 // off: `quorum` says so.
 extension Core {
-  /// What a member is called: its name, or while that isn't known the first digits of its id.
-  static func label(_ member: Member) -> String { member.name.isEmpty ? member.id.short : member.name }
-
   private func label(_ id: NodeID?, _ topology: Topology?) -> String? {
     guard let id else { return nil }
     if id == ownID { return configuration.name }
-    return topology?.member(id).map(Core.label) ?? id.short
+    return topology?.member(id).map(\.label) ?? id.short
   }
 
   var ownID: NodeID { cluster.node }
@@ -95,8 +92,8 @@ extension Core {
     for health in view?.health ?? [] {
       guard let member = view?.topology?.member(health.id) else { continue }
       if health.state != .healthy || member.state == .down { isDegraded = true }
-      let isTaken = nodes.contains { $0.name == Core.label(member) }
-      let name = isTaken ? "\(Core.label(member))-\(member.id.short)" : Core.label(member)
+      let isTaken = nodes.contains { $0.name == member.label }
+      let name = isTaken ? "\(member.label)-\(member.id.short)" : member.label
       nodes.append((name, member.id, health.state, health.failedAttempts, member.state))
     }
     var json = JSONWriter()
@@ -215,14 +212,14 @@ extension Core {
         let health = view.health.first { $0.id == member.id }
         let slot = MemberSlot(slot)
         $0.object {
-          $0.add("name", Core.label(member))
+          $0.add("name", member.label)
           $0.add("id", "\(member.id)")
           $0.add("http", member.http == .none ? nil : "\(member.http)")
           $0.add("peer", member.peer == .none ? nil : "\(member.peer)")
           $0.add("state", "\(member.state)")
           $0.add("status", (health?.state ?? .healthy).word)
           $0.add("failed_attempts", health?.failedAttempts ?? 0)
-          $0.add("link", linkState(of: member.id))
+          $0.add("link", links.state(of: member.id))
           $0.add("version", member.id == ownID ? configuration.version : member.version.isEmpty ? nil : member.version)
           $0.add("memory", Int(member.memory) << 20)
           $0.add("role", member.id == view.leader ? "goose" : "duck")

@@ -34,7 +34,7 @@ extension Core {
 
   private func evictionWarnings(_ view: ClusterView) -> [Warning] {
     guard let topology = view.topology, topology.members.contains(where: { $0?.evicts == true }) else { return [] }
-    let others = view.withoutEviction.map(Core.label)
+    let others = view.withoutEviction.map(\.label)
     guard !others.isEmpty else { return [] }
     let names = others.joined(separator: ", ")
     return [
@@ -51,7 +51,7 @@ extension Core {
 
   private func quorumWarnings(_ view: ClusterView) -> [Warning] {
     guard let topology = view.topology, !view.isForming, !cluster.hasLease, view.leader == nil else { return [] }
-    let missing = view.health.filter { $0.state == .unhealthy }.compactMap { topology.member($0.id) }.map(Core.label)
+    let missing = view.health.filter { $0.state == .unhealthy }.compactMap { topology.member($0.id) }.map(\.label)
     guard !missing.isEmpty else { return [] }
     return [
       Warning(name: "quorum", text: "Nothing can be written without a majority of the cluster: \(Core.wayOut(missing))")
@@ -68,7 +68,7 @@ extension Core {
         missing.append(slot)
       }
     }
-    let names = missing.sorted().compactMap { topology.members[Int($0)] }.map(Core.label)
+    let names = missing.sorted().compactMap { topology.members[Int($0)] }.map(\.label)
     let subject = count == 1 ? "1 partition takes" : "\(count) partitions take"
     return [
       Warning(
@@ -114,7 +114,7 @@ extension Core {
   /// Who has too little memory for as many copies as are wanted.
   private func roomWarnings(_ view: ClusterView) -> [Warning] {
     guard let topology = view.topology, !view.isForming, topology.reducedCount > 0 else { return [] }
-    let names = topology.smallMembers.map(Core.label).joined(separator: ", ")
+    let names = topology.smallMembers.map(\.label).joined(separator: ", ")
     return [
       Warning(
         name: "memory",

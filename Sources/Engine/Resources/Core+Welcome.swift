@@ -11,13 +11,6 @@ extension Endpoint {
   }
 }
 
-extension RequestHead {
-  /// Whether a browser asks for what it is to show as a page.
-  func isNavigation(_ bytes: UnsafePointer<UInt8>) -> Bool {
-    UnsafeRawBufferPointer(start: bytes, slice: accept).contains("application/xhtml+xml")
-  }
-}
-
 extension Endpoint.Request {
   /// Whether a browser asks, to show what it gets. All of them name XHTML then; some HTTP libraries send `text/html` on
   /// their own.
@@ -58,7 +51,7 @@ extension Core {
     head.http10 = entry.isHTTP10
     head.extra = "Vary: Accept\r\n"
     head.isShared = entry.connection.pointee.isShared
-    let chunk = reserve(
+    let chunk = connections.reserve(
       entry.connection, ResponseHead.maximumCount + ResponseHead.sharedCount + fields.utf8.count)
     let start = chunk.end
     var count = head.write(into: start, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
@@ -74,7 +67,7 @@ extension Core {
       chunk.pointee.pin = isLasting ? .none : .heap
       entry.connection.pointee.output.unsent += body.count
     }
-    advance(entry.connection, chunk, count)
+    connections.advance(entry.connection, chunk, count)
     metrics.answered(entry.route, status.rawValue)
     if logsRequests { withUnsafePointer(to: entry) { log($0, Outcome(status: status.rawValue)) } }
   }

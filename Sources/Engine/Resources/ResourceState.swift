@@ -1,5 +1,5 @@
 /// What resources other than keys keep between turns.
-struct ResourceState {
+struct ResourceState: ~Copyable {
   /// Answers that are put together from those of several cores or operations, and the next one's number.
   var gathers: [UInt32: Gather] = [:]
   var nextGather: UInt32 = 1
@@ -7,8 +7,6 @@ struct ResourceState {
   var deferredLists: [Gather] = []
   /// Settings of maps that the cluster was asked for.
   var pendingSettings: [PendingSettings] = []
-  /// The sentence of the refusal made last, where it isn't a fixed one.
-  var problemText: [UInt8] = []
   /// Nodes whose memory is full.
   var fullNodes = FullNodes()
   /// Numbers of the data, for whoever compares copies.
@@ -64,20 +62,5 @@ struct ResourceState {
     if !deferredLists.isEmpty || digests.part != nil || !readyStreams.isEmpty { return 0 }
     let next = min(nextTrim, nextRepetition, nextSnapshot, watches.deadline, pools.deadline)
     return pendingSettings.isEmpty ? next : pendingSettings.reduce(next) { min($0, $1.deadline) }
-  }
-}
-
-extension Core {
-  /// What resources go on with once per turn.
-  mutating func turnResources() {
-    if !resources.deferredLists.isEmpty { runDeferredLists() }
-    if !resources.pendingSettings.isEmpty { finishSettings() }
-    if resources.digests.part != nil { addDigests() }
-    if monotonic >= resources.nextSnapshot { resumeSnapshots() }
-    if !resources.readyStreams.isEmpty { resumeStreams() }
-    if monotonic >= resources.watches.deadline { turnWatches() }
-    if monotonic >= resources.nextRepetition { repeatAppends() }
-    if store.hasLogs, resources.nextTrim == .max { resources.nextTrim = monotonic + 1_000_000_000 }
-    if monotonic >= resources.nextTrim { trimLogs() }
   }
 }

@@ -26,3 +26,14 @@ extension Store {
     return pin(RecordView(UnsafeRawPointer(bitPattern: start & ~7).unsafelyUnwrapped))
   }
 }
+
+extension Problem {
+  /// Why the store refused a write.
+  init(_ error: StoreError) {
+    switch error {
+    case .full: self = .full
+    case .collision: self = .collision
+    case .tooLarge: self = .valueTooLarge
+    }
+  }
+}

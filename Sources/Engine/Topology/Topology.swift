@@ -52,6 +52,9 @@ package struct Member: Equatable, Sendable {
       (memory, replicas, version, evicts) = (newValue.memory, newValue.replicas, newValue.version, newValue.evicts)
     }
   }
+
+  /// What it is called: its name, or while that isn't known the first digits of its id.
+  var label: String { name.isEmpty ? id.short : name }
 }
 
 /// One partition's entry: who holds it, who orders its writes, and how far that is settled. Of

@@ -89,3 +89,13 @@ struct AnnouncedLevels: Sendable {
   /// What a node said; nil if it was never heard.
   subscript(node: NodeID) -> UInt8? { levels[node] }
 }
+
+extension Problem {
+  /// Why a request isn't served while nodes of an older version are members.
+  static func needs(_ feature: Feature) -> Problem {
+    // One sentence for each level: the version that understands it first.
+    switch feature.level {
+    default: Problem(503, "Not applied: for this, all nodes of the cluster must run version 0.2.0 or later.")
+    }
+  }
+}

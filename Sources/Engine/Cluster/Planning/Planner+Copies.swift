@@ -18,7 +18,7 @@ extension Topology {
   package var copyDispute: String? {
     var told: [UInt8: [String]] = [:]
     for member in speakers where member.replicas > 0 {
-      told[min(member.replicas, UInt8(Topology.maximumCopies)), default: []].append(Core.label(member))
+      told[min(member.replicas, UInt8(Topology.maximumCopies)), default: []].append(member.label)
     }
     guard told.count > 1 else { return nil }
     return told.sorted { $0.key < $1.key }.map { "\($0.key) (\($0.value.sorted().joined(separator: ", ")))" }

@@ -54,11 +54,11 @@ extension Core {
     _ map: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
     _ body: UnsafeRawBufferPointer, _ entry: BatchEntry
   ) throws(Problem) {
-    guard permits(.handlers) else { throw .needs(.handlers) }
+    guard cluster.permits(.handlers) else { throw .needs(.handlers) }
     if cluster.gate == .refusesAll { throw seeking }
     let name = map.equals("default") ? [] : [UInt8](map)
     if head.pointee.method == .post { return try serveFinish(name, head, bytes, body, entry) }
-    try checkTouch(entry.connection, head, bytes, map)
+    try connections.access.checkTouch(entry.connection, head, bytes, map)
     var type: [UInt8] = []
     var wait: UInt32 = 0
     try readQuery(head, bytes) { (core, word, value) throws(Problem) in

@@ -78,7 +78,7 @@ extension Core {
 
   /// Which node, or core of this node, has the jobs of a partition; nil if none has.
   private func jobPlace(_ partition: Int) -> Int? {
-    let owner = links.isRouted ? links.routes.table[partition].owner : Routes.own
+    let owner = cluster.routes.isRouted ? cluster.routes.table[partition].owner : Routes.own
     if owner == Routes.own { return core(of: PartitionID(UInt16(partition))) }
     return owner == Routes.nobody ? nil : Int(owner) + partitionCount
   }
@@ -89,7 +89,7 @@ extension Core {
     guard !pool.workers.isEmpty else { return }
     pool.usedAt = monotonic
     guard monotonic >= pool.pausedUntil else { return retryLater() }
-    if pool.version != links.routes.version { pool.restart(version: links.routes.version) }
+    if pool.version != cluster.routes.version { pool.restart(version: cluster.routes.version) }
     pool.findSources { jobPlace($0) }
     while pool.asked < pool.workers.count, let source = pool.nextSource() { ask(source, takesOne: true, pool) }
     guard pool.asked < pool.workers.count else { return }

@@ -20,7 +20,7 @@ extension Core {
     guard !request.name.isEmpty else { throw .badLogName }
     do { try checkMapName(request.name) } catch { throw .badLogName }
     if cluster.gate == .refusesAll { throw seeking }
-    guard permits(.messages) else { throw .needs(.messages) }
+    guard cluster.permits(.messages) else { throw .needs(.messages) }
     var position: UInt64?
     if let text = request.position {
       guard let number = Text.parseSigned(text), number > 0 else { throw .noSuchMessage }

@@ -5,7 +5,7 @@ import Wire
 extension Core {
   /// Executes an operation on a log.
   mutating func executeOnLog(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard permits(.messages) else { return Outcome(.needs(.messages)) }
+    guard cluster.permits(.messages) else { return Outcome(.needs(.messages)) }
     switch operation.pointee.kind {
     case .appendMessage: return appendMessages(operation)
     case .setLog: return setLog(operation)
@@ -243,7 +243,7 @@ extension Core {
       while let some = log {
         let key = KeyRef.log(UnsafeRawBufferPointer(some.pointee.name))
         let settings = logSettings(key)
-        if settings.age > 0, mayWrite(id) { trim(key, settings) }
+        if settings.age > 0, cluster.mayWrite(id) { trim(key, settings) }
         if let record = store.peek(key), store.isCommitted(record, in: id) {
           budget -= store.trim(some, in: id, before: LogSettings(record.value).first, count: budget)
         }

@@ -16,7 +16,7 @@ extension Core {
     let template = requests.appends.template(connection.pointee.appendTemplate)
     let headCount = template.pointee.count
     guard headCount > 0, count >= headCount &+ template.pointee.bodyCount,
-      longBytesEqual(bytes, template.tail, headCount), !isWindingDown, permits(.messages)
+      longBytesEqual(bytes, template.tail, headCount), !isWindingDown, cluster.permits(.messages)
     else { return 0 }
     return append(connection, bytes, template)
   }
@@ -35,7 +35,7 @@ extension Core {
     let key = KeyRef.log(name, hash: template.pointee.hash)
     let operation = frames.operations
     let entry = BatchEntry(append: connection, started: monotonic)
-    guard !replication.isUsed, isHere(key.hash), mayWrite(key.partition) else {
+    guard !replication.isUsed, isHere(key.hash), cluster.mayWrite(key.partition) else {
       prepare(operation, .appendMessage, name, body)
       operation.pointee.contentType = RecordContentType(code: template.pointee.contentType)
       appendOnce(operation, name, entry)
@@ -44,7 +44,7 @@ extension Core {
     operation.pointee.setPlain(.appendMessage, key, body, contentType: template.pointee.contentType)
     let outcome = executeOnLog(operation)
     if outcome.status == 201 {
-      writeAppended(connection, reserve(connection, ResponseHead.maximumCount), outcome, name)
+      writeAppended(connection, connections.reserve(connection, ResponseHead.maximumCount), outcome, name)
       metrics.answered(.log, outcome.status)
     } else {
       respond(connection, entry, outcome)
@@ -61,7 +61,7 @@ extension Core {
       UInt64(littleEndian: outcome.value.loadUnaligned(as: UInt64.self)), outcome.revision, to: name,
       into: chunk.bytes + Int(chunk.pointee.count),
       date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
-    advance(connection, chunk, written)
+    connections.advance(connection, chunk, written)
   }
 
   /// Keeps a head, if it is that of a plain append.

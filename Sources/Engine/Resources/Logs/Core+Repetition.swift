@@ -14,7 +14,7 @@ extension Core {
     let concern = operation.pointee.options.concern
     let isPatient = concern != .majority && concern != .one
     if isPatient, operation.pointee.options.idempotencyKey.isEmpty {
-      let drawn = links.chance.drawID()
+      let drawn = turn.chance.drawID()
       operation.pointee.options.idempotencyKey = turn.scratch.copy(
         Array("\(UniqueID(high: drawn.high, low: drawn.low))".utf8))
     }

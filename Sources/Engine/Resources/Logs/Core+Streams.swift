@@ -22,11 +22,11 @@ extension Core {
     head.contentType = ContentType.literal
     head.keepAlive = false
     head.isShared = connection.pointee.isShared
-    let chunk = reserve(connection, ResponseHead.maximumCount + ResponseHead.sharedCount)
+    let chunk = connections.reserve(connection, ResponseHead.maximumCount + ResponseHead.sharedCount)
     head.chunked = isChunked
     head.contentTypeBytes = type.utf8Start
     head.contentTypeCount = type.utf8CodeUnitCount
-    advance(
+    connections.advance(
       connection, chunk,
       head.write(into: chunk.end, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self))))
     metrics.answered(gather.entry.route, 200)
@@ -91,7 +91,7 @@ extension Core {
     leaveStream(connection.pointee.stream)
     connection.pointee.stream = 0
     connection.pointee.output.gaps -= 1
-    markDirty(connection)
+    connections.markDirty(connection)
   }
 
   /// Bytes that wait for a client at most.
@@ -119,10 +119,10 @@ extension Core {
   mutating func write(_ bytes: UnsafeRawBufferPointer, to connection: UnsafeMutablePointer<Connection>) {
     var rest = bytes
     while !rest.isEmpty {
-      let chunk = reserve(connection, min(rest.count, 64))
+      let chunk = connections.reserve(connection, min(rest.count, 64))
       let count = min(rest.count, chunk.room)
       chunk.end.copyMemory(from: rest.baseAddress!, byteCount: count)
-      advance(connection, chunk, count)
+      connections.advance(connection, chunk, count)
       rest = UnsafeRawBufferPointer(rebasing: rest[count...])
     }
   }

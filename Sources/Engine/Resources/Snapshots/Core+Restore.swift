@@ -8,7 +8,7 @@ extension Core {
 
   mutating func serveRestore(_ request: Endpoint.Request) throws(Problem) {
     let connection = request.entry.connection
-    try checkAllMaps(connection, .write)
+    try connections.access.checkAllMaps(connection, .write)
     var replaces = false
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
       guard word.equals("replace") else { throw core.unknownWord(word, known: "replace") }
@@ -20,7 +20,7 @@ extension Core {
     for block in try blocks(of: request.body) { count += try check(block, restore) }
     guard count <= limits.batchOperations else { throw .tooManyOperations }
     // What takes an admin elsewhere does so here, too.
-    if restore.isForAdmins { try checkAllMaps(connection, .admin) }
+    if restore.isForAdmins { try connections.access.checkAllMaps(connection, .admin) }
     guard !(0..<coreCount).contains(where: { isOverloaded($0) }) else { throw .overloaded }
     let gather = Gather(request.entry, kind: .settings, expected: 0)
     gather.restore = restore
@@ -31,7 +31,7 @@ extension Core {
     do {
       return try SnapshotReader.blocks(body)
     } catch {
-      resources.problemText = Array("Nothing was written: \(error.sentence).".utf8)
+      turn.problemText = Array("Nothing was written: \(error.sentence).".utf8)
       throw Problem(400, "")
     }
   }

@@ -6,7 +6,7 @@ extension Endpoint {
     path: "v1/snapshot", route: .list, takesBoth: true, concernsKeys: true,
     bodyLimit: { (1 << 20) + $0.editedValue }, advice: " kvd restore takes longer ones.",
     serve: { (core, request) throws(Problem) in
-      guard core.permits(.snapshots) else { throw .needs(.snapshots) }
+      guard core.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
       if core.cluster.gate == .refusesAll { throw core.seeking }
       guard request.head.pointee.method == .post else { return try core.serveSnapshot(request) }
       try core.serveRestore(request)
@@ -26,7 +26,7 @@ extension Core {
   private static var longestBurst: UInt64 { 2_000_000 }
 
   mutating func serveSnapshot(_ request: Endpoint.Request) throws(Problem) {
-    try checkAllMaps(request.entry.connection, .read)
+    try connections.access.checkAllMaps(request.entry.connection, .read)
     try readQuery(request.head, request.bytes) { (core, word, _) throws(Problem) in
       throw core.unknownWord(word, known: "none")
     }

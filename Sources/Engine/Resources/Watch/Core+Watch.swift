@@ -4,7 +4,7 @@ import Wire
 // reader of its own; then it gets what all clients get that watch the same.
 extension Core {
   mutating func serveWatch(_ request: Endpoint.Request) throws(Problem) {
-    guard permits(.messages) else { throw .needs(.messages) }
+    guard cluster.permits(.messages) else { throw .needs(.messages) }
     if cluster.gate == .refusesAll { throw seeking }
     var map: [UInt8] = []
     var prefix: [UInt8] = []
@@ -26,7 +26,7 @@ extension Core {
         throw core.unknownWord(word, known: "map, prefix, from and values")
       }
     }
-    try check(request.entry.connection, .read, map)
+    try connections.access.check(request.entry.connection, .read, map)
     let isCache = map.withUnsafeBytes { operations.maps.settings(of: $0).mode == .cache }
     guard !isCache else { throw Problem(400, "A cache can't be watched: its values come and go on each node.") }
     if operations.maps.hasModes { map = map.withUnsafeBytes { [UInt8](operations.maps.marked($0)) } }
@@ -93,13 +93,13 @@ extension Core {
     while let partition = reader.watch.firstUntold(from: next) {
       next = partition + 1
       // All partitions of that owner, or of that core of this node; it says which of them it has.
-      let owner = links.routes.table[partition].owner
-      let isOwn = !links.isRouted || owner == Routes.own
+      let owner = cluster.routes.table[partition].owner
+      let isOwn = !cluster.routes.isRouted || owner == Routes.own
       let place = isOwn ? core(of: PartitionID(UInt16(partition))) : Int(owner) + partitionCount
       guard tried.insert(place).inserted else { continue }
       let number = reader.watch.addSource(partition) { other in
-        guard isOwn else { return links.routes.table[other].owner == owner }
-        return (!links.isRouted || links.routes.table[other].owner == Routes.own)
+        guard isOwn else { return cluster.routes.table[other].owner == owner }
+        return (!cluster.routes.isRouted || cluster.routes.table[other].owner == Routes.own)
           && core(of: PartitionID(UInt16(other))) == place
       }
       guard let number else { return }

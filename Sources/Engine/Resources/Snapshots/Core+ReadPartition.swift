@@ -56,7 +56,7 @@ extension Core {
   ///
   /// Whoever asks says `read=committed`: so the answer waits until a majority has all that it shows.
   mutating func readPartition(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard permits(.snapshots) else { return Outcome(.needs(.snapshots)) }
+    guard cluster.permits(.snapshots) else { return Outcome(.needs(.snapshots)) }
     let question = operation.pointee.options.listing
     guard mayTell(Int(question.partition)) else {
       return operation.pointee.isRelayed ? wrongOwner(PartitionID(question.partition)) : Outcome(.noOwnerRead)

@@ -7,7 +7,7 @@ extension Core {
     runBatch()
     let wasForming = cluster.view?.isForming ?? true
     cluster.view = view
-    cluster.hasExactFingerprints = permits(.exactFingerprints)
+    cluster.hasExactFingerprints = cluster.permits(.exactFingerprints)
     store.isEvictionVetoed = !view.withoutEviction.isEmpty
     cluster.isLeaving = view.isLeaving
     // Its first lease is about to come.
@@ -38,9 +38,6 @@ extension Core {
       cluster.gate = .holdsWrites
     }
   }
-
-  /// Whether a write of this partition may happen here now.
-  @inline(__always) func mayWrite(_ partition: PartitionID) -> Bool { cluster.writable[Int(partition.rawValue)] != 0 }
 
   /// Whether the node may act as an owner in this turn.
   package var hasLease: Bool { cluster.hasLease }
@@ -154,7 +151,7 @@ extension Core {
 
   private mutating func refusalOfWrite(_ operation: UnsafePointer<Operation>) -> Outcome {
     let partition = operation.pointee.key.partition
-    let mayKnowMore = cluster.gate != .open || links.routes.table[Int(partition.rawValue)].owner != Routes.own
+    let mayKnowMore = cluster.gate != .open || cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
     if operation.pointee.isRelayed && mayKnowMore { return wrongOwner(partition) }
     guard let view = cluster.view, let topology = view.topology, !view.isForming else { return Outcome(seeking) }
     guard cluster.hasLease else { return Outcome(cutOff) }

@@ -17,28 +17,6 @@ extension Core {
 
   // MARK: Records
 
-  /// The follower that gets a partition's new records at once, by its place; -1 where all do. If the frame to one
-  /// leaves anyway it is that one, else the one whose acknowledgement counted last: where that is silent, the others'
-  /// frames leave all the same (Dean and Barroso 2013, "The Tail at Scale": hedged requests), and the next to answer
-  /// takes its place.
-  mutating func nearest(_ part: Int) -> Int {
-    let owner = replication.owner(part)
-    guard owner.pointee.needsOne else { return -1 }
-    var best = -1
-    var bestTime: UInt64 = 0
-    for place in owner.pointee.followers.indices where owner.pointee.isReady(place) {
-      let slot = Int(owner.pointee.followers[place].slot)
-      guard slot < replication.peers.count, let peer = replication.peers[slot], peer.pointee.isConnected else {
-        continue
-      }
-      let time = peer.pointee.isAwaited ? .max : peer.pointee.committedAt + 1
-      guard time > bestTime else { continue }
-      best = place
-      bestTime = time
-    }
-    return best
-  }
-
   /// Whether the last record for this member that could wait came long ago.
   mutating func isRare(_ slot: Int) -> Bool {
     let peer = replication.peers[slot].unsafelyUnwrapped
@@ -75,7 +53,7 @@ extension Core {
   /// Whether something else goes to a member when this turn ends.
   private func isAddressed(_ slot: Int) -> Bool {
     guard let connection = replicationConnection(slot) else { return true }
-    return connection.pointee.isDirty || !links[links.routes.linkOfSlot[slot]].pointee.queue.isEmpty
+    return connection.pointee.isDirty || !links[cluster.routes.linkOfSlot[slot]].pointee.queue.isEmpty
   }
 
   // MARK: Results

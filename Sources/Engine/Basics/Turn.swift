@@ -1,4 +1,4 @@
-/// The time, and memory that lasts as long as a turn.
+/// Time, chance, and memory that lasts as long as a turn.
 struct Turn: ~Copyable {
   private let anchor = Anchor()
   /// The time by which values expire, in milliseconds since 1970 (see `ClusterClock`), and the monotonic clock in
@@ -15,8 +15,15 @@ struct Turn: ~Copyable {
   var logScratch = Scratch(capacity: 1 << 14)
   /// The store has more to do than fits into one turn.
   var hasMaintenance = false
+  /// The sentence of the refusal made last, where it isn't a fixed one.
+  var problemText: [UInt8] = []
+  /// Draws pauses, and numbers that tell one attempt from another.
+  var chance: Chance
 
-  init() { date = .allocate(byteCount: 32, alignment: 8) }
+  init(_ chance: Chance) {
+    self.chance = chance
+    date = .allocate(byteCount: 32, alignment: 8)
+  }
 
   deinit { date.deallocate() }
 }

@@ -30,10 +30,3 @@ struct HandOvers {
   /// The next one that may be handed over; nil if none waits or too many are under way.
   mutating func next() -> Int? { hasRoom && !waiting.isEmpty ? waiting.takeFirst() : nil }
 }
-
-extension Core {
-  /// Hands over those that waited for others.
-  mutating func handOverMore() {
-    while let part = replication.handOvers.next() { updatePartitionRequest(part) }
-  }
-}

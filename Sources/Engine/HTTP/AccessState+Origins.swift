@@ -3,17 +3,17 @@ import Wire
 // Pages in browsers. A browser lets any page send simple requests to any server, and says in `Origin` which page it is
 // (RFC 6454, section 7; https://fetch.spec.whatwg.org). Those of other origins may write only if the operator says so.
 // Programs send no Origin.
-extension Core {
+extension AccessState {
   /// Refuses a write of a page that may not, and notes whether the answer is for a page of another origin to see.
-  mutating func checkOrigin(
+  func checkOrigin(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) throws(Problem) {
     connection.pointee.isShared = false
     guard RequestHead.isPresent(head.pointee.origin) else { return }
-    let origin = Core.origin(head, bytes)
+    let origin = Self.origin(head, bytes)
     guard !isOwn(origin, head, bytes) else { return }
     let name = Array(origin.utf8)
-    connection.pointee.isShared = connections.access.table.origins.contains { $0 == Array("*".utf8) || $0 == name }
+    connection.pointee.isShared = table.origins.contains { $0 == Array("*".utf8) || $0 == name }
     if !connection.pointee.isShared && head.pointee.method.isWrite { throw .foreignOrigin }
   }
 
@@ -23,7 +23,7 @@ extension Core {
 
   /// Whether a request that says where its page came from is of this node's own.
   func isOwn(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
-    isOwn(Core.origin(head, bytes), head, bytes)
+    isOwn(Self.origin(head, bytes), head, bytes)
   }
 
   /// Whether the page came from where the request goes: from this node, or from the proxy in front of it, which says in

@@ -21,20 +21,17 @@ extension Core {
   @inline(never)
   private func visible(_ record: RecordView?, _ key: KeyRef) -> RecordView? {
     guard key.isCached else { return record }
-    guard owns(key.partition) else { return replication.cachedCopies.find(key, monotonic: monotonic, wall: wall) }
+    guard cluster.routes.owns(key.partition) else {
+      return replication.cachedCopies.find(key, monotonic: monotonic, wall: wall)
+    }
     guard let record, record.epoch == store.epoch(of: key.partition) else { return nil }
     return record
-  }
-
-  /// Whether this node owns the partition, as far as it knows.
-  func owns(_ partition: PartitionID) -> Bool {
-    !links.isRouted || links.routes.table[Int(partition.rawValue)].owner == Routes.own
   }
 
   /// Whether a record may be listed here.
   func isListed(_ record: RecordView, in partition: PartitionID) -> Bool {
     guard KeyRef.isCache(record.map) else { return true }
-    return owns(partition) && record.epoch == store.epoch(of: partition)
+    return cluster.routes.owns(partition) && record.epoch == store.epoch(of: partition)
   }
 
   // MARK: At a reader
@@ -57,7 +54,7 @@ extension Core {
   /// A read of a cached key that another core mailed here, since the copy would be here: it isn't, so the owner is
   /// asked. False if it is.
   mutating func relayCached(_ operation: UnsafePointer<Operation>, for target: Requester) -> Bool {
-    guard links.isRouted, operation.pointee.key.isCached, !operation.pointee.kind.isWrite,
+    guard cluster.routes.isRouted, operation.pointee.key.isCached, !operation.pointee.kind.isWrite,
       !operation.pointee.isRelayed
     else { return false }
     let place = Place(rawValue: place(of: operation))
@@ -104,7 +101,7 @@ extension Core {
 
   /// Why a cached key can't be read here now: whoever is cut off, or gives the partition away, may be out of date.
   func cacheRefusal(_ partition: PartitionID) -> Problem? {
-    guard owns(partition) else { return nil }
+    guard cluster.routes.owns(partition) else { return nil }
     guard cluster.hasLease else { return .readOnlyRead }
     guard let owner = replication.parts?[part(partition)].owner else { return nil }
     return owner.isActive && owner.successor == nil ? nil : .notConfirmable
@@ -206,29 +203,4 @@ extension Core {
       replication.caches.leases[part] = left.isEmpty ? nil : left
     }
   }
-}
-
-/// What an owner knows of the copies of its cached values.
-struct CacheState {
-  /// By partition of this core, by node: until when it may have good copies (monotonic nanoseconds).
-  var leases: [Int: [MemberSlot: UInt64]] = [:]
-  /// By partition: until when copies that an earlier owner gave may be good.
-  var quietUntil: [Int: UInt64] = [:]
-  /// Partitions that had another owner: their cached values are to be forgotten.
-  var leftovers: [Int] = []
-  /// Writes whose answers wait. Bounded by `limits.waitingAnswers`.
-  var pending: [Invalidation] = []
-  var number: UInt64 = 0
-}
-
-/// A write of a cached key whose answer waits for copies.
-struct Invalidation {
-  let part: Int
-  let number: UInt64
-  let hash: UInt64
-  let token: WaitToken
-  /// Nodes that haven't answered.
-  var slots: [MemberSlot]
-  /// When all of their leases are over.
-  let until: UInt64
 }

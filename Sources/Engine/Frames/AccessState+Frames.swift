@@ -1,14 +1,14 @@
 import Wire
 
-// The same for the binary protocol: a client shows its token in HELLO, once, and each operation is compared with what
+// Access in the binary protocol: a client shows its token in HELLO, once, and each operation is compared with what
 // that permits, which is a bit for nearly all.
-extension Core {
+extension AccessState {
   /// Looks up the token of a client's HELLO; false if the client is refused.
   func admit(
     _ hello: FrameView, _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
   ) -> Bool {
-    guard connections.access.isGuarded else { return true }
-    guard let token = Greeting.token(hello), let grant = connections.access.table.grant(for: token) else {
+    guard isGuarded else { return true }
+    guard let token = Greeting.token(hello), let grant = table.grant(for: token) else {
       return false
     }
     connection.pointee.credential = .make([], grant)

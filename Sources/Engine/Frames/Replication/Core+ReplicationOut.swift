@@ -27,7 +27,7 @@ extension Core {
       for part in parts { replication.touchWritten(part) }
       parts.removeAll(keepingCapacity: true)
     }
-    if !replication.backlog.isEmpty || !replication.stalled.isEmpty { touchUnfinished() }
+    if !replication.backlog.isEmpty || !replication.stalled.isEmpty { replication.touchUnfinished() }
     replication.takeDirty(&parts)
     for part in parts { say(part) }
     parts.removeAll(keepingCapacity: true)
@@ -43,15 +43,6 @@ extension Core {
   /// Whether work that no client waits for is left to a turn that has no answers, lest they go out after it: for a
   /// millisecond from when it was due, since a busy core has no such turn.
   private func mayWait(since due: UInt64) -> Bool { metrics.hasTurn && monotonic < due + ReplicationState.leave }
-
-  /// What had more to say than the last turn could take.
-  @inline(never)
-  private mutating func touchUnfinished() {
-    for part in replication.backlog { replication.touch(part) }
-    for part in replication.stalled { replication.touch(part) }
-    replication.backlog.removeAll(keepingCapacity: true)
-    replication.stalled.removeAll(keepingCapacity: true)
-  }
 
   /// Tells the owners of all that is copied here that memory is short, or isn't any more: at once, since they send more
   /// meanwhile.
@@ -224,7 +215,7 @@ extension Core {
         let epochs = replication.parts![part].replica.history.entries.map { (epoch: $0.epoch, first: $0.first) }
         // From now on removals are kept until it was sent them.
         moveFloor(part)
-        let forgotten = permits(.messages) ? store.removalsKept(from: id).previous : nil
+        let forgotten = cluster.permits(.messages) ? store.removalsKept(from: id).previous : nil
         peer.pointee.writer.pointee.start(
           id, epoch, stream: stream, resets: resets, next: next, epochs: epochs, forgotten: forgotten)
       case .append(let stream, let from):
@@ -232,7 +223,7 @@ extension Core {
           replication.catchUp(part)
           continue
         }
-        if nearest == nil { nearest = self.nearest(part) }
+        if nearest == nil { nearest = replication.nearest(part) }
         let isFirst = nearest! < 0 || nearest! == place || isRare(slot)
         let isLeft = sendRecords(
           part, id, epoch, stream, place, slot, from: from, last: last, &read, isUrgent: true, isFirst: isFirst)
@@ -435,10 +426,10 @@ extension Core {
   }
 
   func replicationConnection(_ slot: Int) -> UnsafeMutablePointer<Connection>? {
-    guard let peer = replication.peers[slot], peer.pointee.isConnected, slot < links.routes.linkOfSlot.count else {
+    guard let peer = replication.peers[slot], peer.pointee.isConnected, slot < cluster.routes.linkOfSlot.count else {
       return nil
     }
-    let link = links.routes.linkOfSlot[slot]
+    let link = cluster.routes.linkOfSlot[slot]
     guard link >= 0, links[link].pointee.state == .up, let id = links[link].pointee.connection,
       let connection = connection(id), connection.pointee.state == .open
     else { return nil }
@@ -465,7 +456,7 @@ extension Core {
     // A small frame is copied behind what is there; of a larger one only the head is, and the rest is sent from where
     // it was written.
     let copied = length <= limits.copiedValue ? length : FrameLayout.headCount
-    let chunk = reserve(connection, copied)
+    let chunk = connections.reserve(connection, copied)
     chunk.end.copyMemory(from: base, byteCount: copied)
     didWriteFrame(connection, chunk, copied)
     guard copied < length else { return peer.pointee.writer.pointee.removeAll() }

@@ -21,7 +21,7 @@ extension Core {
       replicas: [], replicationFactor: factor, isUp: members.map { $0 != nil && $0!.state != .down },
       isActive: isActive)
     replication.around.mayHandOver = mayHandOver
-    updatePeers(members, own: slot)
+    replication.updatePeers(members, own: slot, partCount: partitions.count, now: monotonic)
     for partition in isNew ? Array(partitions) : changed where partitions.contains(partition) {
       adopt(topology.partitions[partition], partition, slot)
     }
@@ -59,22 +59,6 @@ extension Core {
     }
   }
 
-  private mutating func updatePeers(_ members: [Member?], own: MemberSlot?) {
-    for slot in 0..<max(members.count, replication.peers.count) {
-      let member = slot < members.count && slot != own.map(Int.init) ? members[slot] : nil
-      if slot == replication.peers.count { replication.peers.append(nil) }
-      if let peer = replication.peers[slot], peer.pointee.node != member?.id {
-        ReplicationPeer.deallocate(peer)
-        replication.peers[slot] = nil
-        for part in 0..<partitions.count where replication.parts![part].leads {
-          replication.parts![part].owner!.forget(MemberSlot(slot), now: monotonic)
-          replication.touch(part)
-        }
-      }
-      if replication.peers[slot] == nil, let member { replication.peers[slot] = ReplicationPeer.allocate(member.id) }
-    }
-  }
-
   private mutating func adopt(_ entry: PartitionEntry, _ partition: Int, _ slot: MemberSlot?) {
     let part = partition - partitions.lowerBound
     let id = PartitionID(UInt16(partition))
@@ -98,7 +82,7 @@ extension Core {
     if change.becameOwner { store.setEpoch(max(store.epoch(of: id), entry.epoch), of: id) }
     updatePassive(part)
     for token in deposed { concernFailed(WaitToken(rawValue: token), .ownerDeposed) }
-    if replication.parts![part].leads { connectFollowers(part) }
+    if replication.parts![part].leads { replication.connectFollowers(part, now: monotonic) }
     replication.touch(part)
     updatePartitionRequest(part)
   }
@@ -114,23 +98,10 @@ extension Core {
 
   // MARK: Connections
 
-  /// Tells owners which of their followers can be reached.
-  private mutating func connectFollowers(_ part: Int) {
-    for follower in replication.parts![part].owner!.followers where follower.phase == .idle {
-      guard isConnected(follower.slot) else { continue }
-      replication.parts![part].owner!.connected(follower.slot, now: monotonic)
-      replication.touch(part)
-    }
-  }
-
-  private func isConnected(_ slot: MemberSlot) -> Bool {
-    Int(slot) < replication.peers.count && replication.peers[Int(slot)]?.pointee.isConnected == true
-  }
-
   /// Whether a member's link is up and the number of its connection, if that isn't what owners were told.
   func linkNews(_ slot: Int) -> (isUp: Bool, session: UInt64)? {
     guard let peer = replication.peers[slot] else { return nil }
-    let link = slot < links.routes.linkOfSlot.count ? links.routes.linkOfSlot[slot] : -1
+    let link = slot < cluster.routes.linkOfSlot.count ? cluster.routes.linkOfSlot[slot] : -1
     let isUp = link >= 0 && links[link].pointee.state == .up && links[link].pointee.node == peer.pointee.node
     let session = isUp ? links[link].pointee.session : peer.pointee.session
     return isUp != peer.pointee.isConnected || session != peer.pointee.session ? (isUp, session) : nil
@@ -170,7 +141,7 @@ extension Core {
     guard cluster.hasLease else { return cutOff }
     let part = part(partition)
     guard let owner = replication.parts![part].owner, owner.isActive else {
-      return isStalled(partition) ? .stalled : .fenced
+      return cluster.isStalled(partition) ? .stalled : .fenced
     }
     if owner.successor != nil { return .fenced }
     // A majority or all copies that are in force must be there now. A number may be waited for as long as so many are
@@ -258,7 +229,7 @@ extension Core {
       if !isSettled {
         replication.parts![part].owner!.retry(after: ReplicationState.patience, last: last, now: monotonic)
         replication.parts![part].owner!.askAgain()
-        connectFollowers(part)
+        replication.connectFollowers(part, now: monotonic)
         tellCommitted(part, last)
         replication.touchWritten(part)
       }
@@ -348,6 +319,11 @@ extension Core {
     guard replication.hasNewPartitionRequests else { return nil }
     replication.hasNewPartitionRequests = false
     return replication.partitionRequests.sorted { $0.key < $1.key }.map(\.value)
+  }
+
+  /// Hands over those that waited for others.
+  mutating func handOverMore() {
+    while let part = replication.handOvers.next() { updatePartitionRequest(part) }
   }
 }
 

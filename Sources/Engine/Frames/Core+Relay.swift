@@ -13,7 +13,7 @@ extension Core {
     // Behind one of its partition that waits, since it came later.
     let isLater = !operations.held.isEmpty && operations.held.has(operation.pointee.key.partition)
     guard let index = place.link, !isLater else {
-      if isStalled(operation.pointee.key.partition) {
+      if cluster.isStalled(operation.pointee.key.partition) {
         return Outcome(isRead ? .stalledRead : isCutOff ? cutOff : .stalled)
       }
       return Outcome(isRead ? .noOwnerRead : isCutOff ? cutOff : .noOwner)
@@ -41,12 +41,6 @@ extension Core {
     #endif
   }
 
-  /// Whether a partition has no owner and waits for nodes that are down.
-  func isStalled(_ partition: PartitionID) -> Bool {
-    guard cluster.hasLease, let topology = cluster.view?.topology else { return false }
-    return topology.isStalled(topology.partitions[Int(partition.rawValue)])
-  }
-
   /// Whether a node can be asked for a read. One that is cut off asks only those that it heard of lately: what a link
   /// that is about to be given up carries would be answered late, and with nothing.
   func canAsk(_ link: Int) -> Bool {
@@ -62,8 +56,8 @@ extension Core {
     metrics.count(.wrongOwner)
     var outcome = Outcome(.wrongOwner)
     outcome.hasRevision = true
-    let epoch = links.routes.entries.isEmpty ? Epoch(0) : links.routes.entries[Int(partition.rawValue)].epoch
-    outcome.revision = Revision(partition: partition, epoch: epoch, offset: Offset(links.routes.version))
+    let epoch = cluster.routes.entries.isEmpty ? Epoch(0) : cluster.routes.entries[Int(partition.rawValue)].epoch
+    outcome.revision = Revision(partition: partition, epoch: epoch, offset: Offset(cluster.routes.version))
     return outcome
   }
 
@@ -190,9 +184,9 @@ extension Core {
     metrics.count(.framesSent)
     // Small frames are copied behind each other; of a larger one only the head is, and the rest is sent from its place.
     let copied = length <= limits.copiedValue ? length : FrameLayout.headCount
-    let chunk = reserve(connection, copied)
+    let chunk = connections.reserve(connection, copied)
     chunk.end.copyMemory(from: base, byteCount: copied)
-    advance(connection, chunk, copied)
+    connections.advance(connection, chunk, copied)
     if copied < length {
       lend(frame, UnsafeRawBufferPointer(start: base + copied, count: length - copied), chunk, connection)
     }
@@ -205,7 +199,7 @@ extension Core {
     connection.pointee.output.append(next)
     let lead = min(8, value.count)
     next.end.copyMemory(from: start, byteCount: lead)
-    advance(connection, next, lead)
+    connections.advance(connection, next, lead)
     if lead < value.count { lend(frame, UnsafeRawBufferPointer(rebasing: value[lead...]), next, connection) }
   }
 
@@ -275,7 +269,7 @@ extension Core {
 
   /// What an operation that comes back waits for.
   func news(_ version: UInt64) -> HeldOperation.Wait {
-    .news(after: version, known: links.routes.version, since: monotonicMilliseconds)
+    .news(after: version, known: cluster.routes.version, since: monotonicMilliseconds)
   }
 
   /// Reads an operation that was kept as in a REQUEST; what it points to is in those bytes and in scratch memory.

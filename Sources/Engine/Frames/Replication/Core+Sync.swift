@@ -2,14 +2,6 @@ import Wire
 
 // SYNC: the log lines that say that a node has received what it should hold.
 
-/// What a core received from one owner, of partitions whose synced set this node has joined since the last line.
-struct SyncNews {
-  let owner: MemberSlot
-  var partitions = 0
-  var records = 0
-  var bytes = 0
-}
-
 extension Core {
   /// An entry made this node a member of a partition's synced set; what it holds of it came from the owner. That was
   /// the one before, if this node has become the owner since: a slow node may learn of both at once.
@@ -50,7 +42,7 @@ extension Core {
     let owner = Int(news.owner) < members.count ? members[Int(news.owner)] : nil
     var line: [UInt8] = []
     appendJSON("\"message\":\"received copies\",\"type\":\"SYNC\",\"from\":", to: &line)
-    appendJSONString(owner.map(Core.label) ?? "?", to: &line)
+    appendJSONString(owner.map(\.label) ?? "?", to: &line)
     appendJSON(",\"node\":", to: &line)
     appendJSONString(configuration.name, to: &line)
     for (name, number) in [

@@ -1,19 +1,5 @@
 import Wire
 
-/// A record that is being received: its frame is there, its value follows and goes where it will stay.
-struct LongRecord {
-  /// The frame, copied; its only section has the record but for the value.
-  let frame: UnsafeMutableRawPointer
-  let slot: MemberSlot
-  /// Where the value goes; nil to let it go by.
-  var staged: StagedValue?
-  var remaining: Int
-  /// Bytes that are counted in `ReplicationState.longRecordBytes`.
-  var counted = 0
-
-  var section: SectionView { SectionView(checked: frame + FrameLayout.headCount) }
-}
-
 /// The front of a long record's mail; its section follows.
 struct MailRecord {
   let slot: MemberSlot
@@ -36,7 +22,7 @@ extension Core {
     let length = FrameLayout.headCount + SectionLayout.appendCount + record.valueStart
     let binding = connection.pointee.peer!.pointee.outgoing
     let isShort = length <= Chunk.capacity / 2
-    let chunk = reserve(connection, isShort ? length : FrameLayout.headCount)
+    let chunk = connections.reserve(connection, isShort ? length : FrameLayout.headCount)
     if isShort {
       SectionLayout.writeLong(record, from: first, id, epoch, stream: stream, committed: committed, to: chunk.end)
       FrameLayout.seal(chunk.end, length: length, .replicate, isLong: true, count: 1, id: 0, binding)
@@ -66,7 +52,7 @@ extension Core {
       connection.pointee.output.append(chunk)
       let lead = min(8, value.count)
       chunk.end.copyMemory(from: value.baseAddress!, byteCount: lead)
-      advance(connection, chunk, lead)
+      connections.advance(connection, chunk, lead)
       value = UnsafeRawBufferPointer(rebasing: value[lead...])
     }
     guard value.count > 0 else { return }

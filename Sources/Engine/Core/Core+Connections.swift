@@ -10,7 +10,7 @@ extension Core {
     } else if isBeyondLimit || connections.open > limits.connections {
       fail(connection, .tooManyConnections, route: .other)
     }
-    schedule(monotonicMilliseconds + UInt64(limits.idleTimeout))
+    connections.schedule(monotonicMilliseconds + UInt64(limits.idleTimeout))
   }
 
   /// Takes the slot of a new connection.
@@ -32,7 +32,7 @@ extension Core {
     if link(of: connection) != nil { return close(connection) }
     connection.pointee.hasEnded = true
     if connection.pointee.peer != nil { endFrames(connection) }
-    markDirty(connection)
+    connections.markDirty(connection)
   }
 
   /// The connection broke; nothing can be sent any more.

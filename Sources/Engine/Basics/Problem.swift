@@ -50,15 +50,6 @@ struct Problem: Error {
     case .timeToLive: self.init(400, "Kvd-TTL belongs to answers. Say how long the value lives in the query: ?ttl=30s.")
     }
   }
-
-  /// Why the store refused a write.
-  init(_ error: StoreError) {
-    switch error {
-    case .full: self = .full
-    case .collision: self = .collision
-    case .tooLarge: self = .valueTooLarge
-    }
-  }
 }
 
 /// The sentences, in one place so that one fault has one wording.

@@ -2,36 +2,6 @@ import Wire
 
 // From answers to sends.
 extension Core {
-  /// The connection has something to flush when the turn ends.
-  @inline(__always)
-  mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) {
-    if !connection.pointee.isDirty {
-      connection.pointee.isDirty = true
-      connections.dirty.append(connection.pointee.id.index)
-    }
-  }
-
-  /// Room for `count` bytes of an answer at the end of the output; `count` must fit a chunk.
-  @inline(__always)
-  mutating func reserve(_ connection: UnsafeMutablePointer<Connection>, _ count: Int) -> UnsafeMutablePointer<Chunk> {
-    if let last = connection.pointee.output.last, !last.pointee.isGap, last.pointee.tail == nil, last.room >= count {
-      return last
-    }
-    let chunk = connections.chunks.take()
-    connection.pointee.output.append(chunk)
-    return chunk
-  }
-
-  /// Notes `count` bytes written behind the chunk's bytes.
-  @inline(__always)
-  mutating func advance(
-    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int
-  ) {
-    chunk.pointee.count &+= Int32(truncatingIfNeeded: count)
-    connection.pointee.output.unsent &+= count
-    markDirty(connection)
-  }
-
   /// Flushes every connection that has something new, once per turn.
   mutating func flushDirty() {
     assert(frames.reply == nil, "a REPLY isn't sealed")
@@ -50,13 +20,13 @@ extension Core {
     guard connection.pointee.output.inFlight == nil else { return }
     guard let first = connection.pointee.output.first else { return finishIfLast(connection) }
     guard !first.pointee.isGap else { return }
-    mergeChunks(connection, first)
+    connections.mergeChunks(connection, first)
     let chunk = connection.pointee.output.removeFirst()
     connection.pointee.output.inFlight = chunk
     let count = Int(chunk.pointee.count)
     connection.pointee.output.unsent &-= count &+ chunk.pointee.tailCount
     metrics.count(.sentBytes, count &+ chunk.pointee.tailCount)
-    schedule(monotonicMilliseconds + UInt64(limits.sendTimeout))
+    connections.schedule(monotonicMilliseconds + UInt64(limits.sendTimeout))
     connection.pointee.sendStart = monotonicMilliseconds
     let isAwaited = isAwaited(connection, chunk)
     connection.pointee.isSendAwaited = isAwaited
@@ -92,26 +62,6 @@ extension Core {
     return connection.pointee.isBlocked || connection.pointee.isLast || connection.pointee.hasEnded
   }
 
-  /// Answers that were made one by one (behind gaps) leave in one send where they fit one page.
-  @inline(__always)
-  private mutating func mergeChunks(
-    _ connection: UnsafeMutablePointer<Connection>, _ first: UnsafeMutablePointer<Chunk>
-  ) {
-    while first.pointee.tail == nil, let next = first.pointee.next, !next.pointee.isGap,
-      first.room >= Int(next.pointee.count)
-    {
-      (first.bytes + Int(first.pointee.count)).copyMemory(from: next.bytes, byteCount: Int(next.pointee.count))
-      first.pointee.count &+= next.pointee.count
-      first.pointee.tail = next.pointee.tail
-      first.pointee.tailCount = next.pointee.tailCount
-      first.pointee.pin = next.pointee.pin
-      first.pointee.frame = next.pointee.frame
-      first.pointee.next = next.pointee.next
-      if connection.pointee.output.last == next { connection.pointee.output.last = first }
-      connections.chunks.give(next)
-    }
-  }
-
   /// The reactor has delivered the connection's send to the kernel, whole.
   package mutating func sent(_ id: ConnectionID) {
     guard let connection = connection(id), let chunk = connection.pointee.output.inFlight else { return }
@@ -131,7 +81,7 @@ extension Core {
     let isEnding =
       connection.pointee.isLast && connection.pointee.stream == 0 || connection.pointee.hasEnded || isShuttingDown
     if connection.pointee.output.first != nil || isEnding {
-      markDirty(connection)
+      connections.markDirty(connection)
     }
   }
 
@@ -141,7 +91,7 @@ extension Core {
   ) {
     let piece = min(chunk.pointee.tailCount - chunk.pointee.tailSent, Chunk.tailPiece)
     connection.pointee.sendStart = monotonicMilliseconds
-    schedule(monotonicMilliseconds + UInt64(limits.sendTimeout))
+    connections.schedule(monotonicMilliseconds + UInt64(limits.sendTimeout))
     effects.append(
       .send(connection.pointee.id, chunk.pointee.tail! + chunk.pointee.tailSent, count: piece, isAwaited: true))
     chunk.pointee.tailSent += piece
@@ -219,6 +169,6 @@ extension Core {
       effects.append(.resume(connection.pointee.id))
     }
     effects.append(.shutdownWrite(connection.pointee.id))
-    schedule(monotonicMilliseconds + UInt64(limits.lingerTimeout))
+    connections.schedule(monotonicMilliseconds + UInt64(limits.lingerTimeout))
   }
 }

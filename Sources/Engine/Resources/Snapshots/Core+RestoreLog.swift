@@ -6,7 +6,7 @@ extension Core {
   /// Writes a `LogPiece`. Messages that the log has already are left out, so a piece may come again, and a restore that
   /// broke off may be repeated. A log that has others, or ends elsewhere, stays as it is.
   mutating func restoreLog(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard permits(.snapshots) else { return Outcome(.needs(.snapshots)) }
+    guard cluster.permits(.snapshots) else { return Outcome(.needs(.snapshots)) }
     guard let piece = LogPiece(operation.pointee.body) else { return Outcome(.badLogPiece) }
     let key = operation.pointee.key
     guard store.hasRoomForMessages(piece.count, bytes: piece.records.count, name: key.keyCount, time: wall) else {

@@ -4,23 +4,23 @@ import Wire
 //
 // Plain requests cost nothing: the header of a connection is part of its `HeadTemplate`, which is learned only from a
 // head that was checked, and forgotten when the tokens change.
-extension Core {
+extension AccessState {
   /// Whether a request needs a look: all of them if there are tokens, and those of browsers.
   @inline(__always)
   func mustCheck(_ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>) -> Bool {
-    connections.access.isGuarded || RequestHead.isPresent(head.pointee.origin) || connection.pointee.isShared
+    isGuarded || RequestHead.isPresent(head.pointee.origin) || connection.pointee.isShared
   }
 
   /// Why a request isn't served to who sent it; nil if it is.
   @inline(never)
-  mutating func refusal(
+  func refusal(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
     _ path: UnsafeRawBufferPointer
   ) -> Problem? {
     do throws(Problem) {
       try checkOrigin(connection, head, bytes)
       // Browsers ask with OPTIONS whether they may send a token.
-      guard connections.access.isGuarded, head.pointee.method != .options else { return nil }
+      guard isGuarded, head.pointee.method != .options else { return nil }
       let isWrite = head.pointee.method.isWrite
       switch Resource.route(path) {
       case .key(let map, _): try check(connection, head, bytes, isWrite ? .write : .read, map)
@@ -43,12 +43,12 @@ extension Core {
   }
 
   /// Whether what a head has behind its path permits a plain GET or PUT of any key of the map `default`.
-  mutating func permitsPlain(
+  func permitsPlain(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) -> Bool {
     // What browsers are told about origins is written the long way.
     guard !RequestHead.isPresent(head.pointee.origin), !connection.pointee.isShared else { return false }
-    guard connections.access.isGuarded else { return true }
+    guard isGuarded else { return true }
     let role = head.pointee.method == .put ? AccessRole.write : .read
     do throws(Problem) {
       try check(connection, head, bytes, role, UnsafeRawBufferPointer(start: nil, count: 0))
@@ -60,7 +60,7 @@ extension Core {
 
   // MARK: Tokens
 
-  private mutating func check(
+  private func check(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
     _ role: AccessRole, _ name: UnsafeRawBufferPointer
   ) throws(Problem) {
@@ -74,12 +74,12 @@ extension Core {
   func check(
     _ connection: UnsafeMutablePointer<Connection>, _ role: AccessRole, _ name: UnsafeRawBufferPointer
   ) throws(Problem) {
-    guard connections.access.isGuarded else { return }
+    guard isGuarded else { return }
     guard let credential = connection.pointee.credential else { throw .noToken }
     guard credential.pointee.grant.role >= role else { throw role == .admin ? .needsAdmin : .needsWrite }
     let isCovered =
       name.isEmpty
-      ? withUnsafeBytes(of: Core.defaultMap) { credential.pointee.grant.covers($0) }
+      ? withUnsafeBytes(of: Self.defaultMap) { credential.pointee.grant.covers($0) }
       : credential.pointee.grant.covers(name)
     guard isCovered else { throw .otherMaps }
   }
@@ -115,7 +115,7 @@ extension Core {
 
   /// The same for what concerns all maps.
   func checkAllMaps(_ connection: UnsafeMutablePointer<Connection>, _ role: AccessRole) throws(Problem) {
-    guard connections.access.isGuarded else { return }
+    guard isGuarded else { return }
     guard let credential = connection.pointee.credential else { throw .noToken }
     guard credential.pointee.grant.role >= role else { throw role == .admin ? .needsAdmin : .needsWrite }
     guard credential.pointee.grant.prefixes.isEmpty else { throw .someMaps }
@@ -127,17 +127,17 @@ extension Core {
   ) throws(Problem) {
     var shown = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.authorization)
     if let credential = connection.pointee.credential, credential.pointee.isOf(shown) { return }
-    var token = Core.bearerToken(shown)
+    var token = Self.bearerToken(shown)
     // What else is there may be the password of a proxy. The cookie is for the dashboard's requests: a page that
     // somebody stored here isn't shown with it, as it would have the visitor's rights.
     if token == nil, !head.pointee.isNavigation(bytes), let cookie = head.pointee.field("cookie", in: bytes) {
       if let credential = connection.pointee.credential, credential.pointee.isOf(cookie) { return }
       shown = cookie
-      token = Core.sessionToken(cookie)
+      token = Self.sessionToken(cookie)
     }
     connection.pointee.forgetCredential()
     guard let token else { throw .noToken }
-    guard let grant = connections.access.table.grant(for: token) else { throw .unknownToken }
+    guard let grant = table.grant(for: token) else { throw .unknownToken }
     connection.pointee.credential = .make([UInt8](shown), grant)
   }
 
@@ -151,58 +151,23 @@ extension Core {
     return token.isEmpty ? nil : UnsafeRawBufferPointer(rebasing: token)
   }
 
-  // MARK: Changes
+  /// What the cookie with a token is called.
+  static let cookie: StaticString = "kvd-token="
 
-  /// Takes new tokens: what connections have shown is looked up again. Those that lose by it end if they wait for
-  /// something; all others are told at their next request.
-  package mutating func adopt(_ table: AccessTable) {
-    runBatch()
-    connections.access = AccessState(table)
-    requests.templates.removeAll()
-    requests.appends.removeAll()
-    forEachConnection { core, connection in core.review(connection) }
-  }
-
-  private mutating func review(_ connection: UnsafeMutablePointer<Connection>) {
-    guard let credential = connection.pointee.credential, connection.pointee.state == .open else { return }
-    let grant = connections.access.table.find(credential.pointee.grant.code)
-    let isLess = grant.map { !$0.includes(credential.pointee.grant) } ?? true
-    if let grant { credential.pointee.grant = grant } else { connection.pointee.forgetCredential() }
-    if connection.pointee.stream != 0 {
-      if isLess { endStream(connection) }
-    } else if isLess && connection.pointee.output.gaps > 0 {
-      close(connection)  // a reader may wait for an hour
-    } else if let peer = connection.pointee.peer {
-      if let grant { peer.pointee.permitted = OperationKind.permitted(by: grant) } else { refuse(connection, .noToken) }
+  /// The token in a Cookie field; nil if it has none.
+  static func sessionToken(_ field: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+    for part in field.split(separator: UInt8(ascii: ";")) {
+      let pair = UnsafeRawBufferPointer(rebasing: part.drop { $0 == UInt8(ascii: " ") })
+      guard pair.starts(Self.cookie), pair.count > Self.cookie.utf8CodeUnitCount else { continue }
+      return UnsafeRawBufferPointer(rebasing: pair[Self.cookie.utf8CodeUnitCount...])
     }
+    return nil
   }
 }
 
-/// Who may do what on a core.
-struct AccessState {
-  let table: AccessTable
-  /// Whether tokens are asked for.
-  let isGuarded: Bool
-
-  init(_ table: AccessTable) {
-    self.table = table
-    isGuarded = table.isGuarded
+extension RequestHead {
+  /// Whether a browser asks for what it is to show as a page.
+  func isNavigation(_ bytes: UnsafePointer<UInt8>) -> Bool {
+    UnsafeRawBufferPointer(start: bytes, slice: accept).contains("application/xhtml+xml")
   }
-}
-
-extension Problem {
-  static var noToken: Problem {
-    Problem(401, "This node wants a token. Send it as Authorization: Bearer TOKEN.")
-  }
-  static var unknownToken: Problem {
-    Problem(401, "This node doesn't know the token, or not any more: it isn't in the file of --token-file.")
-  }
-  static var needsWrite: Problem {
-    Problem(403, "The token may only read. This takes one with the role write or admin.")
-  }
-  static var needsAdmin: Problem { Problem(403, "This takes a token with the role admin.") }
-  static var otherMaps: Problem {
-    Problem(403, "The token is for other maps and logs: those whose names begin as its line in --token-file says.")
-  }
-  static var someMaps: Problem { Problem(403, "The token is for some maps only. This takes one for all.") }
 }

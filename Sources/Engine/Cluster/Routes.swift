@@ -1,0 +1,88 @@
+import Wire
+
+/// Where an operation is executed: on a core of this node, over a link, or nowhere for now. One integer, so that the
+/// batch keeps it where it keeps the core.
+struct Place: Equatable {
+  /// A core from 0 on; -1 - n for link n; `nowhere` for a partition that has no owner that takes operations.
+  let rawValue: Int
+
+  init(rawValue: Int) { self.rawValue = rawValue }
+  init(owner: Int16) { self = owner == Routes.nobody ? .nowhere : .link(Int(owner)) }
+
+  static func link(_ link: Int) -> Place { Place(rawValue: -1 - link) }
+  static var nowhere: Place { Place(rawValue: Int(Int32.min)) }
+
+  /// The link, if it is one.
+  var link: Int? { rawValue < 0 && self != .nowhere ? -1 - rawValue : nil }
+}
+
+/// For each partition, where its operations go: what a core keeps of the topology.
+///
+/// The same for all kinds of operations as long as this node owns everything, as a lone one does: then `isRouted` is
+/// false and nobody looks here.
+struct Routes: ~Copyable {
+  struct Route {
+    /// The owner: a link, or `own`, or `nobody`.
+    var owner: Int16 = Routes.own
+    /// Whether this node's copy may answer reads that are content with any.
+    var isReadable = true
+  }
+
+  static var own: Int16 { -1 }
+  static var nobody: Int16 { -2 }
+
+  /// Whether some partition has another owner than this node.
+  private(set) var isRouted = false
+  let table: UnsafeMutablePointer<Route>
+  /// The topology they were made of: its version, its members and partitions' entries, and which link leads to which
+  /// member.
+  var version: UInt64 = 0
+  var members: [Member?] = []
+  var entries: [PartitionEntry] = []
+  var linkOfSlot: [Int] = []
+
+  init() {
+    table = .allocate(capacity: partitionCount)
+    table.initialize(repeating: Route(), count: partitionCount)
+  }
+
+  deinit { table.deallocate() }
+
+  /// Whether this node owns the partition, as far as it knows.
+  func owns(_ partition: PartitionID) -> Bool {
+    !isRouted || table[Int(partition.rawValue)].owner == Routes.own
+  }
+
+  /// Routes by a topology from now on, and returns the partitions whose entries changed, or `all`.
+  mutating func adopt(_ topology: Topology, own: MemberSlot?, all: Bool) -> [Int] {
+    let changed = changes(topology, all: all)
+    topology.partitions.withUnsafeBufferPointer { entries in
+      for partition in changed { table[partition] = route(entries.baseAddress! + partition, own: own) }
+    }
+    isRouted = (0..<partitionCount).contains { table[$0].owner != Routes.own }
+    version = topology.version
+    members = topology.members
+    entries = topology.partitions
+    return changed
+  }
+
+  /// The partitions whose entries aren't what they were in the topology before: while partitions move, each topology
+  /// changes a few. If members changed all count, since what is done for a partition depends on them.
+  private func changes(_ topology: Topology, all: Bool) -> [Int] {
+    topology.partitions.withUnsafeBufferPointer { new in
+      entries.withUnsafeBufferPointer { old in
+        (0..<partitionCount).filter { all || new[$0].version != old[$0].version }
+      }
+    }
+  }
+
+  private func route(_ entry: UnsafePointer<PartitionEntry>, own: MemberSlot?) -> Route {
+    var route = Route(owner: Routes.nobody, isReadable: false)
+    if let owner = entry.pointee.owner, entry.pointee.isActive {
+      let link = Int(owner) < linkOfSlot.count ? linkOfSlot[Int(owner)] : -1
+      route.owner = owner == own ? Routes.own : link >= 0 ? Int16(link) : Routes.nobody
+    }
+    if let own { route.isReadable = entry.pointee.synced.contains(own) || route.owner == Routes.own }
+    return route
+  }
+}

@@ -1,0 +1,106 @@
+import Wire
+
+// The one place in a turn where postponed operations go on.
+extension Core {
+  /// What postponed operations need once per turn: an end where their time is over, another attempt, or the answer that
+  /// can be given by now.
+  mutating func turnOperations() {
+    if operations.feed.isUsed { turnFeed() }
+    if !operations.jobs.isEmpty { turnJobs() }
+    if !resources.pools.isEmpty { turnWorkers() }
+    // Whoever waits still has nothing to hear of: its time may be over.
+    if operations.held.hasWoken { retryHeld() }
+    if operations.postponed.count > 0 { expirePostponed() }
+    if !operations.held.isEmpty || !operations.held.reads.isEmpty { retryHeld() }
+    if !operations.copyRequests.isEmpty { settleCopies() }
+    if !operations.lastWords.isEmpty { giveLastWords() }
+  }
+
+  @inline(never)
+  private mutating func giveLastWords() {
+    for token in operations.takeLastWords(now: isShuttingDown ? .max : monotonic) { concernMet(token) }
+  }
+
+  /// Tries those that wait, when a moment has passed, and reads whenever something may have come; at the end of a turn,
+  /// when the batch is empty.
+  mutating func retryHeld() {
+    for operation in operations.held.takeDue(now: monotonic) {
+      connections.collectedBytes -= operation.valueCount
+      if retry(operation) {
+        connections.collectedBytes += operation.valueCount
+      } else {
+        operation.deallocate()
+      }
+    }
+  }
+
+  /// Whether what an operation waits for may have come. If the topology that was announced doesn't come, it goes
+  /// without.
+  private func isDue(_ wait: HeldOperation.Wait) -> Bool {
+    switch wait {
+    case .owner, .message: return true
+    case .revision(let revision): return hasReached(revision)
+    case .news(let version, let known, let since):
+      let age = monotonicMilliseconds - since
+      if cluster.routes.version < version { return age >= UInt64(limits.linkRefresh) }
+      return cluster.routes.version > known || age >= UInt64(limits.linkRetry)
+    }
+  }
+
+  /// Tries one; whether it is kept.
+  private mutating func retry(_ waiter: HeldOperation) -> Bool {
+    // Its time was over, or its client is gone.
+    guard let reason = operations.postponed.find(waiter.token)?.pointee.outcome else { return drop(waiter) }
+    guard isDue(waiter.wait) else {
+      if case .revision = waiter.wait {
+        operations.held.append(waiter)
+        return true
+      }
+      return settle(reason, waiter)
+    }
+    let operation = frames.operations
+    defer { turn.scratch.reset() }
+    do {
+      try read(waiter.bytes, value: waiter.value, into: operation)
+    } catch {
+      complete(waiter.token, Outcome(error))
+      return drop(waiter)
+    }
+    operation.pointee.isRelayed = waiter.isRelayed
+    let place = Place(rawValue: place(of: operation))
+    if place.rawValue < 0 {
+      guard let refusal = refusal(place, operation) else {
+        relay(held: operation, waiter.token, over: place.link!)
+        return false
+      }
+      return settle(refusal, waiter)
+    }
+    if place.rawValue == index, replication.isUsed, mayWait(operation) {
+      // A read changes nothing: whether it can be answered is seen by trying.
+      let refusal: Outcome? =
+        operation.pointee.kind.isWrite ? problem(of: operation).map { Outcome($0) } : executeReplicated(operation)
+      if let refusal, refusal.status == 503, refusal.problem.passes { return settle(refusal, waiter) }
+    }
+    runHere(operation, waiter.token, core: place.rawValue)
+    return false
+  }
+
+  /// Lets go of the value of one that isn't executed.
+  private mutating func drop(_ waiter: HeldOperation) -> Bool {
+    if case .staged(let staged) = waiter.value { discard(staged) }
+    return false
+  }
+
+  /// Keeps an operation that still can't be executed, unless it never can.
+  private mutating func settle(_ refusal: Outcome, _ waiter: HeldOperation) -> Bool {
+    guard refusal.problem.passes, !isShuttingDown,
+      cluster.hasLease || awaitsLease(isRelayed: waiter.isRelayed)
+    else {
+      let isDeposed = waiter.isRelayed && !cluster.hasLease && !isShuttingDown
+      complete(waiter.token, isDeposed ? wrongOwner(waiter.partition) : refusal)
+      return drop(waiter)
+    }
+    keep(waiter)
+    return true
+  }
+}

@@ -1,0 +1,85 @@
+import Wire
+
+extension Core {
+  /// Where an operation is executed, as `Place.rawValue`.
+  @inline(__always)
+  func place(of operation: UnsafePointer<Operation>) -> Int {
+    cluster.routes.isRouted ? routedPlace(operation) : core(of: operation.pointee.key.partition)
+  }
+
+  @inline(never)
+  private func routedPlace(_ operation: UnsafePointer<Operation>) -> Int {
+    let partition = operation.pointee.key.partition
+    // A node's ledgers and workers are its own, whoever owns the partitions, and it knows the ring by itself.
+    switch operation.pointee.kind {
+    case .lost, .readRing, .takeJob: return core(of: partition)
+    default: break
+    }
+    let route = cluster.routes.table[Int(partition.rawValue)]
+    if route.owner == Routes.own { return core(of: partition) }
+    if operation.pointee.kind.isWrite {
+      // A node without a majority refuses writes at once instead of waiting for an owner that it can't reach either.
+      return cluster.hasLease ? Place(owner: route.owner).rawValue : core(of: partition)
+    }
+    if operation.pointee.key.isCached && operation.pointee.kind != .list {
+      return cachedPlace(operation, owner: route.owner)
+    }
+    let isLocal = !operation.pointee.hasOptions || operation.pointee.options.readLevel == .local
+    let isPatient = operation.pointee.hasOptions && operation.pointee.options.hasMinRevision
+    // The owner has every revision there is; a copy may not have it yet.
+    let ownerAnswers = route.owner >= 0 && canAsk(Int(route.owner))
+    if isLocal && route.isReadable && !(isPatient && ownerAnswers) { return core(of: partition) }
+    if ownerAnswers { return Place(owner: route.owner).rawValue }
+    if isLocal { return anyCopy(partition) }
+    // A copy may know enough of what a majority has.
+    let isCommitted = operation.pointee.options.readLevel == .committed
+    return isCommitted && route.isReadable ? core(of: partition) : Place(owner: route.owner).rawValue
+  }
+
+  /// Another node that has all of the partition, for a read while its owner can't be asked.
+  private func anyCopy(_ partition: PartitionID) -> Int {
+    for slot in cluster.routes.entries[Int(partition.rawValue)].synced where Int(slot) < cluster.routes.linkOfSlot.count
+    {
+      let link = cluster.routes.linkOfSlot[Int(slot)]
+      if link >= 0 && canAsk(link) { return Place.link(link).rawValue }
+    }
+    return Place.nowhere.rawValue
+  }
+
+  // MARK: Topology
+
+  /// Takes the cluster's newest topology: opens links to members it names, closes those to nodes it doesn't, and sends
+  /// operations by it from now on. Within a turn, or before the first.
+  package mutating func adopt(topology: Topology, me: NodeID) {
+    let id = topology.cluster
+    let isSameNode = id == cluster.id && cluster.node == me
+    guard topology.version != cluster.routes.version || !isSameNode else { return }
+    runBatch()
+    // Whoever waits for an owner may have one now.
+    if !operations.held.isEmpty { operations.held.nextTry = 0 }
+    let isSame = !cluster.routes.entries.isEmpty && isSameNode && topology.members == cluster.routes.members
+    cluster.node = me
+    cluster.id = id
+    let losses = topology.partitions.withUnsafeBufferPointer { $0.reduce(0) { $0 + Int($1.losses) } }
+    cluster.life = ClusterState.life(of: id, losses: losses)
+    linkMembers(topology, me)
+    operations.maps.replace(with: topology.maps)
+    let own = topology.slot(of: me)
+    let changed = cluster.routes.adopt(topology, own: own, all: !isSame)
+    tellRing()
+    replicate(by: topology, as: own, changed)
+  }
+
+  /// Makes the links fit the members.
+  private mutating func linkMembers(_ topology: Topology, _ me: NodeID) {
+    var linkOfSlot = [Int](repeating: -1, count: topology.members.count)
+    for (slot, member) in topology.members.enumerated() {
+      guard let member, member.id != me else { continue }
+      let known = links.all.firstIndex { $0.pointee.isWanted && $0.pointee.node == member.id }
+      linkOfSlot[slot] = known ?? links.add(to: member, now: monotonicMilliseconds)
+      links.readdress(linkOfSlot[slot], member.peer, now: monotonicMilliseconds)
+    }
+    for link in links.all.indices where links[link].pointee.isWanted && !linkOfSlot.contains(link) { removeLink(link) }
+    cluster.routes.linkOfSlot = linkOfSlot
+  }
+}

@@ -1,0 +1,64 @@
+import Wire
+
+// The other members, as followers of this core's partitions.
+extension ReplicationState {
+  func isConnected(_ slot: MemberSlot) -> Bool {
+    Int(slot) < peers.count && peers[Int(slot)]?.pointee.isConnected == true
+  }
+
+  mutating func updatePeers(_ members: [Member?], own: MemberSlot?, partCount: Int, now: UInt64) {
+    for slot in 0..<max(members.count, peers.count) {
+      let member = slot < members.count && slot != own.map(Int.init) ? members[slot] : nil
+      if slot == peers.count { peers.append(nil) }
+      if let peer = peers[slot], peer.pointee.node != member?.id {
+        ReplicationPeer.deallocate(peer)
+        peers[slot] = nil
+        for part in 0..<partCount where parts![part].leads {
+          parts![part].owner!.forget(MemberSlot(slot), now: now)
+          touch(part)
+        }
+      }
+      if peers[slot] == nil, let member { peers[slot] = ReplicationPeer.allocate(member.id) }
+    }
+  }
+
+  /// Tells owners which of their followers can be reached.
+  mutating func connectFollowers(_ part: Int, now: UInt64) {
+    for follower in parts![part].owner!.followers where follower.phase == .idle {
+      guard isConnected(follower.slot) else { continue }
+      parts![part].owner!.connected(follower.slot, now: now)
+      touch(part)
+    }
+  }
+
+  /// What had more to say than the last turn could take.
+  @inline(never)
+  mutating func touchUnfinished() {
+    for part in backlog { touch(part) }
+    for part in stalled { touch(part) }
+    backlog.removeAll(keepingCapacity: true)
+    stalled.removeAll(keepingCapacity: true)
+  }
+
+  /// The follower that gets a partition's new records at once, by its place; -1 where all do. If the frame to one
+  /// leaves anyway it is that one, else the one whose acknowledgement counted last: where that is silent, the others'
+  /// frames leave all the same (Dean and Barroso 2013, "The Tail at Scale": hedged requests), and the next to answer
+  /// takes its place.
+  mutating func nearest(_ part: Int) -> Int {
+    let owner = owner(part)
+    guard owner.pointee.needsOne else { return -1 }
+    var best = -1
+    var bestTime: UInt64 = 0
+    for place in owner.pointee.followers.indices where owner.pointee.isReady(place) {
+      let slot = Int(owner.pointee.followers[place].slot)
+      guard slot < peers.count, let peer = peers[slot], peer.pointee.isConnected else {
+        continue
+      }
+      let time = peer.pointee.isAwaited ? .max : peer.pointee.committedAt + 1
+      guard time > bestTime else { continue }
+      best = place
+      bestTime = time
+    }
+    return best
+  }
+}
