@@ -25,6 +25,7 @@ class Load:
     answer: str | None = None
     wait: int | None = None
     batch: int | None = None
+    seed: int | None = None
     prefix: str = "key-"
     sliding: bool = False
     to_owners: bool = False
@@ -46,7 +47,7 @@ class Load:
             "url": url, "workload": self.workload, "keys": self.keys, "value-size": self.value,
             "connections": self.connections, "pipeline": self.pipeline, "distribution": self.distribution,
             "key-prefix": self.prefix, "rate": self.rate, "records": self.records, "answer": self.answer,
-            "batch": self.batch, "wait": self.wait, "client": self.client,
+            "batch": self.batch, "wait": self.wait, "client": self.client, "seed": self.seed,
         }
         texts = [text for name, value in options.items() if value is not None for text in (f"--{name}", str(value))]
         flags = {"sliding": self.sliding, "to-owners": self.to_owners, "idempotent": self.idempotent}

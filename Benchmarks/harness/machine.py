@@ -42,13 +42,19 @@ def cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
 
 
+def _scheduled_seconds(pid, field):
+    """A field of /proc/PID/task/TID/schedstat, summed over the threads."""
+    return sum(int(stat.read_text().split()[field]) for stat in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
+
+
+def run_seconds(pid):
+    """How long threads of a process have run; finer than the ticks of /proc/PID/stat."""
+    return _scheduled_seconds(pid, 0)
+
+
 def waited_seconds(pid):
-    """How long threads of a process have been ready and waited for their core because others ran on it
-    (/proc/PID/task/TID/schedstat)."""
-    waited = 0
-    for stat in Path(f"/proc/{pid}/task").glob("*/schedstat"):
-        waited += int(stat.read_text().split()[1])
-    return waited / 1e9
+    """How long threads of a process have been ready and waited for their core because others ran on it."""
+    return _scheduled_seconds(pid, 1)
 
 
 def resident_bytes(pid):

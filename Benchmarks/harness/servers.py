@@ -85,10 +85,10 @@ class Server:
         self.stop()
 
 
-def kvd(name="kvd", io="auto", cores="1", on=machine.SERVER_CORE, memory="4GiB"):
+def kvd(name="kvd", io="auto", cores="1", on=machine.SERVER_CORE, memory="4GiB", binary=None):
     """The shipped binary with nothing set but its ports, cores and memory (and `io`, to measure the other backend)."""
     port, peer_port = machine.free_port(), machine.free_port()
-    command = [machine.BINARY, "serve", "--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peer_port}",
+    command = [binary or machine.BINARY, "serve", "--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peer_port}",
                "--cores", cores, "--memory", memory, "--cluster", f"bench-{os.getpid()}-{port}"]
     if io != "auto":
         command += ["--io", io]
