@@ -4,7 +4,7 @@ import Glibc
 /// Finds out at the start of the process which backend works on this kernel.
 package enum ReactorProbe {
   /// What the person asked for.
-  package enum Wish: String, Sendable, CaseIterable {
+  package enum Preference: String, Sendable, CaseIterable {
     case auto
     case ioUring = "io_uring"
     case epoll
@@ -28,17 +28,17 @@ package enum ReactorProbe {
   /// - Parameter refusal: pretends that the kernel refuses a step with an errno, for tests.
   /// - Throws: `ReactorError` of kind `ioUringUnavailable` if io_uring was asked for by name and doesn't work.
   package static func choose(
-    _ wish: Wish, refusing refusal: (step: Step, errno: Int32)? = nil
+    _ preference: Preference, refusing refusal: (step: Step, errno: Int32)? = nil
   ) throws(ReactorError) -> Choice {
-    if wish == .epoll { return Choice(backend: .epoll, reason: "epoll was asked for") }
+    if preference == .epoll { return Choice(backend: .epoll, reason: "epoll was asked for") }
     guard let (step, code) = attempt(refusal) else {
       let reason =
-        wish == .auto
+        preference == .auto
         ? "io_uring works here (multishot receives into provided buffers were tried)" : "io_uring was asked for"
       return Choice(backend: .ioUring, reason: reason)
     }
     let why = explain(step, code)
-    if wish == .ioUring {
+    if preference == .ioUring {
       throw ReactorError(.ioUringUnavailable, "io_uring isn't available: \(why). Use --io auto or epoll.", errno: code)
     }
     return Choice(backend: .epoll, reason: "io_uring isn't available: \(why)")

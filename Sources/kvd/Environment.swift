@@ -8,7 +8,7 @@ struct Environment {
   /// operators set variables, too.
   private(set) var warnings: [String] = []
 
-  /// Settings whose absence would be another wish than the one that was left empty: a node without the cluster's key
+  /// Settings whose absence would be another choice than the one that was left empty: a node without the cluster's key
   /// would trust everybody.
   private static let vital = ["config", "cluster-key-file", "token-file"]
 

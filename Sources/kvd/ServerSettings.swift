@@ -14,7 +14,7 @@ struct ServerSettings {
   var peer: SocketAddress
   var name: String
   var cores: Int
-  var io: ReactorProbe.Wish
+  var io: ReactorProbe.Preference
   var memory: Int
   var eviction: Eviction
   /// Whether the kernel is asked for huge pages.

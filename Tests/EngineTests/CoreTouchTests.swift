@@ -47,23 +47,24 @@ struct CoreTouchTests {
   @Test("PUT and DELETE return the old value to who prefers it", arguments: [1, 2])
   func oldValues(cores: Int) {
     let node = TestNode(cores: cores)
-    let wish = "Prefer: respond-async, return=representation; x=1"
+    let preference = "Prefer: respond-async, return=representation; x=1"
     for (core, type) in (0..<cores).flatMap({ core in CoreTouchTests.types.map { (core, $0) } }) {
       let path = "/" + node.key(on: core)
       let fields = type.isEmpty ? [] : ["Content-Type: \(type)"]
-      let made = CoreTouchTests.ask(node, "PUT", path + "?ttl=9s", fields + [wish], body: "one")
+      let made = CoreTouchTests.ask(node, "PUT", path + "?ttl=9s", fields + [preference], body: "one")
       #expect(made.status == 201 && made.text.isEmpty)
       let shown = node.ask("GET", path)
       #expect(node.ask("GET", path + "?touch=8s").text == "one")
-      let replaced = CoreTouchTests.ask(node, "PUT", path, [wish], body: "two")
+      let replaced = CoreTouchTests.ask(node, "PUT", path, [preference], body: "two")
       #expect(replaced.status == 200 && replaced.text == "one" && replaced["kvd-ttl"] == nil)
       #expect(replaced["content-type"] == shown["content-type"])
       #expect(replaced.etag == node.ask("GET", path).etag && replaced.etag != shown.etag)
-      #expect(CoreTouchTests.ask(node, "PUT", path, [wish, "If-Match: \(shown.etag)"], body: "three").status == 412)
-      #expect(CoreTouchTests.ask(node, "POST", path + "?op=append", [wish], body: "!").text.isEmpty)
-      let removed = CoreTouchTests.ask(node, "DELETE", path, [wish])
+      #expect(
+        CoreTouchTests.ask(node, "PUT", path, [preference, "If-Match: \(shown.etag)"], body: "three").status == 412)
+      #expect(CoreTouchTests.ask(node, "POST", path + "?op=append", [preference], body: "!").text.isEmpty)
+      let removed = CoreTouchTests.ask(node, "DELETE", path, [preference])
       #expect(removed.status == 200 && removed.text == "two!")
-      #expect(CoreTouchTests.ask(node, "DELETE", path, [wish]).status == 404)
+      #expect(CoreTouchTests.ask(node, "DELETE", path, [preference]).status == 404)
     }
     node.checkAtRest()
   }
@@ -71,19 +72,19 @@ struct CoreTouchTests {
   @Test("a retry gets the old value too, if that isn't too long to be kept")
   func retries() {
     let node = TestNode()
-    let wish = ["Prefer: return=representation"]
+    let preference = ["Prefer: return=representation"]
     #expect(node.ask("PUT", "/k", body: "one").status == 201)
     for replayed in [nil, "true"] {
-      let answer = CoreTouchTests.ask(node, "PUT", "/k", wish + ["Idempotency-Key: a"], body: "two")
+      let answer = CoreTouchTests.ask(node, "PUT", "/k", preference + ["Idempotency-Key: a"], body: "two")
       #expect(answer.text == "one" && answer["idempotency-replayed"] == replayed)
     }
     let long = String(repeating: "x", count: 5_000)
     #expect(node.ask("PUT", "/k", body: long).status == 200)
-    #expect(CoreTouchTests.ask(node, "DELETE", "/k", wish + ["Idempotency-Key: b"]).status == 413)
-    #expect(CoreTouchTests.ask(node, "DELETE", "/k", wish).text == long)
+    #expect(CoreTouchTests.ask(node, "DELETE", "/k", preference + ["Idempotency-Key: b"]).status == 413)
+    #expect(CoreTouchTests.ask(node, "DELETE", "/k", preference).text == long)
     #expect(
       node.ask("PUT", "/k", body: String(repeating: "x", count: node.cores[0].limits.editedValue + 1)).status == 201)
-    #expect(CoreTouchTests.ask(node, "PUT", "/k", wish, body: "").status == 413)
+    #expect(CoreTouchTests.ask(node, "PUT", "/k", preference, body: "").status == 413)
     #expect(node.ask("GET", "/k?touch=1s").status == 413)
     #expect(node.ask("DELETE", "/k").status == 204)
     node.checkAtRest()
@@ -132,8 +133,8 @@ struct CoreTouchTests {
       #expect(read["kvd-ttl"]?.hasPrefix("59") == true || read["kvd-ttl"] == "60000ms")
       for other in [0, 1, 2] { #expect(ask(other, "GET").etag == made.etag) }
     }
-    let wish = "Prefer: return=representation"
-    #expect(ask(2, "PUT", "", wish, "Idempotency-Key: a", body: "two").text == "one")
+    let preference = "Prefer: return=representation"
+    #expect(ask(2, "PUT", "", preference, "Idempotency-Key: a", body: "two").text == "one")
     cluster.kill(0)
     cluster.apply(.setState(NodeID(high: 1, low: 7), .down))
     cluster.publish()
@@ -141,10 +142,10 @@ struct CoreTouchTests {
       cluster.govern()
       cluster.advance(100)
     }
-    let retried = ask(1, "PUT", "", wish, "Idempotency-Key: a", body: "two")
+    let retried = ask(1, "PUT", "", preference, "Idempotency-Key: a", body: "two")
     #expect(retried.text == "one" && retried["idempotency-replayed"] == "true")
     #expect(retried["content-type"] == "text/x-cart")
-    let removed = ask(2, "DELETE", "", wish)
+    let removed = ask(2, "DELETE", "", preference)
     #expect(removed.status == 200 && removed.text == "two")
   }
 

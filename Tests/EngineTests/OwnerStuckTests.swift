@@ -63,25 +63,25 @@ struct OwnerStuckTests {
   @Test("one leaves after three seconds, however often it is sent the record")
   func leaves() {
     var owner = owner([0, 1, 2])
-    let wished = run(&owner, taking: [2: .none], ticks: 100)
-    #expect(wished?.change == .resize(version: 1, replicationFactor: 3, synced: [0, 1]))
-    #expect((60...80).contains(wished?.tick ?? 0))
+    let requested = run(&owner, taking: [2: .none], ticks: 100)
+    #expect(requested?.change == .resize(version: 1, replicationFactor: 3, synced: [0, 1]))
+    #expect((60...80).contains(requested?.tick ?? 0))
   }
 
   @Test("it stays where without it too few were left for a majority", arguments: [2, 3])
   func stays(count: Int) {
     var owner = owner(SlotList((0..<MemberSlot(count)).map { $0 }))
-    let wished = run(&owner, taking: [1: .none, 2: .none], ticks: 100)
+    let requested = run(&owner, taking: [1: .none, 2: .none], ticks: 100)
     // Of three one may go; then the other is needed.
-    if count == 3 { #expect(wished?.change == .resize(version: 1, replicationFactor: 3, synced: [0, 2])) }
-    if count == 2 { #expect(wished == nil) }
+    if count == 3 { #expect(requested?.change == .resize(version: 1, replicationFactor: 3, synced: [0, 2])) }
+    if count == 2 { #expect(requested == nil) }
   }
 
   @Test("of two that don't get on the one leaves that has less, whichever comes first", arguments: [1, 2])
   func leavesFirst(behind: MemberSlot) {
     var owner = owner([0, 1, 2])
-    let wished = run(&owner, taking: [behind: .none, 3 - behind: Offset(1)], ticks: 100)
+    let requested = run(&owner, taking: [behind: .none, 3 - behind: Offset(1)], ticks: 100)
     // The first record is acknowledged: a majority has it, and without the other only one would.
-    #expect(wished?.change == .resize(version: 1, replicationFactor: 3, synced: [0, 3 - behind]))
+    #expect(requested?.change == .resize(version: 1, replicationFactor: 3, synced: [0, 3 - behind]))
   }
 }

@@ -76,7 +76,7 @@ enum OperationKind: UInt8, CaseIterable {
   }
 }
 
-/// The rarer wishes of an operation; present only when `Operation.hasOptions`, so that a plain GET or PUT doesn't pay
+/// The rarer terms of an operation; present only when `Operation.hasOptions`, so that a plain GET or PUT doesn't pay
 /// for them. Empty buffers mean absent.
 struct OperationOptions {
   var ifMatch = UnsafeRawBufferPointer(start: nil, count: 0)

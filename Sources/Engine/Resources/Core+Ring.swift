@@ -111,7 +111,7 @@ extension Core {
     guard let view = cluster.view else { return }
     let gauges: [(String, String, UInt64)] = [
       ("kvd_cluster_quorum", "Whether the node reaches a majority and may take writes.", hasQuorum ? 1 : 0),
-      ("kvd_cluster_leader", "Whether the node leads its cluster.", isGoose ? 1 : 0),
+      ("kvd_cluster_leader", "Whether the node leads its cluster.", isLeader ? 1 : 0),
       ("kvd_cluster_term", "The term of the control plane.", view.term.rawValue),
       ("kvd_cluster_epoch", "The version of the topology.", view.topology?.version ?? 0),
       ("kvd_cluster_rivals", "Other clusters of the same name that were heard lately.", UInt64(view.rivals.count)),

@@ -29,7 +29,7 @@ extension Core {
   var ownID: NodeID { cluster.node }
 
   /// Whether this node leads: the goose, of which there is exactly one where a majority is.
-  var isGoose: Bool {
+  var isLeader: Bool {
     guard let view = cluster.view else { return true }
     return view.role == .leader && cluster.hasLease
   }
@@ -72,7 +72,7 @@ extension Core {
   func statusText() -> [UInt8] {
     var json = JSONWriter()
     json.object {
-      $0.add("status", isGoose ? "goose" : "duck")
+      $0.add("status", isLeader ? "goose" : "duck")
       appendNode(to: &$0)
       $0.add("version", configuration.version)
       $0.add("cores", coreCount)
@@ -99,7 +99,7 @@ extension Core {
     var json = JSONWriter()
     json.object {
       $0.add("status", !hasQuorum ? "read-only" : isDegraded ? "degraded" : "healthy")
-      $0.add("role", isGoose ? "goose" : "duck")
+      $0.add("role", isLeader ? "goose" : "duck")
       $0.add("quorum", hasQuorum)
       $0.add("state", state)
       $0.add("stalled", stalled)

@@ -6,7 +6,7 @@ extension Store {
   /// Frees memory until `count` more pages fit: expires what is due, then evicts or cleans. The work is bounded by what
   /// is asked for. False if it did not suffice.
   mutating func makeRoom(_ count: Int, for claim: Claim = .write, time: UInt64) -> Bool {
-    wishedPages = max(count, wishedPages - wishedPages >> 6)
+    requestedPages = max(count, requestedPages - requestedPages >> 6)
     if fits(count, for: claim) { return true }
     guard count <= limitPages - reservePages else { return false }
     _ = expireDue(now: time, budget: 64 << 10)
@@ -34,7 +34,7 @@ extension Store {
   func lacksSpare(_ time: UInt64) -> Bool {
     guard isReplicated || !evicts else { return false }
     let ahead = isEvicting ? copyPages : 0
-    return !fits(limitPages / 64 + min(wishedPages, limitPages / 32) + ahead) && mayReclaim(time)
+    return !fits(limitPages / 64 + min(requestedPages, limitPages / 32) + ahead) && mayReclaim(time)
   }
 
   /// Whether a search for something to clean may find anything: until some more has died, or some time went by, looking

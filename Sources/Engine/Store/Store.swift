@@ -110,7 +110,7 @@ package struct Store: ~Copyable {
   var reclaimed = -1
   var hasReclaimed = false
   /// Pages that were asked for at once lately, at most.
-  var wishedPages = 0
+  var requestedPages = 0
   var evictionHand = 0
   /// A log is swept when this many times its dead bytes are more than it has: 2 while less than half of the memory
   /// limit is used, else 3.

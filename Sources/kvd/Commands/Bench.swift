@@ -79,7 +79,7 @@ struct Bench: ParsableCommand {
   @Option(help: "What draws of keys begin with.") var seed: UInt64 = 1
   @Option(name: .customLong("server-pid"), help: "A list of the server's processes, to report their processor time.")
   var serverPID: String?
-  @Option(help: "auto, io_uring or epoll.") var io = ReactorProbe.Wish.auto
+  @Option(help: "auto, io_uring or epoll.") var io = ReactorProbe.Preference.auto
   @Flag(help: "Print one line of JSON for each run instead of text.") var json = false
   @OptionGroup var token: TokenFlags
 
@@ -169,4 +169,4 @@ struct Bench: ParsableCommand {
 
 extension LoadProtocol: ExpressibleByArgument {}
 extension LoadMaker: ExpressibleByArgument {}
-extension ReactorProbe.Wish: ExpressibleByArgument {}
+extension ReactorProbe.Preference: ExpressibleByArgument {}
