@@ -80,12 +80,6 @@ extension Core {
     }
     guard cluster.mayWrite(operation.pointee.key.partition) else { return nil }
     let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
-    if expiry == 0 && operation.pointee.contentType.code == 0,
-      let stored = store.replacePlainly(
-        operation.pointee.key, operation.pointee.body, valueHash: bodyHash, time: wall, hint: hint)
-    {
-      return stored
-    }
-    return try? putPlainly(operation, expiry: expiry, hint: hint)
+    return try? putPlainly(operation, expiry: expiry, hint: hint, valueHash: bodyHash)
   }
 }

@@ -199,16 +199,12 @@ extension Core {
   /// Stores what a plain put brings.
   @inline(always)
   mutating func putPlainly(
-    _ operation: UnsafePointer<Operation>, expiry: UInt64, hint: UnsafeMutablePointer<Slot>?
+    _ operation: UnsafePointer<Operation>, expiry: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
   ) throws(StoreError) -> PutResult {
-    if expiry == 0 && operation.pointee.contentType.code == 0,
-      let stored = store.replacePlainly(operation.pointee.key, operation.pointee.body, time: wall, hint: hint)
-    {
-      return stored
-    }
-    return try store.put(
+    try store.put(
       operation.pointee.key, operation.pointee.body, UnsafeRawBufferPointer(start: nil, count: 0),
-      contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: wall, hint: hint)
+      contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: wall, hint: hint, valueHash: valueHash
+    )
   }
 
   // MARK: Replicated
@@ -230,10 +226,11 @@ extension Core {
     if isHeld(revision, .majority) { return respond(connection, request, Outcome(stored: status, revision)) }
     let gap = openGap(connection, request)
     metrics.count(.parked)
-    let token = operations.postponed.addPlain(
+    let token = operations.postponed.add(
       Requester(
         reply: ReplyTarget(connection: connection.pointee.id, gap: gap, gather: 0, element: 0), core: index),
-      status, revision, deadline: monotonicMilliseconds + UInt64(limits.writeTimeout), now: monotonicMilliseconds)
+      .concern, .put, revision.partition, deadline: monotonicMilliseconds + UInt64(limits.writeTimeout),
+      now: monotonicMilliseconds, outcome: Outcome(stored: status, revision), isPlain: true)
     notify(token, revision, .majority)
   }
 

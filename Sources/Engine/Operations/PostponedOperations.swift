@@ -88,43 +88,19 @@ struct PostponedOperations: ~Copyable {
   }
 
   /// Adds an answer; `outcome`'s value is copied, unless it is pinned.
+  @inline(__always)
   mutating func add(
     _ target: Requester, _ reason: WaitReason, _ operation: OperationKind, _ partition: PartitionID,
-    deadline: UInt64, now: UInt64, outcome: Outcome, pin: Pin = .none
+    deadline: UInt64, now: UInt64, outcome: Outcome, pin: Pin = .none, isPlain: Bool = false
   ) -> WaitToken {
     if count == 0 { tick = now / Self.tickMilliseconds }
     let index = freeIndex()
     let generation = entries[index].generation &+ 1
     entries[index] = PostponedOperation(
       target: target, reason: reason, kind: operation, partition: partition, deadline: max(deadline, now + 1),
-      since: now, outcome: pin.kind == .none ? Self.copy(outcome) : outcome, pin: pin, generation: generation, next: -1,
+      since: now, outcome: pin.kind == .none ? Self.copy(outcome) : outcome, pin: pin, isPlain: isPlain,
+      generation: generation, next: -1,
       previous: -1, isUsed: true)
-    link(index)
-    count += 1
-    return WaitToken(index: index, generation: generation)
-  }
-
-  /// Adds the answer to a plain put, whose concern is met as soon as a majority has the revision.
-  @inline(__always)
-  mutating func addPlain(
-    _ target: Requester, _ status: UInt16, _ revision: Revision, deadline: UInt64, now: UInt64
-  ) -> WaitToken {
-    if count == 0 { tick = now / Self.tickMilliseconds }
-    let index = freeIndex()
-    let answer = entries + index
-    let generation = answer.pointee.generation &+ 1
-    answer.pointee.target = target
-    answer.pointee.reason = .concern
-    answer.pointee.kind = .put
-    answer.pointee.partition = revision.partition
-    answer.pointee.deadline = max(deadline, now + 1)
-    answer.pointee.since = now
-    answer.pointee.outcome = Outcome(stored: status, revision)
-    answer.pointee.pin = .none
-    answer.pointee.grantee = .max
-    answer.pointee.isPlain = true
-    answer.pointee.generation = generation
-    answer.pointee.isUsed = true
     link(index)
     count += 1
     return WaitToken(index: index, generation: generation)

@@ -40,10 +40,13 @@ extension Store {
 
   /// The same.
   ///
-  /// - Parameter hint: the slot that the key probably has.
+  /// - Parameters:
+  ///   - hint: the slot that the key probably has.
+  ///   - valueHash: XXH3 of the value, if it is known.
+  @inline(always)
   mutating func put(
     _ key: KeyRef, _ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer, contentType: RecordContentType,
-    expiry: UInt64, flags: UInt8, time: UInt64, hint: UnsafeMutablePointer<Slot>?
+    expiry: UInt64, flags: UInt8, time: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
   ) throws(StoreError) -> PutResult {
     let p = partition(key.hash)
     var head = RecordHead(
@@ -78,55 +81,18 @@ extension Store {
     copyBytes(target + prefixCount + key.mapCount, key.key, key.keyCount)
     if let bytes = a.baseAddress { copyValue(target + valueStart, bytes, a.count) }
     if let bytes = b.baseAddress { (target + valueStart + a.count).copyMemory(from: bytes, byteCount: b.count) }
-    // Of one piece, the source is hashed: reading what was just written would wait for the copy.
-    RecordLayout.seal(
-      target, valueStart: valueStart, value: b.count == 0 ? a.baseAddress : UnsafeRawPointer(target + valueStart),
-      valueCount: a.count &+ b.count)
+    if let valueHash {
+      RecordLayout.seal(target, valueStart: valueStart, valueHash: valueHash)
+    } else {
+      // Of one piece, the source is hashed: reading what was just written would wait for the copy.
+      RecordLayout.seal(
+        target, valueStart: valueStart, value: b.count == 0 ? a.baseAddress : UnsafeRawPointer(target + valueStart),
+        valueCount: a.count &+ b.count)
+    }
     p.pointee.cursor = target + room
     let existed = publish(p, place, key, RecordView(target), room: room, expiry: expiry, time: time)
     if held.a | held.b != 0 { release(held) }
     return PutResult(record: RecordView(target), epoch: head.epoch, offset: head.offset, existed: existed)
-  }
-
-  /// The short way of nearly all puts: a value without a content type, that doesn't expire, for a key of the default
-  /// map that has such a value. The same as `put`, with all else left out that it decides. Nil, and nothing changed,
-  /// where it isn't so or the log lacks the room.
-  @inline(__always)
-  mutating func replacePlainly(
-    _ key: KeyRef, _ value: UnsafeRawBufferPointer, time: UInt64, hint: UnsafeMutablePointer<Slot>?
-  ) -> PutResult? {
-    replacePlainly(key, value, valueHash: nil, time: time, hint: hint)
-  }
-
-  /// The same.
-  ///
-  /// - Parameter valueHash: XXH3 of the value, if it is known.
-  @inline(always)
-  mutating func replacePlainly(
-    _ key: KeyRef, _ value: UnsafeRawBufferPointer, valueHash: UInt64?, time: UInt64, hint: UnsafeMutablePointer<Slot>?
-  ) -> PutResult? {
-    let p = partition(key.hash)
-    guard key.mapCount == 0, let slot = slot(p, key, hint: hint), let bytes = value.baseAddress,
-      let target = p.pointee.cursor
-    else { return nil }
-    let valueStart = RecordLayout.headerCount &+ key.keyCount
-    let length = valueStart &+ value.count
-    let room = RecordLayout.padded(length)
-    guard remaining(p) >= room, !record(TableLayout.position(of: slot.pointee)).hasExpiry else { return nil }
-    let head = RecordHead(
-      kind: .put, flags: writeFlags, epoch: Epoch(p.pointee.epoch), offset: Offset(p.pointee.nextOffset), time: time)
-    head.write(to: target, length: length, mapCount: 0, keyCount: key.keyCount)
-    copyBytes(target + RecordLayout.headerCount, key.key, key.keyCount)
-    copyValue(target + valueStart, bytes, value.count)
-    if let valueHash {
-      RecordLayout.seal(target, valueStart: valueStart, valueHash: valueHash)
-    } else {
-      RecordLayout.seal(target, valueStart: valueStart, value: bytes, valueCount: value.count)
-    }
-    p.pointee.cursor = target + room
-    let record = RecordView(target)
-    let existed = publish(p, Place(slot: slot, gap: nil), key, record, room: room, expiry: 0, time: time)
-    return PutResult(record: record, epoch: head.epoch, offset: head.offset, existed: existed)
   }
 
   /// Bytes left in the segment the partition appends to.
