@@ -43,6 +43,20 @@ import Wire
     }
   }
 
+  @Test("growing logs and tables leave few holes", arguments: [100, 300, 1000, 3000])
+  func holes(size: Int) throws {
+    var harness = StoreHarness(memory: 1 << 30, partitions: Self.partitions, space: 1 << 30)
+    var keys = Keys()
+    let value = [UInt8](repeating: 1, count: size)
+    for _ in 0..<min(64_000, 20_000_000 / size) { _ = try harness.put(keys.next(), value) }
+    var end = 0
+    for id in 1..<Int(harness.store.segmentCount) {
+      end = max(end, harness.store.segments[id].page + Int(harness.store.segments[id].pages))
+    }
+    let used = harness.store.countedPages
+    #expect(end < used + used / 16)
+  }
+
   /// A store that is filled with keys, and now and then a copy of it.
   private struct Filled: ~Copyable {
     var random = TestRandom(seed: 7)

@@ -18,8 +18,8 @@ struct Segment {
     static let exists = Flags(rawValue: 16)
   }
 
-  // What an overwrite looks at stands first: of 56 bytes, one after another, the first eight are never in two cache
-  // lines and the first sixteen once in eight times, and `Store.prefetchSegment` fetches one.
+  // What an overwrite looks at stands first: of 48 bytes, one after another, the first sixteen are never in two cache
+  // lines, and `Store.prefetchSegment` fetches one.
   /// Bytes of records; of the segment a partition appends to, good only after `Store.settle`.
   var used: UInt32 = 0
   /// Bytes of records that no slot points to: superseded, removed, moved away, and every tombstone.
@@ -29,8 +29,8 @@ struct Segment {
   var pages: UInt32 = 0
   /// The offset of the first record that was put in.
   var firstOffset: UInt64 = 0
-  /// Position of the first record, in 8-byte units from the process-wide base; in the first page.
-  var start: UInt64 = 0
+  /// The process-wide number of its first page; 512 GiB have 2^30.
+  private var firstPage: UInt32 = 0
   /// Bytes of tombstones, part of `dead`.
   var tombstones: UInt32 = 0
   var previous: ID = 0
@@ -40,9 +40,19 @@ struct Segment {
   /// Index of the partition in its store.
   var partition: UInt16 = 0
   var flags: Flags = []
+  /// 8-byte units of the first page in front of the first record.
+  private var lead: UInt8 = 0
+
+  /// - Parameter lead: in bytes; a multiple of 8, and less than a page.
+  init(page: Int, lead: Int) {
+    firstPage = UInt32(page)
+    self.lead = UInt8(lead >> 3)
+  }
 
   /// The process-wide number of its first page.
-  var page: Int { Int(start) >> (PageAllocator.pageShift - 3) }
+  var page: Int { Int(firstPage) }
+  /// Position of the first record, in 8-byte units from the process-wide base.
+  var start: UInt64 { UInt64(firstPage) << (PageAllocator.pageShift - 3) + UInt64(lead) }
   /// Bytes between the first record and the end of the pages.
-  var capacity: Int { Int(pages) << PageAllocator.pageShift - Int(start * 8) % PageAllocator.pageSize }
+  var capacity: Int { Int(pages) << PageAllocator.pageShift - Int(lead) << 3 }
 }

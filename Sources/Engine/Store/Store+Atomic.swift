@@ -52,7 +52,7 @@ extension Store {
       let (needsLog, needsTable, needsHeap) = lack(room, p)
       guard needsLog || needsTable || needsHeap else { return }
       let tablePages = max(
-        TableLayout.grown(pages: Int(p.pointee.tablePages)),
+        grownTablePages(p),
         TableLayout.pages(count: p.pointee.count + room.records))
       var needed = needsLog ? PageAllocator.pages(room.bytes) : 0
       if needsTable { needed += tablePages }

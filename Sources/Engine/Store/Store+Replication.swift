@@ -278,7 +278,7 @@ extension Store {
   /// Makes a record that is in the log its key's one again.
   private mutating func insert(_ p: UnsafeMutablePointer<Partition>, _ record: RecordView) -> Bool {
     if p.pointee.count >= p.pointee.maximumCount,
-      !resizeTable(p, pages: TableLayout.grown(pages: Int(p.pointee.tablePages)))
+      !resizeTable(p, pages: grownTablePages(p))
     {
       return false
     }

@@ -66,13 +66,13 @@ extension Store {
       let needsTable = p.pointee.count >= p.pointee.maximumCount
       let needsHeap = expires && p.pointee.heap.isFull
       var needed = needsLog ? PageAllocator.pages(room) : 0
-      if needsTable { needed += TableLayout.grown(pages: Int(p.pointee.tablePages)) }
+      if needsTable { needed += grownTablePages(p) }
       if needsHeap { needed += grownHeapPages(p) }
       if !fits(needed, for: claim) {
         if makeRoom(needed, for: claim, time: time) { continue }
         break
       }
-      if needsTable && !resizeTable(p, pages: TableLayout.grown(pages: Int(p.pointee.tablePages))) { break }
+      if needsTable && !resizeTable(p, pages: grownTablePages(p)) { break }
       if needsHeap && !growHeap(p) { break }
       if needsLog && !openSegment(p, room: room, for: claim) { break }
       return held
@@ -110,7 +110,7 @@ extension Store {
   @inline(never)
   mutating func makeGap(_ p: UnsafeMutablePointer<Partition>) throws(StoreError) {
     if p.pointee.count < p.pointee.maximumCount / 2 { throw .collision }
-    let grown = TableLayout.grown(pages: Int(p.pointee.tablePages))
+    let grown = grownTablePages(p)
     guard fits(grown, for: .copy), resizeTable(p, pages: grown) else { throw .full }
   }
 

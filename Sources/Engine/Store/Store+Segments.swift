@@ -3,13 +3,13 @@ import Wire
 extension Store {
   // MARK: Appending
 
-  /// The size of a partition's next shared segment: a 32nd of its log or little more, so that the part of the open one
+  /// The size of a partition's next shared segment: a 48th of its log or little more, so that the part of the open one
   /// that is empty stays small beside the log; but room for eight records like this one where the log has as much, so
   /// that what is left over at the end of a segment is small beside the segment. Where memory is short the empty parts
   /// of open segments are worse: then they are small, and cleaning puts them together.
   func segmentPages(_ p: UnsafeMutablePointer<Partition>, room: Int) -> Int {
     let isTight = isTight
-    var bytes = max(p.pointee.used / 32, isTight ? Store.leastSegment / 2 : Store.leastSegment)
+    var bytes = max(p.pointee.used / 48, isTight ? Store.leastSegment / 2 : Store.leastSegment)
     if room * 8 > bytes && !isTight {
       bytes = max(bytes, min(1 << PageAllocator.order(room * 8), floorPowerOfTwo(p.pointee.used / 4)))
     }
@@ -46,6 +46,13 @@ extension Store {
     return (PageAllocator.pages(bytes) &+ grain &- 1) & ~(grain &- 1)
   }
 
+  /// Pages of a partition's next larger table. Beyond the smallest it has a size that segments have, since they are to
+  /// fill its place and what is left beside it.
+  func grownTablePages(_ p: UnsafeMutablePointer<Partition>) -> Int {
+    let pages = TableLayout.grown(pages: Int(p.pointee.tablePages))
+    return pages < grain ? pages : logPages(pages << PageAllocator.pageShift)
+  }
+
   /// Seals the segment the partition appends to and gives it one with room for a record; a large record gets exactly
   /// its pages. False without memory, and nothing changed.
   @inline(never)
@@ -53,7 +60,8 @@ extension Store {
     let minimum = PageAllocator.pages(room)
     let isLarge = room > largestShared
     let wanted = isLarge ? minimum : segmentPages(p, room: room)
-    let least = max(minimum, logPages(room), wanted / 2 & ~(grain - 1))
+    // Any hole will do: logs that grow at one pace leave holes of one size, which cost memory until they are filled.
+    let least = isTight ? max(minimum, wanted / 2) : logPages(room)
     let run =
       isLarge
       ? takeExtent(minimum, for: claim)
@@ -147,8 +155,7 @@ extension Store {
     flags: Segment.Flags, before next: Segment.ID
   ) {
     let previous = next == 0 ? p.pointee.tail : segments[Int(next)].previous
-    var segment = Segment()
-    segment.start = UInt64(page << PageAllocator.pageShift + lead) >> 3
+    var segment = Segment(page: page, lead: lead)
     segment.pages = UInt32(count)
     segment.partition = UInt16(p - partitions)
     segment.flags = flags.union(.exists)
