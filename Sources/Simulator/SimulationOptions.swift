@@ -137,6 +137,8 @@ package struct SimulationOptions: Sendable {
     179_543_435_700_935, 179_543_435_702_629,
     // One of three copies died, and one gave up a cluster before it knew of its first write: the checker's mistake.
     179_543_435_701_565,
+    // A node that heard two clusters forgot one of them, and founded a third.
+    5_000_498, 5_000_521,
   ]
 
   /// The same of whole nodes; see `wholeSwarm`.

@@ -83,6 +83,20 @@ import Wire
     #expect(time < 12_000)
   }
 
+  @Test("waits for them even if it hears another cluster, which then ends")
+  func twoClusters() throws {
+    var street = try leaderless(isWritten: true)
+    for node in [0, 1] { street.cut(node, 3) }
+    street.start()
+    try street.run { $0.areOne([3]) }
+    street.cut.insert([4, 3])
+    street.start()
+    street.run(milliseconds: 5000)
+    street.dead = [0, 1, 2, 3]
+    let time = try street.run { $0.nodes[4].hasCluster }
+    #expect((9000..<12_000).contains(time))
+  }
+
   @Test("ends up in one cluster with members that have no data and lost their leader")
   func orphans() throws {
     var street = try leaderless(isWritten: false)

@@ -68,7 +68,7 @@ package struct Discovery: Sendable {
     /// One of its members, told until it falls silent, and when it was heard last.
     var member: PeerAddress
     var memberHeard: UInt64
-    /// Until when no other cluster is founded, and until when this one counts as led, if nobody says so again.
+    /// Until when it counts as being there, and as led, if nobody says so again.
     var until: UInt64
     var ledUntil: UInt64 = 0
   }
@@ -87,6 +87,8 @@ package struct Discovery: Sendable {
   private(set) var target: Target?
   private var shunned: (cluster: ClusterID, until: UInt64)?
   private var neighbour: Neighbour?
+  /// Until when no cluster is founded, for the sake of any that was heard: `neighbour` is only one of them.
+  private var heldUntil: UInt64 = 0
   private var watch = JoinWatch()
   /// Nodes of this name that can't be verified.
   var outsiders = Outsiders()
@@ -189,7 +191,7 @@ package struct Discovery: Sendable {
 
   /// Whether a cluster is there that is led or has data: whoever founded another one beside it would take writes that
   /// it never gets. So one that can't be joined, since its leader is out of reach or gone, is asked again and again.
-  private func hasNeighbour(_ now: UInt64) -> Bool { neighbour.map { now < $0.until } ?? false }
+  private func hasNeighbour(_ now: UInt64) -> Bool { now < heldUntil }
 
   /// Takes a member's word of its cluster. One without a leader and without data has nothing to lose: its members give
   /// it up when others found one. But one that wouldn't let this node in binds it all the same.
@@ -198,6 +200,8 @@ package struct Discovery: Sendable {
   ) {
     let (isLed, hasData) = claims(hello)
     guard isLed || hasData || isBinding else { return }
+    let until = now + (hasData ? settings.dataSilence : settings.joinTimeout)
+    heldUntil = max(heldUntil, until)
     var noted = Neighbour(cluster: cluster, member: address, memberHeard: now, until: now)
     if let neighbour, now < neighbour.until {
       // One that is led can be joined.
@@ -209,7 +213,7 @@ package struct Discovery: Sendable {
     } else if noted.memberHeard + settings.joinTimeout < now {
       (noted.member, noted.memberHeard) = (address, now)
     }
-    noted.until = max(noted.until, now + (hasData ? settings.dataSilence : settings.joinTimeout))
+    noted.until = max(noted.until, until)
     if isLed { noted.ledUntil = now + settings.joinTimeout }
     neighbour = noted
   }
