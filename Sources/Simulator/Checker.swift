@@ -7,13 +7,13 @@ struct Checker {
   private(set) var violation: Violation?
   private(set) var elections = 0
   /// What each host sent in the last whole second.
-  private(set) var traffic: [Traffic]
+  var traffic: [Traffic]
   private(set) var clusters: [ClusterRecord] = []
   var data = DataRecords()
   var hops = HopRecords()
   /// Partitions that the control plane began anew.
   private(set) var lives = Lives()
-  private var views: [NodeView]
+  var views: [NodeView]
   /// When each directed link was open last: answers may go one way now and come the other way later.
   private var lastOpen: [UInt64]
   /// Nodes that ended within `patience`: their last answers may still count.
@@ -54,7 +54,7 @@ struct Checker {
 
     /// Forgets what was committed from a position on, and all that came of it.
     mutating func forget(from position: Int) {
-      committed.removeSubrange(position...)
+      committed.removeLast(max(0, committed.count - position))
       owners = []
       latest = nil
       entries = [PartitionEntry](repeating: PartitionEntry(), count: partitionCount)
@@ -79,7 +79,7 @@ struct Checker {
   }
 
   /// What was seen of one host's node last.
-  private struct NodeView {
+  struct NodeView {
     var id = NodeID.none
     var incarnation = 0
     /// Until when it does nothing, and when it was last seen doing something.
@@ -159,7 +159,7 @@ struct Checker {
       views[number].cluster = record(cluster, now)
       views[number].hadQuorum = now
     case .restarting(.orphaned): orphans.append(control.id)
-    case .rallied: if let place = views[number].cluster { clusters[place].isRallied = true }
+    case .rallied: if let place = views[number].cluster { rally(place, control.raft!, number) }
     case .remnants:
       // What only the dead had of it is declared lost, as if it had begun anew.
       for remnant in control.remnants {
@@ -250,7 +250,7 @@ struct Checker {
     guard hasChanged, let topology = hosts[number].control!.topology else { return }
     let changed = hosts[number].control!.takeChangedPartitions()
     // Now and then all are looked at, in case one changed behind everybody's back.
-    let isSweep = topology.index.rawValue % 16 == 0
+    let isSweep = topology.index.rawValue % 16 == 0 || clusters[place].latestIndex == LogIndex(0)
     checkTopology(place, topology, isSweep ? topology.allPartitions : changed, number, now)
     if topology.index > clusters[place].latestIndex { adopt(topology, changed, isSweep: isSweep, place, number) }
     if topology.isWritten { clusters[place].isWritten = true }
@@ -299,6 +299,16 @@ struct Checker {
         clusters[place].committed.append(digest)
       }
     }
+  }
+
+  /// Survivors go on with a term and entries that the dead may have had, too. That isn't always seen from `committed`,
+  /// which ends where a log was compacted before it was looked at.
+  private mutating func rally(_ place: Int, _ raft: Raft, _ number: Int) {
+    let (index, living) = (raft.firstIndex, views.map(\.id))
+    clusters[place].isRallied = true
+    clusters[place].leaders = clusters[place].leaders.filter { $0.key < raft.term || living.contains($0.value) }
+    guard clusters[place].latestIndex >= index, !isHeld(index, place, except: number) else { return }
+    clusters[place].forget(from: Int(index.rawValue) - 2)
   }
 
   /// Whether another node that is there has applied the entry at `index`.
@@ -475,25 +485,6 @@ struct Checker {
     if couldReach || voters.isEmpty || views[number].pausedUntil > now { views[number].hadQuorum = now }
     if lacksQuorum(number, now), hosts[number].control!.holdsLease(hosts[number].clock(now)) {
       violate(.noLeaseWithoutQuorum, "\(name(of: views[number].id)) still holds one", now)
-    }
-  }
-
-  /// What a node may send in a second, whatever the size of its cluster: pings by their number and reason; and in all,
-  /// for a node that leads, as much again for each follower as heartbeats and a busy log need.
-  private mutating func checkTraffic(_ hosts: [Host], _ now: UInt64) {
-    let settings = options.settings
-    let pings = settings.observers * 11 * (1 + 2 * settings.indirectProbes)
-    let bound = pings * 4 + 400 + 30 * hosts.count + 2 * Int(settings.bulkRate)
-    for number in views.indices {
-      let sent = views[number].sent
-      let total = sent.reduce(0, +)
-      if sent[Int(BeaconKind.ping.rawValue)] > pings || total > bound {
-        let words = Traffic(datagrams: total, kinds: sent).words
-        violate(.boundedTraffic, "n\(number) sent in a second \(words)", now)
-      }
-      traffic[number] = Traffic(datagrams: total, bytes: views[number].sentBytes, kinds: sent)
-      views[number].sentBytes = 0
-      for kind in sent.indices { views[number].sent[kind] = 0 }
     }
   }
 }

@@ -139,6 +139,8 @@ package struct SimulationOptions: Sendable {
     179_543_435_701_565,
     // A node that heard two clusters forgot one of them, and founded a third.
     5_000_498, 5_000_521,
+    // A survivor was held to the voters, owners or term of a dead leader: the checker's mistake.
+    5_000_702, 6_000_110, 6_001_132,
   ]
 
   /// The same of whole nodes; see `wholeSwarm`.
