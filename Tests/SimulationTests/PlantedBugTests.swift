@@ -193,9 +193,12 @@
       return options
     }
 
+    /// Slow turns and many crashes, so that owners often die between the records of a batch.
     private static func transferring(_ seed: UInt64) -> SimulationOptions {
       var options = SimulationOptions.harsh(seed)
-      options.transfers = 700
+      (options.hosts, options.settings.expect, options.clients) = (3, 3, 12)
+      (options.transfers, options.think, options.turn) = (1000, 1, 5_000_000)
+      (options.crashes, options.partitions, options.pauses, options.leaves, options.breaks) = (500, 0, 0, 0, 0)
       return options
     }
 
