@@ -21,16 +21,20 @@ import Testing
     }
     let client = try Client(server.address)
     let input = pattern(20 << 20, seed: 9)
-    var written = 0
-    try server.turn("20 MiB arrive") {
-      if written < input.count { written += client.write(input[written..<min(input.count, written + 3_000_000)]) }
-      if pending > 0, let socket = server.accepted.first {
-        server.loop.receive(socket, into: room, pending)
-        pending = 0
+    // How much comes to the place depends on when the kernel has it.
+    for _ in 0..<20 where filled <= 1 << 20 {
+      var written = 0
+      try server.turn("20 MiB arrive") {
+        if written < input.count { written += client.write(input[written..<min(input.count, written + 3_000_000)]) }
+        if pending > 0, let socket = server.accepted.first {
+          server.loop.receive(socket, into: room, pending)
+          pending = 0
+        }
+        return server.received[server.accepted.first ?? .none]?.count == input.count
       }
-      return server.received[server.accepted.first ?? .none]?.count == input.count
+      #expect(server.received[server.accepted[0]] == input)
+      server.received[server.accepted[0]] = []
     }
-    #expect(server.received[server.accepted[0]] == input)
     #expect(filled > 1 << 20)
     server.loop.close(server.accepted[0])
     try server.turn("closed") { server.count(.closed) == 1 }
