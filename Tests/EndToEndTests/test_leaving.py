@@ -92,6 +92,29 @@ class TestData:
             until(lambda: lacks(all_nodes[0]) == [], "the last one has all")
             assert all_nodes[0].call("PUT", "/more", b"1").status == 201
 
+    @pytest.mark.parametrize("role", ["goose", "duck"])
+    def test_one_of_three_leaves_and_another_crashes(self, io, role):
+        def cluster(node):
+            return node.call("GET", "/v1/cluster").json()
+
+        with nodes(io, 3, "--replicas", "2", limits={"catchUpRate": 16 << 10}) as (first, *others):
+            fill(first)
+            for node in (first, *others):
+                until(lambda node=node: b"\nkvd_cluster_partitions_short 0" in node.call("GET", "/metrics").body,
+                      "each partition has two copies", 30)
+            first.send_signal(signal.SIGTERM)
+            # Long enough for it to lose its vote, were that taken at once.
+            epoch = cluster(first)["epoch"]
+            until(lambda: cluster(others[0])["epoch"] > epoch + 20, "partitions move", 20)
+            victim, = until(lambda: [node for node in others if node.call("GET", "/").json()["status"] == role][:1],
+                            "one that stays has the role")
+            assert first.process.poll() is None
+            victim.process.kill()
+            last, = (node for node in others if node is not victim)
+            assert first.wait(90) == 0
+            until(lambda: lacks(last) == [], "the last one has all")
+            assert last.call("PUT", "/more", b"1").status == 201
+
     def test_nodes_that_all_leave_together_end_soon(self, io):
         with nodes(io, 3) as all_nodes:
             fill(all_nodes[0])

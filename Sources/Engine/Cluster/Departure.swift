@@ -77,6 +77,8 @@ package struct LeaveWatch: Sendable {
   private var deserted: (since: UInt64, index: LogIndex?)?
   /// Since when nothing is at stake.
   private var idleSince: UInt64?
+  /// Who leads, if anybody, and since when this node sees it so.
+  private var leader: (id: NodeID?, since: UInt64)?
   /// What was at stake when the rate was reckoned last.
   private var measured: (bytes: Int, time: UInt64)?
   /// What is at stake; nil until all cores have said it.
@@ -126,7 +128,10 @@ package struct LeaveWatch: Sendable {
   package mutating func isOver(_ control: ControlPlane, now: UInt64) -> Bool {
     if isStaying { return control.isAlone(now) }
     if isDeserted(control, now) { return true }
-    guard let idleSince else { return false }
+    let changed = leader.flatMap { $0.id == control.leader ? $0.since : nil } ?? now
+    leader = (control.leader, changed)
+    // A leader that was lost may have had the other copies: what is at stake shows only when it is missed.
+    guard let idleSince, now >= changed + LeaveWatch.leaderlessPatience else { return false }
     return now >= idleSince + (control.leader == nil ? LeaveWatch.leaderlessPatience : LeaveWatch.patience)
   }
 

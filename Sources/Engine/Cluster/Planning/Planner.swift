@@ -220,9 +220,13 @@ extension ControlPlane {
 
   /// Removes a member that owns nothing, is in no synced set and doesn't vote.
   private func release(_ member: Member, _ topology: Topology, _ now: UInt64) {
-    guard let slot = topology.slot(of: member.id), !topology.voters.contains(member.id) else { return }
-    let isNeeded = topology.partitions.contains { ($0.isActive && $0.owner == slot) || $0.synced.contains(slot) }
-    if !isNeeded { propose(.removeMember(member.id), now) }
+    guard !topology.voters.contains(member.id), !holdsPartitions(member.id, topology) else { return }
+    propose(.removeMember(member.id), now)
+  }
+
+  private func holdsPartitions(_ node: NodeID, _ topology: Topology) -> Bool {
+    guard let slot = topology.slot(of: node) else { return false }
+    return topology.partitions.contains { ($0.isActive && $0.owner == slot) || $0.synced.contains(slot) }
   }
 
   /// Whether a member has been down for so long that the cluster does without it, or its process was replaced.
@@ -238,7 +242,8 @@ extension ControlPlane {
   private func planVoters(_ topology: Topology, _ now: UInt64) {
     guard parts.raft.mayChangeVoters else { return }
     let voters = parts.raft.voters
-    func state(_ node: NodeID) -> MemberState? { topology.member(node)?.state }
+    let tiebreaker = tiebreaker(topology)
+    func state(_ node: NodeID) -> MemberState? { node == tiebreaker ? .active : topology.member(node)?.state }
     let fit = voters.filter { state($0) == .active && !isSilent($0, now) }
     let members = topology.members.compactMap { $0 }
     let candidates = members.filter {
@@ -246,10 +251,10 @@ extension ControlPlane {
         && health(of: $0.id) == .healthy
     }
     let expired = members.filter { isExpired($0, topology, now) }.map(\.id)
-    let wanted = Planner.voterCount(
-      members.count { $0.state == .active || $0.state == .down && !expired.contains($0.id) })
+    let expected = members.count { $0.state == .active || $0.state == .down && !expired.contains($0.id) }
+    let wanted = tiebreaker == nil ? Planner.voterCount(expected) : 3
 
-    if state(id) == .leaving, let successor = fit.first(where: { $0 != id }) {
+    if topology.member(id)?.state == .leaving, let successor = fit.first(where: { $0 != id && $0 != tiebreaker }) {
       return parts.raft.transfer(to: successor, now)
     }
     let staying = voters.count { state($0) != .leaving }
@@ -278,6 +283,13 @@ extension ControlPlane {
     if fit.count > wanted, let surplus = fit.last(where: { $0 != id }) {
       change(voters: voters.filter { $0 != surplus }, now)
     }
+  }
+
+  /// A voter that leaves, but votes until others have its data. Two members that stay can't lose one and keep a
+  /// majority, without which nobody could take that data over. With one more vote any of the three may fail.
+  private func tiebreaker(_ topology: Topology) -> NodeID? {
+    guard topology.members.count(where: { $0?.state == .active }) == 2 else { return nil }
+    return parts.raft.voters.first { topology.member($0)?.state == .leaving && holdsPartitions($0, topology) }
   }
 
   private func isSilent(_ node: NodeID, _ now: UInt64) -> Bool { node != id && !isHeard(node, now) }
