@@ -18,6 +18,7 @@ public final class KVClient: Sendable {
   private let thread: Driver?
   /// Milliseconds that an operation may take.
   private let timeout: UInt64
+  let logger: Logger?
   private let identity = UInt64.random(in: 0 ... .max)
   private let writes = Atomic<UInt64>(0)
 
@@ -38,6 +39,7 @@ public final class KVClient: Sendable {
     guard token.utf8.count <= Greeting.maximumToken else {
       throw KVError.refused(status: 401, reason: "A token has at most \(Greeting.maximumToken) bytes.")
     }
+    self.logger = logger
     self.timeout = UInt64(max(0, timeout.milliseconds))
     driver = metered(try Driver.start(addresses: addresses, token: Array(token.utf8), logger: logger))
     thread = driver as? Driver
@@ -50,6 +52,7 @@ public final class KVClient: Sendable {
   init(_ backend: any Backend) {
     driver = metered(backend)
     thread = nil
+    logger = nil
     timeout = 10_000
   }
 

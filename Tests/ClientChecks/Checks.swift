@@ -212,14 +212,16 @@ import Logging
     for number in 0..<500 { try await users.update("\(number)", to: User(name: "Ada", age: number)) }
     let live = try await users.replica()
     expect(live.dictionary.count == 500 && live["7"] == User(name: "Ada", age: 7) && live["500"] == nil)
+    try await kv.map("people", of: String.self).update("8", to: "no user")
     try await users.update("500", to: User(name: "Grace"))
     try await users.remove("7")
     let end = ContinuousClock.now + .seconds(10)
-    while live["500"] == nil || live["7"] != nil {
+    while live["500"] == nil || live["7"] != nil || live["8"] != nil {
       expect(ContinuousClock.now < end)
       await Task.yield()
     }
-    expect(live["500"] == User(name: "Grace") && live.dictionary.count == 500)
+    expect(live["500"] == User(name: "Grace") && live.dictionary.count == 499)
+    expect((try? await users.replica()) == nil)
   }
 
   static func logs(_ kv: KVClient) async throws {
