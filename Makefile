@@ -50,7 +50,7 @@ deb: $(if $(KVD_BINARY),,build) ## make Debian packages in .build/deb: kvd, and 
 # Made anew only when something changed that it is made of: it takes a while.
 optimized: $(OPTIMIZED) ## build .build-optimized/release/kvd with the compiler's profile of a load: a tenth faster; five minutes
 
-$(OPTIMIZED): Package.swift $(shell find Sources Benchmarks/Micro -type f -not -path '*.docc/*') .ci/optimize Benchmarks/train.py
+$(OPTIMIZED): Package.swift $(shell find Sources Benchmarks/Micro Benchmarks/Replica -type f -not -path '*.docc/*') .ci/optimize Benchmarks/train.py
 	@.ci/install optimized
 	@.ci/optimize
 
@@ -67,7 +67,7 @@ unit: ## the Swift tests alone
 
 lint: ## check the formatting of Swift, and Python and shell scripts for mistakes
 	@.ci/install test
-	@$(SWIFT) format lint --strict --parallel --recursive Package.swift Sources Tests Examples
+	@$(SWIFT) format lint --strict --parallel --recursive Package.swift Sources Tests Examples Benchmarks
 	@.build/venv/bin/ruff check
 	@.build/venv/bin/shellcheck .ci/* docker/licences packaging/debian/kvd.postinst
 
@@ -78,7 +78,7 @@ documentation: ## the tutorial and reference of the client library, on http://lo
 	@python3 -m http.server --bind 127.0.0.1 --directory .build/documentation/html 8000
 
 format: ## format the Swift sources in place
-	@$(SWIFT) format --in-place --parallel --recursive Package.swift Sources Tests Examples
+	@$(SWIFT) format --in-place --parallel --recursive Package.swift Sources Tests Examples Benchmarks
 
 sanitize: ## the Swift tests under AddressSanitizer, then those with threads under ThreadSanitizer
 	@.ci/install build

@@ -62,6 +62,7 @@ let rest: [Target] = [
     swiftSettings: settings),
   .executableTarget(
     name: "micro", dependencies: ["Engine", "Wire"], path: "Benchmarks/Micro", swiftSettings: settings),
+  .executableTarget(name: "replica", dependencies: ["KVClient"], path: "Benchmarks/Replica", swiftSettings: settings),
   .executableTarget(name: "visits", dependencies: ["KVClient"], path: "Examples/visits", swiftSettings: settings),
   .executableTarget(name: "counts", dependencies: ["KVClient"], path: "Examples/counts", swiftSettings: settings),
   .testTarget(name: "WireTests", dependencies: ["Wire"], swiftSettings: settings),

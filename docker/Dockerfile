@@ -15,6 +15,7 @@ COPY Sources Sources
 COPY Tests Tests
 COPY Examples Examples
 COPY Benchmarks/Micro Benchmarks/Micro
+COPY Benchmarks/Replica Benchmarks/Replica
 RUN swift build -c release --static-swift-stdlib --product kvd \
  && install -D --strip .build/release/kvd /out/kvd \
  && docker/licences /out/licences

@@ -1,8 +1,10 @@
 """The client library for Swift, beside the load generator's own client, with the same frames."""
 
-from harness import servers
-from harness.load import Load, fill, measure
-from harness.results import Result, Samples, at_least, at_most, format_microseconds, format_rate
+import subprocess
+
+from harness import machine, servers
+from harness.load import MILLION, Load, fill, measure
+from harness.results import Result, Samples, at_least, at_most, format_microseconds, format_number, format_rate
 
 
 class Library:
@@ -46,4 +48,34 @@ class Library:
             at_most(f"{workload}, p50 to the generator's", medians[alone, "swift"].over(medians[alone, "own"]), 1.2)]
 
 
-CASES = [Library()]
+class Replica:
+    """What `replica()` adds to the resident memory of a program."""
+
+    name = "replica"
+    title = "A live copy of a million keys of 16 bytes with values of 100 bytes"
+
+    def run(self, options):
+        keys = options.keys(MILLION)
+        with servers.kvd() as server:
+            fill(server, Load(keys=keys))
+            command = [machine.BINARY.with_name("replica"), f"127.0.0.1:{server.peer_port}"]
+            with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
+                empty, full = (self.resident(program, step) for step in ("connected", "copied"))
+                if program.stdout.read() != f"{keys}\n":
+                    raise RuntimeError("the copy lacks keys")
+        result = Result(self.title, ["resident, without MB", "with the copy MB", "a key B"])
+        result.rows.append([format_number(size) for size in (empty / 1e6, full / 1e6, (full - empty) / keys)])
+        result.bars = [at_most("memory of a live copy to raw bytes", Samples([(full - empty) / (keys * 116)]), 2)]
+        return result
+
+    @staticmethod
+    def resident(program, step):
+        """Its memory after this step. Then it goes on."""
+        if program.stdout.readline() != f"{step}\n":
+            raise RuntimeError(f"the program hasn't {step}")
+        size = machine.resident_bytes(program.pid)
+        print(file=program.stdin, flush=True)
+        return size
+
+
+CASES = [Library(), Replica()]
