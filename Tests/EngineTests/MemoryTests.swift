@@ -61,6 +61,13 @@ import Testing
     #expect(allocator.allocate(8) == first + 8)
   }
 
+  @Test("in new memory, runs that may be shorter follow each other up to the end")
+  func frontier() {
+    var allocator = PageAllocator(range: 0..<64 * PageAllocator.pageSize)
+    let runs = (0..<4).map { _ in allocator.allocate(atLeast: 4, preferring: 24) }
+    #expect(runs == [4..<28, 28..<52, 52..<64, nil])
+  }
+
   @Test("an area that went out of use is reported once")
   func discardable() {
     var allocator = PageAllocator(range: 0..<64 << 20)

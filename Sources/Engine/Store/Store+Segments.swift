@@ -38,7 +38,7 @@ extension Store {
   @inline(__always) var isTight: Bool { countedPages * 4 > limitPages * 3 }
 
   /// Pages by which segments differ: several where memory isn't short, so that the allocator splits and merges less.
-  @inline(__always) private var grain: Int { isTight ? 1 : 4 }
+  @inline(__always) private var grain: Int { isTight ? 1 : PageAllocator.grain }
 
   /// Pages of a segment for so many bytes.
   func logPages(_ bytes: Int) -> Int {

@@ -15,6 +15,8 @@
 struct PageAllocator: ~Copyable {
   static var pageShift: Int { 9 }
   static var pageSize: Int { 1 << pageShift }
+  /// Runs of multiples of so many pages take fewer splits and merges.
+  static var grain: Int { 4 }
   /// Pages of an area that can be given back to the kernel: 2 MiB.
   static var areaShift: Int { 21 - pageShift }
 
@@ -34,6 +36,8 @@ struct PageAllocator: ~Copyable {
   /// The untouched area that will be needed next and was not reported yet, and the one that was reported last.
   private var wantedArea: Int? = 0
   private var reportedArea = 0
+  /// No page from this one on was ever handed out.
+  private var frontier: Int
   /// Pages handed out now.
   private(set) var usedPages = 0
   /// Runs of 1, 2, 4 … 32 pages that came back last, used in the tree, to be handed out next: a log in steady state
@@ -48,6 +52,7 @@ struct PageAllocator: ~Copyable {
     precondition(!range.isEmpty && range.upperBound <= 1 << 39, "36 bits of 8-byte units address 512 GiB")
     firstPage = range.lowerBound >> Self.pageShift
     pageCount = range.count >> Self.pageShift
+    frontier = firstPage == 0 ? 1 : 0
     topOrder = Self.order(pageCount)
     tree = .allocate(capacity: 2 << topOrder)
     areaCount = (pageCount >> Self.areaShift) + 1
@@ -101,8 +106,14 @@ struct PageAllocator: ~Copyable {
       order &-= 1
       if tree[node] < wanted { node &+= 1 }
     }
-    let start = (node << order) &- (1 << topOrder)
-    let count = min(preferred, 1 << order)
+    var start = (node << order) &- (1 << topOrder)
+    var count = min(preferred, 1 << order)
+    if minimum < preferred, start &+ 1 << order > frontier {
+      // In new memory one such run follows the other. Aligned, each would leave a hole too small for the next.
+      start = min(start, (frontier &+ Self.grain &- 1) & ~(Self.grain &- 1))
+      count = min(preferred, pageCount &- start)
+    }
+    frontier = max(frontier, start &+ count)
     set(start, count: count, free: false)
     usedPages &+= count
     for area in start >> Self.areaShift...(start &+ count &- 1) >> Self.areaShift {
