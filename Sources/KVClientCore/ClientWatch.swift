@@ -51,7 +51,7 @@ package struct ClientWatch: Sendable {
   /// By partition: the last record that is known, and of one that is being read from its beginning, up to where
   /// removals needn't be told.
   package private(set) var offsets: [UInt64]
-  private var asOf: [Int: UInt64] = [:]
+  private var asOf = [UInt64?](repeating: nil, count: partitionCount)
   private var sources: [Source] = []
   /// By partition, who tells about it; -1 for nobody yet.
   private var source = [Int](repeating: -1, count: partitionCount)
@@ -164,11 +164,12 @@ package struct ClientWatch: Sendable {
     if page.isWhole { sources[number].isWhole = true }
     guard isFirst else { return .changes(changes) }
     // Those that it doesn't tell about are somebody else's.
-    let told = Set(places.map(\.partition))
-    for partition in 0..<partitionCount where source[partition] == number && !told.contains(partition) {
+    var isTold = [Bool](repeating: false, count: partitionCount)
+    for place in places { isTold[place.partition] = true }
+    for partition in 0..<partitionCount where source[partition] == number && !isTold[partition] {
       source[partition] = -1
     }
-    guard told.isEmpty else { return .changes(changes) }
+    guard places.isEmpty else { return .changes(changes) }
     lose(number)
     return .nobody
   }
