@@ -168,6 +168,8 @@ package struct SimulationOptions: Sendable {
     179_551_198_801_911,
     // An owner waited for ever to hand its partitions to a node that was about to leave, and that waited for them.
     179_774_852_000_102,
+    // A node took its time from a HELLO that had waited for seconds, and what it wrote expired early.
+    8_000_122,
   ]
 
   /// The same of whole nodes with few keys and busy clients; see `harsh`.

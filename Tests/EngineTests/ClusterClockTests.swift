@@ -47,6 +47,17 @@ import Wire
     for node in rest { #expect(abs(Int(group.time(node) - before) - Int(passed)) <= 1000) }
   }
 
+  @Test("a time that came seconds late is put right; later on, no member leaps", arguments: [0, 12_000])
+  func delayed(after milliseconds: Int) {
+    var group = three()
+    group.run(milliseconds: milliseconds)
+    let node = group.nodes.firstIndex { $0.leader != $0.id }!
+    group.nodes[node].clock.follow(group.time(node) - 3000, now: group.now, atOnce: true)
+    #expect(!agree(group))
+    group.run(milliseconds: 2500)
+    #expect(agree(group) == (milliseconds == 0))
+  }
+
   @Test("beside nodes that don't know of it each goes by its own clock, as they do")
   func released() {
     var group = three(level: 0)

@@ -36,9 +36,9 @@ package final class ControlPlane {
   var planner = Planner()
   /// What others said of the feature levels that they understand.
   var announcedLevels = AnnouncedLevels()
-  /// The time by which values expire, and whether this node has it from a leader or leads.
+  /// The time by which values expire, and since when this node has it from a leader or leads.
   package internal(set) var clock: ClusterClock
-  var hasLeadersTime = false
+  var leadersTimeSince: UInt64?
   /// The last newcomer that was too old to be let in.
   var refused: NodeID?
   /// Cleared when there was nothing to ask the leader for, until something changes.
@@ -397,7 +397,7 @@ package final class ControlPlane {
     if parts.hasRaft {
       applyCommitted(now)
       if parts.raft.role == .leader {
-        if parts.hasTopology, parts.topology.level > 0 { hasLeadersTime = true }
+        if leadersTimeSince == nil, parts.hasTopology, parts.topology.level > 0 { leadersTimeSince = now }
         lead(now)
         parts.raft.flush(now)
       }

@@ -11,6 +11,8 @@ package struct ClusterClock: Equatable, Sendable {
   static let tolerance: Int64 = 1000
   /// Milliseconds in which a member's time moves by one towards its leader's: hardly faster than quartz runs apart.
   static let slowness: UInt64 = 2000
+  /// Nanoseconds after a leader's first HELLO in which later ones can show that it was delayed: ten of them.
+  static let probation: UInt64 = 10_000_000_000
 
   /// What the monotonic clock, in milliseconds, lacks to the cluster's time, and to the machine's own.
   package private(set) var offset: Int64
@@ -72,8 +74,10 @@ extension ControlPlane {
     guard let time = hello.notes.time, !parts.hasRaft || parts.raft.role != .leader else { return }
     let isMember = parts.hasTopology && parts.topology.member(id).map { $0.state != .joining } ?? false
     guard !isMember || node == leader else { return }
-    // Once a member has the time of a leader, it doesn't leap any more, whoever leads.
-    clock.follow(time, now: now, atOnce: !isMember || !hasLeadersTime)
-    if node == leader { hasLeadersTime = true }
+    // Once a member has the time of a leader, it doesn't leap any more, whoever leads. But that HELLO may have waited
+    // for seconds, as in the socket of a paused process. Then the time is behind, and the next ones put it right.
+    let mayLeap = leadersTimeSince.map { now < $0 + ClusterClock.probation && time > clock.time(now) } ?? true
+    clock.follow(time, now: now, atOnce: !isMember || mayLeap)
+    if node == leader, leadersTimeSince == nil { leadersTimeSince = now }
   }
 }
