@@ -201,8 +201,15 @@ extension Core {
   mutating func putPlainly(
     _ operation: UnsafePointer<Operation>, expiry: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
   ) throws(StoreError) -> PutResult {
-    try store.put(
-      operation.pointee.key, operation.pointee.body, UnsafeRawBufferPointer(start: nil, count: 0),
+    let none = UnsafeRawBufferPointer(start: nil, count: 0)
+    if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
+      // The same call with constants, so that the compiler leaves out what most puts don't need.
+      return try store.put(
+        operation.pointee.key, operation.pointee.body, none, contentType: RecordContentType(), expiry: 0, flags: 0,
+        time: wall, hint: hint, valueHash: valueHash)
+    }
+    return try store.put(
+      operation.pointee.key, operation.pointee.body, none,
       contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: wall, hint: hint, valueHash: valueHash
     )
   }

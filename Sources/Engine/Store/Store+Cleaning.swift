@@ -132,6 +132,7 @@ extension Store {
       // The last sweep may have ended by the death of the segment it was at.
       closeOutput(p)
       p.pointee.sweepNext = p.pointee.head
+      fetchForSweep(p)
     }
     let id = p.pointee.sweepNext
     guard id != 0 else { return finishSweep(p, 0) }
@@ -272,6 +273,15 @@ extension Store {
     return true
   }
 
+  /// Fetches what a sweep needs first and last, and of a small table all: a short log is swept in microseconds.
+  @inline(__always)
+  private func fetchForSweep(_ p: UnsafeMutablePointer<Partition>) {
+    prefetch(segments + Int(p.pointee.open))
+    prefetch(indexes + (p - partitions))
+    for line in 0..<min(Int(p.pointee.tablePages) * 8, 32) { prefetch(p.pointee.slots + line &* 8) }
+    fetchStart(p.pointee.head)
+  }
+
   /// Fetches the slot of the next record, and some of the log behind it: segments are short, and where one begins the
   /// processor doesn't yet know which way it is read. Returns the next record's hash.
   @inline(__always)
@@ -280,6 +290,7 @@ extension Store {
   ) -> UInt64 {
     prefetch(record.base + 512)
     prefetch(record.base + 576)
+    prefetch(record.base + 640)
     let next = record.base + room
     guard next < end else { return 0 }
     let hash = RecordView(next).hash
@@ -314,6 +325,7 @@ extension Store {
   }
 
   /// Copies a record to the output, which becomes the spare run when the record no longer fits.
+  @inline(__always)
   private mutating func append(
     _ p: UnsafeMutablePointer<Partition>, _ record: RecordView, room: Int, spare: inout Range<Int>?,
     before next: Segment.ID

@@ -41,6 +41,7 @@ extension Store {
   @inline(__always) private var grain: Int { isTight ? 1 : PageAllocator.grain }
 
   /// Pages of a segment for so many bytes.
+  @inline(__always)
   func logPages(_ bytes: Int) -> Int {
     let grain = grain
     return (PageAllocator.pages(bytes) &+ grain &- 1) & ~(grain &- 1)

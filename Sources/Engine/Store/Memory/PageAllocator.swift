@@ -199,8 +199,10 @@ struct PageAllocator: ~Copyable {
   // MARK: Recently freed runs
 
   static var recentOrders: Int { 6 }
-  /// Runs of each size that are kept; all of them are 504 KiB.
-  static var recentBound: Int { 16 }
+  /// Runs of one size that are kept at most.
+  static var recentBound: Int { 128 }
+  /// The same for this size: 256 KiB, which is what cleaning frees in a turn. All sizes together keep 1.2 MiB.
+  private static func recentBound(_ order: Int) -> Int { min(recentBound, 512 &>> order) }
   /// Pages of the longest run that is kept.
   private static var longestRecent: Int { 1 << (recentOrders &- 1) }
 
@@ -221,11 +223,11 @@ struct PageAllocator: ~Copyable {
     return recent[order &* Self.recentBound &+ kept &- 1]
   }
 
-  /// Keeps a run that came back; of 16 kept ones the 8 oldest go to the tree first. False for other sizes.
+  /// Keeps a run that came back; at the bound the older half goes to the tree first. False for other sizes.
   private mutating func pushRecent(_ page: Int, _ count: Int) -> Bool {
     guard count <= Self.longestRecent && count & (count &- 1) == 0 else { return false }
     let order = count.trailingZeroBitCount
-    if recentCount(order) == Self.recentBound { flush(order, keeping: Self.recentBound / 2) }
+    if recentCount(order) == Self.recentBound(order) { flush(order, keeping: Self.recentBound(order) / 2) }
     let kept = recentCount(order)
     recent[order &* Self.recentBound &+ kept] = page
     setRecentCount(order, kept &+ 1)
