@@ -52,10 +52,9 @@ struct Checker {
     /// Those that were left went on when most voters were gone for good: what only the dead had committed is void.
     var isRallied = false
 
-    /// Forgets what was committed from a position on, and all that came of it.
+    /// Forgets what was committed from a position on, and all that came of it but the owners: clients saw those.
     mutating func forget(from position: Int) {
       committed.removeLast(max(0, committed.count - position))
-      owners = []
       latest = nil
       entries = [PartitionEntry](repeating: PartitionEntry(), count: partitionCount)
       versions = [EntryVersion](repeating: EntryVersion(), count: partitionCount)
@@ -304,7 +303,9 @@ struct Checker {
   /// Survivors go on with a term and entries that the dead may have had, too. That isn't always seen from `committed`,
   /// which ends where a log was compacted before it was looked at.
   private mutating func rally(_ place: Int, _ raft: Raft, _ number: Int) {
-    let (index, living) = (raft.firstIndex, views.map(\.id))
+    let opening = LogIndex(raft.firstIndex.rawValue - 1)
+    let index = raft.entry(at: opening)?.term == raft.term ? opening : raft.firstIndex
+    let living = views.map(\.id)
     clusters[place].isRallied = true
     clusters[place].leaders = clusters[place].leaders.filter { $0.key < raft.term || living.contains($0.value) }
     guard clusters[place].latestIndex >= index, !isHeld(index, place, except: number) else { return }

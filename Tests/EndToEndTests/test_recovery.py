@@ -50,3 +50,22 @@ def test_an_operator_has_one_node_go_on_alone(cluster):
     assert [key for key in keys if last.call("GET", f"{key}?read=linearizable").body != b"v"] == []
     until(lambda: last.call("PUT", "/k0", "w").status == 200, "a write")
     assert recover(last, "--yes").returncode == 0
+
+
+def test_revisions_grow_beyond_those_that_only_the_dead_knew(cluster):
+    nodes, keys = written(cluster)
+
+    def write(node):
+        """Epoch and offset of a new value of each key."""
+        tags = [until(lambda key=key: node.call("PUT", key, "w").header("ETag"), f"{key} is written") for key in keys]
+        return [tuple(map(int, tag.strip('"').split("-")[1:])) for tag in tags]
+
+    last = nodes[0]
+    cluster.network.split([last.host], [node.host for node in nodes[1:]])
+    before = write(nodes[1])
+    for node in nodes[1:]:
+        cluster.kill(node)
+    cluster.network.heal()
+    until(lambda: "waiting for n2, n3" in last.call("GET", "/readyz?verbose").body.decode(), "the way out")
+    assert recover(last, "--yes").returncode == 0
+    assert [key for key, old, new in zip(keys, before, write(last), strict=True) if new <= old] == []

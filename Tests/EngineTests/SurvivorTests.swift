@@ -81,6 +81,32 @@ struct SurvivorTests {
     #expect(street.nodes[0].leads(street.now))
   }
 
+  @Test("epochs that only the dead saw are skipped, unless a bug is planted", arguments: [false, true])
+  func unseenEpochs(isPlanted: Bool) throws {
+    var street = try street(3, mutation: isPlanted ? .skipsNoEpochs : nil)
+    for other in 1...2 { street.cut(0, other) }
+    street.run(milliseconds: 10_000)
+    let used = street.nodes[1].topology!.partitions.map(\.epoch)
+    #expect(used != street.nodes[0].topology!.partitions.map(\.epoch))
+    street.dead = [1, 2]
+    for other in 1...2 { street.nodes[0].giveUp(Street.id(other), now: street.now) }
+    try street.run { $0.nodes[0].holdsLease($0.now) }
+    #expect(zip(street.nodes[0].topology!.partitions, used).allSatisfy { $0.epoch > $1 } != isPlanted)
+    try street.run { $0.nodes[0].topology!.partitions.allSatisfy(\.isActive) }
+  }
+
+  @Test("no count of skipped epochs makes them run out")
+  func manyEpochs() throws {
+    #expect(TopologyCommand.skipEpochs(258).encoded() == [16, 2, 1, 0, 0])
+    let command = try TopologyCommand(decoding: [16, 255, 255, 255, 255])
+    var topology = try #require(try street(3).nodes[0].topology)
+    for _ in 0..<3 {
+      let before = topology.partitions[0].epoch
+      _ = topology.apply(command, at: topology.index.next)
+      #expect(topology.partitions[0].epoch > before && !topology.partitions[0].isActive)
+    }
+  }
+
   @Test("a planted bug, that the silent count as dead, makes two groups of one", arguments: [false, true])
   func planted(isPlanted: Bool) throws {
     var street = try street(3, mutation: isPlanted ? .buriesTheSilent : nil)

@@ -67,6 +67,8 @@ package final class ControlPlane {
   /// Which members are dead for good, and when a member was heard last that this node's log doesn't have.
   var successors: Successors
   var strangerHeard: UInt64?
+  /// When this node held a lease last, or else started. Of what the cluster did since, it may know nothing.
+  var leaseHeld: UInt64
   /// Partitions that went on with less than a majority of their copies, since the others were gone for good.
   package internal(set) var remnants: [Remnant] = []
   /// When a node that seeks a cluster was heard last.
@@ -99,6 +101,7 @@ package final class ControlPlane {
     let nameHash = name.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
     discovery = Discovery(identity.id, nameHash: nameHash, settings: settings, now: now, wall: wall)
     successors = Successors(settings)
+    leaseHeld = now
   }
 
   /// Who it is.
@@ -414,6 +417,7 @@ package final class ControlPlane {
     }
     let before = standing
     note(now)
+    if standing.hasLease { leaseHeld = now }
     if standing != before { tellChanges(since: before) }
   }
 

@@ -48,4 +48,6 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case choosesEarly
   /// Members that are silent count as dead for good.
   case buriesTheSilent
+  /// Survivors go on with the epochs that they know.
+  case skipsNoEpochs
 }

@@ -20,6 +20,7 @@ import Wire
 //    13 setLevel      level 1
 //    14 describe      id 16, details
 //    15 setCopies     copies 1
+//    16 skipEpochs    count 4
 //   details     memory 4, replicas 1, version 1 + n
 //   map         name 1 + n, replicas 2, mode 1, time to live 8, history 8, version 8
 //   snapshot    version 1 (1, or 2 from level 1 on), cluster 16, copies 1, index 8, version 8, written at 8,
@@ -115,6 +116,9 @@ extension TopologyCommand {
     case .setCopies(let copies):
       writer.u8(15)
       writer.u8(copies)
+    case .skipEpochs(let count):
+      writer.u8(16)
+      writer.u32(count)
     case .describe(let id, let details):
       writer.u8(14)
       writer.id(id)
@@ -187,6 +191,7 @@ extension TopologyCommand {
         let id = try reader.id()
         return .describe(id, try reader.details())
       case 15: return .setCopies(try reader.u8())
+      case 16: return .skipEpochs(try reader.u32())
       case let kind: return try TopologyCommand.list(kind, &reader)
       }
     }

@@ -32,6 +32,9 @@ package enum TopologyCommand: Equatable, Sendable {
   case setCopies(UInt8)
   /// Says more of a member; only from `Feature.memberDetails` on.
   case describe(NodeID, Details)
+  /// Fences all partitions, and skips this many epochs of each, which members that are dead may have used; only from
+  /// `Feature.skippedEpochs` on.
+  case skipEpochs(UInt32)
 
   /// What a member tells of itself besides what its JOIN has; see `Member`.
   package struct Details: Equatable, Sendable {
@@ -131,6 +134,7 @@ extension Topology {
       guard level > self.level else { return false }
       self.level = level
     case .describe(let id, let details): return describe(id, details)
+    case .skipEpochs(let count): return skipEpochs(count)
     case .setCopies(let copies):
       guard permits(.copies), copies != self.copies, 1...Topology.maximumCopies ~= Int(copies) else { return false }
       self.copies = copies
@@ -256,6 +260,19 @@ extension Topology {
       if mutation == .reusesEpochs { partitions[partition].epoch = Epoch(partitions[partition].epoch.rawValue - 1) }
       if mutation == .resetsVersions { partitions[partition].version = 1 }
     #endif
+    return true
+  }
+
+  private mutating func skipEpochs(_ count: UInt32) -> Bool {
+    guard permits(.skippedEpochs), count > 0 else { return false }
+    for partition in partitions.indices {
+      _ = fence(partition)
+      let epoch = max(partitions[partition].epoch, cluster.firstEpoch).rawValue
+      // At most half of what is left, so that epochs never run out by this.
+      partitions[partition].epoch = Epoch(epoch + min(count, (UInt32.max - epoch) / 2))
+      partitions[partition].version += 1
+      changed.insert(partition)
+    }
     return true
   }
 

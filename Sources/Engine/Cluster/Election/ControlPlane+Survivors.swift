@@ -32,7 +32,15 @@ extension ControlPlane {
       now >= since + settings.electionTimeout, !successors.isEmpty || settings.has(.buriesTheSilent)
     else { return parts.raft.survivors.isEmpty ? () : parts.raft.rely(on: []) }
     let survivors = survivors(now)
-    if survivors != parts.raft.survivors { parts.raft.rely(on: survivors) }
+    if survivors != parts.raft.survivors { parts.raft.rely(on: survivors, opening: skippedEpochs(now)?.encoded()) }
+  }
+
+  /// The dead may have gone on without the survivors, and given values revisions that clients still have. Those must
+  /// not come again, nor lower ones.
+  private func skippedEpochs(_ now: UInt64) -> TopologyCommand? {
+    guard parts.topology.permits(.skippedEpochs), !settings.has(.skipsNoEpochs) else { return nil }
+    let unseen = (now - leaseHeld + settings.lease) / ClusterSettings.millisecond
+    return .skipEpochs(UInt32(clamping: unseen / Epoch.milliseconds))
   }
 
   /// All members that aren't dead, learners too, since any of them may know most; none where they needn't or mustn't go

@@ -43,6 +43,8 @@ package struct Raft: Sendable {
   /// Where most voters are dead for good: all members that may be alive, this node too. Only all of them together elect
   /// a leader then, which makes some of them the voters (Survivors.tla: `Rest`). Empty otherwise.
   package internal(set) var survivors: [NodeID] = []
+  /// A command that such a leader puts before its first entry, so that nobody holds a lease without it.
+  private var opening: [UInt8]?
   /// Whether this node was elected like that when it led last.
   private(set) var wasRallied = false
 
@@ -312,12 +314,13 @@ package struct Raft: Sendable {
   }
 
   /// Has these elect the leader, all of them, instead of the voters; none for the voters.
-  mutating func rely(on survivors: [NodeID]) {
+  mutating func rely(on survivors: [NodeID], opening: [UInt8]? = nil) {
     guard role != .leader else { return }
     // Votes that were asked for before are of others.
     if role != .follower { role = .follower }
     votes = []
     self.survivors = survivors
+    self.opening = opening
   }
 
   /// Drops an uncommitted change of the voters, and all entries behind it.
@@ -339,7 +342,6 @@ package struct Raft: Sendable {
     transferTarget = nil
     isAbdicating = false
     peers = []
-    firstIndex = log.lastIndex.next
     announced = commit
     var first = LogEntry(term: term, kind: .nothing)
     wasRallied = !survivors.isEmpty
@@ -350,7 +352,9 @@ package struct Raft: Sendable {
       voters = Array(next.prefix(Planner.voterCount(next.count)))
       first = LogEntry(term: term, kind: .voters, payload: RaftLog.payload(voters))
       survivors = []
+      if let opening { log.append(LogEntry(term: term, kind: .command, payload: opening)) }
     }
+    firstIndex = log.lastIndex.next
     update(voters.map { ($0, true) }, now)
     log.append(first)
     advanceCommit()

@@ -29,12 +29,14 @@ package enum Feature: CaseIterable, Sendable {
   case handlers
   /// Snapshots: requests that read partitions, and that write logs with their positions.
   case snapshots
+  /// Survivors skip the epochs that the dead may have used: a command of the topology.
+  case skippedEpochs
 
   /// The level from which on it is used.
   package var level: UInt8 {
     switch self {
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
-      .snapshots:
+      .snapshots, .skippedEpochs:
       1
     }
   }
@@ -43,6 +45,11 @@ package enum Feature: CaseIterable, Sendable {
 extension Topology {
   /// Whether all members, those that are down too, understand this. It stays so.
   package func permits(_ feature: Feature) -> Bool { level >= feature.level }
+}
+
+extension Epoch {
+  /// A partition's epochs last longer than this on average. So a time bounds the number of epochs that it had.
+  static let milliseconds: UInt64 = 125
 }
 
 extension ClusterID {
@@ -69,7 +76,7 @@ extension ClusterID {
     guard let foundingTime else { return Epoch(1) }
     let start: UInt64 = 1_767_225_600_000
     // Before that, the clock wasn't set: machines without one that runs on begin at the same time again and again.
-    let steps = foundingTime >= start ? (foundingTime - start) / 125 : high >> 16
+    let steps = foundingTime >= start ? (foundingTime - start) / Epoch.milliseconds : high >> 16
     return Epoch(UInt32(truncatingIfNeeded: steps & 0x7FFF_FFFF) | 1)
   }
 }
