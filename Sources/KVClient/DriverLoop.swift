@@ -109,7 +109,9 @@ struct DriverLoop: ~Copyable {
       bundleWaiters.insert(waiter, tag)
       core.submit(operations, tag, deadline: now + timeout, now: now)
     case .cancel(let tag): core.cancel(tag)
-    case .resolved(let link, let places, let reason): if core.wants(link) { open(link, places, reason, now) }
+    case .resolved(let link, let places, let reason):
+      core.resolved(link, now: now)
+      if core.wants(link) { open(link, places, reason, now) }
     }
   }
 
@@ -137,6 +139,7 @@ struct DriverLoop: ~Copyable {
     if let place = SocketPlace.resolve(host, port, isNumeric: true).places.first {
       return open(link, [place], "", now)
     }
+    core.resolving(link)
     let driver = driver
     let isStarted = startThread {
       let (places, reason) = SocketPlace.resolve(host, port, isNumeric: false)

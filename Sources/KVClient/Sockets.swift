@@ -148,6 +148,9 @@ struct SocketPlace: Sendable {
       guard descriptor >= 0 else { return .failure(SocketError(code: errno)) }
       var one: Int32 = 1
       setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
+      // With megabytes in the kernel, a slow network would look like a silent node until all of them are sent.
+      var unsent: Int32 = 128 << 10
+      setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, &unsent, socklen_t(MemoryLayout<Int32>.size))
       if connectSocket(descriptor, address, socklen_t(bytes.count)) == 0 || errno == EINPROGRESS {
         return .success(descriptor)
       }

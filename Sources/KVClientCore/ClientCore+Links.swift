@@ -9,12 +9,16 @@ struct ClientLink: Sendable {
   var connection: ClientConnection
   /// Who has answered.
   var node = NodeID.none
-  /// When it was asked for, and when the node's last bytes came.
+  /// When it was asked for, and when it is given up without a WELCOME: never while its name is looked up.
   let began: UInt64
-  var received: UInt64
+  var greetingDue: UInt64
   /// When its last whole frame came, and when it was asked for a sign of life since.
   var heard: UInt64
   var pinged: UInt64?
+  /// Whether the node has sent bytes since it was asked, or has made room for more.
+  var hasProgress = false
+  /// Whether bytes were left over when it was last sent to.
+  var isFull = false
   var isConnected = false
 
   /// Whether it takes another operation.
@@ -28,8 +32,8 @@ extension ClientCore {
   /// Until WELCOME, and until another node is tried at the same time, in milliseconds.
   private static var greetingTime: UInt64 { 1000 }
   private static var nextTime: UInt64 { 200 }
-  /// Without a whole frame, a node that has something to do is asked for a sign of life. If no byte comes then, it is
-  /// left; if only pieces of a frame come, it is asked again.
+  /// Without a whole frame, a node that has something to do is asked for a sign of life. If no byte moves then, it is
+  /// left; while a long frame is on its way in either direction, it is asked again.
   private static var quietTime: UInt64 { 500 }
   private static var silentTime: UInt64 { 1000 }
   /// The same of one that waits until there is something to tell.
@@ -55,6 +59,16 @@ extension ClientCore {
   /// Whether a connection is still wanted.
   package func wants(_ number: Int) -> Bool { place(number) != nil }
 
+  /// The name of a connection's node is being looked up. The resolver decides how long that may take.
+  package mutating func resolving(_ number: Int) {
+    if let link = place(number) { links[link].greetingDue = .max }
+  }
+
+  /// The name is known, and the node is being connected to.
+  package mutating func resolved(_ number: Int, now: UInt64) {
+    if let link = place(number) { links[link].greetingDue = now + Self.greetingTime }
+  }
+
   /// The connection is there.
   package mutating func connected(_ number: Int) {
     if let link = place(number) { links[link].isConnected = true }
@@ -62,7 +76,13 @@ extension ClientCore {
 
   /// Hands out bytes to send on a connection. `body` returns how many were taken.
   package mutating func send(_ number: Int, _ body: (UnsafeRawBufferPointer) -> Int) {
-    if let link = place(number), links[link].isConnected { links[link].connection.send(body) }
+    guard let link = place(number), links[link].isConnected else { return }
+    let before = links[link].connection.unsent
+    links[link].connection.send(body)
+    let left = links[link].connection.unsent
+    // A socket with room takes bytes for a dead node, too. A full one does so only when the node has received some.
+    if links[link].isFull, left < before { links[link].hasProgress = true }
+    links[link].isFull = left > 0
   }
 
   /// Whether bytes wait to be sent on a connection.
@@ -74,7 +94,7 @@ extension ClientCore {
   /// Takes received bytes.
   package mutating func receive(_ number: Int, _ bytes: UnsafeRawBufferPointer, now: UInt64) {
     guard var link = place(number) else { return }
-    links[link].received = now
+    links[link].hasProgress = true
     var events: [ClientConnection.Event] = []
     swap(&events, &received)
     defer { swap(&events, &received) }
@@ -179,9 +199,11 @@ extension ClientCore {
   /// tried at the same time.
   mutating func connectAnywhere(_ now: UInt64) {
     guard firstOpen == nil, !links.contains(where: { now < $0.began + Self.nextTime }) else { return }
-    guard links.count < Self.maximumTried else { return }
-    connectElsewhere(now)
+    if mayTryAnother { connectElsewhere(now) }
   }
+
+  /// Names that are being looked up don't count: a resolver that hangs mustn't keep the client from known addresses.
+  private var mayTryAnother: Bool { links.count { $0.greetingDue != .max } < Self.maximumTried }
 
   /// Opens a connection to another node, whatever it owns: one that has answered last time, if there is any.
   mutating func connectElsewhere(_ now: UInt64) {
@@ -220,7 +242,7 @@ extension ClientCore {
     links.append(
       ClientLink(
         number: linkCount, address: address, connection: ClientConnection(sender: sender, token: token), began: now,
-        received: now, heard: now))
+        greetingDue: now + Self.greetingTime, heard: now))
     effects.append(.tell(.connecting(address: address)))
     effects.append(.connect(link: linkCount, address: address, attempt: attempt))
   }
@@ -294,13 +316,14 @@ extension ClientCore {
     while index < links.count {
       var silence: String?
       if !links[index].connection.isOpen {
-        if now >= links[index].began + Self.greetingTime { silence = "It doesn't answer." }
+        if now >= links[index].greetingDue { silence = "It doesn't answer." }
       } else if now >= answerEnd(index) {
-        if let pinged = links[index].pinged, links[index].received <= pinged {
+        if links[index].pinged != nil, !links[index].hasProgress {
           silence = "It no longer answers."
         } else {
           links[index].connection.ping()
           links[index].pinged = now
+          links[index].hasProgress = false
         }
       }
       guard let silence else {
@@ -331,14 +354,14 @@ extension ClientCore {
         isOpen = true
         time = min(time, answerEnd(link))
       } else {
-        time = min(time, links[link].began + Self.greetingTime)
+        time = min(time, links[link].greetingDue)
       }
     }
     if isOpen {
       let asks = hasOperations && ringLink == 0 && links.contains(where: \.connection.hasRing)
       return asks ? min(time, ringDue) : time
     }
-    guard count > 0, links.count < Self.maximumTried else { return time }
+    guard count > 0, mayTryAnother else { return time }
     // Those that are due now wait only for the last attempt.
     let next = links.map { $0.began + Self.nextTime }.max() ?? 0
     return min(time, max(next, places.filter { !$0.isUsed }.map(\.notBefore).min() ?? .max))

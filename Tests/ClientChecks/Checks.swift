@@ -11,6 +11,10 @@ import Logging
     case "follow": return try await follow(connect(address))
     case "count": return try await count(connect(address))
     case "work": return try await work(connect(address))
+    case "put":
+      let value = String(repeating: "x", count: Int(arguments[3])!)
+      _ = try await connect(address).map("default").update("long", to: value)
+      return
     case "token":
       do {
         _ = try await KVClient(join: [address], token: arguments[3], logger: logger)

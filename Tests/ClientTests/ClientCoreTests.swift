@@ -71,6 +71,41 @@ import Wire
     #expect(network.connects.count == 2 && network.connects[0] != network.connects[1])
   }
 
+  @Test("a long value crosses a slow network, but a node that takes nothing more is left", arguments: [false, true])
+  func slowNetwork(stalls: Bool) throws {
+    var network = TestNetwork()
+    let value = [UInt8](repeating: 7, count: 1 << 20)
+    network.core.submit(
+      try ClientOperation(.put, map: [], key: [1], value: value), 1, deadline: network.now + 60_000, now: network.now)
+    let start = network.now
+    while network.results.isEmpty, network.connects.count < 2 {
+      network.bandwidth = stalls && network.now >= start + 4000 ? 0 : 10_000
+      _ = network.step()
+      network.exchange()
+      network.now += 100
+    }
+    if stalls { return #expect((4000...6500).contains(network.now - start) && network.connects.count == 2) }
+    #expect(network.connects.count == 1 && network.node.longValues == [value] && network.now - start > 10_000)
+  }
+
+  @Test("a name may take long to look up, and keeps the client from no other node", arguments: [false, true])
+  func slowNames(hasAddress: Bool) {
+    let names = ["a", "b", "c", "d", "e"]
+    var network = TestNetwork(names + (hasAddress ? ["f"] : []))
+    network.names = Set(names)
+    network.core.submit(increment(once: "a"), 1, deadline: network.now + 10_000, now: network.now)
+    for _ in 0..<50 {
+      _ = network.step()
+      network.exchange()
+      network.now += 100
+    }
+    #expect(network.store.executed == (hasAddress ? 1 : 0))
+    #expect(Set(network.connects).count == network.connects.count)
+    network.resolve()
+    network.run()
+    #expect(network.store.executed == 1)
+  }
+
   @Test("an answer with a damaged length holds nothing up, whether others follow it or not", arguments: [false, true])
   func damagedLength(isBusy: Bool) {
     var network = TestNetwork()

@@ -26,6 +26,11 @@ struct TestNetwork: ~Copyable {
   var unreachable: Set<String> = []
   /// Whether the next answer says that it is a megabyte longer than it is.
   var damagesLength = false
+  /// Bytes that a connection takes in one exchange.
+  var bandwidth = Int.max
+  /// Addresses that are names, and the connections that wait until the test has looked them up.
+  var names: Set<String> = []
+  var lookups: [Int: String] = [:]
 
   init(_ addresses: [String] = ["a", "b", "c"], seed: UInt64 = 1) {
     core = ClientCore(addresses: addresses, sender: UniqueID(high: 5, low: 6), seed: seed)
@@ -71,6 +76,21 @@ struct TestNetwork: ~Copyable {
 
   private mutating func connect(_ number: Int, _ address: String) {
     connects.append(address)
+    guard names.contains(address) else { return open(number, address) }
+    core.resolving(number)
+    lookups[number] = address
+  }
+
+  /// All names are known now.
+  mutating func resolve() {
+    for (number, address) in lookups where core.wants(number) {
+      core.resolved(number, now: now)
+      open(number, address)
+    }
+    lookups = [:]
+  }
+
+  private mutating func open(_ number: Int, _ address: String) {
     guard isReachable, !unreachable.contains(address) else { return core.ended(number, "refused", now: now) }
     var node = TestNode()
     node.id = self.node(at: address)
@@ -82,9 +102,9 @@ struct TestNetwork: ~Copyable {
   mutating func exchange(isAnswering: Bool = true) {
     for number in links.keys.sorted() {
       var sent: [UInt8] = []
-      core.send(number) {
-        sent += $0
-        return $0.count
+      core.send(number) { [bandwidth] in
+        sent += $0.prefix(bandwidth)
+        return sent.count
       }
       guard var link = links[number] else { continue }
       var answers = link.node.receive(sent, &store)

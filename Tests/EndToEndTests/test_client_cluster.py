@@ -1,5 +1,6 @@
 """KVClient, the Swift library, on a network of its own: it finds the nodes, and goes on with those that it reaches."""
 
+from names import NameServer
 from programs import Counter
 
 HOSTS = 7
@@ -39,3 +40,24 @@ def test_owners_that_cannot_be_reached_are_asked_through_others(network, cluster
     program = Counter(network.hosts[-1], programs, nodes[0].host.address)
     program.goes_on(nodes[0])
     assert program.end(nodes[0]) < 1000
+
+
+def test_a_name_may_take_long_to_look_up(network, cluster, programs):
+    node, = cluster.start(network.hosts[:1])
+    with NameServer(network.hosts[1], network.hosts[-1:], after_dead=True) as server:
+        server.names["kvd.test"] = [node.host.address]
+        program = Counter(network.hosts[-1], programs, "kvd.test")
+        program.goes_on(node)
+        program.end(node)
+
+
+def test_a_long_value_crosses_a_slow_network(network, cluster, programs):
+    """It takes three seconds, in which the node has nothing to say."""
+    node, = cluster.start(network.hosts[:1])
+    network.slow(node.host, "8mbit")
+    try:
+        result = network.hosts[-1].run([programs / "client-checks", node.host.address, "put", "3000000"])
+    finally:
+        network.slow(node.host)
+    assert result.returncode == 0 and "Lost the connection" not in result.stderr, result
+    assert node.call("GET", "/long").body == b"x" * 3_000_000

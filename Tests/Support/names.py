@@ -11,19 +11,25 @@ NO_SUCH_NAME = 3
 
 
 class NameServer:
-    """Answers questions for IPv4 addresses (RFC 1035) with what `names` says now; nothing while `is_silent`."""
+    """Answers questions for IPv4 addresses (RFC 1035) with what `names` says now; nothing while `is_silent`.
 
-    def __init__(self, host, clients):
+    With `after_dead`, clients ask a server first that never answers, so each look-up takes a second more."""
+
+    def __init__(self, host, clients, after_dead=False):
         self.names = {}
         self.is_silent = False
         self._folders = []
+        self._dead = []
         self._socket = host.socket(53, host.address)
         for client in clients:
             # Of `ip netns exec`: what lies there takes the place of the file in /etc.
             folder = Path("/etc/netns", client.namespace)
             folder.mkdir(parents=True)
             self._folders.append(folder)
-            Path(folder, "resolv.conf").write_text(f"nameserver {host.address}\noptions timeout:1 attempts:1\n")
+            if after_dead:
+                self._dead.append(client.socket(53, "127.0.0.1"))
+            first = "nameserver 127.0.0.1\n" if after_dead else ""
+            Path(folder, "resolv.conf").write_text(f"{first}nameserver {host.address}\noptions timeout:1 attempts:1\n")
         self._thread = threading.Thread(target=self._serve, daemon=True)
         self._thread.start()
 
@@ -34,7 +40,8 @@ class NameServer:
         # A word to itself ends the thread, which may be waiting.
         self._socket.sendto(b"", self._socket.getsockname())
         self._thread.join(10)
-        self._socket.close()
+        for each in [self._socket, *self._dead]:
+            each.close()
         for folder in self._folders:
             shutil.rmtree(folder, ignore_errors=True)
 
