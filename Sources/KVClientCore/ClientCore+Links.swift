@@ -156,7 +156,7 @@ extension ClientCore {
     // Another attempt would end in the same way.
     if reason == CloseReason.noToken.rawValue, firstOpen == nil {
       setAllApart()
-      for tag in jobs.tags { finish(tag, .failure(.refused(status: 401, sentence))) }
+      for tag in jobs.tags { refuse(tag, 401, sentence) }
     }
   }
 

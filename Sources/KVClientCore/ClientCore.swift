@@ -166,7 +166,13 @@ package struct ClientCore: ~Copyable {
     finish(tag, .failure(job.mayBeDone ? .unknown(reason) : .unavailable(reason)))
   }
 
-  /// The same for jobs that may be on their way.
+  /// An operation can't be attempted any more. That is a refusal only if no earlier attempt may have been executed.
+  mutating func refuse(_ tag: ClientConnection.Tag, _ status: Int, _ reason: String) {
+    guard let job = jobs[tag] else { return }
+    finish(tag, .failure(job.mayBeDone ? .unknown(reason) : .refused(status: status, reason)))
+  }
+
+  /// The same as `giveUp` for jobs that may be on their way.
   private mutating func giveUp(_ tags: [ClientConnection.Tag], _ reason: String) {
     let unsent = Set(waiting)
     for tag in tags {
@@ -220,8 +226,11 @@ package struct ClientCore: ~Copyable {
     guard [429, 503, 504].contains(answer.status), operation.isRepeatable else {
       if answer.status == 504 { return finish(tag, .failure(.unknown(answer.sentence))) }
       if answer.status == 429 || answer.status == 503 { return finish(tag, .failure(.unavailable(answer.sentence))) }
-      // What this attempt says isn't true of an earlier one: nodes remember only results below 500.
-      if answer.status >= 500, job.mayBeDone { return finish(tag, .failure(.unknown(answer.sentence))) }
+      // What this attempt says isn't true of an earlier one: nodes remember only results below 500, and look at a
+      // token's rights before they look for a result.
+      if job.mayBeDone, answer.status >= 500 || !token.isEmpty && [401, 403].contains(answer.status) {
+        return finish(tag, .failure(.unknown(answer.sentence)))
+      }
       if answer.status == 400, job.asksForRevision {
         // Its key may be elsewhere than in a map without a mode: the answer will show where.
         (job.asksForRevision, job.mayAskForRevision) = (false, false)
@@ -335,7 +344,7 @@ package struct ClientCore: ~Copyable {
       return true
     }
     if operation.isNew, !links.contains(where: \.connection.hasRing) {
-      finish(tag, .failure(.refused(status: 503, "This needs version 0.2.0 of kvd or later on all nodes.")))
+      refuse(tag, 503, "This needs version 0.2.0 of kvd or later on all nodes.")
       return true
     }
     return give(operation, job, tag, now)
@@ -354,7 +363,7 @@ package struct ClientCore: ~Copyable {
     guard links[place].hasRoom else { return false }
     guard operation.count - operation.valueStart <= links[place].connection.valueLimit else {
       // The node would end the connection.
-      finish(tag, .failure(.refused(status: 413, "The value is longer than the node permits.")))
+      refuse(tag, 413, "The value is longer than the node permits.")
       return true
     }
     // A reader of changes wants to know of which cluster they are, and that the ring says for certain.

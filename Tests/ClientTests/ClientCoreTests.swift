@@ -39,6 +39,35 @@ import Wire
     guard case .failure(.unknown) = network.results[1] else { return #expect(Bool(false), "\(network.results)") }
   }
 
+  @Test(
+    "a token that loses its rights makes a refusal only of a write that wasn't sent before", arguments: [401, 403],
+    [false, true])
+  func revoked(status: Int, wasSent: Bool) throws {
+    var network = TestNetwork(["a"], token: [1])
+    network.core.submit(increment(once: "a"), 1, deadline: network.now + 60_000, now: network.now)
+    _ = network.step()
+    network.exchange()
+    if wasSent {
+      _ = network.step()
+      network.exchange(isAnswering: false)
+    }
+    network.store.status = 403
+    if status == 401 {
+      let (link, close) = (network.link!, network.node.close(.noToken, lastID: 1))
+      close.withUnsafeBytes { network.core.receive(link, $0, now: network.now) }
+    } else {
+      network.breakConnection()
+    }
+    network.run()
+    #expect(network.store.executed == (wasSent ? 1 : 0))
+    switch try #require(network.results[1]) {
+    case .failure(.unknown): #expect(wasSent)
+    case .failure(.refused(let told, _)): #expect(!wasSent && told == status)
+    case .success(let answer): #expect(!wasSent && answer.status == status)
+    case let other: Issue.record("\(other)")
+    }
+  }
+
   @Test("if no node is there, an operation ends in time and says that nothing was done")
   func unavailable() {
     var network = TestNetwork()

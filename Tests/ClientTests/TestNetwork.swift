@@ -32,8 +32,8 @@ struct TestNetwork: ~Copyable {
   var names: Set<String> = []
   var lookups: [Int: String] = [:]
 
-  init(_ addresses: [String] = ["a", "b", "c"], seed: UInt64 = 1) {
-    core = ClientCore(addresses: addresses, sender: UniqueID(high: 5, low: 6), seed: seed)
+  init(_ addresses: [String] = ["a", "b", "c"], token: [UInt8] = [], seed: UInt64 = 1) {
+    core = ClientCore(addresses: addresses, sender: UniqueID(high: 5, low: 6), token: token, seed: seed)
   }
 
   /// The first open connection.
