@@ -45,6 +45,14 @@ import KVClientCore
       return result
     }
 
+    func begin(_ operation: ClientOperation, timeout: UInt64, _ completion: @escaping Completion) {
+      let start = ContinuousClock.now
+      backend.begin(operation, timeout: timeout) { result in
+        self.timer(Kind(operation: operation.kind, outcome: result.outcome)).record(duration: .now - start)
+        completion(result)
+      }
+    }
+
     func callAll(_ operations: ClientOperations, timeout: UInt64) async -> ClientResults {
       let start = ContinuousClock.now
       let results = await backend.callAll(operations, timeout: timeout)

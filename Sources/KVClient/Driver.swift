@@ -13,7 +13,8 @@ import Wire
 /// it.
 ///
 /// Callers put their operations into an inbox and are suspended. All that come while the thread is at work share a
-/// frame. The inbox has no limit of its own: each entry belongs to a suspended task, which can't add another.
+/// frame. The inbox has no limit of its own: each entry belongs to a suspended task, which can't add another, or counts
+/// towards the limit of `KVClient.begin`.
 final class Driver: Backend, TaskExecutor {
   /// The result of an operation, for the task that waits for it. It is resumed once, when its operation leaves the
   /// thread's table.
@@ -24,6 +25,7 @@ final class Driver: Backend, TaskExecutor {
 
   enum Message {
     case submit(ClientOperation?, ClientConnection.Tag, timeout: UInt64, Waiter)
+    case begin(ClientOperation, ClientConnection.Tag, timeout: UInt64, Completion)
     case submitAll(ClientOperations, ClientConnection.Tag, timeout: UInt64, BundleWaiter)
     case cancel(ClientConnection.Tag)
     case resolved(link: Int, [SocketPlace], reason: String)
@@ -109,6 +111,10 @@ final class Driver: Backend, TaskExecutor {
     }
   }
 
+  func begin(_ operation: ClientOperation, timeout: UInt64, _ completion: @escaping Completion) {
+    post(.begin(operation, nextTag(), timeout: timeout, completion))
+  }
+
   /// Each with room for the tags of a bundle.
   private func nextTag() -> ClientConnection.Tag {
     tags.add(1, ordering: .relaxed).newValue << ClientCore.bundleBits
@@ -149,6 +155,7 @@ final class Driver: Backend, TaskExecutor {
     let failure = ClientFailure.unavailable("The client was closed.")
     switch message {
     case .submit(_, _, _, let waiter): waiter.resume(returning: .failure(failure))
+    case .begin(_, _, _, let completion): completion(.failure(failure))
     case .submitAll(let operations, _, _, let waiter):
       waiter.resume(returning: ClientResults([Result](repeating: .failure(failure), count: operations.count)))
     case .cancel, .resolved: break

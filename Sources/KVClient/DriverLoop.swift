@@ -19,6 +19,7 @@ struct DriverLoop: ~Copyable {
   private var core: ClientCore
   private let driver: Driver
   private var waiters = TagTable<Driver.Waiter>()
+  private var completions: [ClientConnection.Tag: Driver.Completion] = [:]
   private var bundleWaiters = TagTable<Driver.BundleWaiter>()
   private var sockets: [Connection] = []
   /// What `poll` is told: the alarm, and then the sockets in their order.
@@ -105,6 +106,9 @@ struct DriverLoop: ~Copyable {
     case .submit(let operation, let tag, let timeout, let waiter):
       waiters.insert(waiter, tag)
       core.submit(operation, tag, deadline: now + timeout, now: now)
+    case .begin(let operation, let tag, let timeout, let completion):
+      completions[tag] = completion
+      core.submit(operation, tag, deadline: now + timeout, now: now)
     case .submitAll(let operations, let tag, let timeout, let waiter):
       bundleWaiters.insert(waiter, tag)
       core.submit(operations, tag, deadline: now + timeout, now: now)
@@ -124,7 +128,12 @@ struct DriverLoop: ~Copyable {
       switch consume effect {
       case .connect(let link, let address, let attempt): connect(link, address, attempt, now)
       case .disconnect(let link): close(link)
-      case .finish(let tag, let result): waiters.remove(tag)?.resume(returning: result)
+      case .finish(let tag, let result):
+        if let waiter = waiters.remove(tag) {
+          waiter.resume(returning: result)
+        } else {
+          completions.removeValue(forKey: tag)?(result)
+        }
       case .finishAll(let tag, let results): bundleWaiters.remove(tag)?.resume(returning: results)
       case .tell(let event): driver.events.tell(event)
       }

@@ -21,6 +21,9 @@ public final class KVClient: Sendable {
   let logger: Logger?
   private let identity = UInt64.random(in: 0 ... .max)
   private let writes = Atomic<UInt64>(0)
+  /// Bytes of the operations that no task waits for, and their limit. Each counts as a kibibyte at least.
+  private let unawaited = Atomic<Int>(0)
+  private static var maximumUnawaited: Int { 4 << 20 }
 
   /// Connects to a cluster of which some nodes are known. These tell of the others, so the client needs none of them
   /// later.
@@ -134,6 +137,20 @@ public final class KVClient: Sendable {
   /// Executes a read that waits at the node for this long if there is nothing to tell.
   func patientCall(_ operation: ClientOperation, wait: Duration) async -> Result<ClientAnswer, ClientFailure> {
     await driver.call(operation, timeout: UInt64(max(0, wait.milliseconds)) + timeout)
+  }
+
+  /// Begins an operation whose result nobody wants. Waits for it only if too many such operations are under way.
+  func begin(_ operation: ClientOperation, wait: Duration) async {
+    let size = max(1024, operation.bytes.count)
+    guard unawaited.add(size, ordering: .relaxed).oldValue < Self.maximumUnawaited else {
+      unawaited.subtract(size, ordering: .relaxed)
+      _ = await patientCall(operation, wait: wait)
+      return
+    }
+    // The client lives until then.
+    driver.begin(operation, timeout: UInt64(max(0, wait.milliseconds)) + timeout) { _ in
+      self.unawaited.subtract(size, ordering: .relaxed)
+    }
   }
 
   /// The answer, unless it is a failure.

@@ -17,7 +17,8 @@ extension KVAnswer where Reply: Decodable & Sendable {
 extension KVAnswer where Reply == Void {
   /// Until the key's owner has the request in its memory and knows of a worker. It is lost if that node fails.
   public static var ack: KVAnswer { KVAnswer(level: .accepted) { _ in } }
-  /// For nothing: nobody hears of a failure.
+  /// For nothing: nobody hears of a failure, and what isn't sent when the client is closed is lost. While 4,096 such
+  /// requests or 4 MiB are under way, the next one waits as with ``ack``.
   public static var none: KVAnswer { KVAnswer(level: .nothing) { _ in } }
 }
 
@@ -30,6 +31,8 @@ public struct KVRequest<Value: Sendable, Body: Sendable>: Sendable {
   /// The key's value; nil if it has none. Change it, and the key changes, unless the handler throws. With nil the key
   /// is removed.
   public var value: Value? { didSet { isChanged = true } }
+  /// How long the value lives from now on; nil for as long as the map's settings say, if the value is changed.
+  public var ttl: Duration? { didSet { isChanged = true } }
   var isChanged = false
 
   init(key: String, body: Body, value: Value?) {
@@ -66,7 +69,7 @@ extension KVMap {
       throw error.error
     }
     if answer.level == .nothing {
-      Task { [client] in _ = await client.patientCall(operation, wait: timeout) }
+      await client.begin(operation, wait: timeout)
       return try answer.decode([])
     }
     let result = try client.check(await client.patientCall(operation, wait: timeout))
@@ -79,6 +82,13 @@ extension KVMap {
     _ key: String, _ type: String, _ body: Body, timeout: Duration = .seconds(30)
   ) async throws -> Reply {
     try await send(key, type, body, answer: .reply, timeout: timeout)
+  }
+
+  /// The same, and waits until the request is done, whatever the worker replies.
+  public func send<Body: Encodable>(
+    _ key: String, _ type: String, _ body: Body, timeout: Duration = .seconds(30)
+  ) async throws {
+    try await send(key, type, body, answer: KVAnswer<Void>(level: .reply) { _ in }, timeout: timeout)
   }
 
   /// Serves requests of one type for the map's keys, until the task is cancelled.
@@ -99,8 +109,8 @@ extension KVMap {
   ///   - type: what senders call it.
   ///   - body: the type of what they send.
   ///   - concurrency: how many requests are served at the same time, for different keys.
-  ///   - handler: gets a request, and returns the reply. What it throws reaches the sender: a refusal with its status,
-  ///     anything else with 500.
+  ///   - handler: gets a request, and returns the reply, of less than 4 KiB. What it throws reaches the sender: a
+  ///     refusal with its status, anything else with 500.
   public func handle<Body: Decodable & Sendable, Reply: Encodable & Sendable>(
     _ type: String, of body: Body.Type = Body.self, concurrency: Int = 8,
     _ handler: @escaping @Sendable (inout KVRequest<Value, Body>) async throws -> Reply
@@ -112,9 +122,22 @@ extension KVMap {
       let reply = try KVCoding.encode(try await handler(&request))
       guard request.isChanged else { return ClientJob.answer(status: 200, reply: reply) }
       guard let value = request.value else { return ClientJob.answer(status: 200, reply: reply, change: .removal) }
-      return ClientJob.answer(status: 200, reply: reply, change: .value, value: try KVCoding.encode(value))
+      return ClientJob.answer(
+        status: 200, reply: reply, change: .value, value: try KVCoding.encode(value),
+        timeToLive: request.ttl.map(timeToLive) ?? 0)
     }
     try await worker.run(concurrency: concurrency)
+  }
+
+  /// The same with a handler that has no reply.
+  public func handle<Body: Decodable & Sendable>(
+    _ type: String, of body: Body.Type = Body.self, concurrency: Int = 8,
+    _ handler: @escaping @Sendable (inout KVRequest<Value, Body>) async throws -> Void
+  ) async throws {
+    try await handle(type, of: body, concurrency: concurrency) { request -> [UInt8] in
+      try await handler(&request)
+      return []
+    }
   }
 }
 
@@ -129,7 +152,8 @@ struct Worker<Value: Codable & Sendable>: Sendable {
   func run(concurrency: Int) async throws {
     try await withThrowingTaskGroup { group in
       for _ in 0..<max(1, concurrency) { group.addTask { try await run() } }
-      try await group.waitForAll()
+      // They end only with an error, and the first one ends all.
+      try await group.next()
     }
   }
 
@@ -166,11 +190,21 @@ struct Worker<Value: Codable & Sendable>: Sendable {
     }
   }
 
-  /// Sends what was made of a job. Refusals say that somebody else does it again.
+  /// Sends what was made of a job. Most refusals say that somebody else does it again.
   private func finish(_ job: ClientJob, _ answer: [UInt8]) async {
+    do {
+      try await send(answer, for: job)
+    } catch KVError.refused(413, let reason) {
+      // No other worker would do better.
+      let sentence = "The handler's change is too large. \(reason)"
+      try? await send(ClientJob.answer(status: 413, reply: (Array(sentence.utf8), 0)), for: job)
+    } catch {}
+  }
+
+  private func send(_ answer: [UInt8], for job: ClientJob) async throws {
     var terms = ClientTerms()
     terms.minimum = job.ticket
     terms.once = map.client.idempotencyNumbers(1)
-    _ = try? await map.client.call(.finishJob, map: map.map, key: "/", value: answer, terms: terms)
+    _ = try await map.client.call(.finishJob, map: map.map, key: "/", value: answer, terms: terms)
   }
 }

@@ -34,10 +34,11 @@ public final class KVReplica<Value: Codable & Sendable>: Sendable {
 private final class MapCopy<Value: Codable & Sendable>: Sendable {
   let values = Mutex(KeyTable<Value>())
 
-  /// Follows the map until the task is cancelled. An error ends it only before everything is there for the first time.
+  /// Follows the map until the task is cancelled or the client closed. An error ends it only before everything is
+  /// there for the first time.
   func follow(_ map: KVMap<Value>, _ arrival: AsyncThrowingStream<Void, any Error>.Continuation) async {
     var isComplete = false
-    while !Task.isCancelled {
+    repeat {
       do {
         try await read(map, isFirst: !isComplete) {
           isComplete = true
@@ -47,7 +48,7 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
         guard isComplete else { return arrival.finish(throwing: error) }
         try? await Task.sleep(for: .milliseconds(200))
       }
-    }
+    } while !Task.isCancelled && !map.client.eventList.isOver
   }
 
   /// Reads everything anew, puts it in the place of what was there, and then notes the changes.

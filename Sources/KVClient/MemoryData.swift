@@ -32,6 +32,13 @@ struct MemoryData: Sendable {
   /// No value expires before this time (milliseconds since 1970).
   private var soonest = UInt64.max
   var logs: [[UInt8]: [[UInt8]]] = [:]
+  /// Requests for workers: see `MemoryJobs.swift`.
+  var checkedMaps: Set<[UInt8]> = []
+  var jobs: [Name: ArraySlice<Job>] = [:]
+  /// By the number of a job, what its sender is told.
+  var results: [UInt64: ClientAnswer] = [:]
+  /// Counts jobs and their tickets.
+  var jobCount: UInt64 = 0
   /// Counts all changes: each partition's offsets grow with it.
   var last: UInt64 = 0
   var isStopped = false
@@ -46,9 +53,10 @@ struct MemoryData: Sendable {
     return stream
   }
 
-  mutating func takeWaiters() -> [AsyncStream<Void>.Continuation] {
-    defer { waiters = [] }
-    return waiters
+  /// Something has changed.
+  mutating func wake() {
+    for waiter in waiters { waiter.finish() }
+    waiters = []
   }
 
   /// Whether a reader that would wait gets this answer at once.
@@ -67,21 +75,16 @@ struct MemoryData: Sendable {
   }
 
   /// Removes what has lived long enough.
-  private mutating func expire() {
+  mutating func expire() {
     let now = MemoryData.now()
     guard now >= soonest else { return }
     soonest = items.values.reduce(.max) { $1.value != nil && $1.expiry > now ? min($0, $1.expiry) : $0 }
-    for (name, item) in items where item.value != nil && item.expiry > 0 && item.expiry <= now {
-      last += 1
-      items[name] = Item(offset: last, place: last)
-    }
+    for (name, item) in items where item.value != nil && item.expiry > 0 && item.expiry <= now { store(nil, name) }
+    wake()
   }
 
-  /// When the next value expires, on the clock of `Driver.now`.
-  var nextExpiry: UInt64 {
-    let first = items.values.filter { $0.value != nil && $0.expiry > 0 }.map(\.expiry).min()
-    return first.map { Driver.now() + 1 + $0 - min($0, MemoryData.now()) } ?? .max
-  }
+  /// When the next value may expire, on the clock of `Driver.now`.
+  var nextExpiry: UInt64 { soonest == .max ? .max : Driver.now() + 1 + soonest - min(soonest, MemoryData.now()) }
 
   // MARK: - Operations
 
@@ -92,15 +95,20 @@ struct MemoryData: Sendable {
     let name = Name(map: [UInt8](view.record.map), key: [UInt8](view.record.key))
     var answer: ClientAnswer
     switch view.operation {
+    case .increment, .append, .pointerSet, .pointerRemove, .mergePatch, .jsonPatch:
+      let isChecked = checkedMaps.contains(name.map)
+      answer = isChecked ? refusal(409, "Workers check this map, and see whole values only.") : execute(view, name)
     case .list, .listValues: answer = list(name, view)
     case .readChanges: answer = readChanges(name, view)
     case .appendMessage: answer = appendMessage(name.key, view)
     case .readMessages: answer = readMessages(name.key, view)
     case .batch: answer = batch(name.map, view.record.value)
+    case .takeJob: answer = takeJob(name.map, type: name.key)
+    case .finishJob: answer = finishJob(view)
     default: answer = execute(view, name)
     }
     answer.cluster = MemoryData.cluster
-    if last != before { for waiter in takeWaiters() { waiter.finish() } }
+    if last != before { wake() }
     return answer
   }
 
@@ -155,17 +163,21 @@ struct MemoryData: Sendable {
     return answer
   }
 
+  /// Gives a key a value, or with nil removes it.
+  mutating func store(_ value: [UInt8]?, _ name: Name, type: UInt8 = 0, expiry: UInt64 = 0) {
+    last += 1
+    items[name] = Item(value: value, contentType: type, expiry: expiry, offset: last, place: last)
+    if expiry > 0 { soonest = min(soonest, expiry) }
+  }
+
   private mutating func put(
     _ name: Name, _ value: [UInt8], _ view: OperationView, _ old: Item?, type: UInt8
   ) -> ClientAnswer {
-    last += 1
-    let isOther = view.operation == .put
-    var expiry = isOther ? 0 : old?.expiry ?? 0
+    var expiry = view.operation == .put ? 0 : old?.expiry ?? 0
     if view.record.expiry > 0, old == nil || view.bounds?.keepsExpiry != true {
       expiry = MemoryData.now() + view.record.expiry
     }
-    items[name] = Item(value: value, contentType: type, expiry: expiry, offset: last, place: last)
-    if expiry > 0 { soonest = min(soonest, expiry) }
+    store(value, name, type: type, expiry: expiry)
     var answer = ClientAnswer(status: old == nil ? 201 : 200)
     if view.bounds?.returnsOld == true { answer.bytes = old?.value ?? [] }
     answer.revision = revision(name, last)
@@ -174,8 +186,7 @@ struct MemoryData: Sendable {
 
   private mutating func delete(_ name: Name, _ view: OperationView, _ old: Item?) -> ClientAnswer {
     guard let old else { return refusal(404, "There is no such key.") }
-    last += 1
-    items[name] = Item(offset: last, place: last)
+    store(nil, name)
     let isShown = view.bounds?.returnsOld == true
     var answer = ClientAnswer(status: isShown ? 200 : 204, bytes: isShown ? old.value ?? [] : [])
     answer.revision = revision(name, last)

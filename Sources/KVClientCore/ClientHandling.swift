@@ -48,14 +48,15 @@ package struct ClientJob: Sendable {
   /// - Parameters:
   ///   - status: for the sender: 200, an error, or 0 to give the job back.
   ///   - value: the key's new one, if `change` says that it gets one.
+  ///   - timeToLive: of that, in milliseconds; 0 for as long as its map says.
   package static func answer(
-    status: UInt16, reply: Content, change: JobChange = .none, value: Content = ([], 0)
+    status: UInt16, reply: Content, change: JobChange = .none, value: Content = ([], 0), timeToLive: UInt64 = 0
   ) -> [UInt8] {
     reply.bytes.withUnsafeBytes { replyBytes in
       value.bytes.withUnsafeBytes { valueBytes in
         JobAnswer.bytes(
           status: status, reply: replyBytes, RecordContentType(code: reply.contentType), change: change,
-          value: valueBytes, RecordContentType(code: value.contentType))
+          value: valueBytes, RecordContentType(code: value.contentType), timeToLive: timeToLive)
       }
     }
   }

@@ -117,7 +117,8 @@ package struct ClientOperation: Sendable {
     self.bytes = bytes
     isWrite = operation.isWrite
     isRepeatable = !isWrite || terms.once != nil || !terms.idempotencyKey.isEmpty
-    isPatient = operation == .send || !isWrite && (terms.range != nil || operation == .readChanges)
+    // A request with a range is answered as soon as it is accepted.
+    isPatient = operation == .send ? terms.range == nil : !isWrite && (terms.range != nil || operation == .readChanges)
     isNew =
       operation.rawValue > FrameOperation.lost.rawValue || terms.range != nil || terms.bounds != nil
       || (operation == .increment && terms.pointer != nil)

@@ -31,7 +31,7 @@ extension Checks {
 
   /// The same checks as on a real node.
   static func memory() async throws {
-    let kv = KVClient.inMemory()
+    let kv = KVClient.inMemory(checkedMaps: ["checked"])
     try await values(kv)
     try await conditions(kv)
     try await parts(kv)
@@ -44,6 +44,10 @@ extension Checks {
     try await changes(kv)
     try await logs(kv)
     try await replicas(kv)
+    try await handlers(kv)
+    try await unawaitedRequests(kv)
+    try await handlerLimits(kv)
+    try await writeChecks(kv)
     expect(try await kv.restoreIfNew { _ in })
     expect(try await !kv.restoreIfNew { _ in })
     kv.close()

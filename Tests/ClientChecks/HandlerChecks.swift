@@ -49,6 +49,52 @@ extension Checks {
     }
   }
 
+  /// Requests that nobody waits for: more than may be under way at once.
+  static func unawaitedRequests(_ kv: KVClient) async throws {
+    let numbers = kv.map("unawaited", of: Int.self)
+    let server = Task {
+      try await numbers.handle("next", of: Int.self) { request in
+        expect(request.body == (request.value ?? 0) + 1)
+        request.value = request.body
+      }
+    }
+    defer { server.cancel() }
+    try await numbers.send("n", "next", 1)
+    for number in 2..<5000 { try await numbers.send("n", "next", number, answer: .none) }
+    try await numbers.send("n", "next", 5000, answer: .ack)
+    try await numbers.send("n", "next", 5001)
+    expect(try await numbers["n"] == 5001)
+  }
+
+  /// Without a worker such requests pile up, until their sender has to wait.
+  static func unawaitedLimit(_ address: String) async throws {
+    let kv = try await KVClient(join: [address], timeout: .milliseconds(100))
+    let (numbers, clock) = (kv.map("unserved", of: Int.self), ContinuousClock())
+    let start = clock.now
+    for _ in 0..<8 {
+      try await numbers.send("n", "next", [UInt8](repeating: 0, count: 900_000), answer: .none, timeout: .seconds(1))
+    }
+    expect(clock.now - start >= .seconds(1))
+  }
+
+  /// A handler's value can expire, and its reply is bounded.
+  static func handlerLimits(_ kv: KVClient) async throws {
+    let texts = kv.map("limited", of: String.self)
+    let server = Task {
+      try await texts.handle("make", of: [Int].self) { request in
+        request.value = String(repeating: "v", count: request.body[0])
+        request.ttl = .milliseconds(200)
+        return String(repeating: "r", count: request.body[1])
+      }
+    }
+    defer { server.cancel() }
+    await expectRefusal(413) { try await texts.send("k", "make", [1, 5000]) as Void }
+    expect(try await texts["k"] == nil)
+    let reply: String = try await texts.send("k", "make", [1, 4000])
+    expect(reply.count == 4000)
+    while try await texts["k"] != nil { await Task.yield() }
+  }
+
   /// The map has the mode `checked`.
   static func writeChecks(_ kv: KVClient) async throws {
     let users = kv.map("checked", of: User.self)
