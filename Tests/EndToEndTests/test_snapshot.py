@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import random
 import subprocess
 import threading
@@ -426,3 +427,25 @@ def test_who_may(io, tmp_path):
 def test_a_file_that_cannot_be_written(node, target):
     done = run_kvd("snapshot", target, "--node", address(node))
     assert done.returncode == 1 and "can't be written" in done.stderr
+
+
+def test_a_snapshot_replaces_only_the_contents_of_what_it_is_saved_to(node, tmp_path):
+    put(node, "/saved", b"value")
+    private, link, pipe = tmp_path / "private", tmp_path / "link", tmp_path / "pipe"
+    private.write_bytes(b"before")
+    private.chmod(0o640)
+    link.symlink_to(private)
+    assert save(node, link).values
+    assert link.is_symlink() and private.stat().st_mode & 0o777 == 0o640
+
+    os.mkfifo(pipe)
+    with subprocess.Popen(["cat", pipe], stdout=subprocess.PIPE) as reader:
+        try:
+            done = run_kvd("snapshot", str(pipe), "--node", address(node))
+            assert done.returncode == 0 and pipe.is_fifo(), done
+            assert snapshots.read(reader.communicate(timeout=10)[0]).values
+        finally:
+            reader.kill()
+
+    done = run_kvd("snapshot", str(tmp_path), "--node", "127.0.0.1:1")
+    assert done.returncode == 1 and "Is a directory" in done.stderr, done

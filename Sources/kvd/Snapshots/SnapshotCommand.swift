@@ -17,7 +17,7 @@ struct SnapshotCommand: ParsableCommand {
   func run() throws {
     do {
       let target = try Target("http://\(node.map(Target.address) ?? Target.home)/v1/snapshot")
-      if file == "-" {
+      if try file == "-" || redirectOutput() {
         try target.download { bytes in try StandardOutput.write(bytes) }
         return try StandardOutput.write([], isLast: true)
       }
@@ -31,26 +31,47 @@ struct SnapshotCommand: ParsableCommand {
       throw ExitCode.failure
     }
   }
+
+  /// Makes a pipe or a device the standard output: no file may take its place. Returns false for a file, or a new name.
+  ///
+  /// - Throws: `ClientFailure` if it can't be written to, as a folder can't.
+  private func redirectOutput() throws(ClientFailure) -> Bool {
+    var status = stat()
+    guard stat(file, &status) == 0, status.st_mode & S_IFMT != S_IFREG else { return false }
+    let descriptor = open(file, O_WRONLY | O_CLOEXEC)
+    guard descriptor >= 0, dup2(descriptor, 1) == 1 else { throw DraftFile.failure(file) }
+    if descriptor != 1 { close(descriptor) }
+    return true
+  }
 }
 
 /// A file that gets its name when it is whole: until then it is beside it, and is left there only if the process is
-/// killed; the next one takes it over.
+/// killed; the next one takes it over. It has the owner and permissions of the file that it replaces.
 struct DraftFile: ~Copyable {
   private let target: String
   private let descriptor: Int32
   /// Where it is as long as it isn't whole.
   let path: String
 
+  /// - Parameter name: of the file, or of a symbolic link to it.
   /// - Throws: `ClientFailure` if it can't be made, or somebody else writes it.
-  init(_ target: String) throws(ClientFailure) {
-    self.target = target
+  init(_ name: String) throws(ClientFailure) {
+    let resolved = realpath(name, nil)
+    defer { free(resolved) }
+    target = resolved.map { String(cString: $0) } ?? name
     path = target + ".incomplete"
-    descriptor = try DraftFile.open(path)
+    var old = stat()
+    let replaces = stat(target, &old) == 0
+    descriptor = try DraftFile.open(path, mode: replaces ? 0o600 : 0o666)
+    guard replaces else { return }
+    // Only root may give a file away, and some file systems have no permissions.
+    if fchown(descriptor, old.st_uid, old.st_gid) != 0 { _ = fchown(descriptor, .max, old.st_gid) }
+    fchmod(descriptor, old.st_mode & 0o777)
   }
 
-  private static func open(_ path: String) throws(ClientFailure) -> Int32 {
+  private static func open(_ path: String, mode: mode_t) throws(ClientFailure) -> Int32 {
     while true {
-      let descriptor = Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o666)
+      let descriptor = Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC, mode)
       guard descriptor >= 0 else { throw failure(path) }
       guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
         close(descriptor)
@@ -85,7 +106,7 @@ struct DraftFile: ~Copyable {
     guard fsync(descriptor) == 0 || errno == EINVAL, rename(path, target) == 0 else { throw DraftFile.failure(target) }
   }
 
-  private static func failure(_ path: String) -> ClientFailure {
+  fileprivate static func failure(_ path: String) -> ClientFailure {
     ClientFailure(description: "\(path) can't be written: \(String(cString: strerror(errno)))")
   }
 }
