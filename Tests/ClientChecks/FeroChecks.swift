@@ -32,13 +32,18 @@ extension Checks {
     expect(live["42"] == expected && live.dictionary == ["42": expected])
     try await sessions.update("42", to: ada, concern: .all)
 
+    var cursor: KVCursor?
     for try await change in sessions.changes() {
-      expect(change.key == "42" && change.value == ada)
+      expect(change.key == "42" && change.value == ada && sessions.name == "sessions")
+      cursor = change.cursor
       break
     }
     try await messages(sessions)
     try await sessions.remove("42")
     expect(try await sessions["42"] == nil)
+    for try await change in sessions.changes(from: cursor) {
+      if change.key == "42", change.value == nil { break }
+    }
 
     for await event in kv.events {
       expect(!"\(event)".isEmpty)
@@ -48,7 +53,8 @@ extension Checks {
     short.close()
     kv.close()
     let mock = KVClient.inMemory()
-    try await mock.map("sessions", of: Session.self).update("42", to: ada)
+    try await mock.restoreIfNew { kv in try await kv.map("sessions").update("42", to: ada) }
+    expect(try await mock.map("sessions")["42"] == ada)
   }
 
   private static func messages(_ sessions: KVMap<Session>) async throws {
