@@ -48,7 +48,7 @@ final class TestNode {
   private var freeIndices: [[UInt32]]
   private var nextIndex: [UInt32]
   private var generation: UInt32 = 0
-  private var desk: TestClient?
+  private var caller: TestClient?
 
   /// The limits of a test node: the defaults, with fewer connections so that nodes are cheap to make.
   static var limits: Limits {
@@ -117,14 +117,14 @@ final class TestNode {
   func ask(
     _ method: String, _ target: String, _ fields: [String] = [], _ body: [UInt8], hasBody: Bool = true, core: Int = 0
   ) -> Answer {
-    if desk?.core != core || desk?.isOpen != true {
-      desk?.end()
-      desk = connect(core)
+    if caller?.core != core || caller?.isOpen != true {
+      caller?.end()
+      caller = connect(core)
     }
-    let desk = desk!
-    desk.send(request(method, target, fields, hasBody ? body : nil))
+    let caller = caller!
+    caller.send(request(method, target, fields, hasBody ? body : nil))
     settle()
-    let answers = desk.takeAnswers(isHead: method == "HEAD")
+    let answers = caller.takeAnswers(isHead: method == "HEAD")
     guard answers.count == 1 else {
       Issue.record("\(answers.count) answers to \(method) \(target)")
       return Answer(status: 0)

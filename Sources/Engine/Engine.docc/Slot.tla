@@ -1,7 +1,7 @@
 ---- MODULE Slot ----
 \* One partition of kvd: an owner (prim) replicates to a synced set S; the configuration is held by an abstract, linearizable
 \* control plane. log[n]: sequence of <<epoch, op>>. acks: <<epoch, node, length held>>. acked: what a client was told at w=majority.
-\* hand: hand-overs that owners asked for and that may be committed any time, <<epoch, version, heir>>; a later word of the owner
+\* hand: hand-overs that owners asked for and that may be committed any time, <<epoch, version, successor>>; a later word of the owner
 \* doesn't take them back, since it may be lost or come too late.
 \* told: entries that a member of S may answer for by itself as soon as it has them, <<epoch, member, length>>; the owner and it
 \* are a majority. Nothing takes that back either, and the owner may be gone when it answers.
@@ -14,10 +14,10 @@
 \*   SyncRule   the new S holds only members that have the candidate's whole log
 \*   JointRule  while a change is under way a write satisfies the old pair (S, rf) and the new one
 \*   Amnesia    a process that starts anew is the same node
-\*   HeirRule   the heir of a hand-over has the whole log when it is asked for
+\*   SuccessorRule  the successor of a hand-over has the whole log when it is asked for
 \*   StopRule   its owner takes no writes from then on until it has learned a later version of the entry
 \*   GrantRule  what a member may answer for counts as acknowledged where the owner shrinks S
-\*   LateRule   the heir counts all that it has as acknowledged, since its predecessor may answer for it later
+\*   LateRule   the successor counts all that it has as acknowledged, since its predecessor may answer for it later
 \*   AnewRule   a partition begins anew only in an epoch that a fence raised
 \*   DropRule   whoever learns that it began anew drops a log of the life before
 \*   KeepRule   and no other: it may hold records of the new life already
@@ -35,7 +35,7 @@
 \* stay; the remainder only the dead had.
 EXTENDS Naturals, Sequences, FiniteSets, TLC
 CONSTANTS Nodes, InitS, InitRf, RF, MaxEp, MaxVer, MaxOps, MaxCrash,
-          FRule, ShrinkRule, SyncRule, JointRule, Amnesia, HeirRule, StopRule, LateRule, GrantRule,
+          FRule, ShrinkRule, SyncRule, JointRule, Amnesia, SuccessorRule, StopRule, LateRule, GrantRule,
           MaxLosses, AnewRule, DropRule, KeepRule, LeaseRule, MaxRests, RestRule, MostRule
 VARIABLES cfg, log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest
 vars == <<cfg, log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
@@ -122,7 +122,7 @@ StopFor(p, q) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc = 0 /\ q \in
                  /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
 HasAsked(p) == \E h \in hand : h[1] = role[p].ep /\ h[2] = role[p].ver
 AskHand(p) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc # 0 /\ ~HasAsked(p)
-              /\ HeirRule => (log[p] = <<>> \/ Has(p, role[p].suc, Len(log[p])))
+              /\ SuccessorRule => (log[p] = <<>> \/ Has(p, role[p].suc, Len(log[p])))
               /\ hand' = hand \cup {<<role[p].ep, role[p].ver, role[p].suc>>}
               /\ UNCHANGED <<cfg, log, prom, dead, role, acks, acked, cand, ops, crashes, told, knows, rest>>
 \* It goes on by itself if it hasn't asked; if it has, it asks for a new version of the entry as it is, and goes on when that came.
@@ -135,7 +135,7 @@ AskCancel(p) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc # 0 /\ HasAsk
 CommitHand(h) == /\ h \in hand /\ cfg.st = "A" /\ cfg.ep = h[1] /\ cfg.ver = h[2] /\ h[3] \in cfg.S /\ cfg.ep < MaxEp
                  /\ cfg' = [cfg EXCEPT !.ver = @ + 1, !.ep = @ + 1, !.prim = h[3]]
                  /\ UNCHANGED <<log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* The heir learns that it is the owner.
+\* The successor learns that it is the owner.
 LearnHand(q) == /\ Live(q) /\ cfg.st = "A" /\ cfg.prim = q /\ role[q].ep < cfg.ep /\ prom[q] <= cfg.ep /\ knows[q] = cfg.lost
                 /\ role' = [role EXCEPT ![q] = On(cfg.ep, cfg.ver, cfg.S, cfg.rf, IF LateRule THEN Len(log[q]) ELSE 0)]
                 /\ prom' = [prom EXCEPT ![q] = cfg.ep]
