@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -23,8 +24,8 @@ def test_what_a_program_does_with_it(programs, start):
     assert (result.returncode, result.stdout) == (0, "all is well\n"), result
 
 
-def server_of(process, nodes):
-    """The node that a process is connected to; None while there is none."""
+def connections(process):
+    """For each port that a process is connected to, the bytes that it has sent there and nobody has read."""
     sockets = set()
     for descriptor in Path(f"/proc/{process.pid}/fd").iterdir():
         try:
@@ -32,7 +33,14 @@ def server_of(process, nodes):
         except FileNotFoundError:
             continue
     lines = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-    ports = {int(fields[2].split(":")[1], 16) for fields in lines if fields[9] in sockets}
+    unread = {(fields[1], fields[2]): int(fields[4].split(":")[1], 16) for fields in lines}
+    return {int(fields[2].split(":")[1], 16): unread.get((fields[2], fields[1]), 0)
+            for fields in lines if fields[9] in sockets}
+
+
+def server_of(process, nodes):
+    """A node that a process is connected to; None while there is none."""
+    ports = connections(process)
     return next((node for node in nodes if node.peer_address[1] in ports), None)
 
 
@@ -86,6 +94,8 @@ def test_a_node_is_killed_and_readers_of_changes_and_messages_miss_nothing(progr
     program = run(programs / "client-checks", nodes, "follow", stderr=subprocess.PIPE)
     until(lambda: nodes[0].call("GET", "/v1/maps/followed/99").status == 200, "keys")
     victim = server_of(program, nodes)
+    victim.send_signal(signal.SIGSTOP)
+    until(lambda: connections(program).get(victim.peer_address[1]), "an operation waits for it")
     victim.process.kill()
     assert program.poll() is None, "it was done before"
     out, log = program.communicate(timeout=60)
