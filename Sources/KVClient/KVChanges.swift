@@ -112,6 +112,8 @@ final class ChangeReader {
   private var steps: [Revision] = []
   private var place = 0
   private var before: [UInt64] = []
+  /// Whether sources are yet to tell what existed in the beginning, and none was missed so far.
+  private var isListing = true
 
   init(_ client: KVClient, _ watch: ClientWatch, _ start: KVCursor?) {
     self.client = client
@@ -127,9 +129,13 @@ final class ChangeReader {
   /// Waits for the next change.
   func next() async throws -> (ClientWatch.Change, KVCursor) {
     while place == changes.count { try await read() }
+    let change = changes[place]
     place += 1
-    let cursor = KVCursor(cluster: cluster ?? .none, offsets: before, steps: steps, count: place)
-    return (changes[place - 1], cursor)
+    // The last value that exists waits for the sources that have none. Its cursor would otherwise be at the beginning
+    // of their logs, whose first removals are long forgotten.
+    while isListing, place == changes.count { try await read() }
+    guard place < changes.count else { return (change, KVCursor(cluster: cluster ?? .none, offsets: watch.offsets)) }
+    return (change, KVCursor(cluster: cluster ?? .none, offsets: before, steps: steps, count: place))
   }
 
   /// Waits for an answer, and returns all that it tells.
@@ -157,7 +163,10 @@ final class ChangeReader {
       let isPlaced = !before.contains(ChangePage.Place.end)
       (changes, place) = (isPlaced ? news : [], 0)
       steps = changes.map(\.place)
-    case .nobody: try await Task.sleep(for: .milliseconds(100))
+      if watch.isWhole { isListing = false }
+    case .nobody:
+      isListing = false
+      try await Task.sleep(for: .milliseconds(100))
     case .forgotten: throw forgotten
     }
   }
@@ -230,7 +239,8 @@ extension KVMap {
   ///   - prefix: what the keys begin with.
   ///   - cursor: where to continue: behind a change, or ``KVCursor/now``. Nil for all values that exist.
   /// - Throws: from the loop: ``KVError/refused(status:reason:)`` with status 410 if removals since the cursor may have
-  ///   been forgotten, as after some hundred of them. Begin without a cursor then.
+  ///   been forgotten, as after some hundred of them, or if it is from before the last of the values that existed.
+  ///   Begin without a cursor then.
   public func changes(prefix: String = "", from cursor: KVCursor? = nil) -> KVChanges<Value> {
     KVChanges(client: client, map: map, prefix: prefix, cursor: cursor)
   }

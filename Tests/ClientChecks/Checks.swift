@@ -46,6 +46,7 @@ import Logging
     try await events(kv, address)
     try await restores(kv, address)
     try await errors(kv, address)
+    try await firstCursor(kv)
     try await changes(kv)
     try await logs(kv)
     try await replicas(kv)
@@ -159,6 +160,21 @@ import Logging
     expect(try await users["7"] == User(name: "Hopper", age: nil))
     try await users.merge("7", ["age": 85])
     expect(try await users["7"] == User(name: "Hopper", age: 85))
+  }
+
+  /// The cursor behind the last value is valid, though all partitions have forgotten removals: nobody has watched yet.
+  static func firstCursor(_ kv: KVClient) async throws {
+    let (others, few) = (kv.map("removed", of: Int.self), kv.map("few", of: Int.self))
+    let values = Dictionary(uniqueKeysWithValues: (0..<5000).map { ("\($0)", $0) })
+    try await others.update(values)
+    try await others.remove(Array(values.keys))
+    try await few.update("a", to: 1)
+    var first = few.changes().makeAsyncIterator()
+    let cursor = try await first.next()?.cursor
+    try await few.remove("a")
+    var second = few.changes(from: cursor).makeAsyncIterator()
+    let change = try await second.next()
+    expect(change?.key == "a" && change?.value == nil)
   }
 
   static func changes(_ kv: KVClient) async throws {
