@@ -221,7 +221,10 @@ import Logging
     }
     // It doesn't say when it has begun.
     let writer = Task {
-      for number in 0... where !Task.isCancelled { try await words.update("c", to: "\(number)") }
+      for number in 0... {
+        try Task.checkCancellation()
+        try await words.update("c", to: "\(number)")
+      }
     }
     expect(try await first.value == "c")
     writer.cancel()
