@@ -51,7 +51,12 @@ extension RecordView {
       guard code == RecordLayout.literalContentType else { return RecordContentType(code: code) }
       return RecordContentType(literal: UnsafeRawBufferPointer(rebasing: touch[RecordView.touchCount...]))
     }
-    return contentTypeLiteral.map { RecordContentType(literal: $0) } ?? RecordContentType(code: contentTypeCode)
+    return storedContentType
+  }
+
+  /// What stands in the place of the content type: in a touched record, the first revision too.
+  package var storedContentType: RecordContentType {
+    contentTypeLiteral.map { RecordContentType(literal: $0) } ?? RecordContentType(code: contentTypeCode)
   }
 
   /// Writes what a touched record of the same value has in place of the content type.
