@@ -29,15 +29,16 @@ public final class KVClient: Sendable {
   /// later.
   ///
   /// - Parameters:
-  ///   - addresses: of one node or more: `host` or `host:port`, where the port is that of `--peer`, 3100 by default. A
-  ///     name may stand for several addresses.
+  ///   - addresses: of one node or more, as for `--join`: `host` or `host:port`, where the port is that of `--peer`,
+  ///     3100 by default. A name may stand for several addresses.
   ///   - token: what the nodes want to see, if they were started with `--token-file`.
   ///   - timeout: how long an operation may take, with all its repetitions.
   ///   - logger: gets what happens to the connections and nodes. What heals by itself is logged at `info` at most.
-  /// - Throws: ``KVError`` if no node answers in time, or if the nodes don't know the token.
+  /// - Throws: ``KVError`` if an address is malformed, no node answers in time, or the nodes don't know the token.
   public init(
     join addresses: [String], token: String = "", timeout: Duration = .seconds(10), logger: Logger? = nil
   ) async throws {
+    let addresses = try SocketPlace.addresses(in: addresses)
     guard !addresses.isEmpty else { throw KVError.unavailable(reason: "There is no address to connect to.") }
     guard token.utf8.count <= Greeting.maximumToken else {
       throw KVError.refused(status: 401, reason: "A token has at most \(Greeting.maximumToken) bytes.")

@@ -63,6 +63,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   }
 
   /// Gives a key another value, and returns the one that it had; nil if it had none. Nobody sees one between the two.
+  /// The old value must have less than 4 KiB, since nodes remember it for repetitions (413).
   @discardableResult
   public func exchange(
     _ key: String, for value: Value, if condition: KVCondition? = nil, concern: KVConcern = .majority,
@@ -77,7 +78,8 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     return answer.status == 200 ? try KVCoding.decode(answer.bytes, as: Value.self) : nil
   }
 
-  /// Removes a key and returns the value that it had; nil if it had none. Of several callers only one gets it.
+  /// Removes a key and returns the value that it had; nil if it had none. Of several callers only one gets it. It
+  /// must have less than 4 KiB, as for ``exchange(_:for:if:concern:ttl:)``.
   @discardableResult
   public func take(
     _ key: String, if condition: KVCondition? = nil, concern: KVConcern = .majority
@@ -104,7 +106,8 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   }
 
   private func touch(_ key: String, _ ttl: Duration, isRead: Bool) async throws -> ClientAnswer {
-    var terms = terms(nil, .majority)
+    // It may be done twice, so it needs no idempotency key. With one, nodes would return only short values.
+    var terms = ClientTerms()
     terms.timeToLive = timeToLive(ttl)
     if isRead { terms.bounds = FrameBounds(returnsOld: true) }
     return try await client.call(.touch, map: map, key: key, terms: terms)

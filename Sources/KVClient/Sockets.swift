@@ -104,19 +104,37 @@ struct SocketPlace: Sendable {
   }
 
   /// The port of a node's `--peer` if an address has none.
-  static var defaultPort: String { "3100" }
+  private static var defaultPort: UInt16 { 3100 }
 
-  /// Host and port of `host`, `host:port`, `[v6]:port` or a bare IPv6 address.
+  /// Each `host:port` that these texts name, in the syntax of `--join`. Blanks and line ends separate, too.
+  ///
+  /// - Throws: a refusal that quotes what is malformed.
+  static func addresses(in texts: [String]) throws(KVError) -> [String] {
+    let words = texts.flatMap { $0.split { $0.isWhitespace || $0 == "," } }
+    if let url = words.first(where: { $0.contains("/") }) {
+      throw .refused(status: 400, reason: "\"\(url)\" is a URL. Name a host and its --peer port, as in n1:3100.")
+    }
+    let list: JoinTargets
+    do {
+      list = try JoinTargets(parsing: words.joined(separator: ","), defaultPort: defaultPort)
+    } catch {
+      throw .refused(status: 400, reason: error.sentence)
+    }
+    return list.targets.flatMap { target in
+      target.ports.map { port in
+        switch target.host {
+        case .v4(let number): "\(PeerAddress(v4: number, port: port))"
+        case .v6(let high, let low): "\(PeerAddress(high: high, low: low, port: port))"
+        case .name(let name): "\(name):\(port)"
+        }
+      }
+    }
+  }
+
+  /// Host and port of `host:port` or `[v6]:port`.
   static func split(_ address: String) -> (host: String, port: String) {
-    if address.hasPrefix("["), let end = address.firstIndex(of: "]") {
-      let host = String(address[address.index(after: address.startIndex)..<end])
-      let rest = address[address.index(after: end)...]
-      return (host, rest.hasPrefix(":") ? String(rest.dropFirst()) : defaultPort)
-    }
-    guard let colon = address.firstIndex(of: ":"), colon == address.lastIndex(of: ":") else {
-      return (address, defaultPort)
-    }
-    return (String(address[..<colon]), String(address[address.index(after: colon)...]))
+    let colon = address.lastIndex(of: ":") ?? address.endIndex
+    return (String(address[..<colon].filter { $0 != "[" && $0 != "]" }), String(address[colon...].dropFirst()))
   }
 
   /// What a host stands for, or the reason why that is nothing. With `isNumeric` only numbers are taken: to look up a

@@ -256,7 +256,8 @@ package struct ClientConnection: Sendable {
       }
     } catch {
       isClosed = true
-      tell(.closed(reason: nil, "The node sent what isn't a frame of this protocol (\(error))."))
+      let advice = stream.greeting == nil ? " Is that its --peer port?" : ""
+      tell(.closed(reason: nil, "The node sent what isn't a frame of this protocol (\(error)).\(advice)"))
     }
     return hasFrame
   }

@@ -70,7 +70,7 @@ package struct ClientOperation: Sendable {
   /// Where its record starts, and the value of that.
   let recordStart: Int
   let valueStart: Int
-  /// Whether a second execution changes nothing: reads, and writes with an idempotency key.
+  /// Whether a second execution does no harm: reads, touches, and writes with an idempotency key.
   package let isRepeatable: Bool
   /// Whether it changes anything.
   package let isWrite: Bool
@@ -116,7 +116,7 @@ package struct ClientOperation: Sendable {
   private init(_ operation: FrameOperation, _ terms: borrowing ClientTerms, _ bytes: [UInt8]) {
     self.bytes = bytes
     isWrite = operation.isWrite
-    isRepeatable = !isWrite || terms.once != nil || !terms.idempotencyKey.isEmpty
+    isRepeatable = !isWrite || operation == .touch || terms.once != nil || !terms.idempotencyKey.isEmpty
     // A request with a range is answered as soon as it is accepted.
     isPatient = operation == .send ? terms.range == nil : !isWrite && (terms.range != nil || operation == .readChanges)
     isNew =

@@ -15,6 +15,9 @@ import Logging
       let value = String(repeating: "x", count: Int(arguments[3])!)
       _ = try await connect(address).map("default").update("long", to: value)
       return
+    case "copy":
+      let copy = try await connect(address).map(arguments[3], of: [UInt8].self).replica()
+      return print(copy.dictionary.values.map(\.count).sorted())
     case "token":
       do {
         _ = try await KVClient(join: [address], token: arguments[3], logger: logger)
@@ -54,6 +57,7 @@ import Logging
     try await handlers(kv)
     try await unawaitedRequests(kv)
     try await unawaitedLimit(address)
+    try await oversizedChange(kv)
     try await handlerLimits(kv)
     try await writeChecks(kv)
     try await fero(address)
@@ -287,6 +291,13 @@ import Logging
     } catch KVError.unavailable(let reason) {
       expect(reason.contains("127.0.0.1:1"))
     }
+    for malformed in ["http://n1:3000", "n1:99999", "fd00::1"] {
+      await expectRefusal(400) { try await KVClient(join: [malformed]) }
+    }
+    try await KVClient(join: [" 127.0.0.1:1-2, \(address)\r\n"]).close()
+    let long = String(repeating: "x", count: 70_000)
+    try await texts.update("long", to: long)
+    expect(try await texts.get("long", touch: .seconds(60))?.value == long)
 
     // A task that is cancelled doesn't wait for its answer, and a closed client says that it is closed.
     let cancelled = Task { try await texts["word"] }

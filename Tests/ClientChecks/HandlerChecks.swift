@@ -77,6 +77,16 @@ extension Checks {
     expect(clock.now - start >= .seconds(1))
   }
 
+  /// The sender hears at once of a value that no node takes from a worker.
+  static func oversizedChange(_ kv: KVClient) async throws {
+    let bytes = kv.map("oversized", of: [UInt8].self)
+    let server = Task {
+      try await bytes.handle("make", of: Int.self) { $0.value = [UInt8](repeating: 0, count: $0.body) }
+    }
+    defer { server.cancel() }
+    await expectRefusal(413) { try await bytes.send("k", "make", 2 << 20) as Void }
+  }
+
   /// A handler's value can expire, and its reply is bounded.
   static func handlerLimits(_ kv: KVClient) async throws {
     let texts = kv.map("limited", of: String.self)
