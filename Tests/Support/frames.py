@@ -11,7 +11,7 @@ import xxhash
 
 HELLO, WELCOME, REQUEST, REPLY, ACK, PING, PONG, CLOSE = range(1, 9)
 GET, PUT, DELETE, INCREMENT, APPEND = range(1, 6)
-LIST = 11
+LIST, TOUCH = 11, 19
 NO_ANSWER, WITH_ACK, WITH_REPLY = range(3)
 LONG = 1
 ANY = bytes(16)
@@ -69,7 +69,8 @@ def record(
     return struct.pack("<II", 8 + len(rest) + len(value), checksum) + rest + value
 
 
-def operation(kind, key, value=b"", answer=WITH_REPLY, revision=None, minimum=None, once=b"", page=None, **fields):
+def operation(kind, key, value=b"", answer=WITH_REPLY, revision=None, minimum=None, once=b"", page=None,
+              returns_old=False, **fields):
     """One operation, without its padding; `page` is the range of a LIST: partition, end, tag, keys, slots."""
     conditions, bits = b"", 0
     if revision is not None:
@@ -84,6 +85,9 @@ def operation(kind, key, value=b"", answer=WITH_REPLY, revision=None, minimum=No
     if page:
         bits |= 0x80
         conditions += struct.pack("<HHIII", *page)
+    if returns_old:
+        bits |= 0x200
+        conditions += struct.pack("<qqQ", -2**63, 2**63 - 1, 2)
     if isinstance(value, int):
         value = struct.pack("<q", value)
     fields.setdefault("record_kind", 2 if kind in (GET, DELETE, LIST) else 1)
@@ -180,6 +184,8 @@ class FrameConnection:
         self.number = 0
         self.outgoing = self.incoming = 0
         self.early = []
+        # Whether a result may have another record than that of its revision.
+        self.takes_old = False
         if greet:
             self.greet(token=token)
 
@@ -261,7 +267,7 @@ class FrameConnection:
             assert body == 0 or length > 0
             if body == 1:
                 result.record = Record.read(content)
-                assert result.record.revision == (epoch, offset)
+                assert self.takes_old or result.record.revision == (epoch, offset)
             elif body == 2:
                 result.value = content
             elif body == 3:

@@ -215,6 +215,7 @@ extension Core {
   /// Writes a frame with one result. A long value is sent from the log, behind a copy of what precedes it.
   @inline(never)
   private mutating func writeLarge(_ result: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
+    if result.kind == .value, result.body.count > FrameLayout.maximumBody { return writeWrapped(result, connection) }
     sealReply()
     let body = result.body
     let valueStart = result.kind == .record ? RecordView(body.baseAddress!).valueStart : body.count
@@ -259,6 +260,21 @@ extension Core {
     var kept = Outcome(status: result.status)
     kept.value = body
     letGo(pin, kept)
+  }
+
+  /// Sends a page that no frame has room for as the long value of a record without a key.
+  private mutating func writeWrapped(_ result: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
+    var bytes: [UInt8] = []
+    RecordHead.append(value: result.body, RecordContentType(), to: &bytes)
+    var page = Outcome(status: result.status)
+    page.value = result.body
+    letGo(result.pin, page)
+    bytes.withUnsafeBytes {
+      var wrapped = result
+      (wrapped.kind, wrapped.body) = (.record, RecordView($0.baseAddress!).bytes)
+      (wrapped.isInLog, wrapped.pin) = (false, .none)
+      writeLarge(wrapped, connection)
+    }
   }
 
   /// Sends a copy of bytes that are too many for a page: the first eight from a page, the rest from a block.

@@ -103,7 +103,9 @@ extension Core {
         return refuse(connection, .malformed)
       }
       if frame.isLong {
-        guard result.length - result.record.valueStart <= limits.value else { return refuse(connection, .tooLong) }
+        guard result.length - result.record.valueStart <= limits.value + Core.pageMargin else {
+          return refuse(connection, .tooLong)
+        }
         let entry = request.pointee.entries[result.index]
         let isOvertaken = isBehindHeld(entry, request)
         if isOvertaken { tryAgain(entry, of: request, version: 0) }
@@ -205,6 +207,9 @@ extension Core {
 
   // MARK: Long values
 
+  /// Bytes by which a page of changes may be longer than its longest value: offsets, other records, a key.
+  private static var pageMargin: Int { 128 << 10 }
+
   /// Starts to receive the value behind a REPLY. It is kept whole before it is passed on, so that a node that breaks
   /// off leaves no half answer behind; where memory for that is short it is skipped, and whoever waits is told.
   private mutating func beginValue(_ result: ResultView, _ token: WaitToken, _ link: UnsafeMutablePointer<Link>) {
@@ -218,7 +223,9 @@ extension Core {
     if let answer = operations.postponed.find(token),
       connections.collectedBytes + start + count <= limits.collectedBytes
     {
-      value.lead = answer.pointee.target.reply.frame != 0 ? start : 0
+      // Of a page, the record is only the wrapping.
+      let kind = answer.pointee.kind
+      value.lead = kind.isWrite || kind == .get && answer.pointee.target.reply.frame != 0 ? start : 0
       value.block = .allocate(byteCount: max(1, value.lead + count), alignment: 16)
       if value.lead > 0 {
         prefix.withUnsafeBytes { value.block!.copyMemory(from: $0.baseAddress!, byteCount: start) }
@@ -264,16 +271,24 @@ extension Core {
         return refuse(connection, .badChecksum)
       }
       var outcome = Outcome(status: value.status)
-      outcome.hasRevision = true
-      outcome.staleness = value.staleness
+      outcome.hasRevision = value.revision != FrameRevision.absent
       outcome.revision = value.revision
       outcome.value = UnsafeRawBufferPointer(start: block, count: total)
-      if let answer = operations.postponed.find(value.token) {
-        show(record, &outcome)
-        let whole = UnsafeRawBufferPointer(start: block + value.lead, count: value.count)
-        if operations.maps.hasCaches { keepCopy(prefix, whole, answer) }
+      let pin = Pin(kind: .counted, core: 0, segment: 0)
+      guard let answer = operations.postponed.find(value.token) else { return letGo(pin, outcome) }
+      if answer.pointee.kind.isWrite {
+        outcome.form = answer.pointee.kind == .touch ? .currentRecord : .oldRecord
+        guard outcome.hasRevision, outcome.revision.partition == answer.pointee.partition else {
+          return complete(value.token, outcome, pin: pin)
+        }
+        answerWhenCopied(value.token, outcome)
+        return letGo(pin, outcome)
       }
-      complete(value.token, outcome, pin: Pin(kind: .counted, core: 0, segment: 0))
+      outcome.staleness = value.staleness
+      show(record, &outcome)
+      let whole = UnsafeRawBufferPointer(start: block + value.lead, count: value.count)
+      if operations.maps.hasCaches { keepCopy(prefix, whole, answer) }
+      complete(value.token, outcome, pin: pin)
     }
   }
 

@@ -23,7 +23,8 @@ extension Core {
       return Outcome(isRead ? .ownerUnreachableRead : isCutOff ? cutOff : .ownerUnreachable)
     }
     let size = operation.pointee.body.count + (operation.pointee.staged?.filled ?? 0)
-    guard link.pointee.bytes == 0 || link.pointee.bytes + size <= limits.linkBytes,
+    // A value beyond the limit goes when little else waits. Questions of watchers and workers always do.
+    guard link.pointee.bytes <= limits.linkBytes / 16 || link.pointee.bytes + size <= limits.linkBytes,
       operations.postponed.count < limits.waitingAnswers
     else {
       metrics.count(.overloaded)

@@ -51,6 +51,9 @@ public enum FrameLayout {
   /// The most bytes of a frame that any node sends or accepts, whatever its limits.
   @inlinable package static var maximumCount: Int { 1 << 26 }
 
+  /// The most bytes of a value or a page in a REPLY. A longer page follows its frame.
+  @inlinable package static var maximumBody: Int { 1 << 24 }
+
   /// `count` rounded up to where the next record or operation starts.
   @inlinable @inline(__always)
   package static func padded(_ count: Int) -> Int { (count &+ 7) & ~7 }
