@@ -175,7 +175,8 @@ struct CoreReturnTests {
     #expect(cluster.nodes.allSatisfy { $0.cores[0].store.victimBytes > 0 })
     cluster.advance(1_000)
     #expect(cluster.nodes.allSatisfy { $0.cores[0].store.victimBytes == 0 })
-    #expect(cluster.nodes.allSatisfy { $0.cores[0].replication.parts![5].owner?.isSettled(last: .none) != false })
+    let settled = cluster.nodes.map { $0.cores[0].replication.parts![5].owner?.isSettled(last: .none) }
+    #expect(!settled.contains(false))
     cluster.checkAtRest()
   }
 

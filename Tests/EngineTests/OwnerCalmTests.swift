@@ -37,20 +37,20 @@ struct OwnerCalmTests {
   func learner() {
     var owner = owner()
     let last = Offset(10)
-    #expect(owner.isCalm(last: last) && owner.change(around, last: last, now: 1) == nil)
+    #expect(owner.looksCalm(last: last) && owner.change(around, last: last, now: 1) == nil)
     owner.didSend(1, upTo: Offset(4), now: 1)
     _ = owner.receive(acknowledgement: Offset(4), from: 2, stream: 1, last: last, now: 2)
-    #expect(owner.isCalm(last: last) && owner.change(around, last: last, now: 2) == nil)
+    #expect(owner.looksCalm(last: last) && owner.change(around, last: last, now: 2) == nil)
     owner.didSend(1, upTo: last, now: 3)
-    #expect(!owner.isCalm(last: last), "its acknowledgement is news")
+    #expect(!owner.looksCalm(last: last), "its acknowledgement is news")
     owner.followers[1].isKeptUp = true
-    #expect(!owner.isCalm(last: Offset(11)), "also when another record was written")
+    #expect(!owner.looksCalm(last: Offset(11)), "also when another record was written")
     _ = owner.receive(acknowledgement: last, from: 2, stream: 1, last: last, now: 4)
-    #expect(!owner.isCalm(last: last))
+    #expect(!owner.looksCalm(last: last))
     let change = PartitionChange.resize(version: 3, replicationFactor: 3, synced: [0, 1, 2])
     #expect(owner.change(around, last: last, now: 4) == change)
     // It requests the same until the entry changes, whatever is written and acknowledged meanwhile.
-    #expect(owner.isCalm(last: last) && owner.isCalm(last: Offset(12)))
+    #expect(owner.looksCalm(last: last) && owner.looksCalm(last: Offset(12)))
     #expect(owner.change(around, last: Offset(12), now: 5) == change)
   }
 
@@ -63,9 +63,17 @@ struct OwnerCalmTests {
       { $0.readers = [Reader(token: 1, round: 1, offset: Offset(10))] },
     ] {
       var owner = owner()
-      #expect(owner.isCalm(last: last))
+      #expect(owner.looksCalm(last: last))
       spoil(&owner)
-      #expect(!owner.isCalm(last: last))
+      #expect(!owner.looksCalm(last: last))
     }
+  }
+}
+
+extension Owner {
+  /// `isCalm` is mutating only so that no call copies the owner.
+  fileprivate func looksCalm(last: Offset) -> Bool {
+    var copy = self
+    return copy.isCalm(last: last)
   }
 }

@@ -232,26 +232,15 @@ struct OwnerHandOverTests {
   func waves() {
     let count = 3 * HandOvers.most + 1
     var handOvers = HandOvers(below: count)
-    var moving = PartitionReplication()
-    var waiting = PartitionReplication()
-    for isMoving in [true, false] {
-      var owner = Owner(0, entry(), committed: .none, last: .none, now: 0)
-      owner.setFollowers([1, 2], now: 0)
-      open(&owner, 1)
-      var around = around
-      around.mayHandOver = isMoving
-      _ = owner.change(around, last: .none, now: 0)
-      if isMoving { moving.owner = owner } else { waiting.owner = owner }
-    }
-    for part in 0..<count { handOvers.note(part, handOvers.hasRoom ? moving : waiting) }
+    for part in 0..<count { handOvers.note(part, isUnderWay: handOvers.hasRoom, waits: !handOvers.hasRoom) }
     #expect(!handOvers.hasRoom && handOvers.next() == nil)
     var moved = Array(0..<HandOvers.most)
     var under = moved
     while let part = under.popLast() {
       // The successor has it.
-      handOvers.note(part, PartitionReplication())
+      handOvers.note(part, isUnderWay: false, waits: false)
       while let next = handOvers.next() {
-        handOvers.note(next, moving)
+        handOvers.note(next, isUnderWay: true, waits: false)
         under.append(next)
         moved.append(next)
       }

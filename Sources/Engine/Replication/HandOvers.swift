@@ -19,12 +19,12 @@ struct HandOvers {
   var hasRoom: Bool { count < HandOvers.most }
 
   /// Notes what became of a partition, or is to become of it.
-  mutating func note(_ part: Int, _ state: borrowing PartitionReplication) {
-    if state.isHandingOver != isUnderWay[part] {
-      isUnderWay[part].toggle()
-      count += isUnderWay[part] ? 1 : -1
+  mutating func note(_ part: Int, isUnderWay: Bool, waits: Bool) {
+    if isUnderWay != self.isUnderWay[part] {
+      self.isUnderWay[part] = isUnderWay
+      count += isUnderWay ? 1 : -1
     }
-    if state.awaitsHandOver { waiting.insert(part) }
+    if waits { waiting.insert(part) }
   }
 
   /// The next one that may be handed over; nil if none waits or too many are under way.

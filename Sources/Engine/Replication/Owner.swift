@@ -111,8 +111,9 @@ package struct Owner: Sendable {
     }
   }
 
-  /// Whether nothing is under way: every follower has everything and knows it, and nobody waits.
-  @inline(__always) func isSettled(last: Offset) -> Bool {
+  /// Whether nothing is under way: every follower has everything and knows it, and nobody waits. This and `isCalm` are
+  /// mutating only so that no call copies the owner.
+  mutating func isSettled(last: Offset) -> Bool {
     isActive && pending == nil && successor == nil && waiters.isEmpty && readers.isEmpty && committed == last
       && told == last
       && followers.allSatisfy { $0.phase == .streaming && $0.acked == last && $0.next == last.next && !$0.lacksResults }
@@ -128,7 +129,7 @@ package struct Owner: Sendable {
   /// Whether only time, or news of another kind than writes and their acknowledgements, gives the owner more to do than
   /// to send them: all of S follow and stream, no read waits, and what is asked for, if anything, stays that. A
   /// learner that has yet to be sent some of the log can't be ready before it was (`Follower.isKeptUp`).
-  @inline(__always) func isCalm(last: Offset) -> Bool {
+  mutating func isCalm(last: Offset) -> Bool {
     guard isActive, successor == nil, readers.isEmpty else { return false }
     var members = 1
     for index in followers.indices {

@@ -57,8 +57,6 @@ package struct PartitionReplication: Sendable {
   package var isOwner: Bool { owner?.isActive == true }
   /// Whether it is the owner, and another one is to be that.
   package var isHandingOver: Bool { owner?.successor != nil }
-  /// Whether another one is to be the owner once others have been handed over.
-  var awaitsHandOver: Bool { owner?.awaitsHandOver == true }
 
   /// What is wrong with it; nil if nothing is. `end` is the last record of its log.
   func checkInvariants(end: Offset) -> String? {

@@ -225,17 +225,17 @@ extension Core {
       let part = parts[position]
       let last = replication.parts![part].replica.last
       let leads = replication.parts![part].leads
-      let isSettled = !leads || replication.parts![part].owner!.isSettled(last: last)
+      let isSettled = !leads || replication.owner(part).pointee.isSettled(last: last)
       if !isSettled {
-        replication.parts![part].owner!.retry(after: ReplicationState.patience, last: last, now: monotonic)
-        replication.parts![part].owner!.askAgain()
+        replication.owner(part).pointee.retry(after: ReplicationState.patience, last: last, now: monotonic)
+        replication.owner(part).pointee.askAgain()
         replication.connectFollowers(part, now: monotonic)
         tellCommitted(part, last)
         replication.touchWritten(part)
       }
       updatePartitionRequest(part)
       let partitionRequests = replication.partitionRequests[part] != nil
-      let isCalm = leads ? replication.parts![part].owner!.isCalm(last: last) : !partitionRequests
+      let isCalm = leads ? replication.owner(part).pointee.isCalm(last: last) : !partitionRequests
       replication.looked(at: part, isSettled: isSettled && !partitionRequests, isCalm: isCalm)
     }
     parts.removeAll(keepingCapacity: true)
@@ -245,7 +245,7 @@ extension Core {
 
   /// Tells the followers of a partition that rests how far a majority holds its log.
   private mutating func tellCommitted(_ part: Int, _ last: Offset) {
-    guard replication.parts![part].owner!.isResting(last: last) else { return }
+    guard replication.owner(part).pointee.isResting(last: last) else { return }
     tellCommitted(part, upTo: last, isAwaited: true)
   }
 
@@ -293,7 +293,8 @@ extension Core {
     noteOwnRecords(part)
     replication.around.turn(to: replication.parts![part].entry.replicas)
     replication.around.mayHandOver = replication.handOvers.hasRoom
-    let wasHandingOver = replication.parts![part].isHandingOver
+    let owner = replication.parts![part].leads ? replication.owner(part) : nil
+    let wasHandingOver = owner?.pointee.successor != nil
     let change = replication.parts![part].change(replication.around, now: monotonic).map {
       PartitionRequest(
         partition: PartitionID(UInt16(part + partitions.lowerBound)), epoch: replication.parts![part].entry.epoch,
@@ -303,8 +304,9 @@ extension Core {
       replication.partitionRequests[part] = change
       replication.hasNewPartitionRequests = true
     }
-    if replication.parts![part].isHandingOver != wasHandingOver { updatePassive(part) }
-    replication.handOvers.note(part, replication.parts![part])
+    let isHandingOver = owner?.pointee.successor != nil
+    if isHandingOver != wasHandingOver { updatePassive(part) }
+    replication.handOvers.note(part, isUnderWay: isHandingOver, waits: owner?.pointee.awaitsHandOver == true)
   }
 
   /// Lets the store remove what expired or may be evicted where this node decides that.
