@@ -22,7 +22,7 @@ extension KVAnswer where Reply == Void {
   public static var none: KVAnswer { KVAnswer(level: .nothing) { _ in } }
 }
 
-/// A request that a handler serves: see ``KVMap/handle(_:of:concurrency:_:)``.
+/// A request that a handler serves: see `handle` of ``KVMap``.
 public struct KVRequest<Value: Sendable, Body: Sendable>: Sendable {
   /// The key that it is about.
   public let key: String
@@ -41,7 +41,7 @@ public struct KVRequest<Value: Sendable, Body: Sendable>: Sendable {
 }
 
 extension KVMap {
-  /// Has a worker serve a request for a key: see ``handle(_:of:concurrency:_:)``.
+  /// Has a worker serve a request for a key: see `handle`.
   ///
   /// Requests for one key are served one after the other, each exactly once.
   ///
