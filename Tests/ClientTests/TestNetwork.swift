@@ -113,7 +113,8 @@ struct TestNetwork: ~Copyable {
         damagesLength = false
         answers[2] ^= 16
       }
-      if isAnswering, !link.isSilent { answers.withUnsafeBytes { core.receive(number, $0, now: now) } }
+      guard isAnswering, !link.isSilent, !answers.isEmpty else { continue }
+      answers.withUnsafeBytes { core.receive(number, $0, now: now) }
     }
   }
 
