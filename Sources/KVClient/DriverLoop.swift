@@ -75,7 +75,7 @@ struct DriverLoop: ~Copyable {
         runJobs()
       }
       if isStopped { return }
-      sendOutput()
+      if sendOutput() { due = now }
       now = wait(until: due, now)
     }
   }
@@ -171,12 +171,13 @@ struct DriverLoop: ~Copyable {
     closeSocket(sockets.remove(at: place).descriptor)
   }
 
-  private mutating func sendOutput() {
+  /// Returns whether there is room now for operations that wait.
+  private mutating func sendOutput() -> Bool {
+    var hasRoom = false
     for socket in sockets where socket.isConnected {
-      core.send(socket.link) { bytes in
-        max(0, sendSocket(socket.descriptor, bytes))
-      }
+      if core.send(socket.link, { max(0, sendSocket(socket.descriptor, $0)) }) { hasRoom = true }
     }
+    return hasRoom
   }
 
   /// Waits for sockets, messages or time, and takes what came. Returns when that was.
@@ -194,7 +195,7 @@ struct DriverLoop: ~Copyable {
       return inbox.isAsleep
     }
     let time = due == .max ? -1 : Int32(clamping: due - min(due, now))
-    if !(isIdle && watch()) { poll(&polls, nfds_t(polls.count), isIdle ? time : 0) }
+    if !(isIdle && time != 0 && watch()) { poll(&polls, nfds_t(polls.count), isIdle ? time : 0) }
     driver.inbox.withLock { $0.isAsleep = false }
     if polls[0].revents != 0 { _ = read(driver.alarm, buffer.baseAddress, buffer.count) }
     let later = Driver.now()

@@ -3,18 +3,22 @@ internal import Wire
 /// Operations of one caller, who waits for all of them.
 ///
 /// As long as nothing goes wrong, an operation is only what a connection has of it, and here the place for its result.
-/// If it needs more, it is set apart: from then on it is a job like any other, which ends here.
+/// It waits here for room on its connection. If it needs more, it is set apart: from then on it is a job like any
+/// other, which ends here.
 final class ClientBundle {
   let tag: ClientConnection.Tag
   let operations: ClientOperations
   let deadline: UInt64
   var results: ClientResults
+  /// The operations that were neither given to a connection nor set apart for one, in their order.
+  var unsent: [Range<Int>]
 
   init(_ operations: ClientOperations, _ tag: ClientConnection.Tag, deadline: UInt64) {
     self.tag = tag
     self.operations = operations
     self.deadline = deadline
     results = ClientResults(count: operations.count)
+    unsent = [0..<operations.count]
   }
 
   /// The tag of an operation.
@@ -103,34 +107,69 @@ extension ClientCore {
 
   // MARK: - Sending
 
-  /// Gives the operations of a bundle to connections. Returns those that have to wait.
-  mutating func give(_ bundle: ClientBundle, _ now: UInt64) -> [ClientConnection.Tag] {
-    let operations = bundle.operations
-    let isPlain = !operations.first.isNew && !maps.hasMode(operations.first)
-    var left: [ClientConnection.Tag] = []
-    var place = 0
-    while place < operations.count {
-      let end = isPlain ? give(operations, from: place, bundle.tag(0), now) : place
-      if end == place {
-        let tag = bundle.tag(place)
-        setApart(tag)
-        if !give(tag, now) { left.append(tag) }
-      }
-      place = max(end, place + 1)
-    }
-    return left
+  /// Whether an operation of a bundle has only waited there so far.
+  mutating func waitsInBundle(_ tag: ClientConnection.Tag) -> Bool {
+    guard let (bundle, place) = bundle(of: tag) else { return false }
+    return bundle.unsent.contains { $0.contains(place) }
   }
 
-  /// Adds operations to the next REQUESTs of a connection, from one on as long as they belong there. Returns the place
-  /// of the first that doesn't, or that needs more than that.
+  /// Gives the unsent operations of a bundle to connections. Returns how many have to wait.
+  ///
+  /// - Parameter left: gets those of them that were set apart, and then the bundle if it has others.
+  mutating func give(_ bundle: ClientBundle, _ now: UInt64, _ left: inout [ClientConnection.Tag]) -> Int {
+    let (operations, ranges) = (bundle.operations, bundle.unsent)
+    let isPlain = !operations.first.isNew && !maps.hasMode(operations.first)
+    var count = 0
+    bundle.unsent = []
+    for range in ranges {
+      var place = range.lowerBound
+      while place < range.upperBound {
+        let rest = place..<range.upperBound
+        let blocked = isPlain ? blocked(operations, rest, now) : place..<place
+        if !blocked.isEmpty {
+          bundle.unsent.append(blocked)
+          count += blocked.count
+          place = blocked.upperBound
+          continue
+        }
+        let end = isPlain ? give(operations, rest, bundle.tag(0), now) : place
+        if end == place {
+          let tag = bundle.tag(place)
+          setApart(tag)
+          if !give(tag, now) {
+            left.append(tag)
+            count += 1
+          }
+        }
+        place = max(end, place + 1)
+      }
+    }
+    if !bundle.unsent.isEmpty { left.append(bundle.tag) }
+    return count
+  }
+
+  /// The first of these operations, as long as their connections have no room.
+  private mutating func blocked(
+    _ operations: borrowing ClientOperations, _ places: Range<Int>, _ now: UInt64
+  ) -> Range<Int> {
+    var end = places.lowerBound
+    while end < places.upperBound, let link = link(for: operations.partitions[end], now), !links[link].hasRoom {
+      end += 1
+    }
+    return places.lowerBound..<end
+  }
+
+  /// Adds the first of these operations to the next REQUESTs of a connection, as long as they belong there. Returns the
+  /// place of the first that doesn't, or that needs more than that.
   ///
   /// - Parameter tag: of the first of the bundle.
   private mutating func give(
-    _ operations: borrowing ClientOperations, from first: Int, _ tag: ClientConnection.Tag, _ now: UInt64
+    _ operations: borrowing ClientOperations, _ places: Range<Int>, _ tag: ClientConnection.Tag, _ now: UInt64
   ) -> Int {
-    guard let link = link(for: operations.partitions[first], now), links[link].hasRoom else { return first }
+    let first = places.lowerBound
+    guard let link = link(for: operations.partitions[first], now) else { return first }
     let (node, limit) = (links[link].node, links[link].connection.batchLimit - FrameLayout.headCount)
-    let most = min(operations.count, first + Self.maximumPending - links[link].connection.pending)
+    let most = min(places.upperBound, first + Self.maximumPending - links[link].connection.pending)
     let room = Self.maximumUnsent - links[link].connection.unsent
     var end = first
     while end < most, operations.range(end).count <= limit, operations.range(first..<end).count < room {

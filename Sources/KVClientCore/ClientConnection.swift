@@ -235,7 +235,7 @@ package struct ClientConnection: Sendable {
       // Room for a long value isn't kept.
       output.removeAll(keepingCapacity: output.capacity <= 1 << 20)
       outputStart = 0
-    } else if outputStart > max(1 << 20, unsent) {
+    } else if outputStart > max(ClientCore.maximumUnsent, unsent) {
       // No more bytes are moved than were sent.
       output.removeFirst(outputStart)
       outputStart = 0

@@ -75,14 +75,19 @@ extension ClientCore {
   }
 
   /// Hands out bytes to send on a connection. `body` returns how many were taken.
-  package mutating func send(_ number: Int, _ body: (UnsafeRawBufferPointer) -> Int) {
-    guard let link = place(number), links[link].isConnected else { return }
-    let before = links[link].connection.unsent
+  ///
+  /// - Returns: whether that has made room while operations wait. Then `advance` is due at once: until an answer came,
+  ///   the node would have nothing to do.
+  @discardableResult
+  package mutating func send(_ number: Int, _ body: (UnsafeRawBufferPointer) -> Int) -> Bool {
+    guard let link = place(number), links[link].isConnected else { return false }
+    let (before, hadRoom) = (links[link].connection.unsent, links[link].hasRoom)
     links[link].connection.send(body)
     let left = links[link].connection.unsent
     // A socket with room takes bytes for a dead node, too. A full one does so only when the node has received some.
     if links[link].isFull, left < before { links[link].hasProgress = true }
     links[link].isFull = left > 0
+    return !hadRoom && links[link].hasRoom && !waiting.isEmpty
   }
 
   /// Whether bytes wait to be sent on a connection.

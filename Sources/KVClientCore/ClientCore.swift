@@ -48,7 +48,7 @@ package struct ClientCore: ~Copyable {
   /// Operations that wait for an answer on one connection. More of them wait here, where they can still go elsewhere.
   static var maximumPending: Int { 4096 }
   /// Bytes that wait to be sent on one connection, before more operations are added.
-  static var maximumUnsent: Int { 1 << 20 }
+  static var maximumUnsent: Int { 256 << 10 }
   /// Operations that others overtake, since they wait for one connection and the others for another.
   static var maximumOvertaken: Int { 256 }
   /// The longest delay before an operation is tried again.
@@ -177,7 +177,7 @@ package struct ClientCore: ~Copyable {
     let unsent = Set(waiting)
     for tag in tags {
       guard let job = jobs[tag] else { continue }
-      let isUnsent = job.notBefore > 0 || unsent.contains(tag) || unsent.contains(Self.bundleTag(tag))
+      let isUnsent = job.notBefore > 0 || unsent.contains(tag) || waitsInBundle(tag)
       // What is on its way now may be executed later.
       if job.operation?.isWrite == true, !isUnsent { job.mayBeDone = true }
       if job.reason == nil { job.reason = lastFailure }
@@ -323,14 +323,15 @@ package struct ClientCore: ~Copyable {
   private mutating func fill(_ now: UInt64) {
     guard !waiting.isEmpty, firstOpen != nil else { return }
     var left: [ClientConnection.Tag] = []
-    var count = 0
-    while count < waiting.count, left.count < Self.maximumOvertaken {
+    var (count, overtaken) = (0, 0)
+    while count < waiting.count, overtaken < Self.maximumOvertaken {
       let tag = waiting[count]
       count += 1
       if let bundle = bundles[tag] {
-        left += give(bundle, now)
+        overtaken += give(bundle, now, &left)
       } else if !give(tag, now) {
         left.append(tag)
+        overtaken += 1
       }
     }
     waiting.replaceSubrange(..<count, with: left)

@@ -147,6 +147,70 @@ import Wire
     #expect(unsent.count == 2 && unsent.values.allSatisfy { if case .unavailable = $0 { true } else { false } })
   }
 
+  /// Increments of keys of a kilobyte: far more than a connection has room for.
+  private func longIncrements(_ count: Int, once: UInt64 = 1) -> ClientOperations {
+    increments(keys(count).map { $0 + String(repeating: "-", count: 1000) }, once: (7, once))
+  }
+
+  @Test("operations wait for room in their bundle, and follow as soon as there is some")
+  func waitsForRoom() {
+    var network = TestNetwork()
+    submit(longIncrements(1000), 1, &network)
+    _ = network.step()
+    network.exchange()
+    _ = network.step()
+    var sent: [UInt8] = []
+    for isWhole in [false, true] {
+      let isDue = network.core.send(network.link!) {
+        if isWhole { sent = [UInt8]($0) }
+        return sent.count
+      }
+      #expect(isDue == isWhole)
+    }
+    var node = network.node
+    let answers = node.receive(sent, &network.store)
+    network.node = node
+    answers.withUnsafeBytes { network.core.receive(network.link!, $0, now: network.now) }
+    network.run()
+    #expect(network.store.executed == 1000 && network.bundles[tag(1)]!.others.isEmpty)
+  }
+
+  @Test("of a bundle that was sent in part, that part is unknown and the rest wasn't done", arguments: [false, true])
+  func sentInPart(isClosed: Bool) {
+    var network = TestNetwork()
+    submit(longIncrements(1000), 1, &network, time: 100)
+    _ = network.step()
+    network.exchange()
+    _ = network.step()
+    network.exchange(isAnswering: false)
+    if isClosed { network.core.stop() } else { network.now += 100 }
+    _ = network.step()
+    let (failures, executed) = (failures(network.bundles[tag(1)]), network.store.executed)
+    let unknown = failures.filter { if case .unknown = $0.value { true } else { false } }.keys.sorted()
+    #expect(failures.count == 1000 && 1..<1000 ~= executed && unknown == Array(0..<executed))
+  }
+
+  @Test("bundles wait for slow connections that break, and every operation counts once", arguments: 1...5)
+  func slowConnections(seed: UInt64) {
+    var random = ClientRandom(state: seed)
+    var network = TestNetwork(["10.0.0.1:3100"], seed: seed)
+    network.store.ring = testRing(1...3)
+    network.bandwidth = 100_000
+    for number in 1...5 {
+      submit(longIncrements(600, once: UInt64(number) * 1000), number, &network)
+      for _ in 0..<Int.random(in: 1...4, using: &random) {
+        _ = network.step()
+        network.exchange()
+      }
+      if Bool.random(using: &random) {
+        network.breakConnection(network.links.keys.sorted().randomElement(using: &random))
+      }
+    }
+    network.run()
+    let isComplete = (1...5).allSatisfy { failures(network.bundles[tag($0)]).isEmpty }
+    #expect(isComplete && network.store.executed == 3000)
+  }
+
   @Test("a value that is longer than the node permits is refused, and the others are written")
   func tooLong() throws {
     var network = TestNetwork()
