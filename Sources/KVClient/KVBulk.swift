@@ -21,14 +21,20 @@ extension KVMap {
   ///
   /// That takes much less time than to ask for one after the other, or in tasks of their own.
   public func get(_ keys: [String], read level: KVReadLevel = .local) async throws -> [String: Value] {
+    KVCoding.dictionary(keys, try await values(for: keys, read: level))
+  }
+
+  /// The values of several keys, in their order: nil for those without one.
+  ///
+  /// That is the quickest way to read, since no dictionary is made.
+  public func values(for keys: [String], read level: KVReadLevel = .local) async throws -> [Value?] {
     try check(keys)
-    var values: [String: Value] = [:]
+    var values: [Value?] = []
     for start in stride(from: 0, to: keys.count, by: ClientOperations.maximumCount) {
-      let part = part(of: keys, from: start)
-      let results = try await callAll(.get, part, terms: terms(reading: level))
+      let results = try await callAll(.get, part(of: keys, from: start), terms: terms(reading: level))
       let others = try results.others.mapValues { try client.check($0) }
-      let found = try KVCoding.decode(part, results, others, as: Value.self)
-      if values.isEmpty { values = found } else { values.merge(found) { $1 } }
+      let found = try KVCoding.decode(results, others, as: Value.self)
+      if start == 0 { values = found } else { values += found }
     }
     return values
   }

@@ -48,31 +48,38 @@ enum KVCoding {
     return try json(bytes, as: type)
   }
 
-  /// The values of keys that have one.
+  /// By operation, the value that it has read; nil if its key has none.
   ///
   /// - Parameter others: the answers that `results` has apart.
   static func decode<Value: Decodable>(
-    _ keys: [String], _ results: ClientResults, _ others: [Int: ClientAnswer], as type: Value.Type
-  ) throws -> [String: Value] {
-    // A dictionary of a known type is made several times as fast.
-    if type == [UInt8].self { return collect(keys, results, others) { [UInt8]($0) } as Any as! [String: Value] }
+    _ results: ClientResults, _ others: [Int: ClientAnswer], as type: Value.Type
+  ) throws -> [Value?] {
+    // An array of a known type is made several times as fast.
+    if type == [UInt8].self { return collect(results, others) { [UInt8]($0) } as Any as! [Value?] }
     if type == String.self {
-      return collect(keys, results, others) { String(decoding: $0, as: UTF8.self) } as Any as! [String: Value]
+      return collect(results, others) { String(decoding: $0, as: UTF8.self) } as Any as! [Value?]
     }
-    return try collect(keys, results, others) { try decode([UInt8]($0), as: type) }
+    return try collect(results, others) { try decode([UInt8]($0), as: type) }
   }
 
   @inline(__always)
   private static func collect<Value>(
-    _ keys: [String], _ results: ClientResults, _ others: [Int: ClientAnswer],
-    _ decode: (UnsafeRawBufferPointer) throws -> Value
-  ) rethrows -> [String: Value] {
-    var values = [String: Value](minimumCapacity: keys.count)
-    try results.forEachValue { place, bytes in values[keys[place]] = try decode(bytes) }
+    _ results: ClientResults, _ others: [Int: ClientAnswer], _ decode: (UnsafeRawBufferPointer) throws -> Value
+  ) rethrows -> [Value?] {
+    var values = [Value?](repeating: nil, count: results.count)
+    try results.forEachValue { place, bytes in values[place] = .some(try decode(bytes)) }
     for (place, answer) in others where answer.status != 404 {
-      values[keys[place]] = try answer.bytes.withUnsafeBytes { try decode($0) }
+      values[place] = .some(try answer.bytes.withUnsafeBytes { try decode($0) })
     }
     return values
+  }
+
+  /// The values that there are, by their keys.
+  @_specialize(where Value == [UInt8]) @_specialize(where Value == String)
+  static func dictionary<Value>(_ keys: [String], _ values: [Value?]) -> [String: Value] {
+    var dictionary = [String: Value](minimumCapacity: keys.count)
+    for case (let key, let value?) in zip(keys, values) { dictionary.updateValue(value, forKey: key) }
+    return dictionary
   }
 
   /// Reads JSON.

@@ -11,6 +11,9 @@ extension Checks {
     expect(try await texts.get(Array(all.keys) + ["none", "k1"]) == all)
     expect(try await texts.get(["none"]).isEmpty)
     expect(try await texts.get([]).isEmpty)
+    let asked = ["none", "k1"] + all.keys + ["k1"]
+    expect(try await texts.values(for: asked) == asked.map { all[$0] })
+    expect(try await texts.values(for: []).isEmpty)
     expect(try await texts["k7"] == all["k7"])
     let bytes = try await kv.map("bulk", of: [UInt8].self).get(["k1", "k2"], read: .linearizable)
     expect(bytes == ["k1": Array("ä".utf8), "k2": Array("ää".utf8)])
@@ -21,6 +24,11 @@ extension Checks {
     let known = ["ada": User(name: "Ada", age: 36), "grace": User(name: "Grace")]
     try await users.update(known, concern: .all, ttl: .seconds(60))
     expect(try await users.get(["ada", "grace", "eve"]) == known)
+    // A value that is null is there.
+    let ages = kv.map("bulk-ages", of: Int?.self)
+    try await ages.update(["ada": 36, "grace": nil])
+    expect(try await ages.values(for: ["ada", "grace", "eve"]) == [36, .some(nil), nil])
+    expect(try await ages.get(["ada", "grace", "eve"]) == ["ada": 36, "grace": nil])
 
     await expectRefusal(400) { try await texts.update(["k3": "new", "": "x"]) }
     expect(try await texts["k3"] == "äää")
