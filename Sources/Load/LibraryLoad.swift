@@ -74,7 +74,7 @@ package final class LibraryLoad: Sendable {
         let client = clients[number % clients.count]
         // On the client's own thread, as its manual advises for many small operations.
         group.addTask(executorPreference: client.executor) {
-          await self.work(LibraryTask(client, self.plan, self.keys, number: number, of: tasks), isFill ? count : nil)
+          await self.work(LibraryTask(client, self.plan, self.keys, number: number), of: count, isFill: isFill)
         }
       }
     }
@@ -86,15 +86,19 @@ package final class LibraryLoad: Sendable {
   }
 
   /// One operation after another; of a fill, each key once.
-  private func work(_ task: consuming LibraryTask, _ fill: Int?) async {
-    let batch = fill == nil ? self.batch : 1
+  ///
+  /// - Parameter total: operations of all tasks.
+  private func work(_ task: consuming LibraryTask, of total: Int, isFill: Bool) async {
+    let batch = isFill ? 1 : self.batch
     while true {
       let rest = left.subtract(batch, ordering: .relaxed).oldValue
       let began = Clock.monotonic()
       guard rest > 0, began < end.load(ordering: .relaxed) else { return }
+      task.resume(after: total - rest)
       let (isWrite, status, count) =
         batch > 1
-        ? await task.step(value, count: min(batch, rest)) : await task.step(value, key: fill.map { UInt64($0 - rest) })
+        ? await task.step(value, count: min(batch, rest))
+        : await task.step(value, key: isFill ? UInt64(total - rest) : nil)
       let latency = Clock.monotonic() - began
       tally.withLock {
         $0.record(isWrite: isWrite, latency: latency, count: UInt64(count))
@@ -117,14 +121,16 @@ private struct LibraryTask {
   /// - Parameters:
   ///   - keys: the first ones of the key space. Others are made when they are asked for.
   ///   - number: of the task, from 0 on.
-  ///   - count: of all tasks, which share the key space if they go through it in order.
-  init(_ client: KVClient, _ plan: LoadPlan, _ keys: [String], number: Int, of count: Int) {
+  init(_ client: KVClient, _ plan: LoadPlan, _ keys: [String], number: Int) {
     map = client.map("default")
     log = client.log("load")
     (workload, prefix, self.keys) = (plan.workload, plan.prefix, keys)
     random = LoadRandom(seed: plan.seed &+ UInt64(number))
-    chooser = KeyChooser(count: plan.keys, plan.distribution, from: plan.keys / count * number)
+    chooser = KeyChooser(count: plan.keys, plan.distribution)
   }
+
+  /// All tasks together go through the keys in order, if the plan says so, as the load generator does.
+  mutating func resume(after operations: Int) { chooser.resume(after: operations) }
 
   /// The next key, or this one.
   private mutating func nextKey(_ key: UInt64? = nil) -> String {
@@ -147,7 +153,7 @@ private struct LibraryTask {
       var names: [String] = []
       names.reserveCapacity(count)
       for _ in 0..<count { names.append(nextKey()) }
-      return (isWrite, try await map.get(names).isEmpty ? 404 : 200, count)
+      return (isWrite, try await map.values(for: names).contains { $0 != nil } ? 200 : 404, count)
     } catch KVError.refused(let status, _) {
       return (isWrite, Int32(status), count)
     } catch {

@@ -56,12 +56,10 @@ struct KeyChooser {
   private let lowest: Double
   private let shortcut: Double
   private let kind: Kind
-  private var following: UInt64
+  private var following: UInt64 = 0
 
-  /// - Parameter first: with which the sequential ones begin.
-  init(count: Int, _ distribution: KeyDistribution, from first: Int = 0) {
+  init(count: Int, _ distribution: KeyDistribution) {
     self.count = UInt64(count)
-    following = UInt64(first)
     switch distribution {
     case .uniform, .sequential:
       kind = distribution == .uniform ? .uniform : .sequential
@@ -78,6 +76,9 @@ struct KeyChooser {
         2 - KeyChooser.inverse(KeyChooser.integral(2.5, exponent) - KeyChooser.density(2, exponent), exponent)
     }
   }
+
+  /// Lets the sequential ones go on as after so many draws, for those who take turns.
+  mutating func resume(after draws: Int) { following = UInt64(draws) % count }
 
   @inline(__always)
   mutating func next(_ random: inout LoadRandom) -> UInt64 {
