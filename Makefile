@@ -57,7 +57,7 @@ $(OPTIMIZED): Package.swift $(shell find Sources Benchmarks/Micro Benchmarks/Rep
 run: build ## build, start one node on port 3000 and print three commands to try
 	@.ci/start $(ARGS)
 
-test: ## lint, unit tests, release build, end-to-end, conformance and contract tests, short fuzzing (about 30 minutes)
+test: ## lint, unit tests, release build, end-to-end, conformance and contract tests, short fuzzing (30 to 45 minutes)
 	@.ci/install test
 	@.ci/test
 
