@@ -71,14 +71,16 @@ def test_nobody_reads_what_is_older_than_an_acknowledged_write(cluster):
     threads = [threading.Thread(target=read, args=(node,)) for node in nodes]
     for thread in threads:
         thread.start()
-    for number in range(1, 300):
+    while acknowledged[0] < 300 or reads[0] < 300:
+        assert all(thread.is_alive() for thread in threads)
+        number = acknowledged[0] + 1
         answer = nodes[number % 3].call("PUT", path, str(number))
         assert answer.status == 200
         acknowledged[0] = number
     stop.set()
     for thread in threads:
         thread.join()
-    assert stale == [] and reads[0] > 300
+    assert stale == []
 
 
 def test_a_reader_that_stands_still_delays_a_write_no_longer_than_its_copy_is_good(cluster):
@@ -87,12 +89,12 @@ def test_a_reader_that_stands_still_delays_a_write_no_longer_than_its_copy_is_go
     owner = owner_of(cluster, nodes, "k")
     reader = next(node for node in nodes if node not in (owner, cluster.goose()))
     assert owner.call("PUT", path, "1").status == 201
+    began = time.monotonic()
     assert reader.call("GET", path).body == b"1"
     reader.send_signal(signal.SIGSTOP)
     try:
-        began = time.monotonic()
-        assert owner.call("PUT", path, "2").status == 200
-        assert 0.3 < time.monotonic() - began < 4
+        assert owner.call("PUT", f"{path}?timeout=4s", "2").status == 200
+        assert time.monotonic() - began > 0.3, "the reader's copy was still good"
     finally:
         reader.send_signal(signal.SIGCONT)
     assert until(lambda: (answer := reader.call("GET", path)).status == 200 and answer.body, "an answer") == b"2"

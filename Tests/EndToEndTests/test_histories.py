@@ -149,6 +149,7 @@ class Run:
         self.network.heal()
         self.until_whole()
         lasts(0.2)
+        until(lambda: len(self.recorder.lines) > 500, "enough operations to judge", 30)
         self.recorder.stop()
         linearizable = self.recorder.read_all(self.nodes, "linearizable")
         assert all(len(set(values)) == 1 for values in linearizable.values()), linearizable
@@ -164,7 +165,7 @@ class Run:
         verified = verify(path)
         assert verified.returncode == 0, verified.stdout + verified.stderr
         statuses = [line["status"] for line in self.recorder.lines]
-        assert len(statuses) > 500 and sum(200 <= status < 500 for status in statuses) > len(statuses) * 0.5
+        assert sum(200 <= status < 500 for status in statuses) > len(statuses) * 0.5
 
 
 def line(client, key, op, start, end, status, **more):

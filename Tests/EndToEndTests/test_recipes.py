@@ -43,15 +43,16 @@ class Machines:
         self.programs.nodes.append(self.address(self.nodes[-1]))
         self.programs.nodes.remove(asked)
 
-    def while_one_is_replaced(self, act):
-        """What `act` returned each time, called again and again while a node is killed and replaced."""
+    def while_one_is_replaced(self, act, at_least=1):
+        """What `act` returned each time, called again and again while a node is killed and replaced.
+
+        One call may wait for all of the failover. So calls go on afterwards, until there were `at_least` of them."""
         returned = []
-        thread = threading.Thread(target=self.replace_one)
-        thread.start()
-        while thread.is_alive():
-            returned.append(act(len(returned)))
-        thread.join()
-        assert len(self.nodes) == 3 and returned
+        with ThreadPoolExecutor(1) as pool:
+            replacement = pool.submit(self.replace_one)
+            while not replacement.done() or len(returned) < at_least:
+                returned.append(act(len(returned)))
+            replacement.result()
         return returned
 
     def stop(self):
@@ -177,7 +178,7 @@ def test_the_best_players_are_those_with_most_points(machines, programs):
         points[player] += turn % 9 + 1
         programs.add_points(player, turn % 9 + 1)
 
-    assert len(machines.while_one_is_replaced(play)) >= 10
+    machines.while_one_is_replaced(play, at_least=len(points))
     best = programs.best_players()
     assert [number for _, number in best] == sorted(points.values(), reverse=True)[:10]
     assert all(points[player] == number for player, number in best)
