@@ -56,13 +56,15 @@ struct HTTPResponseTests {
     }
   }
 
-  @Test("a plain answer has the same head whatever epochs were written out before")
+  @Test("a plain answer has the same head in each partition, whatever epochs were written out before")
   func plain() {
     var plain = PlainHead()
     defer { plain.deallocate() }
     Array("Sat, 21 Nov 2026 11:07:00 GMT".utf8).withUnsafeBytes { plain.setDate($0.baseAddress!) }
-    for epoch: UInt32 in [0, 1, 4, 1, 245_810_563, 245_810_564, 245_810_563, 5, .max, 3, .max, 0] {
-      let revision = Revision(partition: PartitionID(17), epoch: Epoch(epoch), offset: Offset(42))
+    let epochs: [UInt32] = [0, 1, 4, 1, 245_810_563, 245_810_564, 245_810_563, 5, .max, 3, .max, 0]
+    for partition in 0..<partitionCount {
+      let epoch = Epoch(epochs[partition % epochs.count])
+      let revision = Revision(partition: PartitionID(UInt16(partition)), epoch: epoch, offset: Offset(42))
       var head = ResponseHead(.created)
       head.contentLength = 0
       head.revision = revision

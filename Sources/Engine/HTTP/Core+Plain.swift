@@ -135,7 +135,7 @@ extension Core {
   }
 
   /// Answers with the record's value, unless its answer needs more than the usual fields or is sent from the log.
-  @inline(__always)
+  @inline(always)
   private mutating func respondPlainly(
     _ place: inout AnswerPlace, _ operation: UnsafePointer<Operation>, _ record: RecordView
   ) -> Bool {

@@ -12,6 +12,8 @@
   @usableFromInline let beginning: UnsafeMutableRawPointer
   @usableFromInline let end: UnsafeMutableRawPointer
   @usableFromInline let epochs: UnsafeMutableRawPointer
+  /// Eight bytes for each partition: its digits and a dash, and their count in the last byte.
+  @usableFromInline let partitions: UnsafeMutableRawPointer
   /// The length and type of content that the beginning tells of, and its bytes.
   @usableFromInline var content = UInt64.max
   @usableFromInline var beginningCount = 0
@@ -27,12 +29,14 @@
 
   /// Makes the pieces; `setDate` has to be called before anything is written.
   package init() {
-    let count = Self.longBeginning + Self.endRoom + Self.epochPlaces * Self.epochRoom
+    let count = Self.longBeginning + Self.endRoom + Self.epochPlaces * Self.epochRoom + partitionCount * 8
     beginning = .allocate(byteCount: count, alignment: 64)
     beginning.initializeMemory(as: UInt8.self, repeating: 0, count: count)
     end = beginning + Self.longBeginning
     epochs = end + Self.endRoom
+    partitions = epochs + Self.epochPlaces * Self.epochRoom
     note(Epoch(0))
+    for number in 0..<partitionCount { note(PartitionID(UInt16(number))) }
   }
 
   /// Frees the pieces; nothing may be written afterwards.
@@ -80,7 +84,9 @@
   @inlinable @inline(always)
   mutating func writeRevisionAndEnd(_ revision: Revision, to room: UnsafeMutableRawPointer) -> Int {
     let bytes = room.assumingMemoryBound(to: UInt8.self)
-    var at = writePartition(UInt32(revision.partition.rawValue), to: bytes)
+    let partition = place(of: revision.partition).load(as: UInt64.self)
+    room.storeBytes(of: partition, as: UInt64.self)
+    var at = Int(truncatingIfNeeded: UInt64(littleEndian: partition) &>> 56)
     let epoch = place(of: revision.epoch)
     if epoch.load(fromByteOffset: 12, as: UInt32.self) != revision.epoch.rawValue { note(revision.epoch) }
     (room + at).copyMemory(from: epoch, byteCount: Self.epochRoom)
@@ -92,24 +98,6 @@
       : Text.writeLongDecimal(offset, to: bytes + at)
     (room + at).copyMemory(from: end, byteCount: Self.endRoom)
     return at &+ Self.endCount
-  }
-
-  /// The partition and its dash: as `Text.writeShortDecimal` does, for three digits.
-  @inlinable @inline(always)
-  func writePartition(_ partition: UInt32, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
-    guard partition < 1000 else {
-      let count = Text.writeShortDecimal(partition, to: bytes)
-      bytes[count] = UInt8(ascii: "-")
-      return count &+ 1
-    }
-    let hundreds = (partition &* 41) &>> 12
-    let rest = partition &- hundreds &* 100
-    let tens = (rest &* 103) &>> 10
-    let digits = hundreds | tens &<< 8 | (rest &- tens &* 10) &<< 16
-    let zeros = UInt32(truncatingIfNeeded: (digits | 1 &<< 16).trailingZeroBitCount) & ~7
-    let text = (digits | 0x2D30_3030) &>> zeros
-    UnsafeMutableRawPointer(bytes).storeBytes(of: text.littleEndian, as: UInt32.self)
-    return 4 &- Int(zeros &>> 3)
   }
 
   @usableFromInline @inline(never)
@@ -125,6 +113,18 @@
     precondition(at <= Self.longBeginning, "a content type with a code is too long")
     content = UInt64(truncatingIfNeeded: contentLength) << 8 | UInt64(contentType)
     beginningCount = at
+  }
+
+  @inlinable @inline(always)
+  func place(of partition: PartitionID) -> UnsafeMutableRawPointer {
+    partitions + (Int(partition.rawValue) & (partitionCount &- 1)) &* 8
+  }
+
+  private func note(_ partition: PartitionID) {
+    let bytes = place(of: partition).assumingMemoryBound(to: UInt8.self)
+    let count = Text.writeDecimal(UInt64(partition.rawValue), to: bytes)
+    bytes[count] = UInt8(ascii: "-")
+    bytes[7] = UInt8(count + 1)
   }
 
   @inlinable @inline(always)
