@@ -6,6 +6,7 @@ import secrets
 import signal
 import struct
 import threading
+import time
 
 import pytest
 
@@ -179,7 +180,9 @@ def test_a_node_that_stops_without_a_word_is_given_up(three):
     """Its host still takes packets, but it says nothing: a half-open connection."""
     three[2].process.send_signal(signal.SIGSTOP)
     try:
+        began = time.monotonic()
         until(lambda: counter(three[0], "kvd_links_lost_total") >= 1, "the silent node's links are given up", 10)
+        assert time.monotonic() - began < 8
         for number in range(20):
             assert three[0].call("PUT", f"/q{number}?timeout=2s", "v").status in (200, 201, 503, 504)
     finally:

@@ -82,22 +82,18 @@ def test_a_replica_that_does_not_keep_up_costs_nobody_else_much(three, how):
         lasts(0.2)
         flood = Flood(hosts[3], nodes[:2], keys, size=10_000, query="?timeout=3s")
         most = [0, 0]
-        earliest = time.monotonic() + 4
-
-        def is_enough():
-            most[:] = [max(a, node.resident_bytes() - b) for a, node, b in zip(most, nodes, before)]
-            return time.monotonic() > earliest and flood.answers.get(200, 0) + flood.answers.get(201, 0) > 1000
-
-        try:
-            until(is_enough, "a thousand writes are acknowledged", 30, 0.05)
-        finally:
-            flood.stop()
+        deadline = time.monotonic() + 4
+        while time.monotonic() < deadline:
+            most = [max(a, node.resident_bytes() - b) for a, node, b in zip(most, nodes, before)]
+            lasts(0.05)
+        flood.stop()
     finally:
         if how == "slow":
             three.network.slow(hosts[2])
         sick.send_signal(signal.SIGCONT)
     print(f"{three.io}, {how}: {flood.answers}, grew by {[round(bytes / 2**20, 1) for bytes in most]} MiB")
     assert set(flood.answers) <= {200, 201, 429, 503, 504} and flood.without_advice == 0
+    assert flood.answers.get(200, 0) + flood.answers.get(201, 0) > 1000
     # The values are 8 MB, the log is at most 64 MiB, and what waits for a link some MiB.
     assert max(most) < 110 * 2**20
     until(lambda: three.is_balanced(nodes), "all copies are there again", 20)
@@ -216,7 +212,7 @@ def test_a_node_that_stands_still_holds_nobody_up_for_long(three):
     try:
         with others[0].connect() as connection:
             end = time.monotonic() + 3
-            while time.monotonic() < end or written < 300:
+            while time.monotonic() < end:
                 began = time.monotonic()
                 answer = connection.call("PUT", keys[written % len(keys)], bytes(20_000))
                 slowest = max(slowest, time.monotonic() - began)
@@ -224,7 +220,7 @@ def test_a_node_that_stands_still_holds_nobody_up_for_long(three):
                 written += 1
     finally:
         victim.send_signal(signal.SIGCONT)
-    assert slowest < 2
+    assert slowest < 2 and written > 300
     # What waits for it is bounded: a log of 64 MiB at most, and some MiB of frames.
     assert all(node.resident_bytes() - before < 160 << 20 for node, before in zip(others, memory))
     three.until_one(nodes, seconds=30)

@@ -1,6 +1,7 @@
 """How new reads are on real nodes: levels, labels, revisions, and nodes that are cut off."""
 
 import threading
+import time
 
 from node import lasts, until
 
@@ -77,9 +78,10 @@ def test_a_node_that_is_cut_off_says_so_and_refuses_what_it_cannot_know(cluster)
     assert victim.call("GET", f"/{own}?read=linearizable").status == 503
     # Links that say nothing are known for what they are within a second.
     lasts(1.2)
-    for query in ("", "&read=committed", "&read=linearizable"):
-        # It doesn't wait: the connection would give up long before the request.
-        assert victim.call("GET", f"/{foreign}?timeout=60s{query}").status == 503
+    for query in ("", "?read=committed", "?read=linearizable"):
+        began = time.monotonic()
+        assert victim.call("GET", f"/{foreign}{query}").status == 503
+        assert time.monotonic() - began < 0.5
     cluster.network.heal()
     until(lambda: victim.call("GET", f"/{own}?read=linearizable").body == b"1", "linearizable reads again", 20)
     assert until(lambda: victim.call("GET", f"/{foreign}").body, "reads of others again") == b"1"
