@@ -2,13 +2,14 @@
 
 import json
 import shutil
+import signal
 import socket
 import subprocess
 import threading
 
 import pytest
 
-from node import BINARY, own_cluster, run_kvd, until
+from node import BINARY, lasts, own_cluster, run_kvd, until
 
 
 def run(*arguments, **options):
@@ -133,6 +134,23 @@ class TestWords:
           kill -CONT $node; kill $node; wait $node"""
         done = subprocess.run([*alone, "bash", "-c", script, BINARY, options], capture_output=True, timeout=60)
         assert done.returncode == 0, done
+
+    def test_a_command_that_is_stopped_again_and_again_gives_up_on_a_silent_node(self):
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            command = subprocess.Popen([BINARY, "ls", "--once", "%s:%d" % silent.getsockname()], stdout=subprocess.PIPE,
+                                       stderr=subprocess.STDOUT)
+
+            def has_given_up():
+                command.send_signal(signal.SIGSTOP)
+                lasts(0.02)
+                command.send_signal(signal.SIGCONT)
+                return command.poll() is not None
+
+            try:
+                until(has_given_up, "it gives up")
+            finally:
+                command.kill()
+            assert command.returncode == 1 and b"timed out" in command.stdout.read()
 
 
 class TestSettings:
