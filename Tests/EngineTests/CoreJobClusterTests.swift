@@ -52,6 +52,30 @@ struct CoreJobClusterTests {
     end(cluster, after: 80_000)
   }
 
+  @Test("a job stays its worker's while the worker's node has no lease", arguments: [1, 2], [false, true])
+  func withoutLease(cores: Int, isForLong: Bool) {
+    let cluster = TestCluster(3, cores: cores, limits: limits(jobTimeout: 20_000), factor: 3)
+    cluster.advance(200)
+    let node = cluster.nodes[1]
+    let worker = TestWorker(node, "default")
+    worker.ask()
+    cluster.advance(100)
+    let sender = cluster.nodes[0].connect()
+    sender.send(request("POST", "/v1/maps/default/\(cluster.key(of: 0, 0, core: cores - 1))?send=add", body: "x"))
+    cluster.advance(20)
+    worker.read()
+    node.lease = 0
+    cluster.advance(10)
+    worker.finish(#"{"value":"1","reply":"done"}"#)
+    cluster.advance(isForLong ? node.limits.clusterWait + 200 : 100)
+    #expect(worker.read() == (isForLong ? [503] : []) && sender.receivedCount == 0)
+    node.lease = .max
+    if isForLong { worker.finish(#"{"value":"1","reply":"done"}"#) }
+    cluster.advance(100)
+    #expect(worker.read() == [204] && sender.takeAnswers().first?.text == "done")
+    end(cluster, after: 80_000)
+  }
+
   /// Somebody who sends one request until it is done.
   private struct Sender {
     let number: Int

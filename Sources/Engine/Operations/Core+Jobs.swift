@@ -40,11 +40,7 @@ extension Core {
       self.topic(key, type: isCheck ? $0 : operation.pointee.options.pointer)
     }
     if let problem = isCheck ? checkProblem(of: operation) : formProblem(of: operation) { return Outcome(problem) }
-    if let refusal = refusalOfJob(operation) {
-      guard mayHold(refusal, operation) else { return refusal }
-      hold(refusal, operation, target(&self))
-      return nil
-    }
+    if let refusal = refusalOfJob(operation) { return holdOrRefuse(refusal, operation, target) }
     if let known = knownResult(operation) { return give(known, operation, target) }
     guard operations.jobs.hasWorkers(topic) else { return Outcome(isCheck ? .noChecker : .noWorker) }
     guard operations.jobs.count < limits.jobs, operations.jobs.bytes + operation.pointee.body.count <= limits.jobBytes,
@@ -94,6 +90,15 @@ extension Core {
     if !cluster.mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
     let copies = operation.pointee.options.concern.nodes(copies: 1)
     return copies > 1 ? Outcome(.concernUnreachable) : nil
+  }
+
+  /// Keeps an operation until the reason for its refusal has passed, if it may wait; else the refusal.
+  private mutating func holdOrRefuse(
+    _ refusal: Outcome, _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
+  ) -> Outcome? {
+    guard mayHold(refusal, operation) else { return refusal }
+    hold(refusal, operation, target(&self))
+    return nil
   }
 
   /// The result of an earlier request with the same idempotency key.
@@ -223,6 +228,10 @@ extension Core {
   ) -> Outcome? {
     guard let answer = JobAnswer(operation.pointee.body) else { return Outcome(.badJobAnswer) }
     let key = operation.pointee.key
+    // Only the owner knows the ticket, and a node without a lease sends no write on to it.
+    if !cluster.routes.owns(key.partition), let refusal = refusalOfJob(operation) {
+      return holdOrRefuse(refusal, operation, target)
+    }
     guard let number = operations.jobs.find(ticket: operation.pointee.options.minRevision.offset.rawValue),
       let job = operations.jobs[number], job.partition == operation.pointee.options.minRevision.partition,
       job.topic.map == topic(key, type: key.name).map
@@ -273,11 +282,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> Outcome? {
     let job = operations.jobs[number]!
-    if let refusal = refusalOfJob(write) {
-      guard mayHold(refusal, operation) else { return refusal }
-      hold(refusal, operation, target(&self))
-      return nil
-    }
+    if let refusal = refusalOfJob(write) { return holdOrRefuse(refusal, operation, target) }
     let isCheck = write.pointee.kind != .finishJob
     if isCheck || answer.change != .none, lookUp(write.pointee.key)?.tag(in: job.partition) != job.revision {
       operations.jobs.takeBack(number)
@@ -428,7 +433,7 @@ extension Problem {
   }
   static var badJobAnswer: Problem { Problem(400, "This isn't how a job is finished.") }
   static var lateWorker: Problem {
-    Problem(409, "Not applied: the job is no longer this worker's. It took too long, or the sender no longer waits.")
+    Problem(409, "Not applied: the job is no longer this worker's. It took too long, moved, or nobody waits for it.")
   }
   static var changedMeanwhile: Problem {
     Problem(409, "Not applied: the key was changed meanwhile. The job is given out again, with the new value.")
