@@ -1,6 +1,7 @@
 """Time to live."""
 
 import re
+import time
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -9,6 +10,8 @@ from listing import listed
 from node import until
 
 UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+# A node reads its clock once a turn, in milliseconds.
+CLOCKS_DIFFER = 0.02
 
 
 def seconds_left(answer):
@@ -19,9 +22,11 @@ def seconds_left(answer):
 
 @pytest.mark.parametrize("ttl, seconds", [("30s", 30), ("5000ms", 5), ("2m", 120), ("1h", 3600), ("7d", 604800)])
 def test_get_answers_the_rest_of_the_time(node, key, ttl, seconds):
+    began = time.monotonic()
     assert node.call("PUT", f"{key}?ttl={ttl}", b"1").status == 201
     for method in ("GET", "HEAD"):
-        assert seconds * 0.9 - 1 <= seconds_left(node.call(method, key)) <= seconds
+        left = seconds_left(node.call(method, key))
+        assert seconds - (time.monotonic() - began) - CLOCKS_DIFFER <= left <= seconds
 
 
 def test_a_value_without_expiry_has_no_time_left(node, key):
@@ -30,9 +35,11 @@ def test_a_value_without_expiry_has_no_time_left(node, key):
 
 
 def test_a_value_is_gone_when_its_time_is_up(node, key):
-    node.call("PUT", key + "?ttl=150ms", b"1")
-    assert node.call("GET", key).status == 200
-    until(lambda: node.call("GET", key).status == 404, "the value expires")
+    began = time.monotonic()
+    assert node.call("PUT", key + "?ttl=150ms", b"1").status == 201
+    until(lambda: node.call("GET", key).status != 200, "the value expires")
+    assert time.monotonic() - began >= 0.15 - CLOCKS_DIFFER, "it has expired early"
+    assert node.call("GET", key).status == 404
     assert node.call("DELETE", key).status == 404
     assert node.call("PUT", key, b"2", {"If-None-Match": "*"}).status == 201
 

@@ -70,11 +70,11 @@ class TestOperations:
 
     def test_a_time_to_live(self, node, wire, name):
         assert wire.put(name, b"brief", ttl=300).status == 201
-        found = wire.get(name).record
-        assert 0 < found.expiry - found.time <= 300
         until(lambda: wire.get(name).status == 404, "the value expires")
         assert wire.put(name, b"long", ttl=3_600_000).status == 201
-        assert 3590 < float(node.call("GET", "/" + name.decode()).header("x-ttl") or 3600) <= 3600
+        found = wire.get(name).record
+        assert 3_590_000 < found.expiry - found.time <= 3_600_000
+        assert 3_590_000 < int(node.call("GET", "/" + name.decode()).header("kvd-ttl").removesuffix("ms")) <= 3_600_000
 
     @pytest.mark.parametrize("bad, status", [
         ({"key": b""}, 400), ({"key": b"\xff\xfe"}, 400), ({"key": b"k" * 16385}, 414),

@@ -48,7 +48,6 @@ def fill(all):
     assert first.call("PUT", "/v1/maps/sessions", b'{"ttl":"2h","history":65536}').status == 200
     put(second, "/v1/maps/bank/alice", b'{"balance":10}', **{"Content-Type": "application/json"})
     put(first, "/v1/maps/sessions/s", b"usual")
-    put(first, "/v1/maps/sessions/short", b"gone", "?ttl=300ms")
     put(second, "/v1/maps/sessions/long", b"", "?ttl=1h", **{"Content-Type": "text/x-own; a=b"})
     put(first, "/touched", b"again")
     assert first.call("POST", "/touched?op=touch&ttl=1h", b"").status == 200
@@ -90,15 +89,25 @@ def compare(one, other):
         assert settings[0] == settings[1], name
 
 
+def save_before_it_expires(node, file):
+    """A snapshot with a value in it that has expired since. The slower the machine, the longer that has to live."""
+    for milliseconds in (300, 1200, 4800, 19200):
+        put(node, "/v1/maps/sessions/short", b"gone", f"?ttl={milliseconds}ms")
+        saved = save(node, file)
+        if ("sessions", "short") in saved.values:
+            until(lambda: node.call("GET", "/v1/maps/sessions/short").status == 404, "it has expired", 30)
+            return saved
+    raise AssertionError("no snapshot has the value that was about to expire")
+
+
 def test_everything_comes_back(io, tmp_path):
     file = tmp_path / "all.kvds"
     with nodes(io, 3) as (old, _), nodes(io, 3) as (new, _):
         fill(old)
-        saved = save(old[1], file)
-        assert saved.repeated == [] and len(saved.values) >= len(KEYS)
+        saved = save_before_it_expires(old[1], file)
+        assert saved.repeated == [] and len(saved.values) == len(KEYS) + 1
         assert saved.logs["orders"].messages == {number + 1: b"orders %d" % number for number in range(40)}
         assert saved.logs["few"].keep == (3, 0, 0) and saved.logs["few"].next == 41
-        until(lambda: old[0].call("GET", "/v1/maps/sessions/short").status == 404, "it has expired")
         assert "1 expired" in restore(new[2], file)
         compare(old[0], new[0])
         assert new[1].call("GET", "/v1/maps/sessions/short").status == 404
