@@ -34,7 +34,8 @@ class Scripted:
         self.url = "http://127.0.0.1:%d" % self.listener.getsockname()[1]
         self.answer, self.pieces, self.requests_end = answer, pieces, requests_end
         self.requests = []
-        threading.Thread(target=self._accept, daemon=True).start()
+        self._acceptor = threading.Thread(target=self._accept, daemon=True)
+        self._acceptor.start()
 
     def _accept(self):
         while True:
@@ -62,6 +63,10 @@ class Scripted:
         return self
 
     def __exit__(self, *_):
+        # Closing alone leaves `accept` waiting. Interrupted, it would begin again with whatever has the descriptor's
+        # number then: the listener of the next test.
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self._acceptor.join()
         self.listener.close()
 
 

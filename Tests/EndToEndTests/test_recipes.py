@@ -55,7 +55,17 @@ class Machines:
             replacement.result()
         return returned
 
+    def run_beside(self, program):
+        """Runs one of those that go on for ever, until the nodes are stopped."""
+        def run():
+            with suppress(IndexError):  # no node is left to ask
+                program()
+
+        threading.Thread(target=run, daemon=True).start()
+
     def stop(self):
+        # The nodes of other tests may get these ports.
+        self.programs.nodes.clear()
         for node in self.nodes:
             node.process.kill()
             node.process.wait(20)
@@ -131,13 +141,9 @@ def test_each_job_is_done_once(machines, programs):
 
 
 def test_each_order_is_served_once(machines, programs):
-    def work():
-        with suppress(TimeoutError):  # when the nodes are stopped
-            programs.sell()
-
     programs.kvd("PUT", "/v1/maps/stock/tea", "1000000")
     for _ in range(2):
-        threading.Thread(target=work, daemon=True).start()
+        machines.run_beside(programs.sell)
     order = "/v1/maps/stock/tea?send=order"
     replies = machines.while_one_is_replaced(lambda turn: programs.kvd("POST", order, "2"))
     assert [text for _, _, text in replies] == [b"%d left" % (999_998 - 2 * turn) for turn in range(len(replies))]
@@ -146,7 +152,7 @@ def test_each_order_is_served_once(machines, programs):
 
 
 def test_flags_are_the_same_everywhere(machines, programs):
-    threading.Thread(target=programs.follow_flags, daemon=True).start()
+    machines.run_beside(programs.follow_flags)
 
     def switch(turn):
         programs.kvd("PUT", f"/v1/maps/flags/flag-{turn % 10}", str(turn))
