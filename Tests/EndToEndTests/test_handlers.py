@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import worker
-from node import ROOT, Node, lasts, own_cluster, until
+from node import Node, lasts, own_cluster, until
 from worker import ask
 
 # Short, so that tests needn't wait for workers that hang.
@@ -126,10 +126,8 @@ def test_each_request_counts_once_though_a_node_is_killed(nodes, workers):
     count_once(nodes, 20, 1000, disturb)
 
 
-def test_swift_programs_serve_requests_beside_others(nodes, workers):
-    program = ROOT / ".build/debug/client-checks"
-    subprocess.run([os.environ.get("SWIFT", "swift"), "build", "--product", program.name], cwd=ROOT, check=True,
-                   stdout=subprocess.DEVNULL, timeout=600)
+def test_swift_programs_serve_requests_beside_others(programs, nodes, workers):
+    program = programs / "client-checks"
     addresses = ",".join("{}:{}".format(*node.peer_address) for node in nodes)
     first = workers.start(program, addresses, "work")
     workers.over_http(nodes)

@@ -3,12 +3,16 @@
 import os
 import re
 import subprocess
+from pathlib import Path
 
 from node import ROOT, until
 
 
 def build():
-    """The folder of the programs. `make test` has built them before, with the same settings."""
+    """The folder of the programs. `make test` has built them, and says so: a build takes the time of a test, and would
+    replace programs that other tests are running."""
+    if folder := os.environ.get("KVD_PROGRAMS"):
+        return Path(folder)
     for name in ("client-checks", "visits", "counts"):
         subprocess.run([os.environ.get("SWIFT", "swift"), "build", "--product", name], cwd=ROOT, check=True,
                        stdout=subprocess.DEVNULL, timeout=600)
