@@ -180,6 +180,27 @@ struct CoreWatchTests {
     node.checkAtRest()
   }
 
+  @Test("who begins while an owner has no lease is told as soon as that has one", arguments: [0, 1])
+  func betweenLeases(leaseless: Int) {
+    let cluster = TestCluster(3, cores: 2, factor: 3)
+    cluster.advance(100)
+    let writer = cluster.nodes[0].connect()
+    for number in 0..<30 { writer.send(request("PUT", "/k\(number)", body: "v")) }
+    cluster.advance(100)
+    cluster.nodes[leaseless].lease = 0
+    var follower = Follower(cluster.nodes[0])
+    cluster.advance(300)
+    follower.read(cluster.nodes[0].partition)
+    #expect(follower.mark == nil && follower.values.count < 30)
+    cluster.nodes[leaseless].lease = .max
+    cluster.advance(500)
+    follower.read(cluster.nodes[0].partition)
+    #expect(follower.mark != nil && follower.values.count == 30)
+    follower.client.reset()
+    cluster.advance(70_000)
+    cluster.checkAtRest()
+  }
+
   @Test("after failovers a watcher has what the map has, also one that went on at another node", arguments: [1, 2, 3])
   func failover(seed: UInt64) {
     let cluster = TestCluster(3, cores: 2, seed: seed, factor: 3)

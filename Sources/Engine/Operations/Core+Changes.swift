@@ -21,7 +21,8 @@ extension Core {
     operations.feed.follow(map, now: monotonic)
     var page: ChangePage
     var records = RecordList(capacity: 8)
-    if operations.feed.remembers(request.feed, from: request.next) {
+    let isFollowing = operations.feed.remembers(request.feed, from: request.next)
+    if isFollowing {
       page = laterChanges(request, map, key, into: &records)
     } else if request.places.isEmpty {
       page = ChangePage()  // the reader says how far it knows the logs
@@ -30,7 +31,9 @@ extension Core {
     }
     page.count = records.count
     let timeout = UInt64(operation.pointee.options.timeout)
-    guard page.feed != 0, page.isWhole, page.count == 0, page.places.isEmpty, timeout > 0, !isShuttingDown,
+    // A first answer never waits. It is empty where this node may tell nothing, as between two leases, and the reader
+    // has to hear that to ask again.
+    guard isFollowing, page.isWhole, page.count == 0, page.places.isEmpty, timeout > 0, !isShuttingDown,
       operations.postponed.count < limits.waitingAnswers
     else { return outcome(page, records) }
     return wait(operation, page, map, timeout, target)
