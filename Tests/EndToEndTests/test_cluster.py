@@ -232,7 +232,8 @@ class TestPartitions:
         assert len(cluster.geese()) == 1
 
     def test_a_node_may_end_itself_when_it_is_cut_off(self, cluster):
-        nodes = cluster.start(cluster.network.hosts[:3], "--exit-when-isolated", "1s")
+        # Longer than an election, which the others need if it is the leader that is cut off.
+        nodes = cluster.start(cluster.network.hosts[:3], "--exit-when-isolated", "4s")
         cluster.until_one()
         lost = nodes[2]
         cluster.network.isolate(lost.host)

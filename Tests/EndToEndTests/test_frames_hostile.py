@@ -245,7 +245,7 @@ class TestSlowClients:
             sender.join()
 
     def test_time_outs_name_their_reason(self, start):
-        node = start(limits={"headTimeout": 300, "bodyTimeout": 300, "idleTimeout": 300})
+        node = start(limits={"headTimeout": 300, "bodyTimeout": 300, "idleTimeout": 1500})
         with node.frames(greet=False) as silent:
             assert silent.closed().reason == "timeout"
         with node.frames() as part:
@@ -257,7 +257,8 @@ class TestSlowClients:
         with node.frames() as idle:
             assert idle.closed().reason == "idle"
         with node.frames() as busy:
-            for number in range(1, 20):
+            # For three times as long as it may be idle.
+            for number in range(1, 91):
                 busy.send(frame(PING, number, seed=busy.outgoing))
                 pong = busy.receive()
                 assert (pong.kind, pong.number) == (PONG, number)
