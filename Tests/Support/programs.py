@@ -11,7 +11,7 @@ from node import ROOT, until
 def build():
     """The folder of the programs. `make test` has built them, and says so: a build takes the time of a test, and would
     replace programs that other tests are running."""
-    if folder := os.environ.get("KVD_PROGRAMS"):
+    if folder := os.environ.get("TEST_PROGRAMS"):
         return Path(folder)
     for name in ("client-checks", "visits", "counts"):
         subprocess.run([os.environ.get("SWIFT", "swift"), "build", "--product", name], cwd=ROOT, check=True,
