@@ -110,7 +110,9 @@ def test_a_request_waits_until_its_key_changes(io, count):
             revision = all[0].call("PUT", f"/{key}", b"on").header("etag")
             assert [answer.result().body for answer in absent] == [b"on"] * count
             assert wait(all[-1], key).body == b"on"
-            assert wait(all[-1], key, revision, "50ms").status == 304
+            # 504 is right where the owner stands still for longer than that and `linkGrace`.
+            statuses = (wait(all[-1], key, revision, "50ms").status for _ in range(3))
+            assert next((status for status in statuses if status != 504), 504) == 304
             known = [pool.submit(wait, node, key, revision) for node in all]
             until(lambda: sum(postponed(node) for node in all) >= count, "they wait again")
             # Of other keys they hear nothing.
