@@ -97,7 +97,8 @@ def test_the_command_prints_an_object_per_line_and_goes_on_after_a_restart(io):
 
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_request_waits_until_its_key_changes(io, count):
-    with nodes(io, count) as (all, _), ThreadPoolExecutor(8) as pool:
+    # An owner that stands still for longer than a wait and this grace is rightly said not to answer (504).
+    with nodes(io, count, limits={"linkGrace": 5000}) as (all, _), ThreadPoolExecutor(8) as pool:
         def wait(node, key, revision=None, time="20s"):
             with node.connect(timeout=30) as connection:
                 headers = {"If-None-Match": revision} if revision else {}
@@ -110,9 +111,7 @@ def test_a_request_waits_until_its_key_changes(io, count):
             revision = all[0].call("PUT", f"/{key}", b"on").header("etag")
             assert [answer.result().body for answer in absent] == [b"on"] * count
             assert wait(all[-1], key).body == b"on"
-            # 504 is right where the owner stands still for longer than that and `linkGrace`.
-            statuses = (wait(all[-1], key, revision, "50ms").status for _ in range(3))
-            assert next((status for status in statuses if status != 504), 504) == 304
+            assert wait(all[-1], key, revision, "50ms").status == 304
             known = [pool.submit(wait, node, key, revision) for node in all]
             until(lambda: sum(postponed(node) for node in all) >= count, "they wait again")
             # Of other keys they hear nothing.

@@ -8,14 +8,14 @@ from node import Node, own_cluster, until
 
 
 @contextmanager
-def nodes(io, count, *arguments, memory="64MiB"):
+def nodes(io, count, *arguments, memory="64MiB", limits=None):
     """So many nodes of one cluster, and a way to start another."""
     name = own_cluster()
     started = []
 
     def start(is_ready=True):
         node = Node("--cluster", name, "--cores", "2", "--name", f"n{len(started) + 1}", "--expect", str(count),
-                    *arguments, io=io, memory=memory, is_ready=False)
+                    *arguments, io=io, memory=memory, limits=limits, is_ready=False)
         started.append(node)
         if is_ready:
             until(node.is_ready, "it is a member", 20)
