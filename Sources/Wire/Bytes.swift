@@ -4,6 +4,12 @@ import CXXHash
 @inlinable @inline(__always)
 package func prefetch(_ address: UnsafeRawPointer?) { kvd_prefetch(address) }
 
+/// Tells AddressSanitizer, if the program runs under it, that these bytes must not be accessed.
+package func sanitizerPoison(_ start: UnsafeRawPointer, count: Int) { kvd_asan_poison(start, count) }
+
+/// Reverts `sanitizerPoison`.
+package func sanitizerUnpoison(_ start: UnsafeRawPointer, count: Int) { kvd_asan_unpoison(start, count) }
+
 /// Whether two ranges of `count` bytes are equal. Up to 32 bytes, which covers most keys, it compares two or four
 /// overlapping words and calls no function.
 @inlinable @inline(__always)

@@ -38,6 +38,7 @@ struct CoreThread: ~Copyable {
   private static var startTime: UInt64 { 2_000_000_000 }
   /// When waiting for what is in flight ends (monotonic nanoseconds).
   private var stopDeadline = UInt64.max
+  private var timer = TurnTimer()
 
   init(
     shared: SharedState, post: CorePost, configuration: CoreConfiguration, options: LoopOptions, waker: Waker
@@ -77,10 +78,11 @@ struct CoreThread: ~Copyable {
     }
     let count = loop.poll(deadline: deadline)
     let now = Clock.monotonic()
+    timer.beginTurn(now: now)
     let offset = UInt64(truncatingIfNeeded: shared.clockOffset.load(ordering: .relaxed))
     core.beginTurn(
       wall: now / 1_000_000 &+ offset, monotonic: now, lease: shared.leaseEnd.load(ordering: .acquiring),
-      date: Clock.realtime() / 1_000_000)
+      date: Clock.realtime() / 1_000_000, longestTurn: timer.longest)
     if hasNewView { adoptView() }
     for position in 0..<count { take(loop.events + position) }
     if post.count > 1 { readMail() }

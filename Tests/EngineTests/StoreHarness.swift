@@ -10,13 +10,13 @@ struct StoreHarness: ~Copyable {
 
   init(
     memory: Int, eviction: Eviction = .none, partitions: Range<Int> = 0..<partitionCount, maximumValue: Int = 1 << 20,
-    space: Int? = nil
+    space: Int? = nil, geometry: StoreGeometry = .standard
   ) {
     let space = space ?? 2 * memory
     base = .allocate(byteCount: space, alignment: 1 << 21)
     store = Store(
       processBase: base, processBytes: space, range: 0..<space, partitions: partitions,
-      settings: StoreSettings(memory: memory, eviction: eviction, maximumValue: maximumValue))
+      settings: StoreSettings(memory: memory, eviction: eviction, maximumValue: maximumValue, geometry: geometry))
   }
 
   deinit { base.deallocate() }

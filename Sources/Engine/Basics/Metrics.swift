@@ -29,6 +29,8 @@ struct Metrics: ~Copyable {
   /// Requests answered in this turn, per route, whose latency is taken when the turn ends.
   private let turn: UnsafeMutablePointer<UInt32>
   private var turnTotal: UInt32 = 0
+  /// The most processor time that one turn has taken, in nanoseconds.
+  var longestTurn: UInt64 = 0
 
   init() {
     values = .allocate(capacity: Self.valueCount)

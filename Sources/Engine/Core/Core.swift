@@ -44,7 +44,7 @@ package struct Core: ~Copyable {
       partitions: Core.partitions(of: configuration.index, count: configuration.count),
       settings: StoreSettings(
         memory: configuration.memoryLimit, eviction: configuration.eviction, maximumValue: configuration.limits.value,
-        extents: configuration.extents))
+        extents: configuration.extents, geometry: configuration.storeGeometry))
     connections = ConnectionTable(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
     outboxes = (0..<configuration.count).map { _ in Outbox() }
@@ -118,7 +118,10 @@ package struct Core: ~Copyable {
   ///   - wall: the time by which values expire, in milliseconds since 1970; see `ClusterClock`.
   ///   - lease: until when, by the monotonic clock, the node may act as the owner of what it owns.
   ///   - date: what the machine's own clock says, for the Date of answers, if that is another time.
-  package mutating func beginTurn(wall: UInt64, monotonic: UInt64, lease: UInt64 = .max, date now: UInt64? = nil) {
+  ///   - longestTurn: the most processor time that a turn has taken, in nanoseconds; for the metrics.
+  package mutating func beginTurn(
+    wall: UInt64, monotonic: UInt64, lease: UInt64 = .max, date now: UInt64? = nil, longestTurn: UInt64 = 0
+  ) {
     turn.wall = wall
     turn.monotonic = monotonic
     if turn.startedAt == nil { turn.startedAt = monotonic }
@@ -130,6 +133,7 @@ package struct Core: ~Copyable {
     }
     turn.logScratch.reset()
     metrics.count(.turns)
+    metrics.longestTurn = longestTurn
     renewLease(until: lease)
   }
 

@@ -18,6 +18,8 @@ package struct CoreConfiguration {
   package var extents: Range<Int>?
   /// Bytes of it that this core may use.
   package var memoryLimit: Int
+  /// The sizes at which the store splits its structures.
+  package var storeGeometry = StoreGeometry.standard
   /// A random number drawn at start: the node's identity.
   package var nodeID: (UInt64, UInt64)
   /// The keys that nodes prove to each other.

@@ -15,9 +15,9 @@ struct DataDigests {
 
   /// By partition of the core; empty until somebody asks.
   var all: [Digest] = []
-  /// The partition that is being looked at and the slot of its table to go on from; nil while nothing is to do.
+  /// The partition that is being looked at and the tag to continue from; nil while nothing is to do.
   var part: Int?
-  fileprivate var slot = 0
+  fileprivate var tag: UInt64 = 0
   fileprivate var sum: UInt64 = 0
   fileprivate var end = LogEnd.empty
 
@@ -56,7 +56,7 @@ extension Core {
   }
 
   private mutating func beginDigest() {
-    resources.digests.slot = 0
+    resources.digests.tag = 0
     resources.digests.sum = 0
     if let part = resources.digests.part, part < partitions.count { resources.digests.end = logEnd(part) }
   }
@@ -80,12 +80,10 @@ extension Core {
         continue
       }
       let id = PartitionID(UInt16(part + partitions.lowerBound))
-      let begin = resources.digests.slot
-      if let next = store.addDigest(of: id, from: begin, count: max(left, 64), to: &resources.digests.sum) {
-        resources.digests.slot = next
+      if let next = store.addDigest(of: id, from: resources.digests.tag, count: &left, to: &resources.digests.sum) {
+        resources.digests.tag = next
         return
       }
-      left -= max(0, store.count(of: id) - begin)
       resources.digests.all[part] = DataDigests.Digest(end: end, sum: resources.digests.sum, isKnown: true)
       resources.digests.part = part + 1
       beginDigest()

@@ -11,6 +11,8 @@ extension Endpoint {
 extension Core {
   /// The gauges of a core that are added up over the cores, behind its counters.
   private enum Gauge: Int, CaseIterable {
+    /// The maximum over the cores, not the sum.
+    case longestTurn
     case connections, keys, usedBytes, limitBytes, liveBytes, deadBytes, expired, evicted, commits
     case linksUp, linksDown, waiting, relaying, committed, lost
   }
@@ -36,6 +38,7 @@ extension Core {
     let written = partitions.map { commits(PartitionID(UInt16($0))) }
     resources.commitCount.note(written)
     let gauges: [Int] = [
+      Int(metrics.longestTurn),
       connections.open, store.count, store.usedBytes, configuration.memoryLimit, store.liveBytes, store.deadBytes,
       store.expiredTotal, store.evictedTotal, written.reduce(0, +),
       links.count(isUp: true), links.count(isUp: false), operations.postponed.count,
@@ -64,7 +67,9 @@ extension Core {
   func addMetrics(_ bytes: UnsafeRawBufferPointer, to gather: Gather) {
     precondition(bytes.count == gather.values.count * 8, "metrics of another layout")
     for index in gather.values.indices {
-      gather.values[index] &+= bytes.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
+      let value = bytes.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
+      let isMaximum = index == Metrics.valueCount + Gauge.longestTurn.rawValue
+      gather.values[index] = isMaximum ? max(gather.values[index], value) : gather.values[index] &+ value
     }
   }
 
@@ -106,6 +111,8 @@ extension Core {
       text.describe(name, type, help)
       text.add("\(name) \(gauges[gauges.startIndex + gauge.rawValue])")
     }
+    text.describe("kvd_turn_max_cpu_seconds", "gauge", "The most CPU time that one turn of a core's loop has taken.")
+    text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(gauges[gauges.startIndex + Gauge.longestTurn.rawValue]))")
     text.describe("kvd_full_nodes", "gauge", "Nodes that refuse writes since their memory is full.")
     text.add("kvd_full_nodes \(resources.fullNodes.current(now: monotonicMilliseconds).count)")
     appendClusterMetrics(to: &text)

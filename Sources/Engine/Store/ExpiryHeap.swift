@@ -6,57 +6,110 @@ struct ExpiryEntry {
 }
 
 /// A binary heap of expiries, earliest first, in pages of the store. Trivial; the store owns the pages.
+///
+/// A small heap is one array that is copied when it grows. Beyond `blockPages` it gets further blocks of that size, so
+/// growing never copies more than one block.
 struct ExpiryHeap {
-  var entries: UnsafeMutablePointer<ExpiryEntry>?
+  typealias Block = UnsafeMutablePointer<ExpiryEntry>
+
+  private var first: Block?
+  /// The blocks after the first; nil while there are none.
+  private var rest: UnsafeMutablePointer<[Block]>?
   var count = 0
-  var page = 0
-  var pages = 0
+  private(set) var pages = 0
 
   static var entriesPerPage: Int { PageAllocator.pageSize / MemoryLayout<ExpiryEntry>.stride }
+  /// Pages of a full block: 4096 entries.
+  static var blockPages: Int { 128 }
+  private static var blockEntries: Int { blockPages * entriesPerPage }
+
+  @inline(__always)
+  subscript(index: Int) -> ExpiryEntry {
+    get { address(index).pointee }
+    nonmutating set { address(index).pointee = newValue }
+  }
+
+  @inline(__always)
+  private func address(_ index: Int) -> Block {
+    index < Self.blockEntries
+      ? first! + index : rest!.pointee[index / Self.blockEntries - 1] + index % Self.blockEntries
+  }
+
+  /// Its blocks, and the pages of each.
+  var blocks: [(start: Block, pages: Int)] {
+    guard let first else { return [] }
+    return [(first, min(pages, Self.blockPages))] + (rest?.pointee ?? []).map { ($0, Self.blockPages) }
+  }
+
+  /// Pages of the block that `grow` takes to add at least `wanted` pages, or as many as one block can add.
+  func nextBlockPages(adding wanted: Int) -> Int { min(pages + wanted, Self.blockPages) }
+
+  /// Takes a block of `nextBlockPages`. Returns the block that it replaces, if any, for the caller to free.
+  mutating func grow(into block: Block, pages blockPages: Int) -> (start: Block, pages: Int)? {
+    guard pages == 0 || pages >= Self.blockPages else {
+      defer { (first, pages) = (block, blockPages) }
+      block.update(from: first!, count: count)
+      return (first!, pages)
+    }
+    if pages == 0 {
+      first = block
+    } else if let rest {
+      rest.pointee.append(block)
+    } else {
+      rest = .allocate(capacity: 1)
+      rest?.initialize(to: [block])
+    }
+    pages += blockPages
+    return nil
+  }
+
+  /// Frees the list of blocks, but not the blocks.
+  func deallocate() {
+    rest?.deinitialize(count: 1)
+    rest?.deallocate()
+  }
 
   var capacity: Int { pages * Self.entriesPerPage }
   var isFull: Bool { count == capacity }
   /// The earliest expiry, `UInt64.max` when there is none.
-  var earliest: UInt64 { count == 0 ? .max : entries![0].expiry }
+  var earliest: UInt64 { count == 0 ? .max : self[0].expiry }
 
   /// Adds an entry; there must be room.
   mutating func push(_ entry: ExpiryEntry) {
-    let entries = self.entries!
     var hole = count
     count &+= 1
     while hole > 0 {
       let parent = (hole &- 1) >> 1
-      if entries[parent].expiry <= entry.expiry { break }
-      entries[hole] = entries[parent]
+      if self[parent].expiry <= entry.expiry { break }
+      self[hole] = self[parent]
       hole = parent
     }
-    entries[hole] = entry
+    self[hole] = entry
   }
 
   /// Removes the earliest entry; there must be one.
   mutating func pop() {
-    let entries = self.entries!
     count &-= 1
-    let last = entries[count]
+    let last = self[count]
     var hole = 0
     while true {
       var child = 2 &* hole &+ 1
       if child >= count { break }
-      if child &+ 1 < count && entries[child &+ 1].expiry < entries[child].expiry { child &+= 1 }
-      if entries[child].expiry >= last.expiry { break }
-      entries[hole] = entries[child]
+      if child &+ 1 < count && self[child &+ 1].expiry < self[child].expiry { child &+= 1 }
+      if self[child].expiry >= last.expiry { break }
+      self[hole] = self[child]
       hole = child
     }
-    if count > 0 { entries[hole] = last }
+    if count > 0 { self[hole] = last }
   }
 
   /// Removes and answers the last leaf, which leaves a heap a heap.
   mutating func popLeaf() -> ExpiryEntry {
     count &-= 1
-    return entries![count]
+    return self[count]
   }
 
   var isOrdered: Bool {
-    (0..<count).allSatisfy { $0 == 0 || entries![($0 - 1) / 2].expiry <= entries![$0].expiry }
+    (0..<count).allSatisfy { $0 == 0 || self[($0 - 1) / 2].expiry <= self[$0].expiry }
   }
 }

@@ -3,12 +3,8 @@
 struct Partition {
   // MARK: Table
 
-  /// The table; a shared empty slot while there is none.
-  var slots: UnsafeMutablePointer<Slot>
-  private var capacity32: UInt32 = 0
+  var table = KeyTable()
   var epoch: UInt32 = 1
-  private var count32: UInt32 = 0
-  private var maximumCount32: UInt32 = 0
 
   // MARK: Log
 
@@ -30,7 +26,8 @@ struct Partition {
   var tail: Segment.ID = 0
   /// The segment that `cursor` is in, always the tail; 0 when there is none.
   var open: Segment.ID = 0
-  var tablePages: UInt32 = 0
+  /// Where the last `scan` far from the tail began; it may have been freed or reused since.
+  var scanHint: Segment.ID = 0
   /// Tombstones from this offset on are kept by cleaning.
   var tombstoneFloor = UInt64.max
 
@@ -79,28 +76,13 @@ struct Partition {
   /// The ordered logs that it has messages of.
   var logs: UnsafeMutablePointer<MessageLog>?
 
-  init(slots: UnsafeMutablePointer<Slot>) { self.slots = slots }
-
-  /// Homes in the table; fewer than 2^32.
-  var capacity: UInt64 {
-    get { UInt64(capacity32) }
-    set { capacity32 = UInt32(truncatingIfNeeded: newValue) }
-  }
   /// Live records that have an expiry; no more than there are keys.
   var expiring: Int {
     get { Int(expiring32) }
     set { expiring32 = UInt32(truncatingIfNeeded: newValue) }
   }
-  /// Keys, expired ones that were not noticed yet included; fewer than 2^31.
-  var count: Int {
-    get { Int(count32) }
-    set { count32 = UInt32(truncatingIfNeeded: newValue) }
-  }
-  /// Keys beyond which the table must grow.
-  var maximumCount: Int {
-    get { Int(maximumCount32) }
-    set { maximumCount32 = UInt32(truncatingIfNeeded: newValue) }
-  }
+  /// Keys, including expired ones that were not removed yet; fewer than 2^31.
+  @inline(__always) var count: Int { table.count }
 
   /// Bytes of dead records that cleaning can get back.
   var reclaimable: Int { tombstoneFloor == .max ? dead : dead &- tombstones }

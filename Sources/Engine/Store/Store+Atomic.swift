@@ -27,8 +27,10 @@ extension Store {
 
   /// What a partition lacks for such records to be written one behind the other.
   private func lack(_ room: RunRoom, _ p: UnsafeMutablePointer<Partition>) -> (log: Bool, table: Bool, heap: Bool) {
-    (
-      room.bytes > 0 && remaining(p) < room.bytes, p.pointee.count + room.records > p.pointee.maximumCount,
+    // The chunks of a split table grow as the keys come; if one can't, the run is taken back.
+    let table = p.pointee.table
+    return (
+      room.bytes > 0 && remaining(p) < room.bytes, !table.isSplit && table.count + room.records > table[0].maximumCount,
       p.pointee.heap.capacity - p.pointee.heap.count < entries(room, p)
     )
   }
@@ -51,17 +53,14 @@ extension Store {
     for _ in 0..<8 {
       let (needsLog, needsTable, needsHeap) = lack(room, p)
       guard needsLog || needsTable || needsHeap else { return }
-      let tablePages = max(
-        grownTablePages(p),
-        TableLayout.pages(count: p.pointee.count + room.records))
       var needed = needsLog ? PageAllocator.pages(room.bytes) : 0
-      if needsTable { needed += tablePages }
+      if needsTable { needed += tablePages(count: p.pointee.count + room.records) }
       if needsHeap { needed += grownHeapPages(p) }
       if !fits(needed, for: claim) {
         if makeRoom(needed, for: claim, time: time) { continue }
         break
       }
-      if needsTable && !resizeTable(p, pages: tablePages) { break }
+      if needsTable && !rebuild(p, 0..<1, .resize(adding: room.records)) { break }
       while p.pointee.heap.capacity - p.pointee.heap.count < entries(room, p) {
         guard growHeap(p) else { throw .full }
       }

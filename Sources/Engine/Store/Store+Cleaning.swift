@@ -47,6 +47,12 @@ extension Store {
     p.pointee.isQueued = false
   }
 
+  /// Has `maintain` compact the partition's table and index.
+  @inline(never)
+  mutating func scheduleCompaction(_ p: UnsafeMutablePointer<Partition>) {
+    if !compactions.contains(p - partitions) { compactions.append(p - partitions) }
+  }
+
   /// Background work in bounded slices: expires what is due, evicts ahead of the writes, cleans. A slice exceeds
   /// `budget`, in bytes of log passed, by at most one segment. Answers whether more work waits.
   @inline(__always)
@@ -63,7 +69,7 @@ extension Store {
   /// Whether there is anything to do for `maintain`; most turns have nothing.
   @inline(__always)
   private func needsMaintenance(_ now: UInt64) -> Bool {
-    queueHead != 0 || nextExpiry <= now || mustEvict || lacksSpare(now)
+    queueHead != 0 || !compactions.isEmpty || nextExpiry <= now || mustEvict || lacksSpare(now)
   }
 
   /// Whether eviction has to go on for so many pages to fit.
@@ -82,6 +88,12 @@ extension Store {
       evictionIsStuck = work == 0
       left -= work
     }
+    // With a budget of its own: a table that is loaded in listing order splits as fast as keys arrive.
+    var compacted = 0
+    while compacted < budget, let part = compactions.last {
+      let work = compactTable(partitions + part) ?? compactIndex(partitions + part)
+      if let work { compacted += work } else { compactions.removeLast() }
+    }
     while left > 0 && queueHead != 0 {
       switch sweep(partitions + (Int(queueHead) - 1), keeping: .all, thorough: false, time: now) {
       case .worked(let work): left -= work
@@ -94,7 +106,8 @@ extension Store {
       }
     }
     while left > 0 && lacksSpare(now) { left -= reclaim(time: now) }
-    return queueHead != 0 || nextExpiry <= now || (!evictionIsStuck && mustEvict) || lacksSpare(now)
+    return queueHead != 0 || !compactions.isEmpty || nextExpiry <= now || (!evictionIsStuck && mustEvict)
+      || lacksSpare(now)
   }
 
   /// One step of the hand over all logs: a segment of the next partition. Answers the work done; 0 when there was
@@ -278,7 +291,8 @@ extension Store {
   private func fetchForSweep(_ p: UnsafeMutablePointer<Partition>) {
     prefetch(segments + Int(p.pointee.open))
     prefetch(indexes + (p - partitions))
-    for line in 0..<min(Int(p.pointee.tablePages) * 8, 32) { prefetch(p.pointee.slots + line &* 8) }
+    let chunk = p.pointee.table[0]
+    for line in 0..<min(chunk.slotCount / 8, 32) { prefetch(chunk.slots + line &* 8) }
     fetchStart(p.pointee.head)
   }
 
@@ -294,7 +308,7 @@ extension Store {
     let next = record.base + room
     guard next < end else { return 0 }
     let hash = RecordView(next).hash
-    prefetch(p.pointee.slots + TableLayout.home(tag: TableLayout.tag(hash), capacity: p.pointee.capacity))
+    prefetch(p.pointee.table.home(of: TableLayout.tag(hash)))
     return hash
   }
 
@@ -373,7 +387,7 @@ extension Store {
     _ p: UnsafeMutablePointer<Partition>, _ hash: UInt64, _ position: UInt64
   ) -> UnsafeMutablePointer<Slot>? {
     let tag = TableLayout.tag(hash)
-    var slot = p.pointee.slots + TableLayout.home(tag: tag, capacity: p.pointee.capacity)
+    var slot = p.pointee.table.home(of: tag)
     while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) <= tag {
       if TableLayout.position(of: slot.pointee) == position { return slot }
       slot += 1

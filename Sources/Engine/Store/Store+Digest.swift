@@ -4,22 +4,20 @@ import Wire
 // order in which they lie in memory and whatever was cleaned away.
 extension Store {
   /// Adds the checksums of the records that a part of the partition's table points to; each is of everything the record
-  /// says. Returns the slot to go on from, nil at the table's end. What changes meanwhile may or may not be counted.
-  package func addDigest(of id: PartitionID, from start: Int, count: Int, to sum: inout UInt64) -> Int? {
-    precondition(start >= 0 && count >= 0)
-    let p = partition(id)
-    let total = Int(p.pointee.tablePages) * TableLayout.slotsPerPage
-    let end = min(start + count, total)
-    var index = start
-    while index < end {
-      let word = p.pointee.slots[index]
+  /// says. Starts at a tag and reads about `count` keys, which it subtracts. Returns the tag to continue from, nil at the
+  /// table's end. What changes meanwhile may or may not be counted.
+  package func addDigest(of id: PartitionID, from start: UInt64, count: inout Int, to sum: inout UInt64) -> UInt64? {
+    var slots = partition(id).pointee.table.slots(from: start)
+    var tag = start
+    while let word = slots.next() {
+      if count <= 0 && TableLayout.tag(of: word) != tag { return TableLayout.tag(of: word) }
+      tag = TableLayout.tag(of: word)
+      count -= 1
+      prefetchRecord(of: slots.lookahead)
       // Spread over all bits, so that sums of many differ in all of them.
-      if word != 0 {
-        sum &+= (UInt64(record(TableLayout.position(of: word)).checksum) | 1 << 32) &* 0x9E37_79B9_7F4A_7C15
-      }
-      index += 1
+      sum &+= (UInt64(record(of: word).checksum) | 1 << 32) &* 0x9E37_79B9_7F4A_7C15
     }
-    return end < total ? end : nil
+    return nil
   }
 
   /// Bytes of the values and keys that a partition has now.

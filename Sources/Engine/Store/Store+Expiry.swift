@@ -51,50 +51,47 @@ extension Store {
 
   /// Whether some key of the entry's tag still has that expiry.
   private func isCurrent(_ p: UnsafeMutablePointer<Partition>, _ entry: ExpiryEntry) -> Bool {
-    var slot = firstSlot(p, tag: UInt64(entry.tag))
+    var slot = p.pointee.table.firstSlot(tag: UInt64(entry.tag))
     while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == UInt64(entry.tag) {
-      if record(TableLayout.position(of: slot.pointee)).expiry == entry.expiry { return true }
+      if record(of: slot.pointee).expiry == entry.expiry { return true }
       slot += 1
     }
     return false
   }
 
-  /// The first slot of this tag, or where it would be.
-  @inline(__always)
-  func firstSlot(_ p: UnsafeMutablePointer<Partition>, tag: UInt64) -> UnsafeMutablePointer<Slot> {
-    var slot = p.pointee.slots + TableLayout.home(tag: tag, capacity: p.pointee.capacity)
-    while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) < tag { slot += 1 }
-    return slot
-  }
-
-  private func newHeapPage(_ run: Range<Int>) -> ExpiryHeap {
-    ExpiryHeap(
-      entries: address(page: run.lowerBound).bindMemory(
-        to: ExpiryEntry.self, capacity: run.count * ExpiryHeap.entriesPerPage),
-      count: 0, page: run.lowerBound, pages: run.count)
-  }
-
   private mutating func newHeap(pages count: Int) -> ExpiryHeap? {
-    takePages(atLeast: count, preferring: count, for: .removal).map { newHeapPage($0) }
+    var heap = ExpiryHeap()
+    guard fits(count, for: .removal) else { return nil }
+    while heap.pages < count {
+      guard grow(&heap, adding: count - heap.pages) else {
+        freeHeap(heap)
+        return nil
+      }
+    }
+    return heap
   }
 
   private mutating func freeHeap(_ heap: ExpiryHeap) {
-    if heap.pages > 0 { pages.free(heap.page, count: heap.pages) }
+    for block in heap.blocks { pages.free(page(of: block.start), count: block.pages) }
+    heap.deallocate()
   }
 
-  /// Pages of the heap's next size.
+  /// Pages that `growHeap` takes.
   func grownHeapPages(_ p: UnsafeMutablePointer<Partition>) -> Int {
-    p.pointee.heap.pages + max(1, p.pointee.heap.pages / 4)
+    p.pointee.heap.nextBlockPages(adding: max(1, p.pointee.heap.pages / 4))
   }
 
-  /// Moves the heap to its next size; false without memory.
+  /// Grows the heap by a quarter or by one block; false without memory.
   mutating func growHeap(_ p: UnsafeMutablePointer<Partition>) -> Bool {
-    guard var grown = newHeap(pages: grownHeapPages(p)) else { return false }
-    let old = p.pointee.heap
-    if let entries = old.entries { grown.entries!.update(from: entries, count: old.count) }
-    grown.count = old.count
-    p.pointee.heap = grown
-    freeHeap(old)
+    grow(&p.pointee.heap, adding: max(1, p.pointee.heap.pages / 4))
+  }
+
+  private mutating func grow(_ heap: inout ExpiryHeap, adding wanted: Int) -> Bool {
+    let count = heap.nextBlockPages(adding: wanted)
+    guard let run = takePages(atLeast: count, preferring: count, for: .removal) else { return false }
+    let block = address(page: run.lowerBound).bindMemory(
+      to: ExpiryEntry.self, capacity: count * ExpiryHeap.entriesPerPage)
+    if let old = heap.grow(into: block, pages: count) { pages.free(page(of: old.start), count: old.pages) }
     return true
   }
 
@@ -133,13 +130,13 @@ extension Store {
   /// Takes the partition's earliest entry, which is due, and expires the keys of its tag that are.
   private mutating func expireFirst(_ p: UnsafeMutablePointer<Partition>, now: UInt64) -> Int {
     let takesOld = p.pointee.oldHeap.earliest < p.pointee.heap.earliest
-    let entry = takesOld ? p.pointee.oldHeap.entries![0] : p.pointee.heap.entries![0]
+    let entry = takesOld ? p.pointee.oldHeap[0] : p.pointee.heap[0]
     if takesOld { p.pointee.oldHeap.pop() } else { p.pointee.heap.pop() }
     if p.pointee.oldHeap.count == 0 { freeOldHeap(p) }
     var work = 128
-    var slot = firstSlot(p, tag: UInt64(entry.tag))
+    var slot = p.pointee.table.firstSlot(tag: UInt64(entry.tag))
     while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == UInt64(entry.tag) {
-      let record = self.record(TableLayout.position(of: slot.pointee))
+      let record = self.record(of: slot.pointee)
       guard record.isExpired(at: now) else {
         slot += 1
         continue

@@ -120,26 +120,18 @@ extension Store {
   }
 
   private func checkTable(_ p: UnsafeMutablePointer<Partition>, _ sums: inout Sums) -> String? {
-    let total = Int(p.pointee.tablePages) * TableLayout.slotsPerPage
-    sums.pages += Int(p.pointee.tablePages) + index(p).pointee.pages
+    if let wrong = p.pointee.table.checkInvariants() { return wrong }
+    sums.pages += p.pointee.table.pages + index(p).pointee.pages
     var log = p.pointee.logs
     while let some = log {
       sums.pages += some.pointee.pageCount
       log = some.pointee.next
     }
     sums.keys += p.pointee.count
-    var (count, expiring, lastTag) = (0, 0, UInt64(0))
-    for index in 0..<total {
-      let word = p.pointee.slots[index]
-      if word == 0 { continue }
-      count += 1
+    var expiring = 0
+    for (index, word) in p.pointee.table.slots().enumerated() {
       let tag = TableLayout.tag(of: word)
-      let home = TableLayout.home(tag: tag, capacity: p.pointee.capacity)
-      if tag < lastTag { return "slot \(index) is out of order" }
-      if index < home { return "slot \(index) is before its home \(home)" }
-      if index > home && p.pointee.slots[index - 1] == 0 { return "slot \(index) is behind a gap" }
-      lastTag = tag
-      let record = self.record(TableLayout.position(of: word))
+      let record = self.record(of: word)
       let owner = segmentOfPage[Int(TableLayout.position(of: word)) >> (PageAllocator.pageShift - 3)]
       if owner == 0 || owner >= segmentCount || segments[Int(owner)].partition != p - partitions {
         return "slot \(index) points out of the log"
@@ -151,8 +143,6 @@ extension Store {
       }
       if record.hasExpiry { expiring += 1 }
     }
-    if total > 0 && p.pointee.slots[total - 1] != 0 { return "the last slot is taken" }
-    if count != p.pointee.count { return "\(count) slots, counted \(p.pointee.count)" }
     if expiring != p.pointee.expiring { return "\(expiring) expiring, counted \(p.pointee.expiring)" }
     return nil
   }
@@ -167,11 +157,10 @@ extension Store {
     }
     var known = Set<[UInt64]>()
     for heap in [heap, old] {
-      for index in 0..<heap.count { known.insert([heap.entries![index].expiry, UInt64(heap.entries![index].tag)]) }
+      for index in 0..<heap.count { known.insert([heap[index].expiry, UInt64(heap[index].tag)]) }
     }
-    for index in 0..<Int(p.pointee.tablePages) * TableLayout.slotsPerPage where p.pointee.slots[index] != 0 {
-      let word = p.pointee.slots[index]
-      let record = self.record(TableLayout.position(of: word))
+    for (index, word) in p.pointee.table.slots().enumerated() {
+      let record = self.record(of: word)
       if record.hasExpiry && !known.contains([record.expiry, TableLayout.tag(of: word)]) {
         return "slot \(index) would never expire"
       }

@@ -116,11 +116,10 @@ extension Store {
       var next: UInt64?
       if keys == (map.isEmpty ? p.pointee.count : 0) {
         // Nothing of this map.
-      } else if !map.isEmpty, let work = prepareIndex(p, of: number) {
-        page.sorted += work
-        next = listIndex(p, number | tag, &page, into: &list)
       } else {
-        next = listTable(p, tag, &page, into: &list)
+        if !map.isEmpty { page.sorted += rebuildIndex(p) }
+        let isIndexed = !map.isEmpty && self.index(p).pointee.state == .complete
+        next = isIndexed ? listIndex(p, number, tag, &page, into: &list) : listTable(p, tag, &page, into: &list)
       }
       if let next { return ListCursor(partition: id(p), tag: UInt32(next)) }
       page.empty += 1
@@ -152,48 +151,65 @@ extension Store {
   private func listTable(
     _ p: UnsafeMutablePointer<Partition>, _ tag: UInt64, _ page: inout Page, into list: inout RecordList
   ) -> UInt64? {
-    let start = TableLayout.home(tag: tag, capacity: p.pointee.capacity)
-    let end = Int(p.pointee.tablePages) * TableLayout.slotsPerPage
-    for place in start..<max(start, end) {
-      let word = p.pointee.slots[place]
-      if word == 0 {
-        page.empty += 1
-        continue
-      }
+    var slots = p.pointee.table.slots(from: tag)
+    let empty = page.empty
+    defer { page.empty = empty + slots.skipped }
+    while let word = slots.next() {
+      page.empty = empty + slots.skipped
       page.visited += 1
-      if place + 8 < end { prefetch(record(TableLayout.position(of: p.pointee.slots[place + 8])).base) }
+      prefetchRecord(of: slots.lookahead)
       let found = TableLayout.tag(of: word)
-      if found < tag { continue }
       if found != page.previous && page.hasMoved && page.isFull(list) { return found }
       take(word, found, &page, into: &list)
     }
     return nil
   }
 
-  /// The same of the slots that the index names, from an entry on.
+  /// The same for the slots that the index has of the map with this number.
   private func listIndex(
-    _ p: UnsafeMutablePointer<Partition>, _ first: UInt64, _ page: inout Page, into list: inout RecordList
+    _ p: UnsafeMutablePointer<Partition>, _ number: UInt64, _ tag: UInt64, _ page: inout Page,
+    into list: inout RecordList
   ) -> UInt64? {
-    let index = index(p).pointee
+    guard tag <= TableLayout.tagMask else { return nil }
+    let index = index(p)
+    let first = index.pointee.leafIndex(of: number | tag)
+    for position in first..<index.pointee.leaves.count {
+      if position > first {
+        let bound = index.pointee.leaves[position].bound
+        guard bound & ~TableLayout.tagMask == number else { break }
+        page.hasMoved = true
+        if page.isFull(list) { return MapIndex.tag(of: bound) }
+      }
+      let next = listLeaf(&index.pointee.leaves[position], p.pointee.table, from: number | tag, &page, into: &list)
+      if let next { return next }
+    }
+    return nil
+  }
+
+  private func listLeaf(
+    _ leaf: inout IndexLeaf, _ table: KeyTable, from first: UInt64, _ page: inout Page, into list: inout RecordList
+  ) -> UInt64? {
+    let number = first & ~TableLayout.tagMask
+    page.sorted += leaf.prepareListing(of: number)
     var stale = 0
-    // What is only passed by costs the next listing nothing.
+    // So that the next listing doesn't pay for them again.
     defer {
       if stale > 16 {
-        dropStale(self.index(p), p)
-        page.sorted += index.count / 4
+        page.sorted += leaf.count / 4
+        leaf.dropStale(table)
       }
     }
-    for place in index.firstPlace(from: first)..<index.sorted {
-      let entry = index.entries![place]
-      guard (entry ^ first) & ~TableLayout.tagMask == 0 else { break }
-      if place + 4 < index.sorted {
-        let ahead = firstSlot(p, tag: MapIndex.tag(of: index.entries![place + 4]))
-        prefetch(record(TableLayout.position(of: ahead.pointee)).base)
+    for offset in leaf.firstIndex(from: first)..<leaf.sorted {
+      let entry = leaf.entries[offset]
+      guard entry & ~TableLayout.tagMask == number else { break }
+      if offset + 4 < leaf.sorted {
+        prefetchRecord(of: table.firstSlot(tag: MapIndex.tag(of: leaf.entries[offset + 4])).pointee)
       }
       let tag = MapIndex.tag(of: entry)
       if page.hasMoved && page.isFull(list) { return tag }
-      var slot = firstSlot(p, tag: tag)
+      var slot = table.firstSlot(tag: tag)
       page.visited += 1
+      page.hasMoved = true
       if TableLayout.tag(of: slot.pointee) != tag { stale += 1 }
       while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == tag {
         take(slot.pointee, tag, &page, into: &list)
@@ -206,7 +222,7 @@ extension Store {
   private func take(_ word: Slot, _ tag: UInt64, _ page: inout Page, into list: inout RecordList) {
     page.previous = tag
     page.hasMoved = true
-    let record = self.record(TableLayout.position(of: word))
+    let record = self.record(of: word)
     let isWanted = page.isOfAll || matches(record, page.map, page.prefix)
     if isWanted, !record.isExpired(at: page.now) { list.append(record) }
   }
@@ -229,10 +245,7 @@ extension Store {
   ) -> Offset? {
     let p = partition(id)
     settle(p)
-    var segmentID = p.pointee.tail
-    while segmentID != 0, segments[Int(segmentID)].firstOffset > offset.rawValue,
-      segments[Int(segmentID)].previous != 0
-    { segmentID = segments[Int(segmentID)].previous }
+    var segmentID = segment(p, containing: offset.rawValue)
     var bytes = 0
     while segmentID != 0 {
       let segment = segments + Int(segmentID)
@@ -249,5 +262,24 @@ extension Store {
       segmentID = segment.pointee.next
     }
     return nil
+  }
+
+  /// The last segment that starts at or before an offset, else the first; 0 if the log is empty. Most readers are near
+  /// the tail. Others read on from where they were, so the search starts at the last result if that is closer.
+  private func segment(_ p: UnsafeMutablePointer<Partition>, containing offset: UInt64) -> Segment.ID {
+    var id = p.pointee.tail
+    guard id != 0, segments[Int(id)].firstOffset > offset else { return id }
+    if p.pointee.scanHint != 0 {
+      let hint = segments[Int(p.pointee.scanHint)]
+      let isInLog = hint.flags.contains(.exists) && !hint.flags.contains(.zombie) && hint.partition == p - partitions
+      let distance = max(hint.firstOffset, offset) - min(hint.firstOffset, offset)
+      if isInLog && distance < segments[Int(id)].firstOffset - offset { id = p.pointee.scanHint }
+    }
+    while segments[Int(id)].next != 0, segments[Int(segments[Int(id)].next)].firstOffset <= offset {
+      id = segments[Int(id)].next
+    }
+    while segments[Int(id)].firstOffset > offset, segments[Int(id)].previous != 0 { id = segments[Int(id)].previous }
+    if segments[Int(id)].next != p.pointee.tail { p.pointee.scanHint = id }
+    return id
   }
 }

@@ -4,7 +4,7 @@ import Wire
 struct Fetch {
   /// The key's partition; nil for a request that this store has nothing to do with.
   var partition: UnsafeMutablePointer<Partition>?
-  /// Where the key's search starts, and then where it led to: a hint, which whoever uses it checks.
+  /// Where the key's search led to. Earlier requests may have freed that memory since: see `Store.slot(_:_:hint:)`.
   var slot: UnsafeMutablePointer<Slot>?
   /// Position of the record that a write seems to replace; 0 for none.
   var position: UInt64
@@ -31,7 +31,8 @@ struct Fetch {
 // Looking up a batch in stages. A key's record is behind three dependent loads: partition, slot, record; and a write
 // follows its old record through two more: the page's segment number, the segment. Each stage fetches for the next one,
 // some requests ahead, so that the misses of independent requests overlap (Chen, Ailamaki, Gibbons and Mowry 2004,
-// group prefetching). Nothing here changes anything, and a stale or useless fetch does no harm.
+// group prefetching). Requests are executed between the stages and may rebuild a table, so no stage reads through a
+// pointer that an earlier one found: each starts again from the partition.
 extension Store {
   /// First stage: fetches the partition of a key that this store has.
   @inline(always)
@@ -55,38 +56,31 @@ extension Store {
   /// line, the next line.
   @inline(always)
   private func fetchSlot(_ fetch: UnsafeMutablePointer<Fetch>) {
-    guard let p = fetch.pointee.partition else {
-      fetch.pointee.slot = nil
-      return
-    }
-    let slot = p.pointee.slots + TableLayout.home(tag: UInt64(fetch.pointee.tag), capacity: p.pointee.capacity)
+    guard let p = fetch.pointee.partition else { return }
+    let slot = p.pointee.table.home(of: UInt64(fetch.pointee.tag))
     prefetch(slot)
     prefetch(slot + 8)
-    fetch.pointee.slot = slot
   }
 
   /// Third stage: fetches the record that the key's tag leads to; for a write what it needs of that record, the number
   /// of its segment, and where the new record will go.
   @inline(always)
   private func fetchRecord(_ fetch: UnsafeMutablePointer<Fetch>) {
-    guard var slot = fetch.pointee.slot else {
+    guard let p = fetch.pointee.partition else {
+      fetch.pointee.slot = nil
       fetch.pointee.position = 0
       return
     }
-    var word = slot.pointee
-    while word != 0 && word &>> TableLayout.tagShift < UInt64(fetch.pointee.tag) {
-      slot += 1
-      word = slot.pointee
-    }
+    let slot = p.pointee.table.firstSlot(tag: UInt64(fetch.pointee.tag))
     fetch.pointee.slot = slot
-    let position = TableLayout.position(of: word)
+    let position = TableLayout.position(of: slot.pointee)
     let record = UnsafeRawPointer(base) + Int(position &<< 3)
     prefetch(record)
     if fetch.pointee.isWrite {
       // Header and key of usual length lie in two cache lines as often as not.
       prefetch(record + RecordLayout.headerCount + 15)
       prefetch(segmentOfPage + Int(position &>> (PageAllocator.pageShift &- 3)))
-      let cursor = fetch.pointee.partition.unsafelyUnwrapped.pointee.cursor ?? base
+      let cursor = p.pointee.cursor ?? base
       prefetch(cursor)
       prefetch(cursor + 64)
       prefetch(cursor + 128)
@@ -103,12 +97,11 @@ extension Store {
   func slot(
     _ p: UnsafeMutablePointer<Partition>, _ key: KeyRef, hint: UnsafeMutablePointer<Slot>?
   ) -> UnsafeMutablePointer<Slot>? {
-    // The table may have become another one since; every slot of this one can be read.
-    guard let hint else { return nil }
-    let distance = UInt(bitPattern: hint) &- UInt(bitPattern: p.pointee.slots)
-    guard distance < UInt(p.pointee.capacity) &* 8, TableLayout.tag(of: hint.pointee) == TableLayout.tag(key.hash)
+    // The table may have been rebuilt since; any slot of the current one can be read.
+    guard let hint, p.pointee.table.contains(hint), TableLayout.tag(of: hint.pointee) == TableLayout.tag(key.hash),
+      hint.pointee != 0
     else { return nil }
-    let record = self.record(TableLayout.position(of: hint.pointee))
+    let record = self.record(of: hint.pointee)
     return record.matches(map: key.map, mapCount: key.mapCount, key: key.key, keyCount: key.keyCount) ? hint : nil
   }
 
@@ -127,7 +120,7 @@ extension Store {
     let p = partition(id)
     guard records.count > 0 else { return 0 }
     let hash = RecordView(records.baseAddress!).hash
-    let slot = p.pointee.slots + TableLayout.home(tag: TableLayout.tag(hash), capacity: p.pointee.capacity)
+    let slot = p.pointee.table.home(of: TableLayout.tag(hash))
     prefetch(slot)
     prefetch(slot + 8)
     if p.pointee.committed != .max {
@@ -144,7 +137,6 @@ extension Store {
     fetch.partition = p
     fetch.tag = UInt32(truncatingIfNeeded: TableLayout.tag(hash))
     fetch.isWrite = true
-    fetch.slot = p.pointee.slots + TableLayout.home(tag: UInt64(fetch.tag), capacity: p.pointee.capacity)
     withUnsafeMutablePointer(to: &fetch) { fetchRecord($0) }
     return fetch.position
   }
@@ -173,6 +165,10 @@ extension Store {
     let victim = p.pointee.victims[p.pointee.committed &+ 1]
     return victim == .none ? nil : victim.position
   }
+
+  /// Fetches the start of the record that a slot points to. The slot may be empty.
+  @inline(__always)
+  func prefetchRecord(of word: Slot) { prefetch(record(TableLayout.position(of: word)).base) }
 
   /// Fourth stage of a write: fetches the segment of the record it replaces.
   @inline(__always)

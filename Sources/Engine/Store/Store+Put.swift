@@ -17,14 +17,19 @@ package struct PutResult {
   }
 }
 
-/// Segments that a write holds on to because its value lies in them; none is 0.
+/// Segments that a write keeps pinned because its arguments lie in them; 0 for none.
 struct HeldSegments {
   var a: Segment.ID = 0
   var b: Segment.ID = 0
+  var contentType: Segment.ID = 0
+  var key: Segment.ID = 0
+
+  @inline(__always) var isEmpty: Bool { a | b | contentType | key == 0 }
 }
 
 extension Store {
-  /// Gives the key a value: the bytes of `a`, then of `b` (either may be empty and may lie in this store's log).
+  /// Gives the key a value: the bytes of `a`, then of `b`. Either may be empty. They, the key and the content type may
+  /// lie in this store's log.
   ///
   /// - Parameters:
   ///   - expiry: milliseconds since 1970 from which on the key counts as absent; 0 for never.
@@ -58,17 +63,17 @@ extension Store {
     let room = RecordLayout.padded(length)
     var held = HeldSegments()
     let isTooLong = key.keyCount | key.mapCount &<< 8 > Int(UInt16.max)
-    if remaining(p) < room || p.pointee.count >= p.pointee.maximumCount || isTooLong
+    if remaining(p) < room || p.pointee.table.mayBeFull || isTooLong
       || (expiry != 0 && p.pointee.heap.isFull)
     {
       held = try prepare(
-        p, key, room: room, expires: expiry != 0, time: time, a.baseAddress, b.baseAddress,
-        for: isUrgent ? .removal : .write)
+        p, key, room: room, expires: expiry != 0, time: time,
+        holding: (a.baseAddress, b.baseAddress, contentType.literal), for: isUrgent ? .removal : .write)
       head.offset = Offset(p.pointee.nextOffset)
     }
-    let place: Place
+    let place: KeyTable.Probe
     if let slot = slot(p, key, hint: hint) {
-      place = Place(slot: slot, gap: nil)
+      place = KeyTable.Probe(slot: slot, gap: nil)
     } else {
       do { place = try locate(p, key) } catch {
         release(held)
@@ -91,7 +96,7 @@ extension Store {
     }
     p.pointee.cursor = target + room
     let existed = publish(p, place, key, RecordView(target), room: room, expiry: expiry, time: time)
-    if held.a | held.b != 0 { release(held) }
+    if !held.isEmpty { release(held) }
     return PutResult(record: RecordView(target), epoch: head.epoch, offset: head.offset, existed: existed)
   }
 
@@ -102,71 +107,26 @@ extension Store {
     return end - cursor
   }
 
-  /// Where a key's slot is or goes: `gap` is the first empty slot from there on, or nil if the key is there.
-  struct Place {
-    var slot: UnsafeMutablePointer<Slot>
-    var gap: UnsafeMutablePointer<Slot>?
-  }
-
-  @inline(never)
-  mutating func locate(_ p: UnsafeMutablePointer<Partition>, _ key: KeyRef) throws(StoreError) -> Place {
-    while true {
-      let tag = TableLayout.tag(key.hash)
-      let home = p.pointee.slots + TableLayout.home(tag: tag, capacity: p.pointee.capacity)
-      var slot = home
-      var run = 0
-      while true {
-        let word = slot.pointee
-        let found = TableLayout.tag(of: word)
-        if word == 0 || found > tag { break }
-        if found == tag {
-          let record = self.record(TableLayout.position(of: word))
-          if record.matches(map: key.map, mapCount: key.mapCount, key: key.key, keyCount: key.keyCount) {
-            return Place(slot: slot, gap: nil)
-          }
-          run &+= 1
-        }
-        slot += 1
-      }
-      if run >= TableLayout.maximumRun || slot - home > TableLayout.maximumDisplacement { throw .collision }
-      var gap = slot
-      while gap.pointee != 0 { gap += 1 }
-      let last = p.pointee.slots + (Int(p.pointee.tablePages) &* TableLayout.slotsPerPage &- 1)
-      if gap < last { return Place(slot: slot, gap: gap) }
-      try makeGap(p)
-    }
-  }
-
   /// Makes a record that is in the log its key's one: updates the table, the counts, the dead and the expiry heap.
   /// There is room in the heap. Answers whether the key had an unexpired value.
   @inline(__always)
   mutating func publish(
-    _ p: UnsafeMutablePointer<Partition>, _ place: Place, _ key: KeyRef, _ record: RecordView, room: Int,
+    _ p: UnsafeMutablePointer<Partition>, _ place: KeyTable.Probe, _ key: KeyRef, _ record: RecordView, room: Int,
     expiry: UInt64, time: UInt64
   ) -> Bool {
     let offset = p.pointee.nextOffset
     p.pointee.nextOffset = offset &+ 1
     p.pointee.used &+= room
     liveBytes &+= room
-    let word = TableLayout.tag(key.hash) &<< TableLayout.tagShift | position(record)
     var existed = false
     var oldExpiry: UInt64 = 0
     if let gap = place.gap {
-      let slot = place.slot
-      var hole = gap
-      while hole > slot {
-        hole.pointee = (hole - 1).pointee
-        hole -= 1
-      }
-      slot.pointee = word
-      p.pointee.count &+= 1
-      addToCount(1)
-      if key.mapCount > 0 { noteKey(p, key) }
+      insertSlot(p, key, record, at: place.slot, gap: gap)
       if notesChanges { replace(p, nil, by: offset) }
     } else {
       let old = place.slot.pointee
-      place.slot.pointee = word | old & TableLayout.referenced
-      let oldRecord = self.record(TableLayout.position(of: old))
+      place.slot.pointee = old & ~TableLayout.positionMask | position(record)
+      let oldRecord = self.record(of: old)
       oldExpiry = oldRecord.expiry
       existed = oldExpiry == 0 || oldExpiry > time
       if notesChanges { replace(p, oldRecord, by: offset) } else { kill(p, oldRecord) }
@@ -258,24 +218,5 @@ extension Store {
     p.pointee.dead &+= room
     p.pointee.tombstones &+= room
     deadBytes &+= room
-  }
-
-  /// Empties a slot and moves the displaced ones behind it back by one.
-  mutating func deleteSlot(_ p: UnsafeMutablePointer<Partition>, _ slot: UnsafeMutablePointer<Slot>) {
-    let slots = p.pointee.slots
-    if record(TableLayout.position(of: slot.pointee)).mapCount > 0 { index(p).pointee.keys -= 1 }
-    var hole = slot
-    while true {
-      let next = (hole + 1).pointee
-      if next == 0 { break }
-      if slots + TableLayout.home(tag: TableLayout.tag(of: next), capacity: p.pointee.capacity) > hole { break }
-      hole.pointee = next
-      hole += 1
-    }
-    hole.pointee = 0
-    p.pointee.count &-= 1
-    addToCount(-1)
-    // A table that emptied is given back piecemeal: the end of a sweep halves it.
-    if p.pointee.tablePages > 1 && p.pointee.count &* 4 < p.pointee.maximumCount { enqueue(p) }
   }
 }

@@ -119,10 +119,10 @@ extension Store {
   ) throws(StoreError) {
     let room = record.room
     let expiry = record.expiry
-    if remaining(p) < room || p.pointee.count >= p.pointee.maximumCount || (expiry != 0 && p.pointee.heap.isFull) {
-      release(try prepare(p, key, room: room, expires: expiry != 0, time: time, nil, nil, for: .copy))
+    if remaining(p) < room || p.pointee.table.mayBeFull || (expiry != 0 && p.pointee.heap.isFull) {
+      release(try prepare(p, key, room: room, expires: expiry != 0, time: time, for: .copy))
     }
-    let place = try locate(p, key)
+    let place = try locate(p, key, isAccepted: true)
     skip(p, to: record.offset.rawValue)
     let target = p.pointee.cursor!
     copy(record, to: target, room)
@@ -137,7 +137,7 @@ extension Store {
     guard remaining(p) >= room || openSegment(p, room: room, for: .removal) else { throw .full }
     skip(p, to: record.offset.rawValue)
     let slot = find(p, key)
-    let old = slot.map { self.record(TableLayout.position(of: $0.pointee)) }
+    let old = slot.map { self.record(of: $0.pointee) }
     if let slot { deleteSlot(p, slot) }
     let target = p.pointee.cursor!
     copy(record, to: target, room)
@@ -158,9 +158,9 @@ extension Store {
   /// The slot of a key, expired or not.
   private func find(_ p: UnsafeMutablePointer<Partition>, _ key: KeyRef) -> UnsafeMutablePointer<Slot>? {
     let tag = TableLayout.tag(key.hash)
-    var slot = firstSlot(p, tag: tag)
+    var slot = p.pointee.table.firstSlot(tag: tag)
     while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == tag {
-      let record = self.record(TableLayout.position(of: slot.pointee))
+      let record = self.record(of: slot.pointee)
       if record.matches(map: key.map, mapCount: key.mapCount, key: key.key, keyCount: key.keyCount) { return slot }
       slot += 1
     }
@@ -277,24 +277,11 @@ extension Store {
 
   /// Makes a record that is in the log its key's one again.
   private mutating func insert(_ p: UnsafeMutablePointer<Partition>, _ record: RecordView) -> Bool {
-    if p.pointee.count >= p.pointee.maximumCount,
-      !resizeTable(p, pages: grownTablePages(p))
-    {
-      return false
-    }
     let key = KeyRef(
       map: record.map.baseAddress!, mapCount: record.mapCount, key: record.key.baseAddress!,
       keyCount: record.keyCount, hash: record.hash)
-    guard let place = try? locate(p, key), let gap = place.gap else { return false }
-    var hole = gap
-    while hole > place.slot {
-      hole.pointee = (hole - 1).pointee
-      hole -= 1
-    }
-    place.slot.pointee = TableLayout.tag(key.hash) &<< TableLayout.tagShift | position(record)
-    p.pointee.count &+= 1
-    addToCount(1)
-    if key.mapCount > 0 { noteKey(p, key) }
+    guard let place = try? locate(p, key, isAccepted: true), let gap = place.gap else { return false }
+    insertSlot(p, key, record, at: place.slot, gap: gap)
     return true
   }
 
@@ -349,9 +336,7 @@ extension Store {
     }
     for page in removeLogs(p) { pages.free(page, count: 1) }
     countVictim(p, -p.pointee.victimBytes)
-    addToCount(-p.pointee.count)
-    p.pointee.count = 0
-    shrinkTable(p)
+    clearTable(p)
     clearIndex(p)
     clearExpiries(p)
     p.pointee.nextOffset = 1

@@ -47,32 +47,41 @@ extension Store {
 
   func address(page: Int) -> UnsafeMutableRawPointer { base + page << PageAllocator.pageShift }
 
+  /// The process-wide number of the page that has this address.
+  func page(of address: UnsafeRawPointer) -> Int { (address - UnsafeRawPointer(base)) >> PageAllocator.pageShift }
+
   // MARK: Preparing a write
 
-  /// The slow path of a put: sees to it that the log (if `room` > 0), the table and, if it expires, the heap have room
-  /// for one record, without moving a value that lies at `a` or `b`. The segments of these stay held until `release`.
+  /// The slow path of a put: makes sure that the log (if `room` > 0), the table and, if it expires, the heap have space
+  /// for one record. That may clean the log, so the segments that hold the key and `arguments` stay pinned until
+  /// `release`.
   @inline(never)
   mutating func prepare(
     _ p: UnsafeMutablePointer<Partition>, _ key: KeyRef, room: Int, expires: Bool, time: UInt64,
-    _ a: UnsafeRawPointer?, _ b: UnsafeRawPointer?, for claim: Claim = .write
+    holding arguments: (UnsafeRawPointer?, UnsafeRawPointer?, UnsafeRawPointer?) = (nil, nil, nil),
+    for claim: Claim = .write
   ) throws(StoreError) -> HeldSegments {
     guard key.keyCount <= Int(UInt16.max), key.mapCount <= Int(UInt8.max), room <= Int(UInt32.max) / 2 else {
       throw .tooLarge
     }
-    let held = hold(a, b)
+    let held = HeldSegments(
+      a: hold(arguments.0), b: hold(arguments.1), contentType: hold(arguments.2), key: hold(key.key))
     // Making room may clean this very partition and so use up what it had: look again, but not for ever.
     for _ in 0..<4 {
       let needsLog = room > 0 && remaining(p) < room
-      let needsTable = p.pointee.count >= p.pointee.maximumCount
+      // Nothing may be cleaned or expired between the records of a run: there `locate` grows the table if it can.
+      let tablePages = isInRun ? 0 : pagesToGrow(p, for: key.hash)
       let needsHeap = expires && p.pointee.heap.isFull
-      var needed = needsLog ? PageAllocator.pages(room) : 0
-      if needsTable { needed += grownTablePages(p) }
+      var needed = tablePages + (needsLog ? PageAllocator.pages(room) : 0)
       if needsHeap { needed += grownHeapPages(p) }
-      if !fits(needed, for: claim) {
+      if needed > 0 && !fits(needed, for: claim) {
         if makeRoom(needed, for: claim, time: time) { continue }
         break
       }
-      if needsTable && !resizeTable(p, pages: grownTablePages(p)) { break }
+      if tablePages > 0 {
+        let chunk = p.pointee.table.chunkIndex(of: TableLayout.tag(key.hash))
+        if !rebuild(p, chunk..<chunk + 1, .resize(adding: 1)) { break }
+      }
       if needsHeap && !growHeap(p) { break }
       if needsLog && !openSegment(p, room: room, for: claim) { break }
       return held
@@ -106,84 +115,20 @@ extension Store {
     return fits(count)
   }
 
-  /// The gap search met the table's end: the same with a larger table, if the keys are many enough for chance.
-  @inline(never)
-  mutating func makeGap(_ p: UnsafeMutablePointer<Partition>) throws(StoreError) {
-    if p.pointee.count < p.pointee.maximumCount / 2 { throw .collision }
-    let grown = grownTablePages(p)
-    guard fits(grown, for: .copy), resizeTable(p, pages: grown) else { throw .full }
-  }
-
-  /// Makes the table `count` pages large, by one merge from the old array to the new. False if there is no memory or,
-  /// which takes made-up keys, the displaced would run over the end.
-  mutating func resizeTable(_ p: UnsafeMutablePointer<Partition>, pages count: Int) -> Bool {
-    guard let page = takePages(atLeast: count, preferring: count, for: .removal)?.lowerBound else { return false }
-    let capacity = UInt64(TableLayout.capacity(pages: count))
-    let slots = address(page: page).assumingMemoryBound(to: Slot.self)
-    let last = count * TableLayout.slotsPerPage - 1
-    let oldSlots = p.pointee.slots
-    let oldPages = Int(p.pointee.tablePages)
-    var next = 0
-    var left = p.pointee.count
-    var source = oldSlots
-    while left > 0 {
-      let word = source.pointee
-      source += 1
-      if word == 0 { continue }
-      left &-= 1
-      let home = TableLayout.home(tag: TableLayout.tag(of: word), capacity: capacity)
-      while next < home {
-        slots[next] = 0
-        next &+= 1
-      }
-      if next == last {
-        pages.free(page, count: count)
-        return false
-      }
-      slots[next] = word
-      next &+= 1
-    }
-    (slots + next).update(repeating: 0, count: last + 1 - next)
-    p.pointee.slots = slots
-    p.pointee.capacity = capacity
-    p.pointee.tablePages = UInt32(count)
-    p.pointee.maximumCount = TableLayout.maximumCount(pages: count)
-    if oldPages > 0 {
-      pages.free((UnsafeMutableRawPointer(oldSlots) - base) >> PageAllocator.pageShift, count: oldPages)
-    }
-    return true
-  }
-
-  /// Gives back the table's memory that its keys no longer need.
-  mutating func shrinkTable(_ p: UnsafeMutablePointer<Partition>) {
-    let current = Int(p.pointee.tablePages)
-    guard current > 0 else { return }
-    if p.pointee.count == 0 {
-      pages.free((UnsafeMutableRawPointer(p.pointee.slots) - base) >> PageAllocator.pageShift, count: current)
-      p.pointee.slots = emptySlots
-      p.pointee.capacity = 0
-      p.pointee.tablePages = 0
-      p.pointee.maximumCount = 0
-    } else if p.pointee.count * 4 < p.pointee.maximumCount {
-      let wanted = TableLayout.pages(count: p.pointee.count + p.pointee.count / 4)
-      if wanted < current { _ = resizeTable(p, pages: wanted) }
-    }
-  }
-
   // MARK: Holding values that a write reads from the log
 
-  private func hold(_ a: UnsafeRawPointer?, _ b: UnsafeRawPointer?) -> HeldSegments {
-    var held = HeldSegments()
-    if let a, let id = segment(holding: a) { held.a = id }
-    if let b, let id = segment(holding: b) { held.b = id }
-    if held.a != 0 { segments[Int(held.a)].pins += 1 }
-    if held.b != 0 { segments[Int(held.b)].pins += 1 }
-    return held
+  /// Pins the segment that has this address; 0 if there is none.
+  private func hold(_ address: UnsafeRawPointer?) -> Segment.ID {
+    guard let address, let id = segment(holding: address) else { return 0 }
+    segments[Int(id)].pins += 1
+    return id
   }
 
   mutating func release(_ held: HeldSegments) {
     if held.a != 0 { unpin(held.a) }
     if held.b != 0 { unpin(held.b) }
+    if held.contentType != 0 { unpin(held.contentType) }
+    if held.key != 0 { unpin(held.key) }
   }
 
   /// The segment that has this address in its pages, or nil: the map's entry may be stale or never written.

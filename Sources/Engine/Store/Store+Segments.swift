@@ -38,20 +38,13 @@ extension Store {
   @inline(__always) var isTight: Bool { countedPages * 4 > limitPages * 3 }
 
   /// Pages by which segments differ: several where memory isn't short, so that the allocator splits and merges less.
-  @inline(__always) private var grain: Int { isTight ? 1 : PageAllocator.grain }
+  @inline(__always) var grain: Int { isTight ? 1 : PageAllocator.grain }
 
   /// Pages of a segment for so many bytes.
   @inline(__always)
   func logPages(_ bytes: Int) -> Int {
     let grain = grain
     return (PageAllocator.pages(bytes) &+ grain &- 1) & ~(grain &- 1)
-  }
-
-  /// Pages of a partition's next larger table. Beyond the smallest it has a size that segments have, since they are to
-  /// fill its place and what is left beside it.
-  func grownTablePages(_ p: UnsafeMutablePointer<Partition>) -> Int {
-    let pages = TableLayout.grown(pages: Int(p.pointee.tablePages))
-    return pages < grain ? pages : logPages(pages << PageAllocator.pageShift)
   }
 
   /// Seals the segment the partition appends to and gives it one with room for a record; a large record gets exactly

@@ -137,7 +137,7 @@ extension Store {
     }
     let isForeign = !pages.owns(page: (staged.base - base) >> PageAllocator.pageShift)
     if isForeign && !makeRoom(PageAllocator.pages(length), time: time) { throw .full }
-    release(try prepare(p, key, room: 0, expires: expiry != 0, time: time, nil, nil))
+    release(try prepare(p, key, room: 0, expires: expiry != 0, time: time))
     let place = try locate(p, key)
     guard let id = newSegment() else { throw .full }
     let head = RecordHead(
@@ -173,8 +173,8 @@ extension Store {
     let isForeign = !pages.owns(page: (staged.base - base) >> PageAllocator.pageShift)
     if isForeign && !makeRoom(PageAllocator.pages(record.length), for: .copy, time: time) { throw .full }
     let key = KeyRef(record, hash: staged.hash)
-    release(try prepare(p, key, room: 0, expires: record.hasExpiry, time: time, nil, nil, for: .copy))
-    let place = try locate(p, key)
+    release(try prepare(p, key, room: 0, expires: record.hasExpiry, time: time, for: .copy))
+    let place = try locate(p, key, isAccepted: true)
     guard let segment = newSegment() else { throw .full }
     _ = staged.stream.finish()
     skip(p, to: record.offset.rawValue)

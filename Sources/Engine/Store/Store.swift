@@ -27,10 +27,13 @@ package struct StoreSettings: Sendable {
   package var maximumValue = 64 << 20
   /// This core's bytes of the process-wide reservation for large values; nil to take them from its other range.
   package var extents: Range<Int>?
+  package var geometry = StoreGeometry.standard
 
   package init(
-    memory: Int, eviction: Eviction = .none, maximumValue: Int = 64 << 20, extents: Range<Int>? = nil
+    memory: Int, eviction: Eviction = .none, maximumValue: Int = 64 << 20, extents: Range<Int>? = nil,
+    geometry: StoreGeometry = .standard
   ) {
+    self.geometry = geometry
     self.extents = extents
     self.memory = memory
     self.eviction = eviction
@@ -43,8 +46,8 @@ package struct StoreSettings: Sendable {
 /// The log is append-only: a put or a tombstone goes to the end, and what it supersedes is counted dead in its segment.
 /// A segment whose last record dies is freed at once; otherwise cleaning copies the survivors of neighbouring segments
 /// into fresh ones at the same place, so that the log stays in order of offsets and a record keeps its bytes (Rosenblum
-/// and Ousterhout 1992; Rumble et al. 2014). Nothing here allocates from the system after `init`: tables, segments and
-/// heaps are pages of this core's range.
+/// and Ousterhout 1992; Rumble et al. 2014). Tables, segments, indexes and heaps are pages of this core's range; only
+/// the small directories of large ones come from the system's allocator.
 ///
 /// Not thread-safe; it belongs to one core. `RecordView`s are good until the next mutating call or, if the record's
 /// segment is pinned, until it is unpinned.
@@ -92,8 +95,14 @@ package struct Store: ~Copyable {
   var copyWasShort: UInt64 = 0
   /// The cluster doesn't evict, whatever this node's own setting is: not all of its nodes are to.
   package var isEvictionVetoed = false
-  /// What a partition without a table has for one: an empty slot.
-  let emptySlots: UnsafeMutablePointer<Slot>
+  let geometry: StoreGeometry
+  var tableBuilder: TableBuilder
+  /// Keys that rebuilds of tables have copied since the start.
+  var rebuiltKeys = 0
+  /// Partitions whose table or index waits for compaction, by index; each is listed once.
+  var compactions: [Int] = []
+  /// How far `forgetCached` has come in the partitions that it hasn't finished.
+  var cacheCursors: [PartitionID: (epoch: Epoch, tag: UInt64)] = [:]
   /// A tournament of the partitions' earliest expiries: leaves from `dueLeaves` on, the minimum at 1.
   let due: UnsafeMutablePointer<UInt64>
   let dueLeaves: Int
@@ -179,14 +188,14 @@ package struct Store: ~Copyable {
   ) {
     precondition(range.lowerBound >= 0 && range.upperBound <= processBytes && !owned.isEmpty)
     base = processBase
-    pages = PageZones(range: range, extents: settings.extents)
+    pages = PageZones(base: processBase, range: range, extents: settings.extents)
     processPages = processBytes >> PageAllocator.pageShift
     firstPartition = owned.lowerBound
     partitionTotal = owned.count
     evicts = settings.eviction == .lru
     maximumValue = settings.maximumValue
     limitPages = min(settings.memory, range.count + (settings.extents?.count ?? 0)) >> PageAllocator.pageShift
-    maximumSegment = min(max(floorPowerOfTwo(settings.memory / 256), 4 << 10), 256 << 10)
+    maximumSegment = min(max(floorPowerOfTwo(settings.memory / 256), 4 << 10), settings.geometry.maximumSegment)
     largestShared = max(maximumSegment / 8, 4 << 10)
     reservePages = min(limitPages / 8, owned.count + 2 * PageAllocator.pages(maximumSegment))
     copyPages = min(limitPages / 16, PageAllocator.pages(8 << 20))
@@ -200,13 +209,13 @@ package struct Store: ~Copyable {
     segmentLimit = pages.pageCount + processPages / PageAllocator.pages(largestShared) + 2
     segments = .allocate(capacity: segmentLimit)
     segmentOfPage = .allocate(capacity: processPages)
-    emptySlots = .allocate(capacity: 1)
-    emptySlots.initialize(to: 0)
+    geometry = settings.geometry
+    tableBuilder = TableBuilder(geometry: settings.geometry)
     precondition(MemoryLayout<Partition>.stride % 64 == 0, "\(MemoryLayout<Partition>.stride)")
     partitions = UnsafeMutableRawPointer.allocate(
       byteCount: owned.count * MemoryLayout<Partition>.stride, alignment: 64
     ).bindMemory(to: Partition.self, capacity: owned.count)
-    partitions.initialize(repeating: Partition(slots: emptySlots), count: owned.count)
+    partitions.initialize(repeating: Partition(), count: owned.count)
     indexes = .allocate(capacity: owned.count)
     indexes.initialize(repeating: MapIndex(), count: owned.count)
     dueLeaves = 1 << PageAllocator.order(owned.count)
@@ -217,13 +226,16 @@ package struct Store: ~Copyable {
   deinit {
     for index in 0..<partitionTotal {
       partitions[index].victims.deallocate()
+      partitions[index].table.deallocate()
+      partitions[index].heap.deallocate()
+      partitions[index].oldHeap.deallocate()
       _ = removeLogs(partitions + index)
     }
     partitions.deallocate()
+    indexes.deinitialize(count: partitionTotal)
     indexes.deallocate()
     segments.deallocate()
     segmentOfPage.deallocate()
-    emptySlots.deallocate()
     due.deallocate()
   }
 
@@ -248,7 +260,18 @@ package struct Store: ~Copyable {
   }
 
   @inline(__always)
-  func record(_ position: UInt64) -> RecordView { RecordView(base + Int(position &<< 3)) }
+  func record(_ position: UInt64) -> RecordView {
+    assert(position != TableLayout.position(of: Poison.word), "a freed slot of the store was read")
+    return RecordView(base + Int(position &<< 3))
+  }
+
+  /// The record that an occupied slot points to.
+  @inline(__always)
+  func record(of word: Slot) -> RecordView {
+    let record = record(TableLayout.position(of: word))
+    Poison.check(record.base)
+    return record
+  }
 
   @inline(__always)
   func position(_ record: RecordView) -> UInt64 { UInt64((record.base - UnsafeRawPointer(base)) &>> 3) }
@@ -260,7 +283,7 @@ package struct Store: ~Copyable {
   func find(_ key: KeyRef, now: UInt64, hint: UnsafeMutablePointer<Slot>?) -> RecordView? {
     guard let slot = slot(partition(key.hash), key, hint: hint) else { return find(key, now: now) }
     let word = slot.pointee
-    let record = self.record(TableLayout.position(of: word))
+    let record = self.record(of: word)
     if record.isExpired(at: now) { return nil }
     if evicts && word & TableLayout.referenced == 0 { slot.pointee = word | TableLayout.referenced }
     return record
@@ -283,13 +306,13 @@ package struct Store: ~Copyable {
     _ p: UnsafeMutablePointer<Partition>, _ key: KeyRef
   ) -> (slot: UnsafeMutablePointer<Slot>, record: RecordView)? {
     let tag = TableLayout.tag(key.hash)
-    var slot = p.pointee.slots + TableLayout.home(tag: tag, capacity: p.pointee.capacity)
+    var slot = p.pointee.table.home(of: tag)
     while true {
       let word = slot.pointee
       let found = TableLayout.tag(of: word)
       if word == 0 || found > tag { return nil }
       if found == tag {
-        let record = self.record(TableLayout.position(of: word))
+        let record = self.record(of: word)
         if record.matches(map: key.map, mapCount: key.mapCount, key: key.key, keyCount: key.keyCount) {
           return (slot, record)
         }

@@ -6,11 +6,13 @@
 /// pages and the untouched rests cost address space only.
 struct PageZones: ~Copyable {
   private let anchor = Anchor()
+  private let base: UnsafeMutableRawPointer
   private var small: PageAllocator
   private let large: UnsafeMutablePointer<PageAllocator>?
 
   /// - Parameter extents: bytes from the process-wide base for large values; nil to take them from `range` too.
-  init(range: Range<Int>, extents: Range<Int>?) {
+  init(base: UnsafeMutableRawPointer, range: Range<Int>, extents: Range<Int>?) {
+    self.base = base
     small = PageAllocator(range: range)
     if let extents {
       large = .allocate(capacity: 1)
@@ -37,17 +39,21 @@ struct PageZones: ~Copyable {
 
   /// A run for tables and shared segments; see `PageAllocator.allocate`.
   mutating func allocate(atLeast minimum: Int, preferring preferred: Int) -> Range<Int>? {
-    small.allocate(atLeast: minimum, preferring: preferred)
+    guard let run = small.allocate(atLeast: minimum, preferring: preferred) else { return nil }
+    Poison.unpoison(base + run.lowerBound << PageAllocator.pageShift, count: run.count << PageAllocator.pageShift)
+    return run
   }
 
   /// Exactly `count` pages for a large value.
   mutating func allocateExtent(_ count: Int) -> Int? {
-    guard let large else { return small.allocate(count) }
-    return large.pointee.allocate(count)
+    guard let page = large == nil ? small.allocate(count) : large!.pointee.allocate(count) else { return nil }
+    Poison.unpoison(base + page << PageAllocator.pageShift, count: count << PageAllocator.pageShift)
+    return page
   }
 
   /// Takes back any run of pages that are handed out.
   mutating func free(_ page: Int, count: Int) {
+    Poison.poison(base + page << PageAllocator.pageShift, count: count << PageAllocator.pageShift)
     if small.owns(page: page) { return small.free(page, count: count) }
     large!.pointee.free(page, count: count)
   }

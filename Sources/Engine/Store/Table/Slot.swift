@@ -7,12 +7,7 @@ import Wire
 /// the order of their tags are words in order.
 typealias Slot = UInt64
 
-/// The parts of a slot and the arithmetic of a table of sorted linear probing.
-///
-/// A tag's home is `tag * capacity / 2^27`, monotone in the tag, and a slot is never before its tag's home; slots are
-/// kept in order of tags. So the whole array is one sorted sequence with gaps (Amble and Knuth 1974, ordered hash
-/// tables; here without wrap-around): a search for an absent tag ends at the first larger one, a table of another size
-/// is one sequential merge that touches no record, and a tag is a listing cursor that growth can't disturb.
+/// The parts of a slot, and the sizes and limits of a `TableChunk`.
 enum TableLayout {
   static var tagBits: UInt64 { 27 }
   static var tagMask: UInt64 { 1 << tagBits &- 1 }
@@ -25,25 +20,25 @@ enum TableLayout {
   static var overflow: Int { 64 }
   /// Keys that may have the same tag; a further one is refused. Chance gives 3 in a partition of a million.
   static var maximumRun: Int { 60 }
-  /// Slots between a key's home and its place; a further one is refused. At the highest load chance gives 100 once in
-  /// 10^13 keys.
-  static var maximumDisplacement: Int { 1024 }
+  /// The same for replicated records. A replica has its owner's keys, and may still have as many cached ones of its own.
+  static var maximumReplicatedRun: Int { 2 * maximumRun }
+  /// The distance from a key's home to its slot beyond which a chunk is split. At the highest load, chance gives 100
+  /// once in 10^13 keys.
+  static var maximumDisplacement: Int { 128 }
+  /// The same for a chunk that is being built, so that it takes many more keys before it is split again.
+  static var initialDisplacement: Int { 64 }
 
   @inline(__always) static func tag(_ hash: UInt64) -> UInt64 { hash & tagMask }
   @inline(__always) static func tag(of slot: Slot) -> UInt64 { slot &>> tagShift }
   @inline(__always) static func position(of slot: Slot) -> UInt64 { slot & positionMask }
   @inline(__always) static func home(tag: UInt64, capacity: UInt64) -> Int { Int((tag &* capacity) &>> tagBits) }
 
-  /// Homes of a table of this many pages.
-  static func capacity(pages: Int) -> Int { pages * slotsPerPage - overflow }
-  /// The most keys in a table of this many pages: a load of 0.85.
-  static func maximumCount(pages: Int) -> Int { capacity(pages: pages) * 17 / 20 }
-  /// The next larger size: two pages at first, then one more, then an eighth more.
-  static func grown(pages: Int) -> Int { max(2, pages + max(1, pages / 8)) }
-  /// The smallest size for this many keys.
+  /// Homes of a chunk of this many pages.
+  static func capacity(pages: Int) -> Int { max(0, pages * slotsPerPage - overflow) }
+  /// The most keys in a chunk with this many homes: a load of 0.85.
+  @inline(__always) static func maximumCount(capacity: Int) -> Int { capacity &* 17 / 20 }
+  /// The size of a chunk that is built for this many keys: they can grow by a ninth before it is full.
   static func pages(count: Int) -> Int {
-    var pages = PageAllocator.pages((count * 20 / 17 + overflow) * 8)
-    while maximumCount(pages: pages) < count { pages += 1 }
-    return pages
+    count == 0 ? 0 : PageAllocator.pages((((count + count / 9) * 20 + 16) / 17 + overflow) * 8)
   }
 }
