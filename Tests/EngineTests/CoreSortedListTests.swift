@@ -136,10 +136,30 @@ struct CoreSortedListTests {
     node.checkAtRest()
   }
 
+  @Test("an atomic map that is too large to be sorted can be listed in hash order")
+  func hashOrder() {
+    var limits = TestNode.limits
+    limits.listingSlots = 512
+    let node = TestNode(limits: limits)
+    #expect(node.ask("PUT", "/v1/maps/bank", body: "{\"mode\":\"atomic\"}").status == 200)
+    let client = node.connect()
+    for n in 0..<13_000 { client.send(request("PUT", "/v1/maps/bank/k\(n)", body: "1")) }
+    node.settle()
+    #expect(node.ask("GET", "/v1/maps/bank").status == 413)
+    var (keys, after) = (Set<Substring>(), "")
+    for _ in 0..<200 where after != "null" {
+      let page = list(node.ask("GET", "/v1/maps/bank?order=hash&after=\(after)")).split(separator: "|")
+      keys.formUnion(page.dropLast().flatMap { $0.split(separator: ",") })
+      after = page.last?.filter { $0 != "\"" } ?? ""
+    }
+    #expect(keys.count == 13_000 && after == "null")
+    node.checkAtRest()
+  }
+
   @Test(
     "what isn't an order, a limit or a place is refused",
     arguments: [
-      "order=foo", "order=", "order=-", "order=values", "values=maybe", "values=", "limit=0", "limit=x",
+      "order=foo", "order=-hash", "order=", "order=-", "order=values", "values=maybe", "values=", "limit=0", "limit=x",
       "order=value&after=x", "order=value&after=x/y", "values=true&after=x", "sort=key",
     ])
   func badQueries(query: String) {

@@ -395,10 +395,10 @@ paths:
           in: query
           description: |
             Sorted by key, or by value from the smallest or largest number on. Values that aren't numbers are left out of
-            the latter.
+            the latter. `hash` doesn't sort, and works for maps of any size; it is the default except for atomic maps.
           schema:
             type: string
-            enum: [key, '-key', value, '-value']
+            enum: [key, '-key', value, '-value', hash]
         - name: limit
           in: query
           description: Keys of the page at most, up to `limits.listingKeys`.

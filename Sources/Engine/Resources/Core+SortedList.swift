@@ -14,8 +14,10 @@ struct ListWords {
       order = .key
     } else if name.equals("value") {
       order = .number
+    } else if value.equals("hash") {
+      order = .place
     } else {
-      throw Problem(400, "order is key, -key, value or -value.")
+      throw Problem(400, "order is key, -key, value, -value or hash.")
     }
   }
 }
@@ -215,6 +217,6 @@ extension Core {
 extension Problem {
   static var badListing: Problem { Problem(400, "This isn't how values, or keys in order, are listed.") }
   static var tooLargeToSort: Problem {
-    Problem(413, "The map has too many keys to be sorted for one answer. List it without order, page by page.")
+    Problem(413, "The map has too many keys to be sorted for one answer. List it with order=hash, page by page.")
   }
 }

@@ -25,6 +25,8 @@ struct SortedListing {
 
   /// Adds what a part of the map has, in the same order. `isCut`: that part has more, all behind these.
   mutating func add(_ part: [Item], isCut partIsCut: Bool, maximumBytes: Int) {
+    // Most slices of a large map have nothing that comes before the keys found so far.
+    guard !part.isEmpty || partIsCut else { return }
     let last = part.last
     var merged = [Item](items[..<known])
     var bytes = merged.reduce(0) { $0 + $1.text.count }
