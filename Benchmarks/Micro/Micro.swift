@@ -7,9 +7,11 @@ import Glibc
 enum Micro {
   private static let usage = """
     usage: micro [--check FACTOR] [--json] [NAME …]
+           micro --orders
 
       --check FACTOR  exit with 1 if a leaf costs more than FACTOR times its budget
       --json          one line of JSON for each leaf
+      --orders        compare the cost of new keys in different orders; exit with 1 beyond twice that of random order
       NAME            only leaves whose name contains this
 
     """
@@ -22,6 +24,7 @@ enum Micro {
     while let argument = arguments.popFirst() {
       switch argument {
       case "--json": json = true
+      case "--orders": exit([10_000, 1_000_000].map { InsertionOrders(count: $0).run() }.contains(false) ? 1 : 0)
       case "--check":
         factor = arguments.popFirst().flatMap(Double.init)
         if factor == nil { fail() }
