@@ -186,6 +186,8 @@ class FrameConnection:
         self.early = []
         # Whether a result may have another record than that of its revision.
         self.takes_old = False
+        # Whether a result may be marked as stale, as those of replicas are.
+        self.takes_stale = False
         if greet:
             self.greet(token=token)
 
@@ -249,8 +251,8 @@ class FrameConnection:
         results, at, data = [], 0, received.payload
         assert received.count > 0
         for _ in range(received.count):
-            index, status, length, partition, body, zero, epoch, offset = struct.unpack_from("<HHIHBBIQ", data, at)
-            assert zero == 0
+            index, status, length, partition, body, stale, epoch, offset = struct.unpack_from("<HHIHBBIQ", data, at)
+            assert stale == 0 or self.takes_stale and stale in (1, 2)
             if received.flags & LONG:
                 assert received.count == 1 and body == 1
                 rest = length - (len(data) - 24)

@@ -1,0 +1,231 @@
+"""The steps of a soak run. A phase is a function of a `Run`; `PHASES` at the end has their order."""
+
+import subprocess
+import time
+from array import array
+
+import bulk
+import checker
+from actors import Appender, Churner, Incrementer, JobSender, KeyWriter, Transferrer, paused
+from dataset import partition_of
+from figures import mebibytes
+from fleet import Client, process_memory
+from followers import LogFollower, Mirror, Worker
+
+# Of five nodes each holds three fifths of the partitions, but large values and the atomic map aren't spread evenly.
+MOST_KEPT_AFTER_SCALE_OUT = 0.85
+# The large maps are mirrored for the keys with this prefix: a thousandth, among them a value of some MiB.
+MIRRORED_PREFIX = "700"
+
+
+def background_actors(run, suffix):
+    """Writers and followers of maps and logs whose names end in `suffix`."""
+    fleet = run.fleet
+    writer = KeyWriter(fleet, f"keys{suffix}", run.seed)
+    sender = JobSender(fleet, f"jobs{suffix}")
+    logs = [Appender(fleet, f"events{suffix}"), Appender(fleet, f"lines{suffix}", batch=2 + run.keys // 500_000)]
+    return [
+        writer, sender, *logs, Incrementer(fleet, f"counters{suffix}"), Transferrer(fleet, f"accounts{suffix}"),
+        *(Worker(fleet, f"worker{number}{suffix}", sender) for number in (1, 2)),
+        *(Mirror(fleet, f"mirror{number}{suffix}", writer.name, writer.expected) for number in (1, 2, 3)),
+        *(LogFollower(fleet, f"follower-{log.name}", log) for log in logs),
+    ]
+
+
+def dataset_mirrors(run, suffix):
+    return [Mirror(run.fleet, f"mirror-{dataset.name}{suffix}", dataset.name,
+                   lambda dataset=dataset: dataset.with_prefix(MIRRORED_PREFIX), MIRRORED_PREFIX, dataset.is_atomic)
+            for dataset in (run.default, run.atomic)]
+
+
+def start(run):
+    run.fleet.found(3)
+    with Client(run.fleet) as client:
+        client.expect("PUT", f"/v1/maps/{run.atomic.name}", b'{"mode":"atomic"}')
+    for node in run.fleet.nodes:
+        run.fleet.wait(lambda: (page := run.fleet.json(node, f"/v1/maps/{run.atomic.name}"))
+                       and page["settings"]["mode"] == "atomic", f"{node.label} to know the atomic map")
+    run.note(f"--memory is {mebibytes(run.fleet.metrics(run.fleet.nodes[0])['kvd_memory_limit_bytes'])} by default")
+    run.start_actors(background_actors(run, "") + dataset_mirrors(run, ""))
+
+
+def load(run):
+    # The short-lived keys come first, so that they expire while the others are written.
+    for dataset in reversed(run.datasets):
+        began = time.monotonic()
+        bulk.load(run.fleet, dataset)
+        run.note(f"{dataset.name}: {dataset.count:,} keys, {dataset.count / (time.monotonic() - began):,.0f} a second")
+
+
+def rewrite(run):
+    """Rewrites each page of a listing as it arrives. The listing also checks what was loaded."""
+    owners = [partition["owner"] for partition in run.fleet.ring()]
+    run.expect("the default map has what was loaded", checker.Scan(run.fleet, run.default).run(
+        owners, lambda client, indices: client.update(run.default, indices)))
+
+
+def rewrite_atomic(run):
+    """Empties the atomic map and refills it in the order of its listing, so that the keys are inserted anew."""
+    dataset, order = run.atomic, array("I")
+    owners = [partition["owner"] for partition in run.fleet.ring()]
+    run.expect("the atomic map has what was loaded",
+               checker.Scan(run.fleet, dataset).run(owners, lambda _, indices: order.extend(indices)))
+    dataset.advance(order)
+    following = dataset.generations
+    with bulk.BulkClient(run.fleet) as client:
+        def write_all():
+            for first in range(0, len(order), bulk.BATCH):
+                client.write(dataset, order[first:first + bulk.BATCH])
+
+        dataset.clear()
+        write_all()
+        dataset.generations = following
+        write_all()
+    run.expect("sorted pages of the atomic map", checker.check_sorted_pages(run.fleet, dataset, ("00", "37", "99")))
+    run.start_actors([Churner(run.fleet, run.default), Churner(run.fleet, run.atomic)])
+
+
+def join(run):
+    """Scales from three nodes to five."""
+    run.before_join = {node: run.fleet.metrics(node) for node in run.fleet.nodes}
+    run.fleet.start()
+    run.fleet.start()
+    run.fleet.wait_balanced()
+
+
+def free_memory(run):
+    def differences():
+        now = {node: run.fleet.metrics(node) for node in run.before_join}
+        return [f"{node.label}: {name} is {now[node][name]:,.0f}, and was {before[name]:,.0f}"
+                for node, before in run.before_join.items() for name in ("kvd_keys", "kvd_memory_used_bytes")
+                if now[node][name] > MOST_KEPT_AFTER_SCALE_OUT * before[name]]
+
+    run.expect("the old nodes free memory", checker.eventually(run.fleet, differences, run.patience))
+    for node, before in run.before_join.items():
+        used = run.fleet.metrics(node)["kvd_memory_used_bytes"]
+        run.note(f"{node.label} uses {mebibytes(used)}, before {mebibytes(before['kvd_memory_used_bytes'])}; "
+                 f"{mebibytes(node.resident_bytes())} resident")
+
+
+def scale_in(run):
+    for node in run.random.sample(run.fleet.nodes, 2):
+        run.note(f"stopping {node.label}")
+        run.fleet.stop(node)
+    run.fleet.wait_balanced()
+
+
+def kill(run):
+    """Kills the leader or the owner of the atomic map, and replaces it once the others have taken over."""
+    fleet = run.fleet
+    role, name = run.random.choice([
+        ("leader", fleet.json(fleet.nodes[0], "/")["leader"]),
+        ("owner of the atomic map", fleet.ring()[partition_of(run.atomic.name, b"", is_atomic=True)]["owner"])])
+    victim = fleet.named(name)
+    run.note(f"killing {victim.label}, the {role}")
+    fleet.kill(victim)
+    fleet.wait(lambda: all(each["state"] == "active" and each["owner"] != name for each in fleet.ring()), "a failover")
+    run.wait_for_writers()
+    fleet.start(victim.host)
+    fleet.wait_balanced()
+
+
+def rolling_restart(run):
+    """As an orchestrator does it: /readyz of the new process alone decides when the next node stops."""
+    for node in run.random.sample(run.fleet.nodes, len(run.fleet.nodes)):
+        began = time.monotonic()
+        run.fleet.stop(node)
+        stopped = time.monotonic()
+        run.fleet.wait_ready(run.fleet.start(node.host))
+        run.note(f"{node.label} left in {stopped - began:.1f} s; its successor was ready in "
+                 f"{time.monotonic() - stopped:.1f} s")
+    run.fleet.wait_balanced()
+
+
+def command(run, *arguments):
+    """Runs a command of kvd on the clients' host."""
+    log, peak = run.folder / f"{arguments[0]}.log", 0
+    with log.open("w") as output:
+        process = run.fleet.client_host.popen([run.fleet.binary, *arguments], stdin=subprocess.DEVNULL, stdout=output,
+                                              stderr=subprocess.STDOUT)
+    while process.poll() is None:
+        peak = max(peak, process_memory(process.pid))
+        run.fleet.pause(0.05)
+    text = log.read_text().strip()[-1000:]
+    assert process.returncode == 0, f"kvd {arguments[0]} exited with code {process.returncode}: {text}"
+    run.note(f"kvd {arguments[0]} (peak {mebibytes(peak)}): {text}")
+
+
+def expire(run):
+    """From here on the model has none of the short-lived keys."""
+    run.fleet.wait(lambda: time.time() > run.short_lived.last_expiry(), "the short-lived keys to expire")
+    run.short_lived.clear()
+
+
+def snapshot(run):
+    """The writers keep running, so the snapshot has a state between those before and after it."""
+    def progress():
+        with paused(run.actors):
+            return ({actor: actor.done for actor in run.actors if actor.is_writer}
+                    | {dataset: dataset.generations[:] for dataset in run.datasets})
+
+    expire(run)
+    before = progress()
+    command(run, "snapshot", run.snapshot, "--node", run.fleet.next_node().url)
+    run.snapshot_bounds = {each: (before[each], after) for each, after in progress().items()}
+    run.totals["snapshot bytes"] = run.snapshot.stat().st_size
+
+
+def check_datasets(run, bounds):
+    total = 0
+    for dataset in run.datasets:
+        differences, records = checker.check_copies(run.fleet, dataset, bounds.get(dataset))
+        differences += checker.check_lookups(run.fleet, dataset, run.seed, bounds.get(dataset))
+        total += records
+        run.expect(f"every copy of {dataset.name} ({records:,} records)", differences)
+    run.totals["records compared"] += total
+    run.expect("the nodes store nothing else", checker.eventually(
+        run.fleet, lambda: checker.check_key_count(run.fleet, total, run.retired), run.patience))
+    run.expect("no lost writes are reported", checker.check_nothing_lost(run.fleet))
+
+
+def check(run):
+    run.stop_actors()
+    check_datasets(run, {})
+
+
+def new_cluster(run):
+    for node in run.fleet.nodes:
+        run.fleet.kill(node)
+    run.fleet.found(4)
+    run.start_actors(background_actors(run, "-2"))
+
+
+def restore(run):
+    command(run, "restore", run.snapshot, "--to", run.fleet.next_node().url)
+
+
+def check_restored(run):
+    run.stop_actors()
+    check_datasets(run, run.snapshot_bounds)
+    writers = [actor for actor in run.retired if actor in run.snapshot_bounds]
+    run.expect("restored counters, accounts, keys and logs",
+               checker.check_actors(run.fleet, writers, run.snapshot_bounds))
+
+
+# (name, function, whether `Run.checkpoint` follows it)
+PHASES = [
+    ("start", start, False),
+    ("load", load, True),
+    ("rewrite", rewrite, False),
+    ("rewrite atomic", rewrite_atomic, True),
+    ("join 3 -> 5", join, False),
+    ("free memory", free_memory, True),
+    ("leave 5 -> 3", scale_in, True),
+    ("kill -9", kill, True),
+    ("rolling restart", rolling_restart, True),
+    ("snapshot", snapshot, False),
+    ("check", check, False),
+    ("new cluster of 4", new_cluster, False),
+    ("restore", restore, False),
+    ("check restored", check_restored, False),
+]
