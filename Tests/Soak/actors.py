@@ -38,7 +38,7 @@ class Actor(threading.Thread):
     `done` counts the steps. A writer's data follows from that number, so it is all that a checker needs to remember.
     """
 
-    interval = 0.025
+    interval = 0.05
     # Whether `paused` holds it back. Those that only react to others keep running.
     is_writer = True
     # Writes in one step.
@@ -107,7 +107,7 @@ def paused(actors):
 class KeyWriter(Actor):
     """Puts and deletes keys, some of which expire. It moves on to new keys, so a lost write isn't covered up later."""
 
-    interval = 0.01
+    interval = 0.015
 
     def __init__(self, fleet, name, seed):
         super().__init__(fleet, name)
@@ -161,14 +161,14 @@ class Incrementer(Actor):
 class JobSender(Incrementer):
     """Has the workers of its map increment the counters."""
 
-    interval = 0.05
+    interval = 0.1
     query = "send=add&timeout=3s"
 
 
 class Transferrer(Actor):
     """Moves amounts between accounts in atomic batches, which also count themselves."""
 
-    interval = 0.05
+    interval = 0.1
     ACCOUNTS = 16
 
     def _changes(self, step):
@@ -194,11 +194,12 @@ class Transferrer(Actor):
 class Appender(Actor):
     """Appends `batch` messages at a time to a log. Each must get the next position."""
 
-    interval = 0.05
+    interval = 0.1
 
     def __init__(self, fleet, name, batch=1):
         super().__init__(fleet, name)
         self.batch = batch
+        self.append_times = []
 
     def message(self, position):
         return f"{self.name} {position} {'.' * (position * 37 % 150)}|".encode()
@@ -208,6 +209,7 @@ class Appender(Actor):
         body = b"\n".join(self.message(first + offset) for offset in range(self.batch))
         result = self.once("POST", f"/v1/logs/{self.name}" + ("?split=lines" if self.batch > 1 else ""), body).json()
         assert result.get("first", result.get("position")) == first, f"message {first} of {self.name} got {result}"
+        self.append_times.append(time.monotonic())
 
     def differences(self, client, low, high):
         position = 1
@@ -231,7 +233,7 @@ class Appender(Actor):
 class Churner(Actor):
     """Rewrites and deletes keys all over a dataset, so that partitions change while they are copied."""
 
-    interval = 0.05
+    interval = 0.1
     # A prime: the walk visits every key before it repeats one.
     STRIDE = 2_147_483_647
 
@@ -239,7 +241,7 @@ class Churner(Actor):
         super().__init__(fleet, f"churn-{dataset.name}")
         self.client = BulkClient(fleet)
         self.dataset = dataset
-        self.batch = 1 + dataset.count // 100_000
+        self.batch = 1 + dataset.count // 50_000
 
     def step(self):
         numbers = range(self.done * self.batch, (self.done + 1) * self.batch)

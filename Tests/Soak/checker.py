@@ -10,13 +10,19 @@ from fleet import COPIES, PARTITIONS, Client, parallel
 
 # Differences that a scan keeps; it counts the rest.
 EXAMPLES = 20
+# The default of `limits.idempotencyWindow`.
+IDEMPOTENCY_SECONDS = 600
 
 
-def eventually(fleet, check, seconds):
-    """Repeats a check until it finds nothing or the time is over: copies and followers may lag behind the writers."""
-    deadline = time.monotonic() + seconds
-    while (differences := check()) and time.monotonic() < deadline:
+def eventually(fleet, check, seconds, note=None):
+    """Repeats a check until it finds nothing or the time is over: copies and followers may lag behind the writers.
+    `note` is told of a long lag."""
+    began, last = time.monotonic(), None
+    while (differences := check()) and time.monotonic() < began + seconds:
+        last = differences[0]
         fleet.pause(0.25)
+    if note and last and not differences and (lag := time.monotonic() - began) > 5:
+        note(f"took {lag:.0f} s to catch up: {last}")
     return differences
 
 
@@ -141,13 +147,17 @@ def check_digests(fleet):
     return compare_digests(fleet.ring(), {name: view["data"] for name, view in views.items()})
 
 
-def check_key_count(fleet, records, actors):
+def check_key_count(fleet, records, actors, append_times=()):
     """The nodes store the `records` of the datasets and the keys of the actors, and nothing else: no keys of other
-    maps, no expired keys, and none of partitions that they gave up."""
+    maps, no expired keys, and none of partitions that they gave up. The result of an idempotent append to a log counts
+    as a key until it expires."""
     with Client(fleet) as client:
-        expected = records + min(COPIES, len(fleet.nodes)) * sum(actor.stored_keys(client) for actor in actors)
+        keys = sum(actor.stored_keys(client) for actor in actors)
+    ages = [time.monotonic() - moment for moment in append_times]
+    least, most = (records + min(COPIES, len(fleet.nodes)) * (keys + sum(age < limit for age in ages))
+                   for limit in (IDEMPOTENCY_SECONDS - 60, IDEMPOTENCY_SECONDS + 60))
     counts = {node.label: int(fleet.metrics(node)["kvd_keys"]) for node in fleet.nodes}
-    return [] if sum(counts.values()) == expected else [f"kvd_keys is {counts}, expected {expected} in all"]
+    return [] if least <= sum(counts.values()) <= most else [f"kvd_keys is {counts}, not {least} to {most} in all"]
 
 
 def check_nothing_lost(fleet):

@@ -175,7 +175,8 @@ def snapshot(run):
     run.totals["snapshot bytes"] = run.snapshot.stat().st_size
 
 
-def check_datasets(run, bounds):
+def check_everything(run, bounds):
+    appends = [moment for actor in run.stop_actors() if isinstance(actor, Appender) for moment in actor.append_times]
     total = 0
     for dataset in run.datasets:
         differences, records = checker.check_copies(run.fleet, dataset, bounds.get(dataset))
@@ -184,13 +185,12 @@ def check_datasets(run, bounds):
         run.expect(f"every copy of {dataset.name} ({records:,} records)", differences)
     run.totals["records compared"] += total
     run.expect("the nodes store nothing else", checker.eventually(
-        run.fleet, lambda: checker.check_key_count(run.fleet, total, run.retired), run.patience))
+        run.fleet, lambda: checker.check_key_count(run.fleet, total, run.retired, appends), run.patience))
     run.expect("no lost writes are reported", checker.check_nothing_lost(run.fleet))
 
 
 def check(run):
-    run.stop_actors()
-    check_datasets(run, {})
+    check_everything(run, {})
 
 
 def new_cluster(run):
@@ -205,8 +205,7 @@ def restore(run):
 
 
 def check_restored(run):
-    run.stop_actors()
-    check_datasets(run, run.snapshot_bounds)
+    check_everything(run, run.snapshot_bounds)
     writers = [actor for actor in run.retired if actor in run.snapshot_bounds]
     run.expect("restored counters, accounts, keys and logs",
                checker.check_actors(run.fleet, writers, run.snapshot_bounds))

@@ -70,9 +70,11 @@ class Run:
             actor.start()
 
     def stop_actors(self):
-        """Stops all actors after a last checkpoint."""
+        """Stops all actors after a last checkpoint, and returns them."""
         self.checkpoint(is_last=True)
-        self.retired, self.actors = self.retired + self.actors, []
+        stopped, self.actors = self.actors, []
+        self.retired += stopped
+        return stopped
 
     def wait_for_writers(self):
         """Waits until every writer has begun and finished another step."""
@@ -87,7 +89,7 @@ class Run:
                 ("counters, accounts, keys, logs and mirrors", lambda: checker.check_actors(self.fleet, self.actors)),
                 ("digests of all copies", lambda: checker.check_digests(self.fleet)),
             ]:
-                self.expect(what, checker.eventually(self.fleet, check, self.patience))
+                self.expect(what, checker.eventually(self.fleet, check, self.patience, self.note))
             for actor in self.actors:
                 actor.is_stopped = is_last
 
