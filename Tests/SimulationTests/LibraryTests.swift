@@ -41,15 +41,12 @@ import Testing
 
     @Test("a planted bug of the library breaks a promise", arguments: plants.indices)
     func planted(_ place: Int) {
-      var others: [Violation] = []
-      for seed in 1...60 as ClosedRange<UInt64> {
+      let (mutation, catchers) = Self.plants[place]
+      expectCaught("\(mutation)", by: catchers, seeds: 1..<61) { seed in
         var options = options(seed)
-        options.clientMutation = Self.plants[place].mutation
-        guard let violation = World.run(options).violation else { continue }
-        if Self.plants[place].catchers.contains(violation.invariant) { return }
-        others.append(violation)
+        options.clientMutation = mutation
+        return options
       }
-      #expect(Bool(false), "\(Self.plants[place].mutation) isn't caught; caught by others: \(others)")
     }
   #endif
 }

@@ -15,20 +15,15 @@
       var testDescription: String { "\(mutation)" }
     }
 
-    /// Runs seeds, from that of the options on, until one is caught by one of these invariants. Chance decides when a
-    /// bug shows and what it breaks first, and any change of timing draws other cards: so no single seed is held to it.
+    /// Expects a bug to be caught under these options, with their seed or one of the next.
     private static func search(
-      _ options: SimulationOptions, attempts: UInt64, for catchers: Set<Violation.Invariant>
-    ) -> (caught: Bool, others: [Violation]) {
-      var others: [Violation] = []
-      for attempt in 0..<attempts {
+      _ bug: String, _ options: SimulationOptions, attempts: UInt64, for catchers: Set<Violation.Invariant>
+    ) {
+      expectCaught(bug, by: catchers, seeds: options.seed..<options.seed + attempts) { seed in
         var options = options
-        options.seed += attempt
-        guard let violation = World.run(options).violation else { continue }
-        if catchers.contains(violation.invariant) { return (true, others) }
-        others.append(violation)
+        options.seed = seed
+        return options
       }
-      return (false, others)
     }
 
     private static func options(_ seed: UInt64, _ change: (inout SimulationOptions) -> Void) -> SimulationOptions {
@@ -235,8 +230,7 @@
     func starred(_ rule: Rule) {
       var options = rule.options
       options.replicationMutation = rule.mutation
-      let result = Self.search(options, attempts: rule.attempts, for: rule.catchers)
-      #expect(result.caught, "not caught; caught by others: \(result.others)")
+      Self.search(rule.testDescription, options, attempts: rule.attempts, for: rule.catchers)
     }
 
     @Test("every invariant has a planted bug that it may be the first to catch")
@@ -251,8 +245,7 @@
     func caught(_ plant: Plant) {
       var options = plant.options
       options.settings.mutation = plant.mutation
-      let result = Self.search(options, attempts: plant.attempts, for: plant.catchers)
-      #expect(result.caught, "not caught; caught by others: \(result.others)")
+      Self.search(plant.testDescription, options, attempts: plant.attempts, for: plant.catchers)
     }
   }
 #endif
