@@ -174,10 +174,12 @@ import Testing
     #expect(turns <= 3, "it spins though nothing happens")
   }
 
-  @Test("by an IPv6 socket are IPv4's, too, and never show mapped addresses", arguments: backends)
+  @Test(
+    "by an IPv6 socket are IPv4's, too, and never show mapped addresses",
+    .enabled(if: access("/proc/net/if_inet6", F_OK) == 0, "this machine has no IPv6"), arguments: backends)
   func dualStack(_ backend: Backend) throws {
     let post = try Post(backend)
-    guard let server = try? post.add("[::]:0", tag: 6) else { return }  // a machine without IPv6
+    let server = try post.add("[::]:0", tag: 6)
     let client = try post.add(tag: 4)
     let there = SocketAddress(v4: 0x7F00_0001 as UInt32, port: server.address.port)
     #expect(post.send(client.id, to: there, [1, 2]) == 0)
