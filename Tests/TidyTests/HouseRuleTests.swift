@@ -46,6 +46,14 @@ import Testing
   @Test("no test sleeps")
   func noSleeps() throws { expectNone(try repository.findings(sleepFindings)) }
 
+  @Test("every file of tests has tests")
+  func noEmptyTests() throws {
+    expectNone(try repository.findings(emptyTestFindings))
+    for path in ["Tests/WireTests/SmokeTests.swift", "Tests/EndToEndTests/test_a.py"] {
+      #expect(emptyTestFindings(path, "import Testing\n").count == 1)
+    }
+  }
+
   @Test("every public and package declaration has a doc comment")
   func documentation() throws { expectNone(try repository.findings(documentationFindings)) }
 

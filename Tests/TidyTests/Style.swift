@@ -71,3 +71,11 @@ func sleepFindings(_ path: String, _ text: String) -> [Finding] {
   }
   return findings
 }
+
+/// A file that is named like a file of tests, and has none.
+func emptyTestFindings(_ path: String, _ text: String) -> [Finding] {
+  guard path.hasPrefix("Tests/") else { return [] }
+  let isSwift = path.hasSuffix("Tests.swift")
+  guard isSwift || (path.contains("/test_") && has(path, ["py"])) else { return [] }
+  return text.contains(isSwift ? "@Test" : "def test_") ? [] : [Finding(path, "the file has no tests")]
+}
