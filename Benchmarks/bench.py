@@ -3,7 +3,7 @@
 
 The server runs on core 0 and the load, `kvd bench`, on core 1; servers take turns, round after round. What counts are
 ratios of requests per second of the server's processor, medians over the rounds. `make bench` measures every case and
-writes Benchmarks/RESULTS.md; `make bench CASE=get-p1,idle` measures these alone and prints them.
+writes .build/benchmarks.md; `make bench CASE=get-p1,idle` measures these alone and prints them.
 """
 
 import argparse
@@ -52,7 +52,7 @@ OPTIONS = {"full": Options(3, 3.0, "full"), "quick": Options(3, 1.0, "quick"), "
 
 
 def document(results, options, seconds):
-    """RESULTS.md."""
+    """The report of a whole run, in Markdown."""
     bars = [bar for _, result in results for bar in result.bars]
     counts = {met: sum(bar.met is met for bar in bars) for met in (True, False, None)}
     size = {"full": "", "quick": " (QUICK=1: short runs, more noise)", "smoke": " (smoke test: figures say nothing)"}
@@ -60,7 +60,7 @@ def document(results, options, seconds):
         "# Results\n\nWritten by `make bench`" + size[options.size]
         + f" in {seconds / 60:.0f} minutes; run it again on "
         "a quiet machine to measure it, or one case alone with `make bench CASE=" + results[0][0].name + "`. "
-        "[README.md](README.md) says what is measured and how.",
+        "Benchmarks/README.md says what is measured and how.",
         table(["", ""], [[name, value] for name, value in machine.description()]),
         f"Server on core {machine.SERVER_CORE}, load on core {machine.LOAD_CORE}, {options.rounds} rounds in turns of "
         f"{options.seconds:g} s, medians; ratios are those of neighbours in time. 50 connections and values of 100 "
@@ -85,7 +85,7 @@ def main():
                         ", ".join(case.name for case in CASES))
     parser.add_argument("--quick", action="store_const", dest="size", const="quick", default="full")
     parser.add_argument("--smoke", action="store_const", dest="size", const="smoke")
-    parser.add_argument("--output", help="where to write the results (default: RESULTS.md, for a run of all cases)")
+    parser.add_argument("--output", help="where to write the results (for all cases: .build/benchmarks.md)")
     arguments = parser.parse_args()
     options = OPTIONS[arguments.size]
     names = [name for name in arguments.case.split(",") if name]
@@ -113,7 +113,8 @@ def main():
         text = document(results, options, time.monotonic() - began)
         if failed:
             text += f"\nThese cases failed and are missing: {', '.join(failed)}.\n"
-        path = Path(arguments.output or HERE / "RESULTS.md")
+        path = Path(arguments.output or HERE.parent / ".build/benchmarks.md")
+        path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
         print(f"wrote {os.path.relpath(path)}")
     if not names and results:
