@@ -19,19 +19,21 @@ QUICK ?=
 # Where `make install` puts kvd, and the folder that stands for / while a package is made.
 PREFIX ?= /usr/local
 DESTDIR ?=
+# Where `make release` puts its files.
+DIST ?= .build/dist
 
 RELEASE := -c release --static-swift-stdlib
 OPTIMIZED := .build-optimized/release/kvd
 PYTEST := cd Tests && ../.build/venv/bin/python -m pytest
 export SWIFT FUZZ_SECONDS
 
-.PHONY: help build install deb optimized run test unit lint documentation format sanitize fuzz e2e conformance contract simulate \
-  histories joins acceptance null bench micro clean
+.PHONY: help build install deb optimized release publish-image publish run test test-all test-rest unit lint \
+  documentation format sanitize fuzz e2e conformance contract simulate soak histories joins acceptance null bench micro clean
 .DEFAULT_GOAL := help
 
 help: ## show this list
-	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):[^#]*## (.*)/\1\t\2/' | \
-	  while IFS=$$'\t' read -r name text; do printf '  make %-12s %s\n' "$$name" "$$text"; done
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/\1\t\2/' | \
+	  while IFS=$$'\t' read -r name text; do printf '  make %-13s %s\n' "$$name" "$$text"; done
 
 build: ## build the release binary, .build/release/kvd
 	@.ci/install build
@@ -47,6 +49,16 @@ deb: $(if $(KVD_BINARY),,build) ## make Debian packages in .build/deb: kvd, and 
 	@.ci/install deb
 	@.ci/deb
 
+release: $(if $(KVD_BINARY),,build) ## make the tarball, Debian packages, Helm chart, OpenAPI document and checksums in .build/dist
+	@.ci/install deb
+	@.ci/release "$(DIST)"
+
+publish-image: ## build the image for this architecture and push it: TAG=v0.3.0 REGISTRY=HOST/PATH
+	@.ci/publish image
+
+publish: ## publish the images of both architectures, the chart and .build/dist: TAG=v0.3.0 REGISTRY=HOST/PATH
+	@.ci/publish release
+
 # Made anew only when something changed that it is made of: it takes a while.
 optimized: $(OPTIMIZED) ## build .build-optimized/release/kvd with the compiler's profile of a load: a tenth faster; five minutes
 
@@ -57,19 +69,25 @@ $(OPTIMIZED): Package.swift $(shell find Sources Benchmarks/Micro Benchmarks/Rep
 run: build ## build, start one node on port 3000 and print three commands to try
 	@.ci/start $(ARGS)
 
-test: ## lint, unit tests, release build, end-to-end, conformance and contract tests, short fuzzing (30 to 45 minutes)
+test: ## lint, Swift tests, and end-to-end, conformance and contract tests of the checked build
 	@.ci/install test
-	@.ci/test
+	@.ci/test quick
+
+test-all: ## make test, and then make test-rest
+	@.ci/install test-all
+	@.ci/test all
+
+test-rest: ## what make test leaves out: the release build, time bounds, packages, containers, simulations, fuzzing
+	@.ci/install test-all
+	@.ci/test rest
 
 unit: ## the Swift tests alone
 	@.ci/install build
 	@OPTIMIZED_TESTS=1 $(SWIFT) test --disable-xctest
 
-lint: ## check the formatting of Swift, and Python and shell scripts for mistakes
+lint: ## check the formatting of Swift, and Python, shell scripts and JavaScript for mistakes
 	@.ci/install test
-	@$(SWIFT) format lint --strict --parallel --recursive Package.swift Sources Tests Examples Benchmarks
-	@.build/venv/bin/ruff check
-	@.build/venv/bin/shellcheck .ci/* docker/licences packaging/debian/kvd.postinst
+	@for check in swift python types shell javascript; do .ci/lint $$check || exit; done
 
 documentation: ## the tutorial and reference of the client library, on http://localhost:8000/tutorials/tutorials until Ctrl-C
 	@.ci/install build
@@ -92,7 +110,7 @@ fuzz: ## libFuzzer on every decoder, FUZZ_SECONDS each
 	@.ci/fuzz
 
 e2e: build ## the end-to-end tests against the release binary; one of them: make e2e ARGS="-k listing"
-	@.ci/install test
+	@.ci/install test-all
 	@$(PYTEST) EndToEndTests $(ARGS)
 
 conformance: build ## the HTTP/1.1 conformance tests against the release binary
@@ -108,8 +126,13 @@ simulate: ## clusters under simulated faults: fresh seeds until Ctrl-C; ARGS="7"
 	@$(SWIFT) build -c release --product simulate
 	@.build/release/simulate $(ARGS)
 
+soak: build ## a long run of a real cluster under load and faults; options go into ARGS
+	@.ci/install test
+	@.ci/soak $(ARGS)
+
 histories: build ## histories of real clusters under faults, SECONDS=60 each, recorded and checked; SEED=7 repeats one
 	@.ci/install test
+	@$(SWIFT) build $(RELEASE) --product simulate
 	@cd Tests && KVD_HISTORY_SECONDS=$(SECONDS) KVD_HISTORY_SEED=$(SEED) ../.build/venv/bin/python -m pytest \
 	  EndToEndTests/test_histories.py -k long -s $(ARGS)
 
@@ -118,8 +141,8 @@ joins: build ## a node joins one that holds MIB=5120, or takes a snapshot: its m
 	@cd Tests && KVD_JOIN_MIB=$(MIB) ../.build/venv/bin/python -m pytest EndToEndTests/test_joins.py \
 	  -k costs -s $(ARGS)
 
-acceptance: build ## nodes of the last release are replaced one by one under load; builds that release once, some minutes
-	@.ci/install test
+acceptance: build ## nodes of each release are replaced one by one under load; builds the releases once, some minutes each
+	@.ci/install test-all
 	@released=$$(.ci/released) && cd Tests && KVD_RELEASED=$$released ../.build/venv/bin/python -m pytest AcceptanceTests -s $(ARGS)
 
 null: ## build the C servers that benchmarks are compared with

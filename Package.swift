@@ -8,7 +8,8 @@ let settings: [SwiftSetting] = [
 ]
 
 /// What the Swift tests run is optimised, with all its checks: ten times as fast, and simulated clusters are most of
-/// them. Not for packages that depend on this one, which may not have such flags.
+/// them. `make test` also runs the end-to-end tests against this checked build. Not for packages that depend on this
+/// one, which may not have such flags.
 let isTested = Context.environment["OPTIMIZED_TESTS"] != nil
 let tested: [SwiftSetting] =
   !isTested

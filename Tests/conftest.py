@@ -1,15 +1,55 @@
 """Fixtures for all tests of the real binary: a node for each backend, and a way to start more."""
 
 import itertools
+import os
+import re
 
 import pytest
 
+import timing
 from cluster import Cluster
 from namespaces import Network, require_network
 from node import BACKENDS, BINARY, Node, io_uring_refusal
 from programs import build
 
 REFUSAL = io_uring_refusal()
+
+
+def pytest_addoption(parser):
+    parser.addoption("--suite", choices=["quick", "rest"],
+                     help="the tests of `make test`, or those that `make test-all` adds; by default all")
+
+
+def pytest_configure(config):
+    timing.is_enforced = config.getoption("suite") != "quick"
+
+
+def is_extended(item):
+    return item.path.parent.name == "ReleaseTests" or any(map(item.get_closest_marker, ("extended", "alone")))
+
+
+def optional_backend(item):
+    """The backend of a test for which one backend is enough; None for all other tests."""
+    parameters = re.findall(r"\w+", str([mark.args[:1] for mark in item.iter_markers("parametrize")]))
+    if "io" in parameters or item.get_closest_marker("both_backends") or not hasattr(item, "callspec"):
+        return None
+    return item.callspec.params.get("io")
+
+
+def is_quick(item):
+    return not is_extended(item) and optional_backend(item) in (None, "epoll" if REFUSAL else "io_uring")
+
+
+def is_in_rest(item):
+    """The quick suite runs the checked build. The rest runs every test on the release build, with the other backend
+    where one is enough."""
+    return not (is_quick(item) and optional_backend(item) == "io_uring")
+
+
+def pytest_collection_modifyitems(config, items):
+    if is_selected := {"quick": is_quick, "rest": is_in_rest}.get(config.getoption("suite")):
+        config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
+        items[:] = filter(is_selected, items)
 
 
 def pytest_report_header():
@@ -59,6 +99,13 @@ def start(io):
 def programs():
     """The folder of programs that use the client library."""
     return build()
+
+
+@pytest.fixture(params=os.environ.get("KVD_RELEASED", "").split() or [None])
+def released(request):
+    """The binary of each release."""
+    assert request.param, "KVD_RELEASED names no binary: run `make acceptance`"
+    return request.param
 
 
 @pytest.fixture(scope="module")

@@ -1,23 +1,19 @@
-"""Nodes with tokens next to released nodes, which know nothing of them."""
-
-import os
-from pathlib import Path
+"""Nodes with tokens next to released nodes, which have none."""
 
 import pytest
 
 from replaced import Replaced
 
-RELEASED = Path(os.environ.get("KVD_RELEASED", "KVD_RELEASED (see .ci/released)"))
 TOKEN = "a-token-for-all-maps-0123456789"
 
 
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("keys", [["none"], ["old"]])
-def test_nodes_with_tokens_replace_released_ones(io, tmp_path, keys):
+def test_nodes_with_tokens_replace_released_ones(io, tmp_path, keys, released):
     tokens = tmp_path / "tokens"
     tokens.write_text(f"admin {TOKEN}\n")
     with Replaced(io, tmp_path) as nodes:
-        nodes.found(3, *(key for key in keys if key != "none"), binary=RELEASED)
+        nodes.found(3, *(key for key in keys if key != "none"), binary=released)
         # Released nodes ignore the field.
         nodes.fields = {"Authorization": f"Bearer {TOKEN}"}
         words = nodes.keys(*keys, *(["new"] if keys == ["none"] else []))

@@ -1,6 +1,6 @@
 """Clusters in Kubernetes are scaled and updated again and again under load, while proxies take long to hear of it.
 
-The short version is in EndToEndTests/test_kubernetes.py.
+The short version is in ReleaseTests/test_kubernetes.py.
 """
 
 import pytest

@@ -1,9 +1,8 @@
 """A cluster of released nodes is upgraded one node after the other while clients go on, as docs/upgrades.md tells."""
 
-import os
 import signal
+import subprocess
 import time
-from pathlib import Path
 
 import pytest
 
@@ -13,19 +12,27 @@ from node import BINARY, lasts, until
 from programs import Counter
 
 HOSTS = 4
-RELEASED = Path(os.environ.get("KVD_RELEASED", "KVD_RELEASED (see .ci/released)"))
+# The feature level of each release, and of this version.
+LEVELS = {"0.1.0": 0, "0.2.0": 1}
+LEVEL = 1
 KEYS = 2000
 CLIENTS = 8
+
+
+def version(binary):
+    return subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout.strip()
 
 
 class Upgrade:
     """Three nodes under load, of which each may be of either version."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, released):
         self.cluster = cluster
         self.hosts = cluster.network.hosts[:3]
-        cluster.start(self.hosts, binary=RELEASED)
+        cluster.start(self.hosts, binary=released)
         self.until_whole()
+        self.level = LEVELS[version(released)]
+        until(lambda: self.view().get("level", 0) == self.level, "the level of the release", 40)
         self.cluster_id = self.view()["cluster"]["id"]
         self.preload()
         self.crashes = 0
@@ -91,12 +98,12 @@ class Upgrade:
 
 
 @pytest.fixture
-def upgrade(cluster):
-    return Upgrade(cluster)
+def upgrade(cluster, released):
+    return Upgrade(cluster, released)
 
 
 def refuses_what_old_nodes_lack(node):
-    """What released nodes couldn't follow needs all nodes, and a client is told so."""
+    """What nodes of 0.1.0 couldn't follow needs all nodes, and a client is told so."""
     old = {"Prefer": "return=representation"}
     requests = (
         ("POST", "/messages", b'{"data":1}'), ("GET", "/v1/logs/a"), ("GET", "/v1/watch"), ("GET", "/k?wait=1s"),
@@ -116,12 +123,11 @@ def refuses_what_old_nodes_lack(node):
 def test_released_nodes_are_replaced_one_by_one(upgrade, programs):
     program = Counter(upgrade.cluster.network.hosts[3], programs, *(host.address for host in upgrade.hosts))
     for host in upgrade.hosts:
-        assert upgrade.view().get("level", 0) == 0
-        assert host == upgrade.hosts[0] or refuses_what_old_nodes_lack(upgrade.nodes[0])
+        assert upgrade.view().get("level", 0) == upgrade.level
+        assert host == upgrade.hosts[0] or upgrade.level > 0 or refuses_what_old_nodes_lack(upgrade.nodes[0])
         upgrade.replace(host, BINARY)
-    until(lambda: {upgrade.cluster.view(node)["level"] for node in upgrade.nodes} == {1}, "the cluster's new level", 40)
-    versions = until(lambda: {member["version"] for member in upgrade.view()["members"]} - {None}, "versions")
-    assert len(versions) == 1
+    until(lambda: {upgrade.cluster.view(node)["level"] for node in upgrade.nodes} == {LEVEL}, "the new level", 40)
+    until(lambda: {member["version"] for member in upgrade.view()["members"]} == {version(BINARY)}, "the new version")
     until(lambda: upgrade.nodes[0].call("POST", "/messages", b'{"data":1}').status == 201, "logs work")
     lasts(1)
     assert program.end(upgrade.nodes[0]) < 8000
@@ -129,15 +135,15 @@ def test_released_nodes_are_replaced_one_by_one(upgrade, programs):
 
 
 @pytest.mark.timeout(600)
-def test_old_and_new_nodes_come_and_go_beside_each_other(upgrade):
+def test_old_and_new_nodes_come_and_go_beside_each_other(upgrade, released):
     """An upgrade that is interrupted, partly taken back, and met by a crash of either version."""
     first, second, third = upgrade.hosts
     upgrade.replace(first, BINARY)
-    upgrade.replace(second, RELEASED)
-    upgrade.replace(first, RELEASED)
+    upgrade.replace(second, released)
+    upgrade.replace(first, released)
     upgrade.replace(third, BINARY)
     upgrade.replace(second, BINARY)
     upgrade.replace(second, BINARY, signal.SIGKILL)
-    upgrade.replace(first, RELEASED, signal.SIGKILL)
-    assert upgrade.cluster.view(upgrade.nodes[2])["level"] == 0
+    upgrade.replace(first, released, signal.SIGKILL)
+    assert upgrade.cluster.view(upgrade.nodes[2])["level"] == upgrade.level
     upgrade.finish()

@@ -5,6 +5,8 @@ import pytest
 from cases import CLOSE, CRLF, REFUSED, TAKEN, head, post
 from http1 import Closed, request
 
+pytestmark = pytest.mark.both_backends
+
 SMUGGLED = b"PUT /smuggled HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nbad"
 
 

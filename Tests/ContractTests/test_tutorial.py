@@ -48,6 +48,7 @@ def run_commands(name, node):
     assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.extended
 def test_what_the_reader_does_step_by_step(compiled):
     assert compiled("cinema-1").communicate(timeout=30)[0] == "Connected\n"
     assert compiled("cinema-2").communicate(timeout=30)[0] == "Metropolis 2\n"

@@ -1,12 +1,13 @@
 """Who may do what: tokens for HTTP and the binary protocol, and pages of other origins."""
 
 import json
+import subprocess
 
 import pytest
 
 import frames
 from frames import DELETE, LIST
-from node import Node, run_kvd, until
+from node import BINARY, Node, run_kvd, until
 
 KEY = "a key that all nodes of this cluster share"
 READER, WRITER, ADMIN = "reader-token-0123456789", "writer-token-0123456789", "admin-token-0123456789+/="
@@ -436,12 +437,21 @@ class TestCommands:
         refused = run_kvd("get", "command", environment={"KVD_HTTP": address, "KVD_TOKEN": "a\r\nb"})
         assert refused.returncode == 1 and "letters" in refused.stderr
 
-    def test_health_needs_none(self, start, files):
-        node = start(*files.arguments)
-        assert run_kvd("health", environment={"KVD_HTTP": node.url}).returncode in (0, 1)
+    def test_health_needs_none(self, files):
+        # In namespaces of its own: the command asks the first node among all processes that it sees.
+        alone = ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--mount-proc"]
+        if subprocess.run([*alone, "true"], capture_output=True).returncode:
+            pytest.skip("no namespaces of processes and networks can be made here")
+        script = """
+          ip link set lo up
+          "$0" "$@" --memory 64MiB --cores 1 &
+          for _ in {1..200}; do "$0" health && exit; sleep 0.05; done
+          exit 1"""
+        done = subprocess.run([*alone, "bash", "-c", script, BINARY, *files.arguments], capture_output=True, timeout=60)
+        assert done.returncode == 0, done
 
 
 def test_secrets_are_shown_nowhere(guarded):
     for target in ("/", "/health", "/readyz?verbose", "/metrics", "/v1/cluster", "/v1/cluster?data", "/v1/ring"):
-        text = guarded.call("GET", target, None, bearer(ADMIN)).body.decode()
-        assert not [secret for secret in SECRETS if secret in text], target
+        answer = guarded.call("GET", target, None, bearer(ADMIN))
+        assert answer.status == 200 and not [secret for secret in SECRETS if secret.encode() in answer.body], target

@@ -2,7 +2,9 @@
 
 import contextlib
 import json
+import os
 import re
+import signal
 import struct
 import subprocess
 import sys
@@ -11,7 +13,7 @@ from collections import Counter
 
 import frames
 import pytest
-from node import BACKENDS, ROOT, free_port, run_kvd
+from node import BACKENDS, BINARY, ROOT, free_port, run_kvd
 from scripted import Scripted, http_answer
 
 
@@ -33,8 +35,7 @@ class TestAgainstANode:
         for number in (0, 1, 4999):
             assert len(node.call("GET", f"/key-{number:012}").body) == 33
         assert node.call("GET", f"/key-{5000:012}").status == 404
-        entries = re.search(r"^kvd_\w*entries\S* (\d+)", node.call("GET", "/metrics").body.decode(), re.M)
-        assert entries is None or int(entries[1]) == 5000
+        assert "\nkvd_keys 5000\n" in node.call("GET", "/metrics").body.decode()
 
     @pytest.mark.parametrize("pipeline", [1, 16])
     @pytest.mark.parametrize("workload", ["get", "put", "mixed"])
@@ -411,6 +412,7 @@ class TestBinary:
         assert run.returncode == 1 and len(run.stderr.splitlines()) == 1
 
 
+@pytest.mark.extended
 class TestServers:
     def test_it_starts_servers_and_counts_tacks_yacks_and_sacks(self):
         run = run_kvd("bench", "-m", "10,100", "-r", "1000,20000", "-l", "1,2", "-c", "1", seconds=60)
@@ -430,20 +432,19 @@ class TestServers:
         assert report["sacks"]["failed"] == 0 and report["sacks"]["recordsPerSecond"] > 0 and report["stable"] > 0
 
     def test_no_server_outlives_it(self):
-        def servers():
-            run = subprocess.run(["ps", "-eo", "ppid,args"], capture_output=True, text=True)
-            return [line for line in run.stdout.splitlines() if line.split()[:3] == ["1", "kvd", "serve"]]
-
-        before = servers()
-        run_kvd("bench", "-r", "1000", "-c", "2")
-        assert servers() == before
+        with subprocess.Popen([BINARY, "bench", "-r", "1000", "-c", "2"], stdout=subprocess.DEVNULL,
+                              start_new_session=True) as run:
+            assert run.wait(60) == 0
+        # Its servers were in its process group, which must be empty now.
+        with pytest.raises(ProcessLookupError):
+            os.killpg(run.pid, signal.SIGKILL)
 
 
 @pytest.mark.alone
 def test_the_benchmarks_run(tmp_path):
     """A moment of everything that `make bench` measures, but for the peers that a machine may lack."""
     subprocess.run(["make", "-s", "-C", str(ROOT / "Benchmarks/null")], check=True, capture_output=True, timeout=120)
-    results = tmp_path / "RESULTS.md"
+    results = tmp_path / "results.md"
     run = subprocess.run([sys.executable, str(ROOT / "Benchmarks/bench.py"), "--smoke", "--output", str(results)],
                          capture_output=True, text=True, timeout=120)
     assert run.returncode == 0, run.stdout + run.stderr

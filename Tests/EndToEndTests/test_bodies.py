@@ -12,6 +12,9 @@ import pytest
 
 from http1 import Closed, request
 from node import until
+from timing import within
+
+pytestmark = pytest.mark.both_backends
 
 MIB = 1 << 20
 
@@ -52,7 +55,7 @@ class Bystander:
         if kind is None:
             assert self.failure is None, repr(self.failure)
             # Generous, as other work may share the machine: the point is that nothing waits for the slow ones.
-            assert self.worst < self.longest, f"a bystander waited {self.worst:.3f} s"
+            assert within(self.worst, self.longest), f"a bystander waited {self.worst:.3f} s"
 
 
 @pytest.mark.parametrize("count", [0, 1, 100, 4095, 4096, 65_535, 65_536, 65_537, MIB, MIB + 1, 8 * MIB, 64 * MIB])

@@ -64,7 +64,7 @@ def test_nobody_reads_what_is_older_than_an_acknowledged_write(cluster):
             while not stop.is_set():
                 least = acknowledged[0]
                 answer = connection.call("GET", path)
-                reads[0] += 1
+                reads[0] += answer.status == 200
                 if answer.status == 200 and int(answer.body) < least:
                     stale.append((least, int(answer.body)))
 

@@ -2,6 +2,7 @@
 
 from names import NameServer
 from programs import Counter
+from timing import within
 
 HOSTS = 7
 
@@ -28,7 +29,7 @@ def test_a_program_outlives_all_nodes_that_it_was_started_with(network, cluster,
         node.process.terminate()
         node.process.wait(30)
         program.goes_on(new[0])
-    assert program.end(new[0]) < 8000
+    assert within(program.end(new[0]), 8000)
 
 
 def test_owners_that_cannot_be_reached_are_asked_through_others(network, cluster, programs):
@@ -39,7 +40,7 @@ def test_owners_that_cannot_be_reached_are_asked_through_others(network, cluster
         network.cut(network.hosts[-1], node.host, only="tcp")
     program = Counter(network.hosts[-1], programs, nodes[0].host.address)
     program.goes_on(nodes[0])
-    assert program.end(nodes[0]) < 1000
+    assert within(program.end(nodes[0]), 1000)
 
 
 def test_a_name_may_take_long_to_look_up(network, cluster, programs):

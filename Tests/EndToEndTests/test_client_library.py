@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from node import ROOT, Node, own_cluster, until
+from timing import within
 
 
 def address(node):
@@ -87,7 +88,7 @@ def test_a_node_is_killed_and_every_increment_counts_once(programs, nodes, victi
     found = re.search(r"(\d+) visits, the slowest took ([0-9.]+)", out)
     assert program.returncode == 0 and found and int(found[1]) == count, out
     # A failover takes one to two seconds; another connection next to nothing.
-    assert float(found[2]) < 8, out
+    assert within(float(found[2]), 8), out
 
 
 def test_a_node_is_killed_and_readers_of_changes_and_messages_miss_nothing(programs, nodes):

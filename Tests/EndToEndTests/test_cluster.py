@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from node import Node, until
+from timing import within
 
 HOSTS = 5
 
@@ -114,6 +115,7 @@ class TestForming:
         assert node.call("GET", "/early").body == b"bird"
 
 
+@pytest.mark.both_backends
 class TestFailover:
     def test_a_killed_goose_is_replaced(self, cluster, five, record_property):
         times = []
@@ -127,7 +129,7 @@ class TestFailover:
         record_property("seconds_to_fail_over", times)
         print(f"{cluster.io}: a new goose after {', '.join(f'{seconds:.2f}' for seconds in times)} s")
         # The aim is 2 s; the bound leaves room for a machine that does other things as well.
-        assert statistics.mean(times) < 5
+        assert within(statistics.mean(times), 5)
 
     def test_a_goose_told_to_stop_hands_over_first(self, cluster, five):
         goose = cluster.goose()

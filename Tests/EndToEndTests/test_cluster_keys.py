@@ -7,6 +7,7 @@ from replaced import Replaced
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.extended
 def test_are_introduced_and_replaced_while_it_serves(io, tmp_path):
     with Replaced(io, tmp_path) as nodes:
         nodes.found(3, "none")

@@ -139,7 +139,7 @@ class TestBatches:
     def test_what_is_no_batch_is_refused(self, node, body):
         answer = node.call("POST", "/v1/batch", body, JSON)
         if answer.status == 200:
-            assert all(result["status"] in (400, 422) for result in answer.json()), answer.body
+            assert [result["status"] for result in answer.json()] in ([400], [422]), answer.body
         else:
             answer.problem(400, 422)
 

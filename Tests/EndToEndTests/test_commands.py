@@ -33,6 +33,7 @@ class TestLikeCat:
         assert run("set", node.url + key, input=b"from a pipe").returncode == 0
         assert node.call("GET", key).body == b"from a pipe"
 
+    @pytest.mark.extended
     def test_set_stores_all_of_it(self, node, key):
         data = bytes(range(256)) * (1 << 18)
         assert run("set", node.url + key, input=data).returncode == 0
@@ -219,17 +220,3 @@ def test_a_preloaded_library_that_sets_a_variable_costs_no_option(tmp_path):
     finally:
         node.terminate()
         node.communicate(timeout=20)
-
-
-def test_commits_never_decrease(start):
-    """A counter that falls counts as a restart, and its rate as what came since (Prometheus)."""
-    node = start()
-
-    def commits():
-        text = node.call("GET", "/metrics").body.decode()
-        return int(next(line for line in text.splitlines() if line.startswith("kvd_commits_total ")).split()[1])
-
-    before = commits()
-    for number in range(50):
-        node.call("PUT", f"/k{number}", b"1")
-    until(lambda: commits() == before + 50, "all writes are counted")

@@ -33,6 +33,7 @@ def corpus():
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.extended
 def test_a_real_tree_survives_while_another_client_overwrites_and_deletes(start):
     files = corpus()
     assert len(files) > 500, "too few files on this machine for a meaningful test"

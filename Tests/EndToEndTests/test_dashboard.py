@@ -56,6 +56,7 @@ class TestRequests:
         assert not re.search(rb"innerHTML|outerHTML|insertAdjacentHTML|document\.write", page.body)
 
 
+@pytest.mark.extended
 class TestCluster:
     def test_it_shows_that_a_node_was_killed(self):
         with nodes("auto", 3) as (all, _), browser() as page:
@@ -140,6 +141,7 @@ def choose(page, key):
     until(lambda: page.run(is_shown), "the value is shown", 20)
 
 
+@pytest.mark.extended
 class TestKeys:
     ODD = ["a/../b", "100% #1 & more?", "<img src=x onerror=document.title=1>", "日本語 ключ", "'\"`${x}", "+ +"]
 
@@ -261,6 +263,7 @@ class Guard(ThreadingHTTPServer):
         threading.Thread(target=guard.serve_forever, daemon=True).start()
 
 
+@pytest.mark.extended
 def test_signing_in_and_out(lone, shared_page):
     guard = Guard(lone)
     page = shared_page

@@ -188,6 +188,7 @@ class TestManyOperations:
             assert wire.get(key).record.value == value
 
 
+@pytest.mark.both_backends
 class TestLongValues:
     @pytest.mark.parametrize("count", [0, 1, 4096, 4097, 65_536, 262_144, MIB + 1, 64 * MIB])
     def test_values_of_every_size_come_back_unchanged(self, node, wire, name, count):

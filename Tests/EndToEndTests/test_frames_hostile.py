@@ -12,6 +12,8 @@ from frames import (
     operation, padded, request)
 from node import run_kvd, until
 
+pytestmark = pytest.mark.both_backends
+
 MIB = 1 << 20
 
 

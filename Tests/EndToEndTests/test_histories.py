@@ -6,6 +6,7 @@ import random
 import signal
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
@@ -19,12 +20,12 @@ HOSTS = 6
 # Of `make histories`: one long history with faults in an order of chance, in place of short ones with all of them.
 SECONDS = float(os.environ.get("KVD_HISTORY_SECONDS", "0"))
 SEED = int(os.environ.get("KVD_HISTORY_SEED") or 0) or random.SystemRandom().randrange(1, 1 << 30)
-SIMULATE = ROOT / ".build/release/simulate"
+SIMULATE = Path(os.environ.get("TEST_PROGRAMS", ROOT / ".build/release"), "simulate")
 
 
 def verify(path):
     """What the checker of linearizability says of a history."""
-    assert SIMULATE.exists(), f"{SIMULATE} is missing: run `make build` first"
+    assert SIMULATE.exists(), f"{SIMULATE} is missing: run `make simulate ARGS=1` first"
     return subprocess.run([SIMULATE, "--verify", path], capture_output=True, text=True, timeout=60)
 
 

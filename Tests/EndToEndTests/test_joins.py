@@ -140,7 +140,7 @@ def fill(client, node):
 
 @pytest.mark.alone
 @pytest.mark.timeout(180 + MEBIBYTES // 5)
-def test_a_joiner_costs_its_sender_no_memory_and_its_clients_little_time(cluster, apart, record_property):
+def test_a_joiner_costs_its_sender_no_memory_and_its_clients_little_time(cluster, apart, record_property, subtests):
     a, b, client = cluster.network.hosts
     for host, processors in ((a, [SENDER]), (b, ELSEWHERE), (client, ELSEWHERE)):
         host.receives_on(*processors)
@@ -169,10 +169,10 @@ def test_a_joiner_costs_its_sender_no_memory_and_its_clients_little_time(cluster
     checked.stop()
     assert checked.failures == [] and checked.lost([first, second]) == []
     record_property("mebibytes_grown", grown)
-    judge(rest, beside, grown, f"{cluster.io}: {MEBIBYTES} MiB joined in {seconds:.1f} s")
+    judge(subtests, rest, beside, grown, f"{cluster.io}: {MEBIBYTES} MiB joined in {seconds:.1f} s")
 
 
-def judge(rest, beside, grown, what):
+def judge(subtests, rest, beside, grown, what):
     """Prints what clients met at rest and beside something else, and the mebibytes by which the sender grew then."""
     print(f"{what}, the sender grew by {grown:.1f} MiB")
     print(f"a processor was away for at most {rest.away:.2%} of the time at rest, {beside.away:.2%} beside it")
@@ -185,17 +185,18 @@ def judge(rest, beside, grown, what):
             print(f"{kind}, {which}, ms: {times}; p99 {ratios[kind]:.2f}x")
         print(f"{kind} undisturbed: {rest.share(kind):.1%} at rest, {beside.share(kind):.1%} beside it")
     assert grown <= 64
-    if MEBIBYTES < JUDGED_MEBIBYTES:
-        return
-    least = min(found.share(kind) for found in (rest, beside) for kind in rest.samples)
-    if least < JUDGED_SHARE:
-        pytest.skip(f"the machine is too busy to judge latency: only {least:.1%} of the requests were undisturbed")
-    assert all(ratio <= 2 for ratio in ratios.values()), ratios
+    with subtests.test("latency"):
+        if MEBIBYTES < JUDGED_MEBIBYTES:
+            pytest.skip(f"too little data to judge latency: make joins MIB={JUDGED_MEBIBYTES}")
+        least = min(found.share(kind) for found in (rest, beside) for kind in rest.samples)
+        if least < JUDGED_SHARE:
+            pytest.skip(f"the machine is too busy to judge latency: only {least:.1%} of the requests were undisturbed")
+        assert all(ratio <= 2 for ratio in ratios.values()), ratios
 
 
 @pytest.mark.alone
 @pytest.mark.timeout(180 + MEBIBYTES // 5)
-def test_a_snapshot_costs_its_node_no_memory_and_its_clients_little_time(cluster, apart):
+def test_a_snapshot_costs_its_node_no_memory_and_its_clients_little_time(cluster, apart, subtests):
     a, b, client = cluster.network.hosts
     for host, processors in ((a, [SENDER]), (b, ELSEWHERE), (client, ELSEWHERE)):
         host.receives_on(*processors)
@@ -216,7 +217,8 @@ def test_a_snapshot_costs_its_node_no_memory_and_its_clients_little_time(cluster
     grown = resident.stop()
     clients.start()
     lasts(max(2, MEBIBYTES / 200))
-    judge(before + clients.stop(), beside, grown, f"{cluster.io}: a snapshot of {MEBIBYTES} MiB in {seconds:.1f} s")
+    rest = before + clients.stop()
+    judge(subtests, rest, beside, grown, f"{cluster.io}: a snapshot of {MEBIBYTES} MiB in {seconds:.1f} s")
 
 
 def test_a_joiner_asks_the_owner_until_it_has_its_copy(cluster):

@@ -152,6 +152,7 @@ class TestData:
             assert all_nodes[0].wait(15) == 0
 
 
+@pytest.mark.both_backends
 class TestSignals:
     def test_a_closed_terminal_has_it_leave(self, io):
         # The tests themselves may run under nohup.

@@ -12,6 +12,7 @@ import pytest
 
 from frames import LIST
 from node import Node, run_kvd, until
+from timing import within
 
 VALUE_SIZES = (0, 1, 4095, 4097, 32768, 70_000, 3_000_000)
 
@@ -105,6 +106,7 @@ def test_the_load_generator_asks_the_owner_of_each_key(three):
     assert relayed() > 1000
 
 
+@pytest.mark.both_backends
 def test_values_of_any_size_pass(three):
     for size in VALUE_SIZES:
         value = os.urandom(size)
@@ -153,6 +155,7 @@ def test_a_batch_and_a_listing_reach_all_nodes(three):
     until(lambda: listed() == sorted(f"b{n}" for n in range(50)), "all is listed", 2)
 
 
+@pytest.mark.both_backends
 def test_a_killed_node_costs_only_retriable_answers(three):
     """And none that says that something failed which may have happened."""
     statuses, stop = [], threading.Event()
@@ -176,13 +179,14 @@ def test_a_killed_node_costs_only_retriable_answers(three):
     assert counter(three[0], "kvd_links_lost_total") >= 1
 
 
+@pytest.mark.both_backends
 def test_a_node_that_stops_without_a_word_is_given_up(three):
     """Its host still takes packets, but it says nothing: a half-open connection."""
     three[2].process.send_signal(signal.SIGSTOP)
     try:
         began = time.monotonic()
         until(lambda: counter(three[0], "kvd_links_lost_total") >= 1, "the silent node's links are given up", 10)
-        assert time.monotonic() - began < 8
+        assert within(time.monotonic() - began, 8)
         for number in range(20):
             assert three[0].call("PUT", f"/q{number}?timeout=2s", "v").status in (200, 201, 503, 504)
     finally:

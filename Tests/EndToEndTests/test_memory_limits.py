@@ -38,6 +38,7 @@ def control_group(limit):
 class TestMemory:
     LIMIT = 512 << 20
 
+    @pytest.mark.extended
     def test_the_limit_of_a_group_above_its_own_counts(self, io):
         with control_group(self.LIMIT) as group:
             node = Node(io=io, memory=None, confine=lambda: (group / "cgroup.procs").write_text(str(os.getpid())))

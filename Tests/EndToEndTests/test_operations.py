@@ -118,6 +118,7 @@ class TestMethods:
         assert "colour" in detail and re.search(rf"\b{known}\b", detail), detail
 
 
+@pytest.mark.both_backends
 class TestLimits:
     def test_a_key_may_have_16_kib_and_no_more(self, node):
         assert node.call("PUT", "/" + "k" * (16 << 10), b"1").status in (200, 201)
@@ -211,6 +212,7 @@ def test_every_log_line_is_an_object_with_a_message(node):
         assert json.loads(line)["message"], line
 
 
+@pytest.mark.both_backends
 def test_the_log_says_which_backend_was_taken(io, start):
     node = start()
-    assert any(io in line for line in node.lines)
+    assert node.events_named("starting")[0]["io"] == io

@@ -12,6 +12,8 @@ from http1 import Closed, request
 from load import Load
 from node import lasts, until
 
+pytestmark = pytest.mark.extended
+
 HOSTS = 4
 
 

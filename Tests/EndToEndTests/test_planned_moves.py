@@ -62,6 +62,7 @@ def hogs(count):
             process.wait()
 
 
+@pytest.mark.alone
 def test_a_starved_node_leaves_without_a_failed_request(cluster):
     """Each node in turn hardly gets a processor while it leaves: all that may happen in between does."""
     hosts = cluster.network.hosts[:3]

@@ -16,6 +16,7 @@ from confine import forbid_io_uring
 from http1 import Closed, Connection, request
 from listing import listed
 from node import BINARY, Node, free_port, own_cluster, run_kvd, until
+from timing import within
 
 MIB = 1 << 20
 
@@ -30,6 +31,7 @@ def says_why(result, *words):
     assert "Fatal error" not in message and "Precondition" not in message
 
 
+@pytest.mark.both_backends
 class TestStart:
     def test_it_is_ready_soon(self, io, record_property):
         times = []
@@ -41,7 +43,7 @@ class TestStart:
         record_property("seconds_to_start", times)
         print(f"{io}: listening after {statistics.median(times) * 1000:.1f} ms (median of 5)")
         # The aim is 50 ms; the bound leaves room for a machine that does other things as well.
-        assert statistics.median(times) < 0.5
+        assert within(statistics.median(times), 0.5)
 
     def test_a_port_in_use_is_named(self, io):
         with socket.socket() as taken:
@@ -121,8 +123,10 @@ class TestStart:
         assert len(lines) <= 50 and all(len(line) <= 100 for line in lines)
         assert run_kvd("--version").returncode == 0
 
+    @pytest.mark.extended
     def test_the_runtime_is_linked_statically(self):
         libraries = subprocess.run(["ldd", str(BINARY)], capture_output=True, text=True).stdout
+        assert "libc.so" in libraries, libraries
         assert "libswift" not in libraries and "libFoundation" not in libraries, libraries
 
     @pytest.mark.parametrize("cores", [1, 2])
@@ -295,6 +299,7 @@ class TestMemory:
         assert node.resident_bytes() < 160 * MIB
 
 
+@pytest.mark.both_backends
 class TestStop:
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
     def test_an_idle_node_stops_at_once(self, start, number):

@@ -1,9 +1,10 @@
 """How new reads are on real nodes: levels, labels, revisions, and nodes that are cut off."""
 
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from node import lasts, until
+from timing import within
 
 HOSTS = 3
 
@@ -38,23 +39,16 @@ def test_levels_and_labels(cluster):
 
 def test_a_session_on_one_node_reads_its_own_writes(cluster):
     nodes = cluster.start_in_step()
-    failures = []
 
     def session(number):
         with nodes[number].connect() as connection:
             for value in range(300):
                 key = f"/s{number}-{value % 7}"
-                if connection.call("PUT", key, str(value).encode()).status not in (200, 201):
-                    failures.append((number, value, "write"))
-                if connection.call("GET", key).body != str(value).encode():
-                    failures.append((number, value, "read"))
+                assert connection.call("PUT", key, str(value).encode()).status in (200, 201)
+                assert connection.call("GET", key).body == str(value).encode()
 
-    threads = [threading.Thread(target=session, args=(number,)) for number in range(3)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert failures == []
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(session, range(3)))
 
 
 def test_a_node_that_is_cut_off_says_so_and_refuses_what_it_cannot_know(cluster):
@@ -81,7 +75,7 @@ def test_a_node_that_is_cut_off_says_so_and_refuses_what_it_cannot_know(cluster)
     for query in ("", "?read=committed", "?read=linearizable"):
         began = time.monotonic()
         assert victim.call("GET", f"/{foreign}{query}").status == 503
-        assert time.monotonic() - began < 0.5
+        assert within(time.monotonic() - began, 0.5)
     cluster.network.heal()
     until(lambda: victim.call("GET", f"/{own}?read=linearizable").body == b"1", "linearizable reads again", 20)
     assert until(lambda: victim.call("GET", f"/{foreign}").body, "reads of others again") == b"1"

@@ -5,7 +5,6 @@ import re
 import threading
 import types
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 
 import pytest
 
@@ -20,6 +19,7 @@ class Machines:
 
     def __init__(self):
         self.cluster = own_cluster()
+        self.is_stopped = False
         with ThreadPoolExecutor(3) as pool:
             self.nodes = list(pool.map(lambda _: self.start(), range(3)))
         self.programs = types.ModuleType("recipes")
@@ -58,12 +58,16 @@ class Machines:
     def run_beside(self, program):
         """Runs one of those that go on for ever, until the nodes are stopped."""
         def run():
-            with suppress(IndexError):  # no node is left to ask
+            try:
                 program()
+            except Exception:
+                if not self.is_stopped:
+                    raise
 
         threading.Thread(target=run, daemon=True).start()
 
     def stop(self):
+        self.is_stopped = True
         # The nodes of other tests may get these ports.
         self.programs.nodes.clear()
         for node in self.nodes:

@@ -69,3 +69,24 @@ def test_revisions_grow_beyond_those_that_only_the_dead_knew(cluster):
     until(lambda: "waiting for n2, n3" in last.call("GET", "/readyz?verbose").body.decode(), "the way out")
     assert recover(last, "--yes").returncode == 0
     assert [key for key, old, new in zip(keys, before, write(last), strict=True) if new <= old] == []
+
+
+def test_commits_never_decrease(cluster):
+    """Not when a node drops the logs of lost partitions, either: Prometheus takes a falling counter for a restart."""
+    hosts = cluster.network.hosts
+    first, = cluster.start(hosts[:1], "--replicas", "1")
+    for number in range(200):
+        assert first.call("PUT", f"/k{number}", "v").status == 201
+    commits = cluster.metric(first, "kvd_commits_total")
+    assert commits >= 200
+    _, third = cluster.start(hosts[1:], "--replicas", "1")
+
+    def is_spread():
+        members = cluster.view(first)["members"]
+        return len(members) == 3 and all(member["voter"] and member["partitions"] > 200 for member in members)
+
+    until(is_spread, "each node votes and owns its share", 30)
+    cluster.kill(third)
+    cluster.start(hosts[2:], "--replicas", "1", is_ready=False)
+    until(lambda: cluster.metric(first, "kvd_keys") < 200, "the first node drops its copies of lost partitions", 60)
+    assert cluster.metric(first, "kvd_commits_total") >= commits

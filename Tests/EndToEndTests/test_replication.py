@@ -10,6 +10,7 @@ import pytest
 
 from load import lacking
 from node import until
+from timing import within
 
 HOSTS = 3
 
@@ -60,6 +61,7 @@ def held(node, count):
 
 
 @pytest.mark.parametrize("victim_leads", [False, True], ids=["a duck", "the goose"])
+@pytest.mark.both_backends
 def test_no_acknowledged_write_is_lost_when_a_node_is_killed(cluster, victim_leads, record_property):
     nodes = cluster.start()
     cluster.until_one(nodes)
@@ -97,7 +99,7 @@ def test_no_acknowledged_write_is_lost_when_a_node_is_killed(cluster, victim_lea
     gap = min(after()) - killed
     record_property("seconds_to_first_write", gap)
     print(f"{cluster.io}: first acknowledged write on the dead node's partitions after {gap:.2f} s")
-    assert gap < 10  # 1.1 to 1.5 s on a quiet machine; a busy one must not fail
+    assert within(gap, 10)  # 1.1 to 1.5 s on a quiet machine; a busy one must not fail
     assert set(writers.refused) <= {503, 504}
     assert writers.lost(others) == []
     assert [held(node, 100) for node in others] == [100, 100]

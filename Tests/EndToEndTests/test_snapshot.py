@@ -265,6 +265,7 @@ class Bank:
 
 
 @pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.extended
 def test_atomic_batches_are_whole(io, tmp_path, count):
     """Nothing that is moved between two keys is in a snapshot twice, or not at all; nor after a restore."""
     file = tmp_path / "bank.kvds"
@@ -344,6 +345,7 @@ def test_a_snapshot_that_breaks_off_leaves_the_file_before(io, tmp_path):
     assert [path.name for path in tmp_path.iterdir()] == ["backup"]
 
 
+@pytest.mark.both_backends
 def test_a_client_that_stops_reading_costs_little(io):
     """And is gone after `limits.sendTimeout`."""
     node = Node(io=io, limits={"sendTimeout": 1500}, memory="512MiB")

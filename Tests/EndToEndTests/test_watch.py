@@ -164,6 +164,7 @@ def all_have(followers, marks):
     return all(follower.count("mark") >= marks for follower in followers)
 
 
+@pytest.mark.extended
 def test_removals_take_no_memory_for_long(io):
     """A lone node keeps them for watchers, and forgets them in time."""
     node = Node("--cores", "1", io=io, memory="64MiB")

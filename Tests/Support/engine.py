@@ -66,7 +66,7 @@ class Engine:
         self._folder = _unpacked("engine", ENGINE_PACKAGES)
         self.compose_command = Path(sys.prefix, "bin/docker-compose")
         if not self.compose_command.exists():
-            raise NotPermitted("docker-compose is not installed (Tests/requirements.txt)")
+            raise NotPermitted("docker-compose is not installed (Tests/requirements-all.txt)")
         # Sockets have short names.
         self._work = tempfile.mkdtemp(prefix="kvd-engine-")
         self.namespace = f"kvd-engine-{os.getpid()}"

@@ -105,7 +105,7 @@ def test_the_examples_of_the_manual_fit_the_manifests(tmp_path):
     (tmp_path / "kustomization.yaml").write_text(yaml.dump(example))
     workload = find(kustomize(tmp_path), "StatefulSet")
     container, = workload["spec"]["template"]["spec"]["containers"]
-    assert container["image"] == "registry.example.com/kvd:0.2.0"
+    assert container["image"] == "registry.example.com/kvd:0.3.0"
     assert container["env"][-1] == {"name": "KVD_REPLICAS", "value": "5"}
     assert workload["metadata"]["namespace"] == "kvd"
 

@@ -1,0 +1,73 @@
+"""What `make release` makes of the binary that is under test, used as by somebody who has downloaded it."""
+
+import os
+import subprocess
+
+import pytest
+import yaml
+from helm_python.chart import Chart
+
+from node import BINARY, ROOT, Node
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def run(*words, cwd):
+    return subprocess.run(words, cwd=cwd, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+
+
+def release(folder, tag):
+    return subprocess.run(["make", "release", f"KVD_BINARY={BINARY}", f"DIST={folder}", f"TAG={tag}"], cwd=ROOT,
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True)
+
+
+@pytest.fixture(scope="module")
+def version():
+    return run(BINARY, "--version", cwd=ROOT)
+
+
+@pytest.fixture(scope="module")
+def dist(tmp_path_factory, version):
+    folder = tmp_path_factory.mktemp("dist")
+    done = release(folder, f"v{version}")
+    assert done.returncode == 0, done.stdout + done.stderr
+    return folder
+
+
+def test_every_file_is_there_with_its_checksum(dist, version):
+    machine = run("dpkg", "--print-architecture", cwd=dist)
+    names = {f"kvd-{version}-linux-{machine}.tar.gz", f"kvd_{version}_{machine}.deb", f"kvd-{version}.tgz",
+             f"kvd-dbgsym_{version}_{machine}.deb", f"kvd-{version}-openapi.yaml"}
+    assert set(os.listdir(dist)) == names | {"SHA256SUMS"}
+    assert set(run("sha256sum", "--check", "SHA256SUMS", cwd=dist).splitlines()) == {f"{name}: OK" for name in names}
+    assert yaml.safe_load((dist / f"kvd-{version}-openapi.yaml").read_text())["info"]["version"] == version
+
+
+def test_the_unpacked_binary_serves_outside_the_checkout(dist, tmp_path, monkeypatch):
+    archive, = dist.glob("*.tar.gz")
+    run("tar", "--extract", "--file", archive, "--strip-components=1", cwd=tmp_path)
+    binary = tmp_path / "bin/kvd"
+    assert (tmp_path / "share/doc/kvd/licences/kvd").exists() and (tmp_path / "share/man/man1/kvd.1").exists()
+    sections = run("readelf", "--sections", "--wide", binary, cwd=tmp_path)
+    assert ".text" in sections and ".symtab" not in sections and ".debug_info" not in sections
+    libraries = run("ldd", binary, cwd=tmp_path)
+    assert "swift" not in libraries and str(ROOT) not in libraries, libraries
+    monkeypatch.chdir(tmp_path)
+    node = Node(binary=binary, memory="64MiB")
+    try:
+        run(binary, "set", f"{node.url}/greeting", "hello", cwd=tmp_path)
+        assert node.call("GET", "/greeting").body == b"hello"
+        page = node.call("GET", "/", headers={"Accept": "text/html,application/xhtml+xml"})
+        assert page.body.startswith(b"<!doctype html>")
+    finally:
+        node.stop()
+
+
+def test_helm_renders_the_chart(dist, version):
+    with Chart.load(dist / f"kvd-{version}.tgz") as chart:
+        assert f"kvd:{version}" in "".join(chart.render({}, name="kvd", namespace="shop").values())
+
+
+def test_a_tag_of_another_version_is_refused(tmp_path):
+    done = release(tmp_path, "v0.0.1")
+    assert done.returncode != 0 and "the tag is v0.0.1" in done.stderr and os.listdir(tmp_path) == []
