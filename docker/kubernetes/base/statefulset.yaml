@@ -37,7 +37,7 @@ spec:
               app.kubernetes.io/instance: kvd
       containers:
         - name: kvd
-          image: kvd:0.2.0
+          image: kvd:0.3.0
           env:
             - name: NAMESPACE
               valueFrom:
