@@ -4,8 +4,8 @@ import Wire
 // order in which they lie in memory and whatever was cleaned away.
 extension Store {
   /// Adds the checksums of the records that a part of the partition's table points to; each is of everything the record
-  /// says. Starts at a tag and reads about `count` keys, which it subtracts. Returns the tag to continue from, nil at the
-  /// table's end. What changes meanwhile may or may not be counted.
+  /// says. Starts at a tag and reads about `count` keys, which it subtracts. Returns the tag to continue from, nil at
+  /// the table's end. What changes meanwhile may or may not be counted.
   package func addDigest(of id: PartitionID, from start: UInt64, count: inout Int, to sum: inout UInt64) -> UInt64? {
     var slots = partition(id).pointee.table.slots(from: start)
     var tag = start

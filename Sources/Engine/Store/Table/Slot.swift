@@ -20,7 +20,7 @@ enum TableLayout {
   static var overflow: Int { 64 }
   /// Keys that may have the same tag; a further one is refused. Chance gives 3 in a partition of a million.
   static var maximumRun: Int { 60 }
-  /// The same for replicated records. A replica has its owner's keys, and may still have as many cached ones of its own.
+  /// The same for replicated records. A replica has its owner's keys, and may have as many old cached ones.
   static var maximumReplicatedRun: Int { 2 * maximumRun }
   /// The distance from a key's home to its slot beyond which a chunk is split. At the highest load, chance gives 100
   /// once in 10^13 keys.

@@ -46,7 +46,7 @@ struct TableBuilder: ~Copyable {
     }
   }
 
-  /// Gives a planned chunk its memory, and writes its slots. Call it for the chunks that have keys or capacity, in order.
+  /// Gives a planned chunk that has capacity its memory, and writes its slots.
   ///
   /// - Parameter first: the number of keys in the chunks before it.
   mutating func fill(_ index: Int, first: Int, into slots: UnsafeMutablePointer<Slot>) {
