@@ -4,7 +4,7 @@ import Glibc
 /// A TCP socket that listens but doesn't belong to a loop yet. `Loop.add` takes it over. Otherwise it is closed with
 /// this value.
 ///
-/// Accepted sockets inherit its TCP_NODELAY, which saves a system call per connection.
+/// Accepted sockets inherit its TCP_NODELAY and keepalive settings, which saves system calls for each connection.
 package struct Listener: ~Copyable, Sendable {
   let descriptor: Int32
   /// Where it listens, with the real port if 0 was asked for.
@@ -68,6 +68,11 @@ package struct Listener: ~Copyable, Sendable {
     let unbound = Listener(descriptor: descriptor, address: address)
     set(descriptor, SOL_SOCKET, SO_REUSEADDR)
     set(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY)
+    // A peer that vanishes without a FIN is noticed after a minute of silence.
+    set(descriptor, SOL_SOCKET, SO_KEEPALIVE)
+    set(descriptor, Int32(IPPROTO_TCP), TCP_KEEPIDLE, to: 30)
+    set(descriptor, Int32(IPPROTO_TCP), TCP_KEEPINTVL, to: 10)
+    set(descriptor, Int32(IPPROTO_TCP), TCP_KEEPCNT, to: 3)
     if address.family == AF_INET6 { set(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, to: 0) }
     if sharedBeforeBind { set(descriptor, SOL_SOCKET, SO_REUSEPORT) }
     guard address.withSockaddr({ Glibc.bind(descriptor, $0, $1) }) == 0 else { throw refusal(address, errno) }

@@ -143,6 +143,15 @@ package struct Loop: ~Copyable {
     epoll!.pointee.pause(socket)
   }
 
+  /// Whether the peer has closed or reset the connection, even if unread bytes precede that. A system call: for paused
+  /// sockets, which report neither.
+  package func hasHungUp(_ socket: SocketID) -> Bool {
+    guard let slot = find(socket), !slot.pointee.flags.contains(.closing) else { return false }
+    // POLLRDHUP has the value of EPOLLRDHUP. Errors and hang-ups are always reported.
+    var request = pollfd(fd: slot.pointee.descriptor, events: Int16(EPOLLRDHUP.rawValue), revents: 0)
+    return Glibc.poll(&request, 1, 0) > 0
+  }
+
   /// Reads again.
   package mutating func resume(_ socket: SocketID) {
     if let uring { return uring.pointee.resume(socket) }

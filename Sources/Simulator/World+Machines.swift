@@ -190,7 +190,7 @@ extension World {
         let command = [UInt8](UnsafeRawBufferPointer(start: bytes, count: count))
         if case .setMap(let entry)? = try? TopologyCommand(decoding: command) { machine.maps.append(entry) }
       case .giveUp(let node): hosts[number].control!.giveUp(node, now: hosts[number].clock(now))
-      case .receive, .discard, .populate: break
+      case .receive, .discard, .populate, .probe: break
       case .log(let level, let bytes, let count):
         let text = String(decoding: UnsafeRawBufferPointer(start: bytes, count: count), as: UTF8.self)
         trace.add(now, name(number), "\(level): \(text)")

@@ -69,11 +69,11 @@ package func word(_ bytes: UnsafeRawPointer, _ offset: Int) -> UInt64 {
 @inlinable @inline(__always)
 package func xxh3(_ bytes: UnsafeRawPointer?, count: Int, seed: UInt64) -> UInt64 { kvd_xxh3(bytes, count, seed) }
 
-/// XXH3_64, seed 0, of bytes that arrive in parts. A trivial handle: `finish` must be called exactly once.
+/// XXH3_64 of bytes that arrive in parts. A trivial handle: `finish` must be called exactly once.
 @frozen public struct HashStream {
   @usableFromInline let state: OpaquePointer
 
-  package init() { state = kvd_xxh3_stream_create(0) }
+  package init(seed: UInt64 = 0) { state = kvd_xxh3_stream_create(seed) }
 
   /// Takes the next bytes.
   package func update(_ bytes: UnsafeRawPointer, count: Int) { kvd_xxh3_stream_update(state, bytes, count) }

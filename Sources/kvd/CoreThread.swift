@@ -210,6 +210,7 @@ struct CoreThread: ~Copyable {
       case .close(let id): loop.close(SocketID(id))
       case .pause(let id): loop.pause(SocketID(id))
       case .resume(let id): loop.resume(SocketID(id))
+      case .probe(let id): if loop.hasHungUp(SocketID(id)) { core.ended(id, hasUnread: true) }
       case .askForWrites:
         shared.wantsWrites.store(true, ordering: .releasing)
         shared.wakers[0].wake()

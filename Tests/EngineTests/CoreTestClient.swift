@@ -124,6 +124,8 @@ final class TestClient {
   }
 
   private var hasInput: Bool { next < inputs.count && !isClosing && (!isPaused || ignoresPause || isFailure) }
+  /// Whether its end is on the way, perhaps behind bytes that aren't read yet.
+  var hasHungUp: Bool { inputs[next...].contains { if case .bytes = $0 { false } else { true } } }
   /// Whether it broke before it stood.
   var hasFailed: Bool { !inputs.isEmpty && next < inputs.count && isFailure }
   private var isFailure: Bool { if case .failure = inputs[next] { true } else { false } }

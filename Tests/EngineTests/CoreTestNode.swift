@@ -338,6 +338,7 @@ final class TestNode {
     case .close(let id): client(id, core)?.close()
     case .pause(let id): client(id, core)?.pause(true)
     case .resume(let id): client(id, core)?.pause(false)
+    case .probe(let id): if client(id, core)?.hasHungUp == true { cores[core].ended(id, hasUnread: true) }
     case .receive(let id, let memory, let count):
       guard let client = client(id, core) else { return }
       if client.loan != nil { Issue.record("a loan while another is under way") }

@@ -43,6 +43,8 @@ package enum Effect {
   /// Stop (or take up again) receiving from this connection.
   case pause(ConnectionID)
   case resume(ConnectionID)
+  /// Check whether the peer of a paused connection has hung up. If so, `ended` is called at once, with `hasUnread`.
+  case probe(ConnectionID)
   /// Put the next bytes of this connection, so many at most, straight here, if that can still be done; the memory is
   /// lent until bytes of the connection came (wherever they are), or `ended` or `closed`.
   case receive(ConnectionID, into: UnsafeMutableRawPointer, count: Int)

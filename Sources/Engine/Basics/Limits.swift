@@ -39,6 +39,10 @@ package struct Limits: Sendable, Equatable {
   /// Bytes of answers one connection may have waiting; its requests wait beyond.
   package var unsentBytes = 1 << 20
 
+  /// Values above this size are shared by the streams that send them, and encoded as their sockets drain. It is what a
+  /// stream may have unsent anyway.
+  static var largeValue: Int { 32 << 10 }
+
   // MARK: Frames
 
   /// Bytes of a frame of the binary protocol that is taken; values beyond follow their frame. At 64 bytes for a small
@@ -97,6 +101,9 @@ package struct Limits: Sendable, Equatable {
   package var sendTimeout = 30_000
   /// How long a connection drains after an error before it is closed, so that the client can read the answer.
   package var lingerTimeout = 2_000
+  /// How long a request waits in all if its client has closed the connection or its sending half, whatever it asked
+  /// for; `writeTimeout` if that is longer. Clients that time out and retry hold connections for no longer than this.
+  package var halfCloseTimeout = 5_000
   /// How long requests wait for the node to find its cluster, first writes for the cluster to agree to take writes, and
   /// what needs a majority for the node to have one again (503 then). Finding takes less than a second where nodes hear
   /// each other, and electing another leader hardly more.
@@ -215,6 +222,7 @@ extension Limits {
     Limit("idleTimeout", \.idleTimeout, 1...604_800_000),
     Limit("sendTimeout", \.sendTimeout, 1...604_800_000),
     Limit("lingerTimeout", \.lingerTimeout, 1...604_800_000),
+    Limit("halfCloseTimeout", \.halfCloseTimeout, 1...604_800_000),
     Limit("clusterWait", \.clusterWait, 1...604_800_000),
     Limit("leaveTimeout", \.leaveTimeout, 0...604_800_000),
     Limit("leaveDelay", \.leaveDelay, 0...604_800_000),

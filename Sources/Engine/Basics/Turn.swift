@@ -13,6 +13,8 @@ struct Turn: ~Copyable {
   var scratch = Scratch(capacity: 1 << 20)
   /// Log lines of this turn; valid until the next turn begins.
   var logScratch = Scratch(capacity: 1 << 14)
+  /// Bytes of large values that streams may still encode in this turn.
+  var streamBudget = 0
   /// The store has more to do than fits into one turn.
   var hasMaintenance = false
   /// The sentence of the refusal made last, where it isn't a fixed one.

@@ -18,6 +18,8 @@ struct Connection {
   var isLast = false
   /// The client sends no more; what it asked for is still answered.
   var hasEnded = false
+  /// The client has closed the connection or its sending half, though not all its input may have been read.
+  var hasHungUp = false
   var isPaused = false
   /// Has output to flush at the end of this turn.
   var isDirty = false

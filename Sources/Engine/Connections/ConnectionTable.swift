@@ -20,6 +20,9 @@ struct ConnectionTable: ~Copyable {
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.
   var collectedBytes = 0
+  /// Large responses and values that several connections send.
+  var shared = SharedBuffers()
+  var hangUps = HangUps()
 
   init(capacity: Int) {
     self.capacity = capacity

@@ -8,6 +8,14 @@ extension Core {
     let now = monotonicMilliseconds
     var next = UInt64.max
     forEachConnection { core, connection in
+      if connection.pointee.state == .open, connection.pointee.output.gaps > 0,
+        connection.pointee.hasHungUp || connection.pointee.isPaused
+      {
+        // Repeated, since pipelined requests may begin to wait later. A paused connection reports no end by itself.
+        let id = connection.pointee.id
+        if connection.pointee.hasHungUp { core.connections.hangUps.append(id) } else { core.effects.append(.probe(id)) }
+        next = min(next, now + HangUps.interval)
+      }
       guard let deadline = core.deadline(connection) else { return }
       if now >= deadline {
         core.timeOut(connection)
@@ -17,6 +25,8 @@ extension Core {
       }
     }
     connections.nextSweep = next == .max ? .max : max(next, now + 250)
+    guard !connections.hangUps.connections.isEmpty else { return }
+    operations.shortenWaits(of: connections.hangUps.broadcast(from: index, to: &outboxes), on: index, limits)
   }
 
   /// When this connection has waited long enough, in monotonic milliseconds; nil while it waits for us alone.

@@ -7,6 +7,8 @@ struct LinkFrame {
     var token: WaitToken
     var offset: UInt32
     var isDone: Bool
+    /// Of a `RelayedPoll`: from when on an empty result means that it is renewed (monotonic milliseconds). Otherwise 0.
+    var renewal: UInt64 = 0
   }
 
   var id: UInt64 = 0

@@ -24,14 +24,19 @@ extension Core {
   func connection(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>? { connections.find(id) }
 
   /// The client sends no more: what it asked for is still answered.
-  package mutating func ended(_ id: ConnectionID) {
+  ///
+  /// - Parameter hasUnread: it is the result of `Effect.probe`: more input may follow, and then `ended` again.
+  package mutating func ended(_ id: ConnectionID, hasUnread: Bool = false) {
     guard let connection = connection(id) else { return }
+    connection.pointee.hasHungUp = true
+    if hasUnread { return }
     runBatch()
     endLoan(connection)
     if connection.pointee.state == .draining || connection.pointee.stream != 0 { return close(connection) }
     if link(of: connection) != nil { return close(connection) }
     connection.pointee.hasEnded = true
     if connection.pointee.peer != nil { endFrames(connection) }
+    if connection.pointee.output.gaps > 0 { connections.schedule(monotonicMilliseconds + HangUps.interval) }
     connections.markDirty(connection)
   }
 
@@ -69,6 +74,10 @@ extension Core {
   mutating func close(_ connection: UnsafeMutablePointer<Connection>) {
     guard connection.pointee.state != .closing else { return }
     connection.pointee.state = .closing
+    if connection.pointee.output.gaps > 0 {
+      connections.hangUps.append(connection.pointee.id)
+      connections.schedule(monotonicMilliseconds + HangUps.interval)
+    }
     if connection.pointee.peer != nil { unlink(connection) }
     if connection.pointee.stream != 0 { leaveStream(connection.pointee.stream) }
     abandonBody(connection)

@@ -67,6 +67,9 @@ extension Core {
     case .awaitCopy: receiveCopyRequest(payload)
     case .copied: receiveCopied(payload)
     case .full: noteFull(payload.load(as: NodeID.self), isMail: true)
+    case .hungUp:
+      let (hungUp, core) = HangUps.read(payload)
+      operations.shortenWaits(of: hungUp, on: core, limits)
     case .replicate: receiveReplication(payload)
     case .replicateLong: receiveLongRecord(mail: payload)
     case .gather: receiveGather(payload)
@@ -127,14 +130,16 @@ extension Core {
       let segment = store.pin(outcome.value)
       reply.pin = Pin(kind: .segment, core: UInt16(index), segment: segment)
     }
-    if outcome.value.count > limits.copiedValue * 4 && !outcome.isInLog {
+    if outcome.isInPlace {
+      reply.pin = Pin(kind: .segment, core: UInt16(index), segment: store.pin(InPlaceChange(outcome).record))
+    } else if outcome.value.count > limits.copiedValue * 4 && !outcome.isInLog {
       // What isn't in the log is too large for a mailbox: a block that the reader frees.
       let block = UnsafeMutableRawBufferPointer.allocate(byteCount: outcome.value.count, alignment: 16)
       block.copyMemory(from: outcome.value)
       reply.outcome.value = UnsafeRawBufferPointer(block)
       reply.pin = .heap
     }
-    let value = reply.pin.kind == .none ? outcome.value.count : 0
+    let value = reply.pin.kind == .none || outcome.isInPlace ? outcome.value.count : 0
     let literal = Int(outcome.contentType.literalCount)
     let payload = outboxes[core].begin(.reply, MemoryLayout<MailReply>.stride + value + literal)
     payload.storeBytes(of: reply, as: MailReply.self)
@@ -151,7 +156,7 @@ extension Core {
     if literal > 0 {
       outcome.contentType = RecordContentType(literal: UnsafeRawBufferPointer(start: at, count: literal))
     }
-    if reply.pin.kind == .none {
+    if reply.pin.kind == .none || outcome.isInPlace {
       let value = at + literal
       outcome.value = UnsafeRawBufferPointer(start: value, count: outcome.value.count)
     }
@@ -161,6 +166,9 @@ extension Core {
   /// Gives an outcome to whoever waits for it on this core.
   mutating func finish(_ target: ReplyTarget, _ outcome: Outcome, pin: Pin) {
     if target.gather != 0 {
+      if resources.watches.values.isFetching(target.gather) {
+        return LargeValues.finishFetch(target.gather, outcome, pin: pin, core: &self)
+      }
       gathered(target, outcome)
       letGo(pin, outcome)
     } else if target.frame != 0 {

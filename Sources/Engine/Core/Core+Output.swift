@@ -109,6 +109,7 @@ extension Core {
       connections.collectedBytes -= chunk.pointee.tailCount
       chunk.pointee.tail?.deallocate()
     case .frame: drop(chunk.pointee.frame!)
+    case .shared: connections.release(shared: chunk.pointee.pin)
     }
     connections.chunks.give(chunk)
   }
@@ -132,6 +133,7 @@ extension Core {
     case .counted:
       connections.collectedBytes -= outcome.value.count
       outcome.value.baseAddress?.deallocate()
+    case .shared: connections.release(shared: pin)
     case .page, .frame, .frameRest: preconditionFailure("pages and frames are no outcome's value")
     }
   }

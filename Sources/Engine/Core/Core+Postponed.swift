@@ -12,6 +12,7 @@ extension Core {
     if operations.held.hasWoken { retryHeld() }
     if operations.postponed.count > 0 { expirePostponed() }
     if !operations.held.isEmpty || !operations.held.reads.isEmpty { retryHeld() }
+    if operations.pacer.isActive { ReadPacer.drain(&self) }
     if !operations.copyRequests.isEmpty { settleCopies() }
     if !operations.lastWords.isEmpty { giveLastWords() }
   }
@@ -75,7 +76,8 @@ extension Core {
       }
       return settle(refusal, waiter)
     }
-    if place.rawValue == index, replication.isUsed, mayWait(operation) {
+    let isPaced = operation.pointee.kind == .readMessages && !operations.pacer.admitsMessages
+    if place.rawValue == index, replication.isUsed, mayWait(operation), !isPaced {
       // A read changes nothing: whether it can be answered is seen by trying.
       let refusal: Outcome? =
         operation.pointee.kind.isWrite ? problem(of: operation).map { Outcome($0) } : executeReplicated(operation)

@@ -132,6 +132,7 @@ package struct Core: ~Copyable {
       requests.plainHead.setDate(turn.date)
     }
     turn.logScratch.reset()
+    turn.streamBudget = StreamBuffer.turnBytes
     metrics.count(.turns)
     metrics.longestTurn = longestTurn
     renewLease(until: lease)

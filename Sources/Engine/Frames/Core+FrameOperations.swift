@@ -385,6 +385,9 @@ extension Core {
       return
     }
     if operation.pointee.kind == .get { showRecord(&outcome, operation.pointee.key) }
+    if outcome.isCopiedRead(operation.pointee.kind, pin: .none), connections.collectedBytes >= limits.collectedBytes {
+      outcome = Outcome(.overloaded)
+    }
     metrics.answered(operation.pointee.kind.route, outcome.status)
     respond(connection, entry, operation, outcome)
   }
@@ -456,6 +459,10 @@ extension Core {
       return letGo(pin, outcome)
     }
     let element = FrameTarget(packed: target.element)
+    if outcome.isCopiedRead(element.kind, pin: pin), connections.collectedBytes >= limits.collectedBytes {
+      letGo(pin, outcome)
+      return finishFrame(target, Outcome(.overloaded), pin: .none)
+    }
     let request = peer.pointee.pending[target.frame]
     if outcome.isGrant {
       if connection.pointee.state == .open {

@@ -40,6 +40,7 @@ extension Core {
     _ outcome: Outcome, isRecord: Bool, pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64,
     index position: Int
   ) {
+    if outcome.isInPlace { return InPlaceChange(outcome).send(pin, connection, id: id, index: position, core: &self) }
     var body = outcome.value
     var kind = ResultBody.nothing
     if outcome.status >= 400 {
@@ -252,11 +253,11 @@ extension Core {
     if pin.kind != .segment && result.isInLog {
       pin = Pin(kind: .segment, core: UInt16(index), segment: store.pin(value))
     }
-    if pin.kind == .segment { return attachTail(connection, chunk, value, pin) }
-    // A value that came from another node: its record's block isn't its own.
+    if pin.kind == .segment || pin.kind == .shared { return attachTail(connection, chunk, value, pin) }
+    // The record is in scratch memory, or in a block that isn't the value's own.
     let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: value.count, alignment: 16)
     copy.copyMemory(from: value)
-    attachTail(connection, chunk, UnsafeRawBufferPointer(copy), .heap)
+    attachTail(connection, chunk, UnsafeRawBufferPointer(copy), .counted)
     var kept = Outcome(status: result.status)
     kept.value = body
     letGo(pin, kept)
@@ -287,7 +288,7 @@ extension Core {
     connections.advance(connection, chunk, 8)
     let rest = UnsafeMutableRawPointer.allocate(byteCount: count - 8, alignment: 16)
     rest.copyMemory(from: block + 8, byteCount: count - 8)
-    attachTail(connection, chunk, UnsafeRawBufferPointer(start: rest, count: count - 8), .heap)
+    attachTail(connection, chunk, UnsafeRawBufferPointer(start: rest, count: count - 8), .counted)
   }
 
   /// Makes bytes that aren't copied the end of a chunk.
@@ -299,6 +300,7 @@ extension Core {
     chunk.pointee.tail = bytes.baseAddress
     chunk.pointee.tailCount = bytes.count
     chunk.pointee.pin = pin
+    if pin.kind == .counted { connections.collectedBytes += bytes.count }
     connection.pointee.output.unsent += bytes.count
   }
 

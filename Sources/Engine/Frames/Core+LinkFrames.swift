@@ -183,7 +183,7 @@ extension Core {
     } else if answer.pointee.kind.isWrite && outcome.status < 300 && outcome.hasRevision {
       guard outcome.revision.partition == answer.pointee.partition else { return false }
       answerWhenCopied(entry.token, outcome)
-    } else {
+    } else if entry.renewal == 0 || !RelayedPoll.renew(entry, of: request, after: outcome, core: &self) {
       complete(entry.token, outcome)
     }
     return true
@@ -288,7 +288,12 @@ extension Core {
       show(record, &outcome)
       let whole = UnsafeRawBufferPointer(start: block + value.lead, count: value.count)
       if operations.maps.hasCaches { keepCopy(prefix, whole, answer) }
-      complete(value.token, outcome, pin: pin)
+      // Many clients may ask for the same value at once, as long polls do.
+      let key = SharedBuffers.Key(revision: value.revision, variant: [hash, UInt64(record.checksum), UInt64(total)])
+      connections.collectedBytes -= total
+      let shared = connections.share(outcome.value, as: key)
+      outcome.value = shared.bytes
+      complete(value.token, outcome, pin: shared.pin)
     }
   }
 

@@ -96,6 +96,14 @@ extension Core {
   private mutating func write(
     _ operation: UnsafePointer<Operation>, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
   ) {
+    if RelayedPoll.needsRenewal(operation) {
+      var poll = operation.pointee
+      poll.options.timeout = RelayedPoll.interval
+      withUnsafePointer(to: poll) { write($0, token, to: link) }
+      let frame = link.pointee.queue.last!
+      frame.pointee.entries[frame.pointee.count - 1].renewal = monotonicMilliseconds + UInt64(RelayedPoll.interval / 2)
+      return
+    }
     let form = RequestForm(operation)
     if operation.pointee.staged != nil || form.value.count > limits.stagedBody {
       writeLong(operation, form, token, to: link)

@@ -149,6 +149,7 @@ extension Core {
   mutating func block(_ connection: UnsafeMutablePointer<Connection>) {
     guard !connection.pointee.isBlocked else { return }
     connection.pointee.isBlocked = true
+    if connection.pointee.output.gaps > 0 { connections.schedule(monotonicMilliseconds + HangUps.interval) }
     if !connection.pointee.isPaused {
       connection.pointee.isPaused = true
       effects.append(.pause(connection.pointee.id))
@@ -173,6 +174,7 @@ extension Core {
       guard connection.pointee.state == .open, !connection.pointee.isBlocked else { continue }
       receiveFromInput(connection)
       runBatch()
+      if connection.pointee.hasHungUp { connections.schedule(monotonicMilliseconds + HangUps.interval) }
       if connection.pointee.hasEnded {
         connections.markDirty(connection)
       } else if connection.pointee.state == .open && connection.pointee.isPaused && !connection.pointee.isBlocked {

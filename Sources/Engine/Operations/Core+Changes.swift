@@ -15,6 +15,10 @@ extension Core {
     guard cluster.permits(.messages) else { return Outcome(.needs(.messages)) }
     guard let request = ChangePage(operation.pointee.body) else { return Outcome(.badChanges) }
     let key = operation.pointee.key
+    if request.wantsRecord {
+      let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
+      return request.record(ofMap: map, in: store, partitions: partitions)
+    }
     let map = ChangeFeed.number(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
     if !operations.feed.isUsed { beginFeed() }
     advanceFeed()
@@ -30,12 +34,28 @@ extension Core {
       page = changes(behind: request.places, key, into: &records)
     }
     page.count = records.count
+    if records.count > 0, records[records.count - 1].isLarge {
+      if request.hasStubs {
+        page.hasStubs = true
+        var outcome = Outcome(status: 200)
+        outcome.value = turn.scratch.copy(page.bytes(withStubOfLast: records))
+        return outcome
+      }
+      if operations.pacer.admitChanges(records[records.count - 1].room, now: monotonic) {
+        return InPlaceChange.outcome(page, records, &turn.scratch)
+      }
+      guard operations.pacer.count < limits.waitingAnswers else { return Outcome(.overloaded) }
+      let target = target(&self)
+      operations.pacer.append(operation, for: target)
+      return nil
+    }
     let timeout = UInt64(operation.pointee.options.timeout)
     // A first answer never waits. It is empty where this node may tell nothing, as between two leases, and the reader
     // has to hear that to ask again.
     guard isFollowing, page.isWhole, page.count == 0, page.places.isEmpty, timeout > 0, !isShuttingDown,
       operations.postponed.count < limits.waitingAnswers
     else { return outcome(page, records) }
+    page.hasStubs = request.hasStubs  // the page becomes the request that is tried again
     return wait(operation, page, map, timeout, target)
   }
 

@@ -49,6 +49,12 @@ extension Core {
       return withUnsafePointer(to: readingOn(operation)) { readOrWait($0, target) }
     }
     guard let awaited = messagesUnderWay(operation) else {
+      if !operations.pacer.admitsMessages {
+        guard operations.pacer.count < limits.waitingAnswers else { return Outcome(.overloaded) }
+        let target = target(&self)
+        operations.pacer.append(operation, for: target)
+        return nil
+      }
       let outcome = execute(operation)
       guard outcome.status == 200, operation.pointee.options.timeout > 0, MessagePage(outcome.value)?.count == 0 else {
         return outcome

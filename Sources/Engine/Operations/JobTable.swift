@@ -24,7 +24,7 @@ struct JobTable: ~Copyable {
     /// Another node sent it on for the sender, and does so again where it goes elsewhere.
     let isRelayed: Bool
     /// Monotonic milliseconds after which nobody wants it any more.
-    let deadline: UInt64
+    var deadline: UInt64
     /// Of the worker that has it: its ticket, and until when it has time. 0 while no worker has the job.
     fileprivate(set) var ticket: UInt64 = 0
     fileprivate(set) var workerDeadline: UInt64 = 0
@@ -174,6 +174,15 @@ struct JobTable: ~Copyable {
   }
 
   // MARK: Time
+
+  /// Moves the deadlines of jobs forward to those that their senders now have.
+  mutating func shorten(senders deadlines: [WaitToken: UInt64]) {
+    for (number, job) in jobs {
+      guard let deadline = deadlines[job.sender], deadline < job.deadline else { continue }
+      jobs[number]!.deadline = deadline
+      look(at: deadline)
+    }
+  }
 
   private mutating func look(at time: UInt64) { nextLook = min(nextLook, time) }
 

@@ -24,6 +24,8 @@ enum MailKind: UInt32 {
   case copied
   /// A node's memory is full: its `NodeID`.
   case full
+  /// Clients of the sender have hung up: see `HangUps`.
+  case hungUp
 }
 
 /// The front of every message: its whole length in bytes, a multiple of eight, and its kind.

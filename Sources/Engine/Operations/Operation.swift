@@ -200,7 +200,8 @@ struct Outcome {
   var isReplayed = false
   /// Whether the value is the answer even of a failure, instead of a problem document.
   var showsValue = false
-  /// Of messages that are read: whether the value has the places of their records, and not these themselves.
+  /// Of messages that are read: whether the value has the places of their records, and not these themselves. Of a
+  /// page of changes: whether it is an `InPlaceChange`.
   var isInPlace = false
   /// What the value is.
   var form = Form.value

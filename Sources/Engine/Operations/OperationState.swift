@@ -24,6 +24,8 @@ struct OperationState: ~Copyable {
   var dedup = Dedup()
   /// Requests that workers are to serve.
   var jobs = JobTable()
+  /// Large reads that wait for a later turn.
+  var pacer = ReadPacer()
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
@@ -35,9 +37,19 @@ struct OperationState: ~Copyable {
     var next = min(held.nextTry, lastWordsDue)
     if let wheel = postponed.deadline { next = min(next, wheel * 1_000_000) }
     if held.hasWoken || jobs.hasWoken { return 0 }
-    next = min(next, jobs.deadline)
+    next = min(next, jobs.deadline, pacer.deadline)
     if !copyRequests.isEmpty || !held.reads.isEmpty { next = min(next, now + 5_000_000) }
     return next
+  }
+
+  /// Cuts the timeouts of the pending requests of a core's connections whose clients have hung up.
+  mutating func shortenWaits(of connections: Set<ConnectionID>, on core: Int, _ limits: Limits) {
+    let tokens = postponed.shorten(
+      connections, on: core, to: limits.waitAfterHangUp, linkGrace: UInt64(limits.linkGrace))
+    guard jobs.count > 0, !tokens.isEmpty else { return }
+    var deadlines: [WaitToken: UInt64] = [:]
+    for token in tokens { deadlines[token] = postponed.find(token)?.pointee.deadline }
+    jobs.shorten(senders: deadlines)
   }
 
   /// Lets go of readers whose time is over. They are looked for when the others have doubled, so each costs little.

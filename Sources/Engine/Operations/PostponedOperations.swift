@@ -143,6 +143,26 @@ struct PostponedOperations: ~Copyable {
     link(token.index)
   }
 
+  /// Cuts the total wait of the requests of these connections of a core to `timeout` milliseconds, and `linkGrace` more
+  /// for those that are relayed. Returns those whose deadline has changed.
+  mutating func shorten(
+    _ connections: Set<ConnectionID>, on core: Int, to timeout: UInt64, linkGrace: UInt64
+  ) -> [WaitToken] {
+    var changed: [WaitToken] = []
+    for index in 0..<used where entries[index].isUsed && entries[index].target.core == core {
+      let entry = entries + index
+      let deadline = entry.pointee.since + timeout + (entry.pointee.reason == .relay ? linkGrace : 0)
+      // Requests with the default timeout are left alone, whatever they wait for by now.
+      guard entry.pointee.since + timeout + linkGrace < entry.pointee.deadline,
+        connections.contains(entry.pointee.target.reply.connection)
+      else { continue }
+      let token = WaitToken(index: index, generation: entry.pointee.generation)
+      postpone(token, to: deadline)
+      changed.append(token)
+    }
+    return changed
+  }
+
   /// Notes that a member may answer by itself.
   mutating func grant(_ token: WaitToken, to grantee: MemberSlot) { entries[token.index].grantee = grantee }
 

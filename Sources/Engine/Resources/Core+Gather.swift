@@ -137,10 +137,17 @@ extension Core {
     if !gather.literal.isEmpty {
       outcome.contentType = RecordContentType(literal: turn.scratch.copy(gather.literal))
     }
+    if gather.kind == .list, !connections.hasCapacity(forResponse: gather.text.count, limit: limits.collectedBytes) {
+      gather.failure = (503, [], .overloaded)
+    }
     if let failure = gather.failure {
       outcome = Outcome(failure.problem)
       outcome.status = failure.status
       gather.text = failure.sentence
+    }
+    if let body = gather.sharedBody {
+      outcome.value = body.bytes
+      return answer(gather, outcome, body.pin)
     }
     if let list = gather.list {
       gather.list = nil

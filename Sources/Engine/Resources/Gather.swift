@@ -17,6 +17,8 @@ final class Gather {
   var text: [UInt8] = []
   /// The same of a list of messages, in memory of its own.
   var list: UnsafeRawBufferPointer?
+  /// The same of a large page of messages, which other clients may be sent too.
+  var sharedBody: SharedBuffers.Reference?
   var contentType = ContentType.json
   /// Of a message: its type if that has no code, and of whatever has one, the revision and the place that was made.
   var literal: [UInt8] = []
@@ -29,9 +31,10 @@ final class Gather {
   var stream = false
   /// Of a stream: what is still to be written of the text that was made last, and when something was (monotonic
   /// nanoseconds).
-  var rest: [UInt8] = []
-  var restStart = 0
+  var rest = StreamBuffer()
   var spokeAt: UInt64 = 0
+  /// Whether it is among the streams that continue in the next turn, because this turn's budget was spent.
+  var isYielding = false
   /// Of a map that is watched: who reads for the client; then who tells it, and the number of the events that are next.
   weak var reader: WatchReader?
   weak var subscription: Subscription?

@@ -14,6 +14,8 @@ struct Pin {
     case counted
     /// A frame on its way over a link, held by `Chunk.frame`.
     case frame
+    /// A reference to the buffer number `segment` of the core's `SharedBuffers`.
+    case shared
   }
 
   var kind: Kind
@@ -22,5 +24,6 @@ struct Pin {
 
   static var none: Pin { Pin(kind: .none, core: 0, segment: 0) }
   static var page: Pin { Pin(kind: .page, core: 0, segment: 0) }
+  static var counted: Pin { Pin(kind: .counted, core: 0, segment: 0) }
   static var heap: Pin { Pin(kind: .heap, core: 0, segment: 0) }
 }

@@ -75,6 +75,20 @@ public enum FrameLayout {
     let sum = xxh3(base + 16, count: length &- 16, seed: first ^ binding.seed)
     base.storeBytes(of: sum.littleEndian, toByteOffset: 8, as: UInt64.self)
   }
+
+  /// The same for a REPLY with one result, whose bytes are in two places. Neither part is empty.
+  package static func sealReply(
+    _ front: UnsafeMutableRawBufferPointer, followedBy tail: UnsafeRawBufferPointer, id: UInt64, _ binding: FrameBinding
+  ) {
+    let base = front.baseAddress!
+    let first = UInt64(front.count + tail.count) | UInt64(FrameKind.reply.rawValue) << 32 | 1 << 48
+    base.storeBytes(of: first.littleEndian, as: UInt64.self)
+    base.storeBytes(of: id.littleEndian, toByteOffset: 16, as: UInt64.self)
+    let hash = HashStream(seed: first ^ binding.seed)
+    hash.update(base + 16, count: front.count - 16)
+    hash.update(tail.baseAddress!, count: tail.count)
+    base.storeBytes(of: hash.finish().littleEndian, toByteOffset: 8, as: UInt64.self)
+  }
 }
 
 /// The seed that ties all checksums of one direction of a connection to its sender and receiver.

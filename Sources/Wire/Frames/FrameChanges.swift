@@ -3,7 +3,8 @@
 ///
 /// ```
 ///  0  u32  feed: which sequence of changes the number belongs to; 0 for none
-///  4  u32  flags: 1 all there is was told; of a request, 2 to be told the offsets, and not to wait
+///  4  u32  flags: 1 all there is was told; of a request, 2 to be told the offsets, and not to wait;
+///          4 stubs; 8 one record: see `hasStubs` and `wantsRecord`
 ///  8  u64  number of the change that comes next in the feed
 /// 16  u32  how many offsets follow
 /// 20  u32  how many records follow them, each padded
@@ -38,6 +39,11 @@ package struct ChangePage {
   package var isWhole = false
   /// Of a request: whether to answer at once, with offsets.
   package var wantsPlaces = false
+  /// Of a request: a large value may be left out. Of a result: it was, and the last record ends where its value begins.
+  /// Nodes up to 0.2.0 ignore the flag and send whole records.
+  package var hasStubs = false
+  /// Of a request: the result is to be the whole record at the only place, instead of a page.
+  package var wantsRecord = false
   /// The change that comes next.
   package var next: UInt64 = 0
   /// How far logs are known.
@@ -61,6 +67,8 @@ package struct ChangePage {
     feed = word(0)
     isWhole = word(4) & 1 != 0
     wantsPlaces = word(4) & 2 != 0
+    hasStubs = word(4) & 4 != 0
+    wantsRecord = word(4) & 8 != 0
     next = UInt64(littleEndian: base.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
     let number = Int(word(16))
     count = Int(word(20))
@@ -110,7 +118,7 @@ package struct ChangePage {
     var bytes = [UInt8](repeating: 0, count: recordsStart)
     bytes.withUnsafeMutableBytes {
       let base = $0.baseAddress!
-      let flags: UInt32 = (isWhole ? 1 : 0) | (wantsPlaces ? 2 : 0)
+      let flags: UInt32 = (isWhole ? 1 : 0) | (wantsPlaces ? 2 : 0) | (hasStubs ? 4 : 0) | (wantsRecord ? 8 : 0)
       base.storeBytes(of: feed.littleEndian, as: UInt32.self)
       base.storeBytes(of: flags.littleEndian, toByteOffset: 4, as: UInt32.self)
       base.storeBytes(of: next.littleEndian, toByteOffset: 8, as: UInt64.self)

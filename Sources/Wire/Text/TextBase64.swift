@@ -1,14 +1,6 @@
 /// Base64 (RFC 4648 section 4), strict: the alphabet with + and /, padded, no white space, no stray bits.
 package enum Base64 {
-  private static func digit(_ value: UInt8) -> UInt8 {
-    switch value {
-    case 0..<26: UInt8(ascii: "A") + value
-    case 26..<52: UInt8(ascii: "a") + value - 26
-    case 52..<62: UInt8(ascii: "0") + value - 52
-    case 62: UInt8(ascii: "+")
-    default: UInt8(ascii: "/")
-    }
-  }
+  private static var digits: StaticString { "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/" }
 
   private static func value(_ digit: UInt8) -> UInt32? {
     switch digit {
@@ -23,17 +15,24 @@ package enum Base64 {
 
   /// Appends the encoding of the bytes: four digits for each three bytes, the last group padded.
   package static func append(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
-    var index = 0
-    while index < bytes.count {
-      let left = min(3, bytes.count - index)
-      var group = UInt32(bytes[index]) << 16
-      if left > 1 { group |= UInt32(bytes[index + 1]) << 8 }
-      if left > 2 { group |= UInt32(bytes[index + 2]) }
-      for position in 0..<4 {
-        let six = UInt8(truncatingIfNeeded: group >> UInt32(18 - 6 * position)) & 63
-        output.append(position <= left ? digit(six) : UInt8(ascii: "="))
+    guard let source = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), bytes.count > 0 else { return }
+    let (start, count, digits) = (output.count, bytes.count, Self.digits.utf8Start)
+    output.append(contentsOf: repeatElement(UInt8(ascii: "="), count: (count + 2) / 3 * 4))
+    output.withUnsafeMutableBufferPointer { buffer in
+      var target = buffer.baseAddress! + start
+      var index = 0
+      while index < count {
+        let left = count &- index
+        var group = Int(source[index]) &<< 16
+        if left > 1 { group |= Int(source[index &+ 1]) &<< 8 }
+        if left > 2 { group |= Int(source[index &+ 2]) }
+        target[0] = digits[group &>> 18]
+        target[1] = digits[group &>> 12 & 63]
+        if left > 1 { target[2] = digits[group &>> 6 & 63] }
+        if left > 2 { target[3] = digits[group & 63] }
+        target += 4
+        index &+= 3
       }
-      index += 3
     }
   }
 

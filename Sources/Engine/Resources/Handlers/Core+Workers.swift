@@ -165,7 +165,12 @@ extension Core {
   /// Gives a job to the worker that has waited longest, or back.
   private mutating func give(_ page: JobPage, _ outcome: Outcome, _ ticket: Revision, _ pool: WorkerPool) {
     while !pool.workers.isEmpty {
-      let worker = pool.workers.removeFirst()
+      // One that has hung up has probably gone, and its job would wait for `limits.jobTimeout`.
+      let connected = pool.workers.firstIndex {
+        guard let target = operations.postponed.find($0.token)?.pointee.target else { return false }
+        return connection(target.reply.connection)?.pointee.hasHungUp == false
+      }
+      let worker = pool.workers.remove(at: connected ?? 0)
       guard isThere(worker) else { continue }
       return complete(worker.token, worker.wantsJSON ? showJob(page) : outcome)
     }

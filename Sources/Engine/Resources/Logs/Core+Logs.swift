@@ -254,21 +254,30 @@ extension Core {
     gather.failure = nil
     gather.status = outcome.status
     if outcome.hasRevision { gather.revision = outcome.revision }
-    switch gather.page {
-    case .none: noteAppended(outcome, gather)
-    case .one:
-      guard let page = LogPage(outcome, &turn.scratch), let message = page.message(0),
-        page.position(of: message) == page.from
-      else {
+    if gather.page == .none { return noteAppended(outcome, gather) }
+    let page = LogPage(outcome, &turn.scratch)
+    let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
+    if gather.page == .one {
+      guard let page, let message = page.message(0), page.position(of: message) == page.from else {
         gather.failure = (404, [UInt8](Outcome(.noSuchMessage).sentence), .noSuchMessage)
         return
       }
-      gather.text = [UInt8](message.value)
       gather.contentType = message.contentTypeCode
       gather.literal = message.contentTypeLiteral.map { [UInt8]($0) } ?? []
-      gather.revision = gather.map.withUnsafeBytes { message.revision(in: KeyRef.log($0).partition) }
-    case .data: LogPage(outcome, &turn.scratch)?.appendData(to: &gather.text)
-    case .list: gather.list = LogPage(outcome, &turn.scratch)?.list()
+      gather.revision = message.revision(in: partition)
+    }
+    guard let page else { return }
+    guard page.byteCount > Limits.largeValue else {
+      gather.list = page.body(gather.page)
+      return
+    }
+    let key = page.key(gather.page, in: partition)
+    if let body = connections.shared.retain(key) {
+      gather.sharedBody = body
+    } else if connections.hasCapacity(forResponse: page.byteCount, limit: limits.collectedBytes) {
+      gather.sharedBody = connections.share(page.body(gather.page), as: key)
+    } else {
+      gather.failure = (503, [], .overloaded)
     }
   }
 

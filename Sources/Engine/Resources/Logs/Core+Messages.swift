@@ -139,6 +139,7 @@ extension Core {
       (count, bytes) = store.findMessages(
         places, of: log, bytes: min(Int(range.bytes), LogPage.maximumBytes), to: records)
     }
+    operations.pacer.charge(messages: bytes)
     page.count = UInt64(count)
     page.next = start + page.count - settings.base
     var outcome = Outcome(status: 200)

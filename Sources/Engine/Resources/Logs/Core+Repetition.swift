@@ -32,8 +32,11 @@ extension Core {
 
   /// Whether an append that wasn't confirmed is repeated. Without a majority there is nobody to repeat it to.
   private func canRepeat(_ gather: Gather) -> Bool {
-    !gather.repetition.isEmpty && connection(gather.connection) != nil && monotonicMilliseconds < gather.deadline
-      && cluster.hasLease && !isShuttingDown
+    guard let connection = connection(gather.connection) else { return false }
+    if connection.pointee.hasHungUp {
+      gather.deadline = min(gather.deadline, gather.entry.started / 1_000_000 + limits.waitAfterHangUp)
+    }
+    return !gather.repetition.isEmpty && monotonicMilliseconds < gather.deadline && cluster.hasLease && !isShuttingDown
   }
 
   /// Has it repeated in a moment, if it may be.

@@ -48,12 +48,23 @@ extension Core {
   /// Writes what came; the next messages are asked for when that was sent.
   mutating func goOn(_ gather: Gather, _ outcome: Outcome) {
     guard let connection = connection(gather.connection), connection.pointee.state == .open else { return }
+    if outcome.status == 503, outcome.sentence.elementsEqual(Outcome(.overloaded).sentence) {
+      return resources.watches.retry(stream: gather.id, now: monotonic)
+    }
     guard outcome.status == 200, let page = LogPage(outcome, &turn.scratch) else { return endStream(connection) }
-    var text: [UInt8] = []
-    page.appendEvents(to: &text)
-    if page.count == 0 { appendJSON(":\n\n", to: &text) }
+    let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
+    // A large message has a page to itself, and needs a copy unless it is in this core's log.
+    if let message = page.message(0), !outcome.isInPlace,
+      !connections.hasCapacity(forResponse: message.value.count, limit: limits.collectedBytes),
+      resources.watches.values.find(message, in: partition) == nil
+    {
+      return resources.watches.retry(stream: gather.id, now: monotonic)
+    }
+    var text = EventText()
+    page.appendEvents(to: &text) { LargeValues.value(of: $0, in: partition, isInLog: outcome.isInPlace, core: &self) }
+    if page.count == 0 { appendJSON(":\n\n", to: &text.bytes) }
     gather.range.from = page.next
-    gather.rest = text
+    gather.rest.append(text)
     _ = writeRest(gather, connection)
   }
 
@@ -65,6 +76,7 @@ extension Core {
       guard let gather = resources.gathers[id], let connection = connection(gather.connection),
         connection.pointee.state == .open
       else { continue }
+      gather.isYielding = false
       if isShuttingDown {
         endStream(connection)
       } else if gather.kind == .watch {
@@ -86,7 +98,7 @@ extension Core {
       subscription.reader.watch.asOf.isEmpty
     {
       // It goes on behind the last event, and not behind the last mark.
-      subscription.mark.withUnsafeBytes { write($0, to: connection) }
+      subscription.mark.bytes.withUnsafeBytes { write($0, to: connection) }
     }
     leaveStream(connection.pointee.stream)
     connection.pointee.stream = 0
@@ -101,18 +113,19 @@ extension Core {
   mutating func writeRest(_ gather: Gather, _ connection: UnsafeMutablePointer<Connection>) -> Bool {
     guard !gather.rest.isEmpty else { return true }
     connection.pointee.isResting = false
-    let count = min(gather.rest.count - gather.restStart, Core.unsentBytes - connection.pointee.output.unsent)
-    if count > 0 {
-      gather.rest.withUnsafeBytes {
-        write(UnsafeRawBufferPointer(rebasing: $0[gather.restStart..<gather.restStart + count]), to: connection)
-      }
-      gather.restStart += count
+    var budget = turn.streamBudget
+    gather.rest.drain(capacity: Core.unsentBytes - connection.pointee.output.unsent, budget: &budget) {
+      write($0, to: connection)
       gather.spokeAt = monotonic
     }
-    guard gather.restStart == gather.rest.count else { return false }
-    gather.rest = []
-    gather.restStart = 0
-    return true
+    turn.streamBudget = budget
+    if gather.rest.isEmpty { return true }
+    // Otherwise it continues when a send completes.
+    if connection.pointee.output.isEmpty, !gather.isYielding {
+      gather.isYielding = true
+      resources.readyStreams.append(gather.id)
+    }
+    return false
   }
 
   /// Writes bytes that may be more than a page has room for.

@@ -3,7 +3,7 @@ import Wire
 /// A page of messages as the owner of a log gives it, and how clients see it. It is gone with the next operation.
 struct LogPage {
   /// How a client wants it.
-  enum Form { case none, one, data, list }
+  enum Form: UInt64 { case none, one, data, list }
 
   /// Messages and bytes of a page at most.
   static var maximumCount: Int { 10_000 }
@@ -42,6 +42,26 @@ struct LogPage {
 
   /// A message's position as clients know it.
   func position(of message: RecordView) -> UInt64 { message.messagePosition - head.base }
+
+  /// Bytes of its records.
+  var byteCount: Int { records.reduce(0) { $0 &+ $1.length } }
+
+  /// Identifies the body of a page that isn't empty. Messages never change, so the last one stands for all.
+  func key(_ form: Form, in partition: PartitionID) -> SharedBuffers.Key {
+    let last = records[records.count - 1]
+    let bounds = form == .list ? [head.first, head.last, head.next, head.base] : []
+    return SharedBuffers.Key(
+      revision: last.revision(in: partition), variant: [UInt64(last.checksum), head.count, form.rawValue] + bounds)
+  }
+
+  /// The body of a response, in memory that the caller deallocates.
+  func body(_ form: Form) -> UnsafeRawBufferPointer {
+    if form == .list { return list() }
+    if form == .one { return records[0].value.heapCopy() }
+    var text: [UInt8] = []
+    appendData(to: &text)
+    return text.withUnsafeBytes { $0.heapCopy() }
+  }
 
   /// `{"data":[…]}`
   func appendData(to text: inout [UInt8]) {
@@ -132,32 +152,33 @@ struct LogPage {
   }
 
   /// An event per message, named by its position, so that a browser goes on behind the last one it saw.
-  func appendEvents(to text: inout [UInt8]) {
+  func appendEvents(to text: inout EventText, largeValue: (RecordView) -> LargeValue) {
     for message in records {
-      appendJSON("id: ", to: &text)
-      appendJSONInteger(position(of: message), to: &text)
-      text.append(UInt8(ascii: "\n"))
+      appendJSON("id: ", to: &text.bytes)
+      appendJSONInteger(position(of: message), to: &text.bytes)
+      text.bytes.append(UInt8(ascii: "\n"))
       let value = message.value
-      if LogPage.isText(value) {
-        appendLines(value, to: &text)
+      if message.isLarge {
+        text.append(largeValue(message), as: .lines)
+      } else if LogPage.isText(value) {
+        appendJSON("data: ", to: &text.bytes)
+        LogPage.appendLines(of: value, value.indices, to: &text.bytes)
       } else {
-        appendJSON("event: base64\ndata: ", to: &text)
-        Base64.append(value, to: &text)
-        text.append(UInt8(ascii: "\n"))
+        appendJSON("event: base64\ndata: ", to: &text.bytes)
+        Base64.append(value, to: &text.bytes)
       }
-      text.append(UInt8(ascii: "\n"))
+      appendJSON("\n\n", to: &text.bytes)
     }
   }
 
   /// A line of an event for each line of a value: any of the three line ends would end it.
-  private func appendLines(_ value: UnsafeRawBufferPointer, to text: inout [UInt8]) {
-    appendJSON("data: ", to: &text)
-    for (place, byte) in value.enumerated() {
+  static func appendLines(of value: UnsafeRawBufferPointer, _ range: Range<Int>, to text: inout [UInt8]) {
+    for place in range {
+      let byte = value[place]
       let isReturn = byte == UInt8(ascii: "\r")
       if isReturn, place + 1 < value.count, value[place + 1] == UInt8(ascii: "\n") { continue }
       if isReturn || byte == UInt8(ascii: "\n") { appendJSON("\ndata: ", to: &text) } else { text.append(byte) }
     }
-    text.append(UInt8(ascii: "\n"))
   }
 
   private static func isText(_ value: UnsafeRawBufferPointer) -> Bool {

@@ -122,11 +122,11 @@ extension Core {
       let number = client.place
       client.place += 1
       if client.known == nil {
-        client.rest = subscription.text(number)
+        client.rest.append(subscription.text(number))
       } else {
         let knowsAsMuch =
           number >= client.marksFrom && client.place == subscription.next && subscription.isBeyond(client.known!)
-        client.rest = subscription[number].text(beyond: &client.known!, marks: knowsAsMuch)
+        client.rest.append(subscription[number].text(beyond: &client.known!, marks: knowsAsMuch))
       }
       isWritten = writeRest(client, connection)
     }
@@ -134,7 +134,7 @@ extension Core {
     if let known = client.known, subscription.isBeyond(known) { client.known = nil }
     if client.wantsMark, subscription.reader.watch.isWhole {
       client.wantsMark = false
-      client.rest = subscription.mark
+      client.rest.append(subscription.mark)
       isWritten = writeRest(client, connection)
     }
     // Nothing is left to be said: nobody needs to know when this was sent.
@@ -170,6 +170,8 @@ extension Core {
       resources.watches.nextRetry = .max
       let retries = resources.watches.retries
       resources.watches.retries = []
+      resources.readyStreams += resources.watches.retriedStreams
+      resources.watches.retriedStreams = []
       for reader in retries {
         reader.isRetrying = false
         if let client = reader.client { resumeWatch(client) } else { resources.watches.ready.append(reader) }
@@ -190,6 +192,7 @@ extension Core {
       }
     }
     if monotonic >= resources.watches.nextBeat { beat() }
+    if resources.watches.values.hasReleases { LargeValues.release(&self) }
   }
 
   /// Tells some clients that their streams are alive, a few at a time, and lets go of what nobody watches any more.
@@ -210,7 +213,7 @@ extension Core {
         guard monotonic >= client.spokeAt + Core.heartbeat / 2, client.rest.isEmpty,
           let connection = connection(client.connection), connection.pointee.output.isEmpty
         else { continue }
-        client.rest = WatchPiece.heartbeat
+        client.rest.append(WatchPiece.heartbeat)
         _ = writeRest(client, connection)
       }
       guard count == 0 else {

@@ -51,7 +51,7 @@ extension Core {
       client.wantsMark = true
       return enter(client, subscription, watch.offsets)
     }
-    client.rest = piece.text
+    client.rest.append(piece.text)
     readOn(watch, for: client)
   }
 
@@ -117,28 +117,17 @@ extension Core {
       // Until it has told all there is, it goes on where the logs are known up to.
       page.places = reader.watch.places(of: number)
     }
+    page.hasStubs = true
     page.wantsPlaces = source.isWhole && source.wantsPlaces
     let wait = reader.hasNews || reader.wantsPlaces ? Core.quiet : Core.longestWait
     reader.watch.setAsked(number, true)
-    ([UInt8(ascii: "/")] + reader.watch.topic.prefix).withUnsafeBytes { key in
-      reader.watch.topic.map.withUnsafeBytes { map in
-        page.bytes.withUnsafeBytes { body in
-          var operation = Operation(
-            kind: .readChanges, key: Core.listingKey(map, key, PartitionID(UInt16(source.partition))))
-          operation.hasOptions = true
-          operation.options.listing = FrameListing(partition: UInt16(source.partition), keys: 1, slots: 1)
-          operation.options.readLevel = .committed
-          operation.options.timeout = UInt32(page.wantsPlaces ? 0 : wait)
-          operation.body = body
-          withUnsafePointer(to: operation) { operation in
-            let target = ReplyTarget(
-              connection: ConnectionID(index: 0, generation: 0), gap: nil, gather: reader.id, element: UInt32(number))
-            let outcome = submit(operation, at: Place(rawValue: place(of: operation)), over: nil) { _ in target }
-            if let outcome { noteChanges(outcome, number, reader) }
-          }
-        }
-      }
+    let target = ReplyTarget(
+      connection: ConnectionID(index: 0, generation: 0), gap: nil, gather: reader.id, element: UInt32(number))
+    let (partition, timeout) = (PartitionID(UInt16(source.partition)), UInt32(page.wantsPlaces ? 0 : wait))
+    let outcome = reader.watch.topic.withOperation(page, partition, timeout: timeout) { operation in
+      submit(operation, at: Place(rawValue: place(of: operation)), over: nil) { _ in target }
     }
+    if let outcome { noteChanges(outcome, number, reader) }
   }
 
   /// What a source tells.
@@ -155,13 +144,13 @@ extension Core {
       reader.watch.restart()
       reader.watch.reset(Array(0..<partitionCount), into: &piece)
       give(piece, to: reader)
-      return resumeLater(reader)
+      return resources.watches.retry(reader, now: monotonic)
     }
     let source = reader.watch.sources[number]
     guard outcome.status == 200, let page = ChangePage(outcome.value), page.feed != 0 || source.isWhole else {
       // Its partitions may have moved: who has them is asked again in a moment.
       reader.watch.lose(number)
-      return resumeLater(reader)
+      return resources.watches.retry(reader, now: monotonic)
     }
     guard page.feed != 0 else {
       // The number says nothing there any more; how far the logs are known still does.
@@ -169,7 +158,15 @@ extension Core {
       return resumeSoon(reader)
     }
     let records = UnsafeRawBufferPointer(rebasing: outcome.value[min(page.recordsStart, outcome.value.count)...])
-    let isTold = reader.watch.take(page, records, from: number, into: &piece)
+    if reader.watch.topic.showsValues, let stub = page.stub(records),
+      resources.watches.values.find(stub, in: PartitionID(hash: stub.hash)) == nil
+    {
+      reader.watch.setAsked(number, true)
+      return LargeValues.fetch(stub, page: outcome.value, for: reader, source: number, core: &self)
+    }
+    let isTold = reader.watch.take(page, records, from: number, into: &piece) {
+      LargeValues.value(of: $0, in: PartitionID(hash: $0.hash), isInLog: false, core: &self)
+    }
     if !piece.events.isEmpty { reader.hasNews = true }
     let isQuiet = source.isWhole && page.isWhole && page.count == 0
     if mayMark(reader, isQuiet: isQuiet) {
@@ -179,7 +176,7 @@ extension Core {
     }
     give(piece, to: reader)
     // Some of its partitions are somebody else's by now.
-    if reader.watch.untold > 0 { resumeLater(reader) }
+    if reader.watch.untold > 0 { resources.watches.retry(reader, now: monotonic) }
     guard isTold else { return }
     guard reader.client == nil, page.isWhole, reader.depth < 4 else { return resumeSoon(reader) }
     // There is nothing more to tell yet: so this waits, and costs no turn of its own.
@@ -219,7 +216,7 @@ extension Core {
     if let subscription = reader.subscription {
       if !piece.events.isEmpty || !piece.places.isEmpty { publish(piece, subscription) }
     } else if let client = reader.client, let connection = connection(client.connection) {
-      client.rest += piece.text
+      client.rest.append(piece.text)
       _ = writeRest(client, connection)
     }
   }
@@ -229,14 +226,8 @@ extension Core {
   private mutating func resumeSoon(_ reader: WatchReader) {
     guard let client = reader.client else { return resources.watches.ready.append(reader) }
     if reader.watch.isWhole { return join(reader) }
-    if connection(client.connection)?.pointee.output.isEmpty == true { resources.watches.ready.append(reader) }
-  }
-
-  private mutating func resumeLater(_ reader: WatchReader) {
-    guard !reader.isRetrying else { return }
-    reader.isRetrying = true
-    resources.watches.retries.append(reader)
-    resources.watches.nextRetry = min(resources.watches.nextRetry, monotonic + 100_000_000)
+    guard client.rest.isEmpty, connection(client.connection)?.pointee.output.isEmpty == true else { return }
+    resources.watches.ready.append(reader)
   }
 }
 

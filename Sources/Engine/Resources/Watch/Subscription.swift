@@ -35,7 +35,7 @@ final class Subscription {
   private var head = 0
   private(set) var first: UInt64 = 0
   private(set) var bytes = 0
-  private var markText: [UInt8] = []
+  private var markText = EventText()
   /// How far logs are known before the first of them.
   private(set) var start: Watch
   /// Its clients, and how many of them got everything up to the last one in this round.
@@ -62,10 +62,10 @@ final class Subscription {
 
   /// The events of a number that aren't gone, and their text.
   subscript(number: UInt64) -> WatchPiece { pieces[head + Int(number - first)] }
-  func text(_ number: UInt64) -> [UInt8] { pieces[head + Int(number - first)].text }
+  func text(_ number: UInt64) -> EventText { pieces[head + Int(number - first)].text }
 
   /// A mark behind the last of them.
-  var mark: [UInt8] {
+  var mark: EventText {
     if markText.isEmpty {
       var piece = WatchPiece()
       piece.appendMark(reader.watch.mark)
@@ -75,20 +75,20 @@ final class Subscription {
   }
 
   func append(_ piece: WatchPiece) {
-    markText = []
+    markText = EventText()
     if piece.text.isEmpty, bytes == 0, members.allSatisfy({ $0.place == next }) {
       // Nobody lacks anything: the lists can be the same ones.
       start = reader.watch.position
       return
     }
-    bytes += piece.text.count
+    bytes += piece.text.size
     pieces.append(piece)
   }
 
   /// Lets go of the oldest events.
   func removeFirst() {
     for place in pieces[head].places { start.set(place) }
-    bytes -= pieces[head].text.count
+    bytes -= pieces[head].text.size
     pieces[head] = WatchPiece()
     head += 1
     first += 1
@@ -129,6 +129,10 @@ struct WatchState {
   var readers: [UInt32: WatchReader] = [:]
   var retries: [WatchReader] = []
   var nextRetry = UInt64.max
+  /// Followers of logs that ask again then, because memory was short.
+  var retriedStreams: [UInt32] = []
+  /// The large values of watchers and followers.
+  var values = LargeValues()
   /// Those that may go on in the next turn.
   var ready: [WatchReader] = []
   /// By what they are about; and in a fixed order.
@@ -155,8 +159,27 @@ struct WatchState {
     readers[subscription.reader.id] = nil
   }
 
+  /// Has a reader ask again in a moment.
+  mutating func retry(_ reader: WatchReader, now: UInt64) {
+    guard !reader.isRetrying else { return }
+    reader.isRetrying = true
+    retries.append(reader)
+    nextRetry = min(nextRetry, now + Self.retryDelay)
+  }
+
+  /// The same for the follower of a log.
+  mutating func retry(stream: UInt32, now: UInt64) {
+    retriedStreams.append(stream)
+    nextRetry = min(nextRetry, now + Self.retryDelay)
+  }
+
+  /// In nanoseconds.
+  private static var retryDelay: UInt64 { 100_000_000 }
+
   /// When a turn is wanted for any of them (monotonic nanoseconds).
-  @inline(__always) var deadline: UInt64 { !ready.isEmpty || isUnfinished ? 0 : min(nextRetry, nextBeat) }
+  @inline(__always) var deadline: UInt64 {
+    !ready.isEmpty || isUnfinished || values.hasReleases ? 0 : min(nextRetry, nextBeat)
+  }
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {

@@ -5,6 +5,25 @@ struct WatchTopic: Hashable {
   let map: [UInt8]
   let prefix: [UInt8]
   var showsValues = true
+
+  /// Calls `body` with an operation that sends a request for changes to the owner of a partition.
+  func withOperation(
+    _ request: ChangePage, _ partition: PartitionID, timeout: UInt32, _ body: (UnsafePointer<Operation>) -> Outcome?
+  ) -> Outcome? {
+    ([UInt8(ascii: "/")] + prefix).withUnsafeBytes { key in
+      map.withUnsafeBytes { map in
+        request.bytes.withUnsafeBytes { bytes in
+          var operation = Operation(kind: .readChanges, key: Core.listingKey(map, key, partition))
+          operation.hasOptions = true
+          operation.options.listing = FrameListing(partition: partition.rawValue, keys: 1, slots: 1)
+          operation.options.readLevel = .committed
+          operation.options.timeout = timeout
+          operation.body = bytes
+          return withUnsafePointer(to: operation, body)
+        }
+      }
+    }
+  }
 }
 
 /// How far somebody who watches a map knows each partition's log, and who is asked for more.
@@ -128,7 +147,8 @@ struct Watch {
 
   /// Notes what a source says of its partitions, and makes events of it. False if it tells about none of them.
   mutating func take(
-    _ page: ChangePage, _ records: UnsafeRawBufferPointer, from number: Int, into piece: inout WatchPiece
+    _ page: ChangePage, _ records: UnsafeRawBufferPointer, from number: Int, into piece: inout WatchPiece,
+    largeValue: (RecordView) -> LargeValue
   ) -> Bool {
     let isFirst = !sources[number].isWhole
     let places = page.places.filter { source[$0.partition] == Int16(number) }
@@ -137,12 +157,13 @@ struct Watch {
     let resets = places.filter(\.resets).map(\.partition)
     if !resets.isEmpty { reset(resets, into: &piece) }
     var rest = records
-    for _ in 0..<page.count {
-      guard let record = try? RecordView(checking: rest), record.room <= rest.count else { break }
-      rest = UnsafeRawBufferPointer(rebasing: rest[record.room...])
+    let stub = page.stub(records)
+    for index in 0..<page.count {
+      guard let record = index == page.count - 1 && stub != nil ? stub : try? RecordView(checking: rest) else { break }
+      rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(record.room))
       let partition = Int(PartitionID(hash: record.hash).rawValue)
       guard source[partition] == Int16(number), record.offset.rawValue > offsets[partition] else { continue }
-      piece.append(record, PartitionID(UInt16(partition)), showsValue: topic.showsValues)
+      piece.append(record, PartitionID(UInt16(partition)), showsValue: topic.showsValues, largeValue: largeValue)
       offsets[partition] = record.offset.rawValue
       sources[number].hasNews = true
       touched.insert(partition)

@@ -1,0 +1,83 @@
+import Wire
+
+/// Reference-counted heap buffers, so that all clients of a core that are sent the same large bytes share one copy.
+/// Each buffer counts once in `ConnectionTable.collectedBytes`.
+struct SharedBuffers: ~Copyable {
+  /// Identifies the contents of a buffer: the record that it was made from, and whatever else its bytes depend on.
+  struct Key: Hashable {
+    let revision: Revision
+    let variant: [UInt64]
+  }
+
+  /// One reference to a buffer. Releasing the pin ends it.
+  struct Reference {
+    let bytes: UnsafeRawBufferPointer
+    let pin: Pin
+  }
+
+  private struct Entry {
+    let key: Key
+    let bytes: UnsafeRawBufferPointer
+    var references = 1
+  }
+
+  private var entries: [UInt32: Entry] = [:]
+  private var ids: [Key: UInt32] = [:]
+  private var lastID: UInt32 = 0
+
+  deinit {
+    for entry in entries.values { entry.bytes.deallocate() }
+  }
+
+  /// Another reference to the buffer with this key; nil if there is none.
+  mutating func retain(_ key: Key) -> Reference? {
+    guard let id = ids[key] else { return nil }
+    entries[id]!.references += 1
+    return Reference(bytes: entries[id]!.bytes, pin: Pin(kind: .shared, core: 0, segment: id))
+  }
+
+  fileprivate mutating func insert(_ key: Key, _ bytes: UnsafeRawBufferPointer) -> Reference {
+    repeat { lastID &+= 1 } while entries[lastID] != nil
+    entries[lastID] = Entry(key: key, bytes: bytes)
+    ids[key] = lastID
+    return Reference(bytes: bytes, pin: Pin(kind: .shared, core: 0, segment: lastID))
+  }
+
+  /// Returns the number of bytes that were freed.
+  fileprivate mutating func release(_ id: UInt32) -> Int {
+    entries[id]!.references -= 1
+    guard let entry = entries[id], entry.references == 0 else { return 0 }
+    entries[id] = nil
+    ids[entry.key] = nil
+    entry.bytes.deallocate()
+    return entry.bytes.count
+  }
+}
+
+extension ConnectionTable {
+  /// Takes over a heap block that isn't counted yet. It is freed at once if a buffer with this key exists.
+  mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference {
+    if let existing = shared.retain(key) {
+      block.deallocate()
+      return existing
+    }
+    collectedBytes += block.count
+    return shared.insert(key, block)
+  }
+
+  /// Ends one reference to a shared buffer.
+  @inline(never)
+  mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment) }
+
+  /// Whether a response of this size may be built in memory. Small ones always may: `Limits.unsentBytes` bounds them.
+  func hasCapacity(forResponse count: Int, limit: Int) -> Bool { count <= Limits.largeValue || collectedBytes < limit }
+}
+
+extension UnsafeRawBufferPointer {
+  /// A copy on the heap, which the caller deallocates.
+  func heapCopy() -> UnsafeRawBufferPointer {
+    let block = UnsafeMutableRawBufferPointer.allocate(byteCount: count, alignment: 16)
+    block.copyMemory(from: self)
+    return UnsafeRawBufferPointer(block)
+  }
+}

@@ -1,0 +1,60 @@
+import Wire
+
+/// A long poll that is relayed to another node.
+///
+/// No frame cancels an operation, so the owner would keep the poll for up to an hour after its client has gone. It is
+/// therefore asked to wait for one interval at a time, and asked again while the client still waits.
+enum RelayedPoll {
+  /// Milliseconds that the owner is asked to wait at most. Below the default `Limits.halfCloseTimeout`, so that a
+  /// client that has half-closed gets the owner's result.
+  static var interval: UInt32 { 4_000 }
+
+  /// Whether an operation is a read that would wait for longer than the interval.
+  @inline(__always)
+  static func needsRenewal(_ operation: UnsafePointer<Operation>) -> Bool {
+    guard operation.pointee.hasOptions, operation.pointee.options.timeout > interval else { return false }
+    let kind = operation.pointee.kind
+    return operation.pointee.isPatient && !kind.isWrite && !kind.concernsJobs
+  }
+
+  /// Sends a poll again if the owner's result only says that the interval has passed. Returns false if the result is
+  /// for the client.
+  static func renew(
+    _ entry: LinkFrame.Entry, of frame: UnsafeMutablePointer<LinkFrame>, after outcome: Outcome, core: inout Core
+  ) -> Bool {
+    guard let pending = core.operations.postponed.find(entry.token)?.pointee, !core.isShuttingDown else { return false }
+    let (now, deadline) = (core.monotonicMilliseconds, pending.deadline - UInt64(core.limits.linkGrace))
+    // An owner that is overloaded or stopping replies early.
+    guard now >= entry.renewal, now < deadline else { return false }
+    let view = OperationView(frame.pointee.base + Int(entry.offset))
+    let sent = UnsafeMutableRawBufferPointer(
+      start: UnsafeMutableRawPointer(mutating: view.base), count: FrameLayout.padded(view.length))
+    var operation = Operation(kind: pending.kind, key: KeyRef(view.record.key))
+    return withUnsafeMutablePointer(to: &operation) { operation in
+      guard (try? core.read(sent, into: operation)) != nil, advance(operation, after: outcome) else { return false }
+      core.operations.postponed.postpone(entry.token, to: deadline)
+      core.operations.postponed.change(entry.token, .owner, outcome)
+      core.operations.held.wake(
+        HeldOperation(token: entry.token, partition: pending.partition, bytes: RequestForm(operation).copy()))
+      return true
+    }
+  }
+
+  /// Makes the operation continue where an empty result ends. Returns false if the result isn't empty.
+  private static func advance(_ operation: UnsafeMutablePointer<Operation>, after outcome: Outcome) -> Bool {
+    switch operation.pointee.kind {
+    case .readMessages:
+      guard outcome.status == 200, let page = MessagePage(outcome.value), page.count == 0 else { return false }
+      // `from=now` must not skip what is appended between two intervals.
+      if operation.pointee.options.range?.from == .max { operation.pointee.options.range?.from = page.next }
+      return true
+    case .readChanges:
+      guard outcome.status == 200, let page = ChangePage(outcome.value), page.feed != 0, page.isWhole,
+        page.count == 0, page.places.isEmpty
+      else { return false }
+      operation.pointee.body = outcome.value
+      return true
+    default: return outcome.status == 304 || outcome.status == 404 && operation.pointee.options.ifNoneMatch.isEmpty
+    }
+  }
+}

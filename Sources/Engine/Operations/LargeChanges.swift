@@ -1,0 +1,135 @@
+import Wire
+
+// A page of changes ends with its first large record, which is never copied into it. A node that watches gets a stub
+// and fetches the value once for all its clients; any other reader is sent the record straight from the log.
+
+extension RecordView {
+  /// Whether its value is larger than `Limits.largeValue`.
+  @inline(__always) var isLarge: Bool { length > Limits.largeValue && length &- valueStart > Limits.largeValue }
+}
+
+extension ChangePage {
+  /// The page with its records, the last one cut off before its value.
+  func bytes(withStubOfLast records: borrowing RecordList) -> [UInt8] {
+    var page = bytes
+    for index in 0..<records.count {
+      let record = records[index]
+      page += UnsafeRawBufferPointer(
+        start: record.base, count: index == records.count - 1 ? record.valueStart : record.room)
+    }
+    return page
+  }
+
+  /// The stub that the records of this page end with; nil if they end with none.
+  func stub(_ records: UnsafeRawBufferPointer) -> RecordView? {
+    guard hasStubs, count > 0 else { return nil }
+    var rest = records
+    for _ in 1..<count {
+      guard let record = try? RecordView(checkingLayout: rest) else { return nil }
+      rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(record.room))
+    }
+    guard let stub = try? RecordView(checkingStart: rest), stub.isLarge else { return nil }
+    return stub
+  }
+
+  /// The result of a request that `wantsRecord`: a put of this map that is committed and still in the log.
+  func record(ofMap map: UnsafeRawBufferPointer, in store: borrowing Store, partitions: Range<Int>) -> Outcome {
+    guard places.count == 1, partitions.contains(places[0].partition) else { return Outcome(.badChanges) }
+    let (partition, offset) = (PartitionID(UInt16(places[0].partition)), Offset(places[0].offset))
+    var found = RecordList(capacity: 4)
+    _ = store.scan(partition, from: offset, maximumBytes: 1, into: &found)
+    guard found.count > 0, found[0].offset == offset, found[0].isPut, found[0].map.elementsEqual(map),
+      offset.rawValue <= store.committedOffset(of: partition)
+    else { return Outcome(Problem(404, "The record is no longer in the log.")) }
+    var outcome = Outcome(stored: 200, found[0].revision(in: partition))
+    outcome.form = .oldRecord
+    outcome.isInLog = true
+    outcome.value = found[0].bytes
+    return outcome
+  }
+}
+
+/// A page of changes whose last value is still in the log. As an outcome's value, it is the page up to that value,
+/// followed by the address of the record.
+struct InPlaceChange {
+  private let front: UnsafeRawBufferPointer
+  let record: RecordView
+
+  init(_ outcome: Outcome) {
+    front = UnsafeRawBufferPointer(rebasing: outcome.value.dropLast(MemoryLayout<RecordView>.size))
+    record = outcome.value.loadUnaligned(fromByteOffset: front.count, as: RecordView.self)
+  }
+
+  static func outcome(_ page: ChangePage, _ records: borrowing RecordList, _ scratch: inout Scratch) -> Outcome {
+    let address = withUnsafeBytes(of: records[records.count - 1]) { [UInt8]($0) }
+    var outcome = Outcome(status: 200)
+    outcome.isInPlace = true
+    outcome.value = scratch.copy(page.bytes(withStubOfLast: records) + address)
+    return outcome
+  }
+
+  /// The rest of the page: the value and its padding.
+  private var tail: UnsafeRawBufferPointer {
+    UnsafeRawBufferPointer(start: record.base + record.valueStart, count: record.room - record.valueStart)
+  }
+
+  /// Writes the REPLY, with the value as the tail of its last chunk.
+  ///
+  /// - Parameter pin: of the record, if it is in the log of another core.
+  @inline(never)
+  func send(_ pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64, index: Int, core: inout Core) {
+    core.sealReply()
+    let peer = connection.pointee.peer!
+    let isWrapped = front.count + tail.count > FrameLayout.maximumBody
+    let reply = isWrapped ? wrapped(id, index, peer.pointee.outgoing) : whole(id, index, peer.pointee.outgoing)
+    reply.withUnsafeBytes { core.write($0, to: connection) }
+    core.metrics.count(.framesSent)
+    var value = Outcome(status: 200)
+    value.value = tail
+    value.isInLog = true
+    peer.pointee.pageChunk = nil
+    core.attach(connection, connection.pointee.output.last!, value, pin)
+  }
+
+  private static var headCount: Int { FrameLayout.headCount + ResultLayout.headCount }
+
+  /// A frame that contains the page, up to the tail.
+  private func whole(_ id: UInt64, _ index: Int, _ binding: FrameBinding) -> [UInt8] {
+    var reply = [UInt8](repeating: 0, count: Self.headCount) + front
+    reply.withUnsafeMutableBytes { frame in
+      ResultLayout.write(
+        to: frame.baseAddress! + FrameLayout.headCount, index: index, status: 200, .value,
+        length: front.count + tail.count, revision: FrameRevision.absent)
+      FrameLayout.sealReply(frame, followedBy: tail, id: id, binding)
+    }
+    return reply
+  }
+
+  /// A frame whose long value is the page, in a record without a key; then the page up to the tail.
+  private func wrapped(_ id: UInt64, _ index: Int, _ binding: FrameBinding) -> [UInt8] {
+    let hash = HashStream()
+    for part in [front, tail] { hash.update(part.baseAddress!, count: part.count) }
+    let head = RecordHead(kind: .put, epoch: Epoch(0), offset: Offset(0), time: 0)
+    let length = head.prefixCount + front.count + tail.count
+    var reply = [UInt8](repeating: 0, count: Self.headCount + head.prefixCount)
+    reply.withUnsafeMutableBytes { frame in
+      let base = frame.baseAddress!
+      ResultLayout.write(
+        to: base + FrameLayout.headCount, index: index, status: 200, .record, length: length,
+        revision: FrameRevision.absent)
+      head.write(to: base + Self.headCount, length: length, mapCount: 0, keyCount: 0)
+      RecordLayout.seal(base + Self.headCount, valueStart: head.prefixCount, valueHash: hash.finish())
+      FrameLayout.seal(base, length: frame.count, .reply, isLong: true, count: 1, id: id, binding)
+    }
+    return reply + front
+  }
+}
+
+extension Outcome {
+  /// Whether it is the large result of a read that a REPLY needs a copy of. Such a read can be refused and repeated.
+  @inline(__always)
+  func isCopiedRead(_ kind: OperationKind, pin: Pin) -> Bool {
+    value.count > Limits.largeValue && !isInLog && !isInPlace && !kind.isWrite && !kind.concernsJobs
+      && kind != .readPartition && (kind != .get || pin.kind != .shared)
+  }
+}
