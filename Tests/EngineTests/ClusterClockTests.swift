@@ -58,6 +58,27 @@ import Wire
     #expect(agree(group) == (milliseconds == 0))
   }
 
+  @Test("a newcomer that reads a backlog of HELLOs ends with the cluster's time", arguments: [0, 7_200_000])
+  func backlog(ahead: UInt64) {
+    let (time, now): (UInt64, UInt64) = (1_800_000_000_000, 5_000_000_000)
+    var clock = ClusterClock(wall: time + ahead, now: now)
+    for age in [2711, 1642, 1711, 636, 3, 40] as [UInt64] { clock.follow(time - age, now: now, atOnce: true) }
+    // A correct clock of its own is better than any message. The time may also have been slewed by a millisecond.
+    #expect(time - clock.time(now) <= (ahead == 0 ? 1 : 4))
+  }
+
+  @Test("a member whose time came less than the tolerance late is corrected, too")
+  func slightlyDelayed() {
+    var group = three()
+    let leader = group.nodes.firstIndex { $0.leader == $0.id }!
+    let node = (leader + 1) % 3
+    for age in [3000, 700] as [UInt64] {
+      group.nodes[node].clock.follow(group.time(leader) - age, now: group.now, atOnce: true)
+    }
+    group.run(milliseconds: 2500)
+    #expect(abs(Int(group.time(node)) - Int(group.time(leader))) <= 2)
+  }
+
   @Test("beside nodes that don't know of it each goes by its own clock, as they do")
   func released() {
     var group = three(level: 0)

@@ -46,13 +46,17 @@ package struct ClusterClock: Equatable, Sendable {
   }
 
   /// Takes the time of another node: at once if nothing depends on this node's, and else slowly.
+  ///
+  /// A delay makes a message's time too early, never too late. So the clock leaps forward by any amount, but backward
+  /// only beyond the tolerance. If a delay within the tolerance explains the difference to the machine's own clock,
+  /// that clock is the better estimate.
   mutating func follow(_ time: UInt64, now: UInt64, atOnce: Bool) {
     wasTold = true
     let other = ClusterClock.difference(time, now)
     let away = other.subtractingReportingOverflow(offset)
     guard !away.overflow, away.partialValue != 0 else { return }
-    if atOnce, away.partialValue.magnitude > ClusterClock.tolerance.magnitude {
-      offset = other
+    if atOnce, away.partialValue > 0 || away.partialValue < -ClusterClock.tolerance {
+      offset = (0...ClusterClock.tolerance).contains(wallOffset &- other) ? wallOffset : other
     } else {
       let milliseconds = now / ClusterSettings.millisecond
       guard milliseconds >= movedAt + ClusterClock.slowness else { return }
