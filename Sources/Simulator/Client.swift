@@ -360,6 +360,10 @@ extension World {
     // Too few to found a cluster have nothing that could be read.
     if core.count < options.settings.expect, core.allSatisfy({ hosts[$0].control?.raft == nil }) { return nil }
     if !workload.isOver {
+      // Reads count only in a cluster that took a write, and one that was founded after the faults has had no time to.
+      guard core.contains(where: { hosts[$0].control?.topology?.isWritten == true }) else {
+        return "nothing is written"
+      }
       workload.isOver = true
       return "clients are still writing"
     }

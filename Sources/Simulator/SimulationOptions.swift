@@ -170,6 +170,10 @@ package struct SimulationOptions: Sendable {
     179_774_852_000_102,
     // A node took its time from a HELLO that had waited for seconds, and what it wrote expired early.
     8_000_122,
+    // The same with a backlog of HELLOs: the node stayed behind by less than the tolerance.
+    179_827_902_100_098,
+    // The cluster was founded after the faults and never written, so no final read counted: the checker's mistake.
+    8_200_197,
   ]
 
   /// The same of whole nodes with few keys and busy clients; see `harsh`.

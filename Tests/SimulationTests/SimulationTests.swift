@@ -41,6 +41,14 @@ import Testing
     #expect(report.answers.keys.allSatisfy { [200, 201, 204, 404, 412].contains($0) }, "\(report.answers)")
   }
 
+  @Test("a cluster that is founded after the faults have ended is written to and read")
+  func lateFounding() {
+    // The cluster is whole before the client's first request.
+    let report = World.run(.calmWhole(hosts: 2, seconds: 0, clients: 1))
+    #expect(report.violation == nil && report.convergence != nil)
+    #expect(report.answers[201, default: 0] + report.answers[200, default: 0] > 0)
+  }
+
   @Test("one seed of whole nodes is one history, event for event")
   func wholeDeterminism() {
     let first = World.run(shortWhole(5), trace: true)
