@@ -1,15 +1,15 @@
-/// Looks for an order of one key's operations that explains all answers.
+import Engine
+
+/// Looks for an order of one key's operations that explains all responses.
 ///
 /// The algorithm is that of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) with the improvements of
 /// Lowe ("Testing for Linearizability", 2017): calls and returns in one linked list; an operation is tried when its
 /// call stands before the first return that is left, and lifted out of the list with its return; what was tried once
 /// from the same set of lifted operations and the same state isn't tried again.
 ///
-/// An operation whose outcome is unknown has no return in the list: it may be tried at any time after its call, and
-/// needn't be. So the search is over when no return is left.
-///
-/// The state is a register with a tag: a value or none, and the entity tag that its last write gave it. The tag of a
-/// write that wasn't answered isn't known: it fits any, until a read shows it.
+/// A *pending* write, whose outcome is unknown, may take effect at any time after its call, or never. Trying every
+/// subset of them takes exponential time. But if any order exists, then one exists that uses the fewest pending writes
+/// and takes interchangeable ones in the order of their calls. Only such orders are tried.
 struct LinearizabilitySearch {
   enum Result {
     case found
@@ -17,18 +17,27 @@ struct LinearizabilitySearch {
     case exhausted
   }
 
-  /// Values and tags by their numbers; -1 for none, and a tag below that for one that nobody has seen yet.
-  private struct State: Hashable {
-    var value: Int32 = -1
-    var tag: Int32 = -1
+  private typealias State = RegisterModel.State
+
+  /// A set of operations as the XOR of their random numbers (Zobrist 1970). A collision of 128 bits could only cause
+  /// a false alarm.
+  private struct Fingerprint: Equatable {
+    var high: UInt64 = 0
+    var low: UInt64 = 0
+
+    static func ^ (a: Self, b: Self) -> Self { Self(high: a.high ^ b.high, low: a.low ^ b.low) }
   }
 
   private struct Visited: Hashable {
-    let lifted: [UInt64]
+    let lifted: Fingerprint
     let state: State
+
+    func hash(into hasher: inout Hasher) {
+      hasher.combine(lifted.low ^ UInt64(truncatingIfNeeded: Int64(state.value) << 32 ^ Int64(state.tag)))
+    }
   }
 
-  /// A place in the list of calls and returns.
+  /// An element of the list of calls and returns.
   private struct Entry {
     let operation: Int
     let isCall: Bool
@@ -36,68 +45,64 @@ struct LinearizabilitySearch {
     var next: Int
   }
 
+  /// Interchangeable pending writes in the order of their calls, and how many of them are in the order so far.
+  private struct Group {
+    var operations: [Int] = []
+    var used = 0
+  }
+
+  /// What is tried next in a state: a call in the list, and after the first return the groups of pending writes.
+  private enum Candidate {
+    case entry(Int)
+    case group(Int, Limit)
+  }
+
+  /// What the operations that are left allow of a pending write: the latest time of its call, and a counter's maximum.
+  private struct Limit {
+    let time: UInt64
+    var count = Int64.max
+  }
+
+  /// An operation in the order so far, and the state before it.
+  private struct Choice {
+    let operation: Int
+    let candidate: Candidate
+    let state: State
+  }
+
   private let operations: [History.Operation]
   private let maximumSteps: Int
+  private var model: RegisterModel
   private var entries: [Entry] = []
-  /// Of each operation, its entries; -1 for no return.
+  /// The entries of each operation; -1 for pending writes.
   private var calls: [Int] = []
   private var returns: [Int] = []
   private var returnsLeft = 0
-  private var names: [String] = []
-  private var numbers: [String: Int32] = [:]
-  /// By a value's number and an operation's.
-  private var results: [UInt64: Int32] = [:]
-  /// Kind and outcome with numbers instead of strings.
-  private var coded: [Coded] = []
+  private var groups: [Group] = []
+  private var fingerprints: [Fingerprint] = []
 
-  private struct Coded {
-    var kind: History.Operation.Kind
-    var value: Int32 = -1
-    /// What was answered.
-    var seen: Int32 = -1
-    var tag: Int32 = -1
-    var condition: Int32 = -1
-  }
+  private var order: [Choice] = []
+  private var state = State()
+  private var lifted = Fingerprint()
+  private var visited: Set<Visited> = []
 
   init(_ all: [History.Operation], maximumSteps: Int) {
     // What was refused had no effect and saw nothing, nor did a read without an answer.
     operations = all.filter { $0.outcome != .refused && ($0.isWrite || $0.outcome != .unknown) }
     self.maximumSteps = maximumSteps
-    for operation in operations { coded.append(code(operation)) }
+    model = RegisterModel(operations)
+    var chance = Chance(seed: 1)
+    fingerprints = operations.map { _ in Fingerprint(high: chance.next(), low: chance.next()) }
     link()
-  }
-
-  private mutating func number(_ text: String) -> Int32 {
-    if let number = numbers[text] { return number }
-    let number = Int32(names.count)
-    names.append(text)
-    numbers[text] = number
-    return number
-  }
-
-  private mutating func code(_ operation: History.Operation) -> Coded {
-    var coded = Coded(kind: operation.kind)
-    switch operation.kind {
-    case .put(let value), .append(let value): coded.value = number(value)
-    default: break
-    }
-    if case .done(let value, let tag) = operation.outcome {
-      if let value { coded.seen = number(value) }
-      if let tag { coded.tag = number(tag) }
-    }
-    switch operation.condition {
-    case .matches(let tag), .differs(let tag): coded.condition = number(tag)
-    default: break
-    }
-    return coded
+    groupPendingWrites()
   }
 
   /// Makes the list: index 0 is its head. At one time calls come before returns, so that such operations overlap.
   private mutating func link() {
     var events: [(time: UInt64, isReturn: Bool, operation: Int)] = []
-    for (index, operation) in operations.enumerated() {
+    for (index, operation) in operations.enumerated() where operation.outcome != .unknown {
       events.append((operation.call, false, index))
-      if operation.outcome != .unknown { events.append((operation.end, true, index)) }
+      events.append((operation.end, true, index))
     }
     events.sort { ($0.time, $0.isReturn ? 1 : 0, $0.operation) < ($1.time, $1.isReturn ? 1 : 0, $1.operation) }
     calls = [Int](repeating: -1, count: operations.count)
@@ -114,65 +119,127 @@ struct LinearizabilitySearch {
     returnsLeft = returns.count { $0 >= 0 }
   }
 
+  private mutating func groupPendingWrites() {
+    var indices: [RegisterModel.Step: Int] = [:]
+    let pending = operations.indices.filter { returns[$0] < 0 }.sorted { operations[$0].call < operations[$1].call }
+    for operation in pending {
+      let index = indices[model.steps[operation]] ?? groups.count
+      if index == groups.count { groups.append(Group()) }
+      indices[model.steps[operation]] = index
+      groups[index].operations.append(operation)
+    }
+    // Large increments first: the small ones can fill more of the gaps that follow.
+    func amount(_ group: Group) -> Int64 {
+      if case .increment(let delta) = operations[group.operations[0]].kind { delta } else { 0 }
+    }
+    groups = groups.sorted { amount($0) > amount($1) }
+  }
+
   // MARK: The search
 
   mutating func run() -> Result {
-    var state = State()
-    var lifted = [UInt64](repeating: 0, count: (operations.count + 63) / 64)
-    var visited: Set<Visited> = []
-    var stack: [(operation: Int, state: State)] = []
-    var entry = entries[0].next
+    var candidate = Candidate.entry(entries[0].next)
     var steps = 0
-    var deepest = (count: -1, state: State(), stuck: -1, last: -1)
+    var deepest = (returnsLeft: Int.max, state: State(), stuck: -1, last: -1)
     while returnsLeft > 0 {
       steps += 1
       if steps > maximumSteps { return .exhausted }
-      if entry >= 0, entries[entry].isCall {
-        let operation = entries[entry].operation
-        if let next = apply(operation, to: state) {
-          lifted[operation / 64] |= 1 << UInt64(operation % 64)
-          if visited.insert(Visited(lifted: lifted, state: next)).inserted {
-            stack.append((operation, state))
-            state = next
-            lift(operation)
-            entry = entries[0].next
+      switch candidate {
+      case .entry(let entry) where entries[entry].isCall:
+        if choose(entries[entry].operation, candidate) {
+          candidate = .entry(entries[0].next)
+          continue
+        }
+      case .entry(let entry):
+        if returnsLeft < deepest.returnsLeft {
+          deepest = (returnsLeft, state, entries[entry].operation, order.last?.operation ?? -1)
+        }
+        candidate = .group(0, limit(at: entry))
+        continue
+      case .group(let index, let limit) where index < groups.count:
+        if groups[index].used < groups[index].operations.count {
+          let operation = groups[index].operations[groups[index].used]
+          if operations[operation].call <= limit.time, choose(operation, candidate) {
+            candidate = .entry(entries[0].next)
             continue
           }
-          lifted[operation / 64] &= ~(1 << UInt64(operation % 64))
         }
-        entry = entries[entry].next
-        continue
+      case .group:
+        // Nothing fits here, so the last choice was wrong.
+        guard let last = undo() else {
+          return .impossible(sentence(deepest.state, stuck: deepest.stuck, last: deepest.last))
+        }
+        candidate = last
       }
-      // A return whose operation has no place yet: what was tried last was wrong.
-      if stack.count > deepest.count {
-        deepest = (stack.count, state, entry < 0 ? -1 : entries[entry].operation, stack.last?.operation ?? -1)
+      switch candidate {
+      case .entry(let entry): candidate = .entry(entries[entry].next)
+      case .group(let index, let limit): candidate = .group(index + 1, limit)
       }
-      guard let (operation, before) = stack.popLast() else {
-        return .impossible(sentence(deepest.state, stuck: deepest.stuck, last: deepest.last))
-      }
-      state = before
-      lifted[operation / 64] &= ~(1 << UInt64(operation % 64))
-      unlift(operation)
-      entry = entries[calls[operation]].next
     }
     return .found
   }
 
+  /// - Parameter firstReturn: the first return in the list.
+  private func limit(at firstReturn: Int) -> Limit {
+    var limit = Limit(time: operations[entries[firstReturn].operation].end)
+    guard model.isCounter else { return limit }
+    // Every operation that is left is a valid bound; the next ones are the tightest.
+    var (entry, isPast) = (entries[0].next, false)
+    while entry >= 0, !isPast || limit.count == .max {
+      limit.count = min(limit.count, model.maximumCount(before: entries[entry].operation) ?? .max)
+      if entry == firstReturn { isPast = true }
+      entry = entries[entry].next
+    }
+    return limit
+  }
+
+  /// Appends an operation to the order; false if it doesn't fit or can't lead to anything new.
+  private mutating func choose(_ operation: Int, _ candidate: Candidate) -> Bool {
+    guard let next = model.apply(operation, to: state) else { return false }
+    if case .group(_, let limit) = candidate, model.isCounter, model.count(in: next) > limit.count { return false }
+    guard !isRedundant(operation, next),
+      visited.insert(Visited(lifted: lifted ^ fingerprints[operation], state: next)).inserted
+    else { return false }
+    order.append(Choice(operation: operation, candidate: candidate, state: state))
+    state = next
+    lifted = lifted ^ fingerprints[operation]
+    if case .group(let index, _) = candidate { groups[index].used += 1 } else { lift(operation) }
+    return true
+  }
+
+  /// Whether the state after an operation can be reached with fewer of the pending writes at the end of the order.
+  private mutating func isRedundant(_ operation: Int, _ next: State) -> Bool {
+    let isPending = returns[operation] < 0
+    if isPending, next == state { return true }
+    var index = order.count - 1
+    while index >= 0, returns[order[index].operation] < 0 {
+      let earlier = order[index].state
+      if isPending && next == earlier || model.apply(operation, to: earlier) == next { return true }
+      index -= 1
+    }
+    return false
+  }
+
+  /// Removes the last operation from the order, and returns the candidate that it was.
+  private mutating func undo() -> Candidate? {
+    guard let choice = order.popLast() else { return nil }
+    state = choice.state
+    lifted = lifted ^ fingerprints[choice.operation]
+    if case .group(let index, _) = choice.candidate { groups[index].used -= 1 } else { unlift(choice.operation) }
+    return choice.candidate
+  }
+
   private mutating func lift(_ operation: Int) {
     unlink(calls[operation])
-    if returns[operation] >= 0 {
-      unlink(returns[operation])
-      returnsLeft -= 1
-    }
+    unlink(returns[operation])
+    returnsLeft -= 1
   }
 
   /// Puts an operation back; in the opposite order of lifting, so that the neighbours are there.
   private mutating func unlift(_ operation: Int) {
-    if returns[operation] >= 0 {
-      relink(returns[operation])
-      returnsLeft += 1
-    }
+    relink(returns[operation])
     relink(calls[operation])
+    returnsLeft += 1
   }
 
   private mutating func unlink(_ place: Int) {
@@ -187,79 +254,11 @@ struct LinearizabilitySearch {
     if next >= 0 { entries[next].previous = place }
   }
 
-  // MARK: The model
-
-  /// The state after an operation; nil if it can't have happened in this state with this answer.
-  private mutating func apply(_ index: Int, to state: State) -> State? {
-    let outcome = operations[index].outcome
-    if let holds = holds(operations[index].condition, coded[index].condition, state) {
-      let failed = outcome == .conditionFailed || outcome == .notModified
-      if holds == failed { return nil }
-    }
-    switch outcome {
-    case .conditionFailed, .notModified: return state
-    case .absent: return state.value < 0 ? state : nil
-    default: break
-    }
-    var next = state
-    // Nobody knows the tag of what has no answer, or one without a tag.
-    next.tag = coded[index].tag >= 0 ? coded[index].tag : -2 - Int32(index)
-    switch coded[index].kind {
-    case .get:
-      guard state.value >= 0, coded[index].seen < 0 || coded[index].seen == state.value else { return nil }
-      guard coded[index].tag >= 0 else { return state }
-      if state.tag >= 0, state.tag != coded[index].tag { return nil }
-      return next
-    case .put: next.value = coded[index].value
-    case .delete:
-      if state.value < 0 { return nil }
-      next = State()
-    case .increment(let delta):
-      guard let sum = result(index, state.value, { $0.sum(state.value, delta) }) else { return nil }
-      next.value = sum
-      if coded[index].seen >= 0, coded[index].seen != sum { return nil }
-    case .append:
-      next.value =
-        state.value < 0
-        ? coded[index].value
-        : result(index, state.value) { $0.number($0.names[Int(state.value)] + $0.names[Int($0.coded[index].value)]) }!
-    }
-    return next
-  }
-
-  /// What an operation makes of a value, worked out once: it is asked for again and again, and strings are slow.
-  private mutating func result(_ index: Int, _ value: Int32, _ make: (inout Self) -> Int32?) -> Int32? {
-    let key = UInt64(UInt32(bitPattern: value)) << 32 | UInt64(index)
-    if let known = results[key] { return known }
-    let made = make(&self)
-    results[key] = made
-    return made
-  }
-
-  private mutating func sum(_ value: Int32, _ delta: Int64) -> Int32? {
-    guard value >= 0 else { return number("\(delta)") }
-    guard let present = Int64(names[Int(value)]) else { return nil }
-    let (sum, overflow) = present.addingReportingOverflow(delta)
-    return overflow ? nil : number("\(sum)")
-  }
-
-  /// Whether a condition holds; nil if it may or may not, or there is none.
-  private func holds(_ condition: History.Operation.Condition?, _ tag: Int32, _ state: State) -> Bool? {
-    switch condition {
-    case nil: return nil
-    case .exists: return state.value >= 0
-    case .absent: return state.value < 0
-    case .matches: return state.value < 0 ? false : state.tag < 0 ? nil : state.tag == tag
-    case .differs: return state.value < 0 ? true : state.tag < 0 ? nil : state.tag != tag
-    }
-  }
-
   // MARK: Words
 
   private func sentence(_ state: State, stuck: Int, last: Int) -> String {
     guard stuck >= 0 else { return "no order explains the answers" }
-    let value = state.value < 0 ? "absent" : "\"\(names[Int(state.value)])\""
-    var text = "\(History.words(operations[stuck])) fits nowhere; at best the key is \(value) then"
+    var text = "\(History.words(operations[stuck])) fits nowhere; at best the key is \(model.describe(state)) then"
     if last >= 0 { text += ", after \(History.words(operations[last]))" }
     let stuckEnd = operations[stuck].end
     let near = operations.indices.filter {
