@@ -28,7 +28,7 @@ struct Client {
 extension World {
   mutating func startClients() {
     guard options.cores > 0 else { return }
-    for number in 0..<options.clients {
+    for number in 0..<options.clients + (bulk == nil ? 0 : 1) {
       clients.append(Client())
       alarm(number, at: now + World.second + chance.below(World.second))
     }
@@ -55,12 +55,17 @@ extension World {
 
   private mutating func begin(_ number: Int) {
     if clients[number].request == nil {
-      if let key = finalKeys.popLast() {
+      if isBulkClient(number) {
+        guard let request = drawBulkRequest() else { return alarm(number, at: now + 100_000_000) }
+        clients[number].request = request
+      } else if let key = finalKeys.popLast() {
         clients[number].request = workload.finalRead(key)
       } else if workload.isOver {
         return alarm(number, at: now + 20_000_000)
       } else {
-        if options.cachedKeys > 0, !workload.isCacheReady { workload.isCacheReady = isCacheKnown }
+        if options.cachedKeys > 0, !workload.isCacheReady {
+          workload.isCacheReady = isKnown(Workload.cacheMap, as: .cache)
+        }
         clients[number].request = workload.draw(&chance, seen: clients[number].seen)
       }
     }
@@ -95,7 +100,7 @@ extension World {
     let isScripted = clients[number].target != nil
     alarm(number, at: now + (isScripted ? 10 * World.second : patience + chance.below(patience)))
     checker.asked(request, clients[number].host)
-    push(clients[number].pipe, 0, .bytes, workload.bytes(request))
+    push(clients[number].pipe, 0, .bytes, request.bulk.map { bulk!.bytes($0) } ?? workload.bytes(request))
   }
 
   /// Whether the client's host is in a cluster that took a write. One that never did, founded by some that heard nobody
@@ -158,6 +163,7 @@ extension World {
     guard clients[number].phase == .waiting, let request = clients[number].request else { return hangUp(number) }
     if answer["connection"] == "close" { hangUp(number) }
     if request.setsMap { return rest(number) }
+    if let step = request.bulk { return takeBulk(answer, step, number) }
     if request.transfer != nil { return takeTransfer(answer, request, number) }
     if !request.parts.isEmpty { return takeBatch(answer, request, number) }
     var outcome = History.Operation.Outcome(status: answer.status, isWrite: request.kind != .get)
@@ -197,7 +203,7 @@ extension World {
     report.answers[answer.status, default: 0] += 1
     let text = String(decoding: answer.body, as: UTF8.self)
     var outcomes: [History.Operation.Outcome] = []
-    let items = answer.status == 200 ? HTTPResponse.items(text) : []
+    let items = answer.status == 200 ? HTTPResponse.items(answer.body) : []
     if answer.status == 200, items.count != request.parts.count {
       checker.violate(.answersMakeSense, "\(items.count) answers to a batch of \(request.parts.count): \(text)", now)
       return rest(number)
@@ -275,11 +281,10 @@ extension World {
     clients[number].seen[request.key] = revision
   }
 
-  /// Whether every node that has a topology knows the cached map.
-  private var isCacheKnown: Bool {
+  /// Whether every node that has a topology knows a map's mode.
+  func isKnown(_ map: String, as mode: MapSettings.Mode) -> Bool {
     let topologies = hosts.compactMap { $0.control?.topology }
-    return !topologies.isEmpty
-      && topologies.allSatisfy { $0.settings(of: Array(Workload.cacheMap.utf8)).mode == .cache }
+    return !topologies.isEmpty && topologies.allSatisfy { $0.settings(of: Array(map.utf8)).mode == mode }
   }
 
   /// A node told a client that a revision is held by enough: the client's and the node's word may have met on the way,
@@ -293,6 +298,7 @@ extension World {
   private mutating func record(_ number: Int, _ outcome: History.Operation.Outcome, _ word: String) {
     let request = clients[number].request!
     if request.setsMap { return rest(number) }
+    if let step = request.bulk { return takeBulk(nil, step, number) }
     if request.transfer != nil { return again(number) }
     if !request.parts.isEmpty {
       return recordBatch(number, request.parts, request.parts.map { $0.kind == .get ? .refused : outcome }, word)
@@ -378,7 +384,7 @@ extension World {
       return "keys are still to be read"
     }
     if let key = finalKeys.first { return "\(workload.keys[key].name) is still to be read" }
-    return missingWatcher() ?? checker.unequal(hosts, workload.replicatedKeys, core)
+    return missingWatcher() ?? checker.unequal(hosts, workload.replicatedKeys, core) ?? missingBulk()
   }
 
   mutating func verifyHistory() {
@@ -422,32 +428,6 @@ extension World {
         }
       default: break
       }
-    }
-  }
-}
-
-extension HTTPResponse {
-  var tag: String? { self["etag"] }
-
-  /// One answer in that to a batch.
-  struct Item {
-    var status = 0
-    var tag: String?
-    var value: String?
-  }
-
-  /// The answers of a batch: an array of flat objects whose strings that matter have nothing to escape.
-  static func items(_ text: String) -> [Item] {
-    text.split(separator: "{").dropFirst().map { part in
-      func string(_ name: String) -> String? {
-        guard let start = part.firstRange(of: "\"\(name)\":\"") else { return nil }
-        return String(part[start.upperBound...].prefix { $0 != "\"" })
-      }
-      var item = Item(tag: string("etag"), value: string("value"))
-      if let start = part.firstRange(of: "\"status\":") {
-        item.status = Int(part[start.upperBound...].prefix { $0.isNumber }) ?? 0
-      }
-      return item
     }
   }
 }

@@ -76,6 +76,10 @@ package struct SimulationOptions: Sendable {
   package var stickiness = 0
   /// The same of one that is an atomic batch.
   package var transfers = 0
+  /// Keys that one more client writes to a single partition (`BulkLoad`). They are the first in hash order of
+  /// `bulkSpread` times as many, as at the start of a large snapshot.
+  package var bulkKeys = 0
+  package var bulkSpread = 1
   /// Whether `read=linearizable` is held to its word; otherwise only to what was ever written.
   package var strictReads = true
   /// Nanoseconds until a core's turn at most, once there is something to do.
@@ -274,6 +278,23 @@ package struct SimulationOptions: Sendable {
     if more.permille(400) { options.logs = 1 + more.below(2) }
     if more.permille(400) { options.watchers = 1 + more.below(2) }
     if more.permille(400) { options.transfers = [50, 300][more.below(2)] }
+    var size = Chance(seed: seed ^ 0x512E)
+    if size.permille(100) { options.addBulkLoad(&size) }
+    return options
+  }
+
+  /// Adds a bulk load of enough keys to overfill one end of a table that is sized for them all.
+  private mutating func addBulkLoad(_ chance: inout Chance) {
+    (bulkKeys, bulkSpread) = chance.permille(300) ? (6000, 1) : (1500, 8)
+  }
+
+  /// A swarm with a bulk load, few other requests, and nodes that join and restart after it.
+  package static func bulk(_ seed: UInt64) -> SimulationOptions {
+    var options = wholeSwarm(seed)
+    var chance = Chance(seed: seed ^ 0xB16)
+    options.addBulkLoad(&chance)
+    (options.clients, options.think, options.seconds) = (1, 50, 20)
+    (options.latecomers, options.rolls, options.mayLoseMajority) = (max(options.latecomers, 1), 8000, false)
     return options
   }
 
@@ -282,6 +303,7 @@ package struct SimulationOptions: Sendable {
     var options = self
     (options.cachedKeys, options.mortalKeys, options.batches, options.stickiness) = (0, 0, 0, 0)
     (options.ambushes, options.logs, options.watchers, options.transfers) = (0, 0, 0, 0)
+    options.bulkKeys = 0
     return options
   }
 

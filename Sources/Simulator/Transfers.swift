@@ -65,7 +65,7 @@ extension World {
     let text = String(decoding: answer.body, as: UTF8.self)
     switch answer.status {
     case 200:
-      let items = HTTPResponse.items(text)
+      let items = HTTPResponse.items(answer.body)
       guard items.count == operations.count else {
         checker.violate(.answersMakeSense, "\(items.count) answers to an atomic batch: \(text)", now)
         return rest(number)

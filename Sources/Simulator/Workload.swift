@@ -64,6 +64,8 @@ struct Workload {
     var setsMap = false
     /// It is an atomic batch on accounts, or sets their map up.
     var transfer: Transfer?
+    /// It is a request of the bulk load.
+    var bulk: BulkLoad.Step?
   }
 
   private(set) var keys: [Key] = []
@@ -102,7 +104,8 @@ struct Workload {
   /// The keys of which all copies are equal.
   var replicatedKeys: [Key] {
     let accounts = options.transfers > 0 ? [Key(name: "a0", kind: .register, partition: Transfer.partition)] : []
-    return keys.filter { $0.kind != .cached } + accounts
+    let bulk = options.bulkKeys > 0 ? [Key(name: BulkLoad.map, kind: .register, partition: BulkLoad.partition)] : []
+    return keys.filter { $0.kind != .cached } + accounts + bulk
   }
 
   mutating func saw(_ tag: String, of key: Int) {
@@ -319,11 +322,16 @@ struct Workload {
 
   /// The messages of a log, one behind the other; nil if their positions have gaps.
   static func messages(_ body: [UInt8]) -> String? {
-    let parts = String(decoding: body, as: UTF8.self).split(separator: "{\"position\":").dropFirst()
     var value = ""
-    for (place, part) in parts.enumerated() {
-      guard part.hasPrefix("\(place + 1),"), let start = part.firstRange(of: "\"value\":\"") else { return nil }
-      value += part[start.upperBound...].prefix { $0 != "\"" }
+    var rest = body[...]
+    var position = 0
+    while let start = rest.index(after: #"{"position":"#) {
+      position += 1
+      let end = rest[start...].firstIndex(of: UInt8(ascii: "{")) ?? rest.endIndex
+      guard rest.number(after: #"{"position":"#) == position, let text = rest[start..<end].string(after: #""value":""#)
+      else { return nil }
+      value += text
+      rest = rest[end...]
     }
     return value
   }

@@ -76,6 +76,9 @@ package struct World {
   var clients: [Client] = []
   var watchers: [Watcher] = []
   var libraries: [LibraryClient] = []
+  var bulk: BulkLoad?
+  /// The bulk client has stopped writing and verifies its keys.
+  var isVerifyingBulk = false
   /// What the accounts had at first that they can't have.
   var brokenSum: String?
   /// The revision of each key that there is at the end.
@@ -121,6 +124,7 @@ package struct World {
   init(_ options: SimulationOptions, pool: MemoryPool, trace: Bool) {
     self.pool = pool
     workload = Workload(options)
+    if options.bulkKeys > 0 { bulk = BulkLoad(options) }
     self.options = options
     chance = Chance(seed: options.seed)
     key = options.isKeyed ? World.key(0x5EC2E7) : nil

@@ -112,3 +112,8 @@ extension Core {
     return sum
   }
 }
+
+extension KeyRef {
+  /// What the keys of a partition are sorted by in its table, and so in unsorted listings and in snapshots.
+  package var hashOrder: UInt64 { TableLayout.tag(hash) }
+}
