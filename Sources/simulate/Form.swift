@@ -14,10 +14,29 @@ struct Form: Sendable {
   var ambush: Int?
   /// Programs that use the client library; see `--library`.
   var libraries = 0
+  /// Whether every seed has a bulk load; see `--bulk`.
+  var isBulk = false
+  /// Whether the seed selects one of `modes`; see `--all-modes`.
+  var isMixed = false
+
+  /// The modes of `--all-modes`. Consecutive seeds take turns, so a mode that is listed twice gets twice the share.
+  static let modes: [Form] = [
+    "", "--control", "--bulk", "--harsh", "--library 3", "", "--control", "--plain", "--atomic", "--ambush 0",
+    "", "--control", "--bulk", "--ambush 1", "--library 3 --harsh", "", "--control", "--ambush 2", "--atomic --harsh",
+    "", "--control", "--bulk", "--ambush 3", "--ambush 4", "--plain",
+  ].map { flags in
+    var words = flags.split(separator: " ").map(String.init)
+    return Form(&words)
+  }
+
+  /// The mode in which a seed runs.
+  func mode(of seed: UInt64) -> Form { isMixed ? Form.modes[Int(seed % UInt64(Form.modes.count))] : self }
 
   /// The options of a seed.
   func options(_ seed: UInt64) -> SimulationOptions {
+    if isMixed { return mode(of: seed).options(seed) }
     var options: SimulationOptions = isHarsh ? .harsh(seed) : isWhole ? .wholeSwarm(seed) : .swarm(seed)
+    if isBulk { options = .bulk(seed) }
     if let ambush { options = .ambushed(ambush, seed) }
     if isAtomic { options.transfers = 700 }
     options.libraries = libraries
@@ -28,11 +47,17 @@ struct Form: Sendable {
   var flags: String {
     let start = (libraries > 0 ? "--library \(libraries) " : "") + (isAtomic ? "--atomic " : "")
     if let ambush { return start + "--ambush \(ambush) " }
+    if isBulk { return start + "--bulk " }
     return start + (isWhole ? "" : "--control ") + (isPlain ? "--plain " : "") + (isHarsh ? "--harsh " : "")
   }
 
   /// Takes what stands before the seed out of the arguments.
   init(_ words: inout [String]) {
+    if words.first == "--all-modes" {
+      isMixed = true
+      words.removeFirst()
+      return
+    }
     if words.count > 1, words.first == "--library" {
       libraries = min(max(Int(words[1]) ?? 0, 0), 100)
       words.removeFirst(2)
@@ -40,6 +65,11 @@ struct Form: Sendable {
     if words.first == "--atomic" {
       isAtomic = true
       words.removeFirst()
+    }
+    if words.first == "--bulk" {
+      isBulk = true
+      words.removeFirst()
+      return
     }
     if words.first == "--control" {
       isWhole = false

@@ -15,8 +15,10 @@ import Simulator
     simulate --plain …          the same without batches, caches, times to live, least revisions and ambushes
     simulate --atomic …         the same, or one of the next, with atomic batches as most of the requests
     simulate --ambush K …       the same with ambushes of one kind, 0 to 4: see `Fate+Ambush`
+    simulate --bulk …           the same with thousands of keys in one partition, in hash order; then joins and restarts
     simulate --library N …      any of the above, also with N programs that use the client library
     simulate --control …        the same with control planes alone instead of whole nodes: faster, and larger clusters
+    simulate --all-modes …      the same with each seed in another of these modes
     simulate --traffic          measures what a node sends in clusters of 5 to 200, and fails beyond the bounds
     simulate --verify FILE      checks a recorded history (JSON lines; see the article on histories) for linearizability
     simulate --jobs N …         any of these on N threads; without it on as many as there are processors
@@ -188,7 +190,7 @@ import Simulator
       for failure in failures {
         print(
           "seed \(failure.seed): \(failure.violation)\n  replay it: swift run -c release simulate "
-            + "\(form.flags)\(failure.seed)")
+            + "\(form.mode(of: failure.seed).flags)\(failure.seed)")
       }
       let isMilestone = isEndless && sweep.sum.seeds % 100 == 0
       if isMilestone { print("\(sweep.sum.seeds) seeds, \(sweep.failures.count) violations") }

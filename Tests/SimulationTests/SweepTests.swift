@@ -76,6 +76,22 @@ import Testing
     #expect(Team.run(Sweep(from: 1, count: nil), jobs: 3, budget: 0, options: Self.short).sum.seeds == 0)
   }
 
+  @Test("a seed of all modes is replayed by the flags that are printed for it")
+  func modes() {
+    var words = ["--all-modes"]
+    let mixed = Form(&words)
+    var seen: Set<String> = []
+    for seed in 0..<UInt64(Form.modes.count) {
+      let flags = mixed.mode(of: seed).flags
+      words = flags.split(separator: " ").map(String.init)
+      let replayed = Form(&words)
+      #expect("\(replayed.options(seed))" == "\(mixed.options(seed))" && words.isEmpty, "\(flags)")
+      seen.insert(flags)
+    }
+    #expect(seen.isSuperset(of: (0..<SimulationOptions.ambushKinds).map { "--ambush \($0) " }))
+    #expect(seen.isSuperset(of: ["", "--control ", "--plain ", "--harsh ", "--atomic ", "--bulk ", "--library 3 "]))
+  }
+
   @Test("seeds come to the same on one thread and on several")
   func threads() {
     let alone = Team.run(Sweep(from: 1, count: 8), jobs: 1, options: Self.short)
