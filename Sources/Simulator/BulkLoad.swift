@@ -77,7 +77,7 @@ struct BulkLoad {
 
   /// The next request; nil when there is nothing left to do.
   ///
-  /// - Parameter isMapKnown: whether all nodes know the map's mode. Only atomic batches are refused by one that doesn't.
+  /// - Parameter isMapKnown: whether all nodes know the map's mode. One that doesn't refuses only atomic batches.
   func nextStep(isMapKnown: Bool, _ chance: inout Chance) -> Step? {
     guard pass != .done else { return nil }
     guard isMapCreated else { return .createMap }

@@ -116,6 +116,7 @@ final class Machine {
         memoryRange: core * share..<(core + 1) * share,
         extents: (count + core) * share..<(count + core + 1) * share, memoryLimit: share / 2,
         nodeID: (control.id.high, control.id.low), key: key)
+      configuration.storeGeometry = options.storeGeometry
       #if DEBUG
         configuration.mutation = options.replicationMutation
       #endif

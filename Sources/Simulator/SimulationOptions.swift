@@ -59,6 +59,8 @@ package struct SimulationOptions: Sendable {
   /// Cores of each node; 0 for nodes that are a control plane and nothing else.
   package var cores = 0
   package var limits = SimulationOptions.limits
+  /// The sizes at which stores split their tables, indexes and segments.
+  package var storeGeometry = StoreGeometry.standard
   /// Clients, the milliseconds one of them rests on the mean, and keys that they use.
   package var clients = 4
   package var think: UInt64 = 20
@@ -279,6 +281,7 @@ package struct SimulationOptions: Sendable {
     if more.permille(400) { options.watchers = 1 + more.below(2) }
     if more.permille(400) { options.transfers = [50, 300][more.below(2)] }
     var size = Chance(seed: seed ^ 0x512E)
+    if size.permille(500) { options.storeGeometry = .tiny }
     if size.permille(100) { options.addBulkLoad(&size) }
     return options
   }
@@ -286,6 +289,7 @@ package struct SimulationOptions: Sendable {
   /// Adds a bulk load of enough keys to overfill one end of a table that is sized for them all.
   private mutating func addBulkLoad(_ chance: inout Chance) {
     (bulkKeys, bulkSpread) = chance.permille(300) ? (6000, 1) : (1500, 8)
+    if chance.permille(500) { storeGeometry = .tiny }
   }
 
   /// A swarm with a bulk load, few other requests, and nodes that join and restart after it.
@@ -303,7 +307,7 @@ package struct SimulationOptions: Sendable {
     var options = self
     (options.cachedKeys, options.mortalKeys, options.batches, options.stickiness) = (0, 0, 0, 0)
     (options.ambushes, options.logs, options.watchers, options.transfers) = (0, 0, 0, 0)
-    options.bulkKeys = 0
+    (options.bulkKeys, options.storeGeometry) = (0, .standard)
     return options
   }
 

@@ -12,9 +12,10 @@ import Testing
     return options
   }
 
-  @Test("keys in hash order are accepted, and reach a node that joins later")
-  func joins() {
+  @Test("keys in hash order are accepted, and reach a node that joins later", arguments: [false, true])
+  func joins(isTiny: Bool) {
     var options = options(seed: 1)
+    if isTiny { options.storeGeometry = .tiny }
     (options.seconds, options.latecomers) = (8, 1)
     let report = World.run(options, trace: true)
     #expect(report.violation == nil)
