@@ -108,10 +108,15 @@ import Testing
     for _ in 0..<1000 {
       var operations = history(workload, count: 9, &chance)
       let (a, b) = (chance.below(9), chance.below(9))
-      switch chance.below(4) {
+      switch chance.below(6) {
       case 0: operations.remove(at: a)
       case 1: (operations[a].call, operations[a].end) = (operations[b].call, operations[b].call + 5)
       case 2: if operations[a].outcome != .unknown { operations.append(operations[a]) }
+      case 3, 4:
+        let value = if case .put(let value) = operations[a].kind { value } else { "\(a)" }
+        let outcome = chance.permille(300) ? Operation.Outcome.absent : .done(value: value, tag: nil)
+        let time = operations[b].call
+        operations.append(Operation(client: 1, key: "k", kind: .get, outcome: outcome, call: time, end: time + 5))
       default: break
       }
       verdicts.append(isLinearizable(operations))
