@@ -39,7 +39,10 @@ struct ServerSettings {
   init(flags: [String: String]) throws(SettingError) {
     limits = Limits()
     // Kubernetes tells each container where its API is.
-    if getenv("KUBERNETES_SERVICE_HOST") != nil { limits.leaveDelay = Limits.leaveDelayInKubernetes }
+    if getenv("KUBERNETES_SERVICE_HOST") != nil {
+      limits.leaveDelay = Limits.leaveDelayInKubernetes
+      limits.readyCopies = Limits.readyCopiesInKubernetes
+    }
     let values: [String: String]
     (values, warnings) = try ServerSettings.gather(flags, &limits)
     http = try ServerSettings.address(values["http"] ?? ServerSettings.everywhere(3000), "http")

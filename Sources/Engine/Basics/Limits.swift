@@ -119,6 +119,11 @@ package struct Limits: Sendable, Equatable {
   package var leaveDelay = 0
   /// The same where nobody set it and the node runs in Kubernetes: its proxies take a second or two.
   package static var leaveDelayInKubernetes: Int { 5_000 }
+  /// A node that joins with too little memory for its copies is ready only if so many larger members hold them, or as
+  /// many as there should be copies. With two, either of those can be lost.
+  package var readyCopies = 2
+  /// The default in Kubernetes: all copies. Its pods are of one size, so a small one means an update to less memory.
+  package static var readyCopiesInKubernetes: Int { 16 }
   /// How long a node that has left its cluster still answers on idle connections, so that their clients hear that they
   /// should go elsewhere.
   package var leaveGrace = 250
@@ -226,6 +231,7 @@ extension Limits {
     Limit("clusterWait", \.clusterWait, 1...604_800_000),
     Limit("leaveTimeout", \.leaveTimeout, 0...604_800_000),
     Limit("leaveDelay", \.leaveDelay, 0...604_800_000),
+    Limit("readyCopies", \.readyCopies, 1...16),
     Limit("leaveGrace", \.leaveGrace, 0...604_800_000),
     Limit("evictAfter", \.evictAfter, 1_000...604_800_000),
     Limit("abandonAfter", \.abandonAfter, 1_000...604_800_000),

@@ -30,9 +30,6 @@ struct ClusterState: ~Copyable {
   var hasLease = true
   /// When it had a lease last, while it has none (monotonic nanoseconds).
   var leaseLost: UInt64 = 0
-  /// When the node held all it should and reached everybody it had to, for the first time since it joined (monotonic
-  /// nanoseconds); `.max` before.
-  var wasComplete = UInt64.max
   /// The node was ready once since it joined.
   var wasReady = false
   /// The cluster was asked to note that it takes writes.

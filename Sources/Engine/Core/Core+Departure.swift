@@ -2,12 +2,6 @@ import Wire
 
 // What would be lost if a node that leaves ended now.
 extension Core {
-  /// While the node leaves: what others have yet to take.
-  func departureWarnings(_ view: ClusterView) -> [Warning] {
-    guard let departure = view.departure, !departure.isEmpty else { return [] }
-    return [Warning(name: "leaving", text: departure.sentence(hasLeader: view.leader != nil))]
-  }
-
   /// Between two reports of what is at stake, in nanoseconds.
   private static var departureInterval: UInt64 { 250_000_000 }
 

@@ -70,6 +70,10 @@ extension Core {
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)
       operations.shortenWaits(of: hungUp, on: core, limits)
+    case .stalledCopies: resources.stalledCopies.note(payload.loadUnaligned(as: StallCounts.self))
+    case .copyFailed:
+      let failure = payload.load(as: CopyFailure.self)
+      replication.noteFailure(failure.reason, part(PartitionID(failure.partition)))
     case .replicate: receiveReplication(payload)
     case .replicateLong: receiveLongRecord(mail: payload)
     case .gather: receiveGather(payload)

@@ -1104,7 +1104,8 @@ paths:
         '503':
           description: |
             It seeks or joins its cluster, still receives its copies or can't reach all owners yet, reaches no majority, or is on
-            its way out; or another cluster of its name has more members. With `verbose` as text.
+            its way out; or another cluster of its name has more members. A node that has joined also stays unready until the next
+            node can stop safely: not while it has too little memory for its copies, or other nodes lack theirs. With `verbose` as text.
           content:
             application/problem+json:
               schema:
@@ -1227,6 +1228,14 @@ paths:
                     type: array
                     items:
                       type: string
+                  node_warnings:
+                    type: array
+                    description: Those of `warnings` that only this node can detect, such as its stalled copies.
+                    items:
+                      type: string
+                  stalled_copies:
+                    type: integer
+                    description: Copies on this node that have made no progress for 10 s.
   /v1/ring:
     get:
       tags: [node]

@@ -52,11 +52,14 @@ extension Core {
   }
 
   /// A read of a cached key that another core mailed here, since the copy would be here: it isn't, so the owner is
-  /// asked. False if it is.
+  /// asked. False if it is. The same for a read that was routed by an older topology to a copy that has been dropped.
   mutating func relayCached(_ operation: UnsafePointer<Operation>, for target: Requester) -> Bool {
-    guard cluster.routes.isRouted, operation.pointee.key.isCached, !operation.pointee.kind.isWrite,
-      !operation.pointee.isRelayed
-    else { return false }
+    guard cluster.routes.isRouted, !operation.pointee.kind.isWrite else { return false }
+    let (kind, partition) = (operation.pointee.kind, Int(operation.pointee.key.partition.rawValue))
+    let readsDropped =
+      (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues) && partitions.contains(partition)
+      && replication.surplus.dropped.contains(partition - partitions.lowerBound)
+    guard readsDropped || (operation.pointee.key.isCached && !operation.pointee.isRelayed) else { return false }
     let place = Place(rawValue: place(of: operation))
     guard place.rawValue < 0 else { return false }
     if let refusal = refusal(place, operation) {

@@ -52,6 +52,16 @@ struct Dedup: ~Copyable {
     windows?[Int(partition.rawValue)].next(&number, now: now)
   }
 
+  /// The number of results of a partition, including expired ones that still take memory.
+  func count(of partition: PartitionID) -> Int { windows?[Int(partition.rawValue)].count ?? 0 }
+
+  /// Forgets all results of a partition and frees their memory.
+  mutating func forget(_ partition: PartitionID, limits: Limits) {
+    guard let windows else { return }
+    surplus -= windows[Int(partition.rawValue)].surplus(limits.idempotencyKeys)
+    windows[Int(partition.rawValue)] = ResultWindow()
+  }
+
   /// Remembers a result for the time that `limits` names. Returns its number among those of its partition.
   ///
   /// - Parameter hash: of the key, if it is known.

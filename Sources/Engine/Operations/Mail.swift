@@ -26,6 +26,10 @@ enum MailKind: UInt32 {
   case full
   /// Clients of the sender have hung up: see `HangUps`.
   case hungUp
+  /// The sender's stalled copies changed: `StallCounts`.
+  case stalledCopies
+  /// A record for one of the receiver's partitions could not be stored: `CopyFailure`.
+  case copyFailed
 }
 
 /// The front of every message: its whole length in bytes, a multiple of eight, and its kind.

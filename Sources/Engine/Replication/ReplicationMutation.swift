@@ -48,5 +48,7 @@
     case splitsBatches
     /// A snapshot lacks what changed in atomic maps while it was made.
     case tearsSnapshots
+    /// A node keeps its copies of partitions that it no longer holds.
+    case keepsSurplus
   }
 #endif

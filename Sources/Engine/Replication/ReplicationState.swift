@@ -140,6 +140,10 @@ struct ReplicationState: ~Copyable {
   /// Bytes of long records that are being received.
   var longRecordBytes = 0
   var ledger = LossLedger()
+  /// Copies that are to be dropped, those that should advance, and when both are reviewed next (monotonic nanoseconds).
+  var surplus = SurplusCopies()
+  var progress = CopyProgress()
+  var nextReview: UInt64 = 0
   /// When followers and requests are looked at again (monotonic nanoseconds), and when removals that nobody lacks any
   /// more are let go.
   var nextTick = UInt64.max
@@ -304,6 +308,12 @@ struct ReplicationState: ~Copyable {
   mutating func takeChanged(_ list: inout [Int]) {
     changed.take(into: &list)
     list.sort()
+  }
+
+  /// Notes that the next record of a partition could not be stored.
+  mutating func noteFailure(_ reason: StallReason, _ part: Int) {
+    guard let parts else { return }
+    progress.noteFailure(reason, part, last: parts[part].replica.last)
   }
 
   /// A follower of the partition is behind.

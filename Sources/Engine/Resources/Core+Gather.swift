@@ -45,6 +45,9 @@ extension Core {
     case .cluster:
       appendMetrics(to: &text)
       appendDigests(to: &text)
+    case .list where spansDroppedCopy(request.listing):
+      // An empty page makes the sender route this part again.
+      reply.page = ListingPage(slots: 1, partition: request.listing.partition, tag: request.listing.tag)
     case .list:
       let end = prefix.count - Int(request.termsCount)
       reply.page = listHere(
@@ -58,6 +61,13 @@ extension Core {
     let room = outboxes[Int(request.sender)].begin(.gathered, stride + text.count)
     room.storeBytes(of: reply, as: GatherReply.self)
     UnsafeMutableRawBufferPointer(start: room + stride, count: text.count).copyBytes(from: text)
+  }
+
+  /// Whether another core routed a part of a listing here by an older topology, and a copy has been dropped since.
+  private func spansDroppedCopy(_ listing: FrameListing) -> Bool {
+    partitions.clamped(to: Int(listing.partition)..<Int(max(listing.partition, listing.end))).contains {
+      replication.surplus.dropped.contains($0 - partitions.lowerBound) && !cluster.routes.table[$0].isReadable
+    }
   }
 
   /// Another core answers.

@@ -165,7 +165,7 @@ extension Core {
       let leader = label(view?.leader, view?.topology) ?? (view == nil ? configuration.name : "none")
       text += hasQuorum ? "[+]quorum ok: leader \(leader)\n" : "[-]quorum failed: read-only\n"
     }
-    if isIn { text += progressText() }
+    if isIn, let readiness { text += readiness.text(wasReady: cluster.wasReady) }
     if view?.isLeaving == true || isShuttingDown { text += "[-]lifetime failed: leaving\n" }
     for warning in warnings() { text += "[!]\(warning.name): \(warning.text)\n" }
     text += unreadiness == nil ? "readyz check passed\n" : "readyz check failed\n"
@@ -201,6 +201,8 @@ extension Core {
         }
       }
       $0.array("warnings") { for warning in warnings() { $0.add(nil, warning.text) } }
+      $0.array("node_warnings") { for warning in nodeWarnings { $0.add(nil, warning.text) } }
+      $0.add("stalled_copies", resources.stalledCopies.count)
     }
     return json.finish()
   }

@@ -4,43 +4,19 @@ extension Core {
   /// All that the operator should know, for `/readyz?verbose`, `/v1/cluster` and so `kvd ls`. Each kind has a function
   /// of its own, which returns nothing where nothing is the matter.
   func warnings() -> [Warning] {
-    guard let view = cluster.view else { return memoryWarnings() }
-    let ofMemory = memoryWarnings() + evictionWarnings(view)
+    let ofNode = memoryWarnings() + nodeWarnings.map(\.warning)
+    guard let view = cluster.view else { return ofNode }
+    let ofMemory = ofNode + evictionWarnings(view)
     return ofMemory + waitingWarnings(view) + keyWarnings(view) + rivalWarnings(view) + quorumWarnings(view)
       + stallWarnings(view)
       + copyWarnings(view) + roomWarnings(view) + replicaWarnings(view) + sizeWarnings(view) + departureWarnings(view)
       + clockWarnings(view)
   }
 
-  private func waitingWarnings(_ view: ClusterView) -> [Warning] {
-    view.waiting.map { [Warning(name: "waiting", text: "This node waits for its cluster. \($0.sentence)")] } ?? []
-  }
-
-  private func keyWarnings(_ view: ClusterView) -> [Warning] {
-    guard let address = view.outsider else { return [] }
-    return [
-      Warning(
-        name: "key",
-        text: "A node at \(address) has this cluster's name and another key: give all nodes the same "
-          + "--cluster-key-file, or that one another --cluster name.")
-    ]
-  }
-
   private func memoryWarnings() -> [Warning] {
     let names = fullNodeNames()
     guard !names.isEmpty else { return [] }
     return [Warning(name: "memory", text: "Writes are refused: \(names) has no memory left. \(FullNodes.help)")]
-  }
-
-  private func evictionWarnings(_ view: ClusterView) -> [Warning] {
-    guard let topology = view.topology, topology.members.contains(where: { $0?.evicts == true }) else { return [] }
-    let others = view.withoutEviction.map(\.label)
-    guard !others.isEmpty else { return [] }
-    let names = others.joined(separator: ", ")
-    return [
-      Warning(
-        name: "evict", text: "Nothing is evicted until all nodes have --evict lru. Without it: \(names).")
-    ]
   }
 
   /// Those that wait for nodes, and what else helps.
@@ -100,55 +76,88 @@ extension Core {
           + "one of them, and start its nodes again: they join the other.")
     }
   }
+}
 
-  /// What the loss of one more node could stop, until the cluster has replaced what it lost.
-  private func copyWarnings(_ view: ClusterView) -> [Warning] {
-    guard let topology = view.topology, topology.isWritten, !view.isForming else { return [] }
-    let thin = topology.thinCount
-    guard thin > 0 || topology.hasBrittleMajority else { return [] }
-    let what =
-      thin > 0 ? "\(thin) of \(partitionCount) partitions are short of copies" : "The cluster is short of voters"
-    return [Warning(name: "copies", text: what + ": until that is mended, the loss of another node may stop writes.")]
-  }
+// Warnings that follow from the view alone.
 
-  /// Who has too little memory for as many copies as are wanted.
-  private func roomWarnings(_ view: ClusterView) -> [Warning] {
-    guard let topology = view.topology, !view.isForming, topology.reducedCount > 0 else { return [] }
-    let names = topology.smallMembers.map(\.label).joined(separator: ", ")
-    return [
-      Warning(
-        name: "memory",
-        text:
-          "\(topology.reducedCount) of \(partitionCount) partitions have fewer than \(topology.copies) copies, since "
-          + "there is too little memory for more on \(names): raise --memory there, or add a node.")
-    ]
-  }
+private func waitingWarnings(_ view: ClusterView) -> [Warning] {
+  view.waiting.map { [Warning(name: "waiting", text: "This node waits for its cluster. \($0.sentence)")] } ?? []
+}
 
-  /// Who was told another number of copies than others, or than the cluster can take over.
-  private func replicaWarnings(_ view: ClusterView) -> [Warning] {
-    guard let topology = view.topology, !view.isForming else { return [] }
-    if let dispute = topology.copyDispute {
-      return [
-        Warning(
-          name: "replicas",
-          text:
-            "Nodes were started with different --replicas, \(dispute): each partition has \(topology.copies) until all "
-            + "of them say the same.")
-      ]
-    }
-    let own = min(view.identity.replicas, UInt8(Topology.maximumCopies))
-    guard own > 0, own != topology.copies, !topology.permits(.copies) else { return [] }
+private func keyWarnings(_ view: ClusterView) -> [Warning] {
+  guard let address = view.outsider else { return [] }
+  return [
+    Warning(
+      name: "key",
+      text: "A node at \(address) has this cluster's name and another key: give all nodes the same "
+        + "--cluster-key-file, or that one another --cluster name.")
+  ]
+}
+
+private func evictionWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, topology.members.contains(where: { $0?.evicts == true }) else { return [] }
+  let others = view.withoutEviction.map(\.label)
+  guard !others.isEmpty else { return [] }
+  let names = others.joined(separator: ", ")
+  return [
+    Warning(
+      name: "evict", text: "Nothing is evicted until all nodes have --evict lru. Without it: \(names).")
+  ]
+}
+
+/// What the loss of one more node could stop, until the cluster has replaced what it lost.
+private func copyWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, topology.isWritten, !view.isForming else { return [] }
+  let thin = topology.thinCount
+  guard thin > 0 || topology.hasBrittleMajority else { return [] }
+  let what =
+    thin > 0 ? "\(thin) of \(partitionCount) partitions are short of copies" : "The cluster is short of voters"
+  return [Warning(name: "copies", text: what + ": until that is mended, the loss of another node may stop writes.")]
+}
+
+/// Who has too little memory for as many copies as are wanted.
+private func roomWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, !view.isForming, topology.reducedCount > 0 else { return [] }
+  let names = topology.smallMembers.map(\.label).joined(separator: ", ")
+  return [
+    Warning(
+      name: "memory",
+      text:
+        "\(topology.reducedCount) of \(partitionCount) partitions have fewer than \(topology.copies) copies, since "
+        + "there is too little memory for more on \(names): raise --memory there, or add a node.")
+  ]
+}
+
+/// Who was told another number of copies than others, or than the cluster can take over.
+private func replicaWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, !view.isForming else { return [] }
+  if let dispute = topology.copyDispute {
     return [
       Warning(
         name: "replicas",
         text:
-          "This node was started with --replicas \(own), and the cluster has \(topology.copies): that can change when "
-          + "all nodes run version 0.2 or later.")
+          "Nodes were started with different --replicas, \(dispute): each partition has \(topology.copies) until all "
+          + "of them say the same.")
     ]
   }
+  let own = min(view.identity.replicas, UInt8(Topology.maximumCopies))
+  guard own > 0, own != topology.copies, !topology.permits(.copies) else { return [] }
+  return [
+    Warning(
+      name: "replicas",
+      text:
+        "This node was started with --replicas \(own), and the cluster has \(topology.copies): that can change when "
+        + "all nodes run version 0.2 or later.")
+  ]
+}
 
-  private func sizeWarnings(_ view: ClusterView) -> [Warning] {
-    guard view.topology?.memberCount == 2 else { return [] }
-    return [Warning(name: "size", text: "A cluster of two nodes can't fail over safely: add a third.")]
-  }
+private func sizeWarnings(_ view: ClusterView) -> [Warning] {
+  guard view.topology?.memberCount == 2 else { return [] }
+  return [Warning(name: "size", text: "A cluster of two nodes can't fail over safely: add a third.")]
+}
+
+/// While the node leaves: what others have yet to take.
+private func departureWarnings(_ view: ClusterView) -> [Warning] {
+  guard let departure = view.departure, !departure.isEmpty else { return [] }
+  return [Warning(name: "leaving", text: departure.sentence(hasLeader: view.leader != nil))]
 }

@@ -9,6 +9,10 @@ struct ResourceState: ~Copyable {
   var pendingSettings: [PendingSettings] = []
   /// Nodes whose memory is full.
   var fullNodes = FullNodes()
+  /// Copies on any core of this node that make no progress.
+  var stalledCopies = StalledCopies()
+  /// Used on core 0 only.
+  var warningLog = NodeWarningLog()
   /// Numbers of the data, for whoever compares copies.
   var digests = DataDigests()
   /// Writes that came into the partitions' logs.

@@ -31,6 +31,9 @@ struct ClusterReport {
   var data: [String: String] = [:]
   var members: [Member] = []
   var warnings: [String] = []
+  /// The warnings that only this node knows, and the number of its copies that make no progress.
+  var nodeWarnings: [String] = []
+  var stalledCopies: Int64 = 0
   var stalled: Int64 = 0
   /// Partitions that have no owner now, stalled or not.
   var ownerless: Int64 = 0
@@ -86,6 +89,10 @@ struct ClusterReport {
       case "warnings":
         var elements = value.elements()
         while let element = elements.next() { warnings.append(element.plainText ?? "") }
+      case "node_warnings":
+        var elements = value.elements()
+        while let element = elements.next() { nodeWarnings.append(element.plainText ?? "") }
+      case "stalled_copies": stalledCopies = value.integer ?? 0
       default: break
       }
     }
@@ -185,6 +192,8 @@ struct ClusterTable {
     let differences = differences
     for member in report.members {
       let answer = answers[member.id]
+      let stalled = answer?.stalledCopies ?? 0
+      let stalls = stalled == 0 ? "" : ", \(stalled) \(stalled == 1 ? "copy" : "copies") stalled"
       rows.append([
         member.name, String(member.id.prefix(8)), "\(member.partitions)", "\(member.replicas)",
         answer.map { "\($0.commits)" } ?? "-", answer?.checksum.map { String($0.prefix(12)) } ?? "-",
@@ -192,7 +201,7 @@ struct ClusterTable {
           + (member.status == "Healthy" ? [] : [member.status.lowercased()])
           + (refusing.contains(member.id) ? ["refuses the token"] : answer == nil ? ["doesn't answer"] : [])
           + (differences[member.id, default: 0] == 0 ? [] : ["\(differences[member.id]!) partitions differ"]))
-          .joined(separator: ", "),
+          .joined(separator: ", ") + stalls,
         answer?.version ?? member.version ?? "-",
       ])
     }
@@ -205,7 +214,9 @@ struct ClusterTable {
       }
       lines.append(cells.joined(separator: "  ").trimmingTrailingBlanks())
     }
-    lines += report.warnings.isEmpty ? [] : [""] + report.warnings.map { "warning: \($0)" }
+    let others = report.members.filter { $0.id != report.node }
+    let warnings = report.warnings + others.flatMap { answers[$0.id]?.nodeWarnings ?? [] }
+    lines += warnings.isEmpty ? [] : [""] + warnings.map { "warning: \($0)" }
     return lines
   }
 }

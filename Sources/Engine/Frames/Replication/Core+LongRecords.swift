@@ -89,14 +89,8 @@ extension Core {
     var staged: StagedValue?
     let fits = replication.longRecordBytes == 0 || replication.longRecordBytes + count <= limits.longRecordBytes
     if !fits { metrics.count(.overloaded) }
-    if fits && slot != nil && isExpected(section) && count <= max(limits.value, limits.editedValue) {
-      let key = KeyRef(
-        map: record.map.baseAddress!, mapCount: record.mapCount, key: record.key.baseAddress!,
-        keyCount: record.keyCount, hash: record.hash)
-      staged = try? store.stage(
-        key, valueCapacity: count, contentType: record.storedContentType, for: .copy, time: wall)
-      if staged == nil { metrics.count(.overloaded) }
-    }
+    let core = core(of: section.partition)
+    if fits && slot != nil && (core != index || isExpected(section)) { staged = stageValue(of: section, for: core) }
     let long = UnsafeMutablePointer<LongRecord>.allocate(capacity: 1)
     long.initialize(to: LongRecord(frame: copy, slot: MemberSlot(slot ?? 0), staged: staged, remaining: count))
     if staged != nil {
@@ -108,9 +102,30 @@ extension Core {
     return true
   }
 
-  /// Whether the record is the next one of its partition, as far as this core knows.
+  /// Reserves memory for the value of a long record of this core or another one; nil if that fails.
+  private mutating func stageValue(of section: SectionView, for core: Int) -> StagedValue? {
+    let record = section.record
+    let count = record.length - record.valueStart
+    let key = KeyRef(
+      map: record.map.baseAddress!, mapCount: record.mapCount, key: record.key.baseAddress!,
+      keyCount: record.keyCount, hash: record.hash)
+    do throws(StoreError) {
+      // The owner may allow longer values than this node does, and a copy must accept them.
+      guard count <= max(limits.value, limits.editedValue, configuration.memoryLimit / 2) else { throw .full }
+      return try store.stage(key, valueCapacity: count, contentType: record.storedContentType, for: .copy, time: wall)
+    } catch {
+      metrics.count(.overloaded)
+      if core == index {
+        replication.noteFailure(StallReason(error), part(section.partition))
+      } else if outboxes[core].count <= limits.mailbox {
+        outboxes[core].post(.copyFailed, CopyFailure(partition: section.partition.rawValue, reason: StallReason(error)))
+      }
+      return nil
+    }
+  }
+
+  /// Whether the record is the next one of its partition, which belongs to this core.
   private func isExpected(_ section: SectionView) -> Bool {
-    guard core(of: section.partition) == index else { return true }
     let part = part(section.partition)
     return replication.parts![part].replica.isListening(section.epoch, stream: section.stream)
       && section.offset == replication.parts![part].replica.last.next
@@ -173,7 +188,7 @@ extension Core {
       try store.append(section.record, value: staged, to: section.partition, time: wall)
     } catch {
       discard(staged)
-      fallShort(of: section.end, part)
+      fallShort(of: section.end, part, error)
     }
   }
 

@@ -209,6 +209,12 @@ extension Core {
     noteFullNodes()
     tickCaches()
     tellSync()
+    dropReleasedCopies()
+    if monotonic >= replication.nextReview, let own = replication.slot {
+      replication.nextReview = monotonic + CopyProgress.interval
+      requestReleases(own)
+      reviewProgress(own)
+    }
     var parts: [Int] = []
     swap(&parts, &replication.spareParts)
     if monotonic >= replication.nextFloor {
@@ -241,6 +247,68 @@ extension Core {
     parts.removeAll(keepingCapacity: true)
     swap(&parts, &replication.spareParts)
     handOverMore()
+  }
+
+  /// Whether this core has a log, keys or remembered results of one of its partitions.
+  package func holdsData(of partition: Int) -> Bool {
+    let id = PartitionID(UInt16(partition))
+    return store.nextOffset(of: id).previous > .none || store.count(of: id) > 0 || operations.dedup.count(of: id) > 0
+  }
+
+  /// Asks the owners of surplus copies for permission to drop them.
+  private mutating func requestReleases(_ own: MemberSlot) {
+    #if DEBUG
+      if configuration.mutation == .keepsSurplus { return }
+    #endif
+    for part in 0..<partitions.count {
+      let copy = replication.parts! + part
+      if copy.pointee.entry.synced.contains(own) {
+        replication.surplus.noteSynced(part)
+        continue
+      }
+      guard holdsData(of: part + partitions.lowerBound), let ticket = replication.surplus.review(part, copy),
+        let owner = copy.pointee.entry.owner, replication.isConnected(owner)
+      else { continue }
+      makeRoom(24, Int(owner))
+      replication.peers[Int(owner)]!.pointee.writer.pointee.round(
+        .confirm, PartitionID(UInt16(part + partitions.lowerBound)), copy.pointee.entry.epoch, ticket.round)
+    }
+  }
+
+  /// Drops some of the copies that their owners have released.
+  private mutating func dropReleasedCopies() {
+    var bytes = 0
+    for _ in 0..<SurplusCopies.partitionsPerTick where bytes < SurplusCopies.bytesPerTick {
+      guard let part = replication.surplus.takeReleased(replication.parts!) else { return }
+      let id = PartitionID(UInt16(part + partitions.lowerBound))
+      bytes += store.liveBytes(of: id)
+      store.reset(id)
+      replication.parts![part].replica.reset()
+      operations.dedup.forget(id, limits: limits)
+      moveFloor(part)
+    }
+  }
+
+  /// Reports stalled copies to the other cores, and has core 0 log the node's warnings.
+  private mutating func reviewProgress(_ own: MemberSlot) {
+    let isConnected = replication.peers.map { $0?.pointee.isConnected == true }
+    let parts = UnsafeBufferPointer(start: replication.parts, count: partitions.count)
+    let isFull = resources.fullNodes.current(now: monotonicMilliseconds).contains(ownID)
+    let counts = replication.progress.review(parts, own: own, core: index, isFull: isFull, now: monotonic) {
+      Int($0) < isConnected.count && isConnected[Int($0)]
+    }
+    if resources.stalledCopies.note(counts) {
+      for core in 0..<coreCount where core != index { outboxes[core].post(.stalledCopies, counts) }
+    }
+    // Every core must notice that the node has become ready, not only those that happen to receive a probe.
+    if cluster.view != nil, hasQuorum { _ = immaturity() }
+    guard index == 0 else { return }
+    let warnings = nodeWarnings
+    for line in resources.warningLog.lines(for: warnings, node: configuration.name, now: monotonic)
+    where configuration.logLevel <= line.level {
+      let text = turn.logScratch.copy(line.text)
+      effects.append(.log(line.level, text.baseAddress!, count: text.count))
+    }
   }
 
   /// Tells the followers of a partition that rests how far a majority holds its log.

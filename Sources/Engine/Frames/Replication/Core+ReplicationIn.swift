@@ -110,7 +110,9 @@ extension Core {
       replication.peers[Int(slot)]?.pointee.isAwaited = true
     }
     switch kind {
-    case .open: handle(.open, section, slot, part)
+    case .open:
+      replication.surplus.cancel(part)
+      handle(.open, section, slot, part)
     case .truncate:
       handle(.truncate(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part)
     case .start:
@@ -146,6 +148,9 @@ extension Core {
     case .invalidated: invalidated(section.round, by: slot)
     case .grant: preconditionFailure("a grant is a request's, not a partition's")
     case .confirmed:
+      if let reply = SurplusCopies.Ticket(round: section.round) {
+        return replication.surplus.receive(reply: reply, part)
+      }
       guard replication.parts![part].owner?.epoch == section.epoch else { return }
       if replication.parts![part].owner!.confirmed(section.round, by: slot) { settle(part) }
     }
@@ -241,25 +246,36 @@ extension Core {
       do {
         try store.append(record, to: id, time: wall)
       } catch {
-        return fallShort(of: record.offset, part)
+        return fallShort(of: record.offset, part, error)
       }
       rest = UnsafeRawBufferPointer(rebasing: rest[record.room...])
     }
     store.cover(id, upTo: end)
   }
 
-  /// There is no memory for a record that was accepted: the log ends before it. The owner hears nothing, and asks
-  /// again.
-  mutating func fallShort(of offset: Offset, _ part: Int) {
+  /// A record that was accepted could not be stored: the log ends before it. The owner hears nothing, and asks again.
+  mutating func fallShort(of offset: Offset, _ part: Int, _ error: StoreError) {
     metrics.count(.overloaded)
     // It has all before, also what cleaning left nothing of: the store must end where the replica does.
     store.cover(PartitionID(UInt16(part + partitions.lowerBound)), upTo: offset.previous)
     replication.parts![part].replica.didTruncate(to: offset.previous)
     replication.parts![part].replica.stopListening()
+    replication.noteFailure(StallReason(error), part)
+  }
+
+  /// A member asks whether it may drop its copy. It asks again if it gets no reply.
+  private mutating func release(_ ticket: SurplusCopies.Ticket, _ section: SectionView, _ slot: MemberSlot) {
+    guard replication.parts![part(section.partition)].releases(slot, section.epoch, version: ticket.version),
+      replication.isConnected(slot)
+    else { return }
+    makeRoom(24, Int(slot))
+    replication.peers[Int(slot)]!.pointee.writer.pointee.round(
+      .confirmed, section.partition, section.epoch, ticket.grant)
   }
 
   /// An owner wants to know whether it still is one, for its readers.
   private mutating func confirm(_ section: SectionView, _ slot: MemberSlot, _ part: Int) {
+    if let ticket = SurplusCopies.Ticket(round: section.round) { return release(ticket, section, slot) }
     var deposed: [UInt64] = []
     noteOwnRecords(part)
     let confirms = replication.parts![part].confirms(section.epoch) { deposed.append($0) }

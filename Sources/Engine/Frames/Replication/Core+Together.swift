@@ -59,7 +59,7 @@ extension Core {
     do throws(StoreError) {
       try store.reserve(room, in: id, for: .copy, time: wall)
     } catch {
-      fallShort(of: first.offset, part)
+      fallShort(of: first.offset, part, error)
       return nil
     }
     let run = store.begin(id)
@@ -70,11 +70,12 @@ extension Core {
         try store.append(record, to: id, time: wall)
       } catch {
         if store.takeBack(run, of: id) {
-          fallShort(of: first.offset, part)
+          fallShort(of: first.offset, part, error)
         } else {
           // All is fetched again, as in `truncate`.
           store.reset(id)
           replication.parts![part].replica.reset()
+          replication.noteFailure(StallReason(error), part)
         }
         return nil
       }
