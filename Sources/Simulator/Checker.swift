@@ -11,6 +11,7 @@ struct Checker {
   private(set) var clusters: [ClusterRecord] = []
   var data = DataRecords()
   var hops = HopRecords()
+  var surplus = SurplusRecord()
   /// Partitions that the control plane began anew.
   private(set) var lives = Lives()
   var views: [NodeView]

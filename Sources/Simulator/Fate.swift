@@ -133,7 +133,7 @@ extension World {
       let settings = options.settings
       let bound = 40 * World.second + settings.evictAfter + max(settings.evictAfter, settings.abandonAfter)
       if now > faultsEnd + bound { checker.violate(.converges, missing, now) }
-    } else {
+    } else if checker.hasDroppedSurplus(core, hosts, now) {
       report.convergence = now - faultsEnd
       trace.add(now, "", "the cluster is whole")
     }

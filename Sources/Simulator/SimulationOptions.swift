@@ -458,6 +458,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case ownWrites = "who uses the client library reads what it wrote"
     case wholeBatches = "an atomic batch is done as a whole or not at all"
     case twoHops = "an operation takes two hops at most"
+    case dropsSurplus = "a settled node holds no data of partitions that it gave up"
   }
 
   /// Which one.

@@ -26,6 +26,7 @@
     "ignoresDestination": 1,
     "keepsCopies": 1,
     "keepsIdentity": 20,
+    "keepsSurplus": 1,
     "keepsVersions": 1,
     "leasesForever": 1,
     "losesInSnapshots": 1,
