@@ -46,6 +46,14 @@ groups:
           summary: "{{ $value }} partitions of kvd have fewer copies than --replicas asks for"
           description: The loss of another node may stop writes. Add a node, or memory, or lower --replicas.
 
+      - alert: KvdCopiesStalled
+        expr: kvd_stalled_copies{job="kvd"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} copies on kvd node {{ $labels.instance }} make no progress: {{ $labels.reason }}"
+          description: kvd ls names the cause and the remedy. Do not stop other nodes until the copies have caught up.
+
       - alert: KvdTwoClusters
         expr: max by (job) (kvd_cluster_rivals{job="kvd"}) > 0
         for: 1m

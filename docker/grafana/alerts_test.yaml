@@ -13,6 +13,7 @@ tests:
       - {series: 'kvd_cluster_partitions_lost{job="kvd", instance="n1"}', values: 2x400}
       - {series: 'kvd_lost_writes_total{job="kvd", instance="n1"}', values: 7x400}
       - {series: 'kvd_cluster_rivals{job="kvd", instance="n1"}', values: 0x400}
+      - {series: 'kvd_stalled_copies{job="kvd", instance="n1", reason="memory"}', values: 0x400}
       - {series: 'kvd_full_nodes{job="kvd", instance="n1"}', values: 0x400}
       - {series: 'kvd_memory_used_bytes{job="kvd", instance="n1"}', values: 95x400}
       - {series: 'kvd_log_dead_bytes{job="kvd", instance="n1"}', values: 40x400}
@@ -37,6 +38,7 @@ tests:
       - {series: 'kvd_cluster_partitions_short{job="kvd", instance="n2"}', values: 0x19 341x400}
       - {series: 'kvd_cluster_partitions_lost{job="kvd", instance="n2"}', values: 0x300 341x100}
       - {series: 'kvd_cluster_rivals{job="kvd", instance="n2"}', values: 0x19 1x400}
+      - {series: 'kvd_stalled_copies{job="kvd", instance="n2", reason="memory"}', values: 0x19 12x400}
       - {series: 'kvd_full_nodes{job="kvd", instance="n2"}', values: 0x19 1 0 0 1x400}
       - {series: 'kvd_memory_used_bytes{job="kvd", instance="n2"}', values: 90x400}
       - {series: 'kvd_log_dead_bytes{job="kvd", instance="n2"}', values: 2x400}
@@ -73,6 +75,7 @@ tests:
           - {labels: '{alertname="KvdNodeDown"}', value: 1}
           - {labels: '{alertname="KvdNoQuorum"}', value: 1}
           - {labels: '{alertname="KvdPartitionsStalled"}', value: 1}
+          - {labels: '{alertname="KvdCopiesStalled"}', value: 1}
           - {labels: '{alertname="KvdTwoClusters"}', value: 1}
           - {labels: '{alertname="KvdMemoryFull"}', value: 1}
           - {labels: '{alertname="KvdErrors"}', value: 1}
@@ -85,6 +88,7 @@ tests:
           - {labels: '{alertname="KvdPartitionsStalled"}', value: 1}
           - {labels: '{alertname="KvdDataLost"}', value: 1}
           - {labels: '{alertname="KvdMissingCopies"}', value: 1}
+          - {labels: '{alertname="KvdCopiesStalled"}', value: 1}
           - {labels: '{alertname="KvdTwoClusters"}', value: 1}
           - {labels: '{alertname="KvdMemoryFull"}', value: 1}
           - {labels: '{alertname="KvdMemoryLow"}', value: 1}
