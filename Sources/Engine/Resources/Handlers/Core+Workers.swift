@@ -168,7 +168,7 @@ extension Core {
       // One that has hung up has probably gone, and its job would wait for `limits.jobTimeout`.
       let connected = pool.workers.firstIndex {
         guard let target = operations.postponed.find($0.token)?.pointee.target else { return false }
-        return connection(target.reply.connection)?.pointee.hasHungUp == false
+        return connections.find(target.reply.connection)?.pointee.hasHungUp == false
       }
       let worker = pool.workers.remove(at: connected ?? 0)
       guard isThere(worker) else { continue }

@@ -32,7 +32,7 @@ extension Core {
 
   /// Whether an append that wasn't confirmed is repeated. Without a majority there is nobody to repeat it to.
   private func canRepeat(_ gather: Gather) -> Bool {
-    guard let connection = connection(gather.connection) else { return false }
+    guard let connection = connections.find(gather.connection) else { return false }
     if connection.pointee.hasHungUp {
       gather.deadline = min(gather.deadline, gather.entry.started / 1_000_000 + limits.waitAfterHangUp)
     }
