@@ -193,6 +193,27 @@ struct CoreLogTests {
     cluster.checkAtRest()
   }
 
+  @Test("followers of a log get the next message at once after its partition was handed over")
+  func followingAcrossHandOver() {
+    let cluster = TestCluster(3, factor: 3)
+    cluster.advance(100)
+    let partition = Array("orders".utf8).withUnsafeBytes { KeyRef.log($0).partition }
+    let streams = cluster.nodes.map { $0.connect() }
+    for stream in streams { stream.send(request("GET", "/v1/logs/orders", ["Accept: text/event-stream"], nil)) }
+    cluster.advance(10)
+    let order = (1...3).map { MemberSlot((Int(partition.rawValue) + $0) % 3) }
+    cluster.apply(.place([.init(partition: partition, replicas: SlotList(order))]))
+    cluster.publish()
+    for _ in 0..<5 {
+      cluster.advance(100)
+      cluster.govern()
+    }
+    #expect(cluster.topology.partitions[Int(partition.rawValue)].owner == order[0])
+    cluster.nodes[0].connect().send(request("POST", "/v1/logs/orders", body: "m"))
+    cluster.advance(100)
+    for stream in streams { #expect(stream.takeText().hasSuffix("id: 1\ndata: m\n\n")) }
+  }
+
   @Test("who asks for what is yet to come gets the next messages, at any node")
   func fromNow() {
     let cluster = TestCluster(3, factor: 3)

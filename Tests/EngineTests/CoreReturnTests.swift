@@ -195,7 +195,7 @@ struct CoreReturnTests {
       let end = Offset(replica.last.rawValue + 5)
       let message = ReplicationMessage.append(first: replica.last.next, end: end, committed: replica.last)
       #expect(core.receive(message, replica.streamEpoch, replica.stream, replica.source!, part) == .append)
-      core.fallShort(of: end, part)
+      core.fallShort(of: end, part, .full)
       #expect(core.replication.parts![part].replica.last == end.previous)
       #expect(core.store.nextOffset(of: id) == end)
     }

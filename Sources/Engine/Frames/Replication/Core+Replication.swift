@@ -74,7 +74,11 @@ extension Core {
     if change.resetsLog {
       store.reset(id)
     }
-    if replication.parts![part].isOwner != wasOwner || entry.epoch > epoch { replication.hasOtherOwners = true }
+    if replication.parts![part].isOwner != wasOwner || entry.epoch > epoch {
+      replication.hasOtherOwners = true
+      // No commit will wake them here any more: they are routed again.
+      operations.held.wake(id)
+    }
     if entry.epoch > epoch && operations.maps.hasCaches { replication.caches.leftovers.append(part) }
     if change.becameOwner { replication.caches.quietUntil[part] = monotonic + UInt64(limits.cacheLease) * 1_000_000 }
     // Its followers are told all that is remembered, as streams begin.
