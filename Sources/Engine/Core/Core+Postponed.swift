@@ -95,7 +95,16 @@ extension Core {
 
   /// Keeps an operation that still can't be executed, unless it never can.
   private mutating func settle(_ refusal: Outcome, _ waiter: HeldOperation) -> Bool {
-    guard refusal.problem.passes, !isShuttingDown,
+    var waiter = waiter
+    var hasCapacity = true
+    if case .message = waiter.wait {
+      // A reader that was woken now waits for an owner: no commit may come to wake it again, and its timeout must not
+      // say that nothing has changed. Readers leave half of the capacity to writes.
+      waiter.wait = .owner
+      operations.postponed.change(waiter.token, .owner, refusal)
+      hasCapacity = operations.held.count < limits.heldOperations / 2
+    }
+    guard hasCapacity, refusal.problem.passes, !isShuttingDown,
       cluster.hasLease || awaitsLease(isRelayed: waiter.isRelayed)
     else {
       let isDeposed = waiter.isRelayed && !cluster.hasLease && !isShuttingDown
