@@ -25,8 +25,7 @@ extension Core {
       }
     }
     connections.nextSweep = next == .max ? .max : max(next, now + 250)
-    guard !connections.hangUps.connections.isEmpty else { return }
-    operations.shortenWaits(of: connections.hangUps.broadcast(from: index, to: &outboxes), on: index, limits)
+    connections.hangUps.isDue = !connections.hangUps.connections.isEmpty
   }
 
   /// When this connection has waited long enough, in monotonic milliseconds; nil while it waits for us alone.

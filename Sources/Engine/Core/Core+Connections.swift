@@ -101,5 +101,7 @@ extension Core {
   mutating func turnConnections() {
     if !connections.blocked.isEmpty { resumeBlocked() }
     if monotonicMilliseconds >= connections.nextSweep { sweepConnections() }
+    guard connections.hangUps.isDue else { return }
+    operations.shortenWaits(of: connections.hangUps.broadcast(from: index, to: &outboxes), on: index, limits)
   }
 }

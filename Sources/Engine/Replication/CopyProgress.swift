@@ -69,6 +69,9 @@ struct CopyProgress {
   /// Nanoseconds between two reviews.
   static var interval: UInt64 { 500_000_000 }
 
+  /// Whether it is time for `review`. The ticks of replication make a turn often enough.
+  @inline(__always) func isDue(now: UInt64) -> Bool { now >= (reviewedAt ?? 0) + CopyProgress.interval }
+
   /// Notes that the record after `last` could not be stored.
   mutating func noteFailure(_ reason: StallReason, _ part: Int, last: Offset) {
     if copies[part]?.last != last { copies[part] = Copy(last: last, since: time) }

@@ -140,10 +140,11 @@ struct ReplicationState: ~Copyable {
   /// Bytes of long records that are being received.
   var longRecordBytes = 0
   var ledger = LossLedger()
-  /// Copies that are to be dropped, those that should advance, and when both are reviewed next (monotonic nanoseconds).
+  /// Copies that are to be dropped, and when they are reviewed next (monotonic nanoseconds).
   var surplus = SurplusCopies()
-  var progress = CopyProgress()
   var nextReview: UInt64 = 0
+  /// Copies that should advance.
+  var progress = CopyProgress()
   /// When followers and requests are looked at again (monotonic nanoseconds), and when removals that nobody lacks any
   /// more are let go.
   var nextTick = UInt64.max

@@ -42,6 +42,8 @@ struct SurplusCopies {
   /// Copies that were dropped, and have not been in the synced set since.
   private(set) var dropped = PartitionSet()
 
+  /// Nanoseconds between two reviews.
+  static var interval: UInt64 { 500_000_000 }
   /// Bytes of records and number of partitions after which a tick stops dropping. The cost is proportional to the
   /// number of segments, so this keeps a tick near a millisecond.
   static var bytesPerTick: Int { 32 << 20 }

@@ -90,6 +90,30 @@ extension Core {
     if monotonic >= resources.nextRepetition { repeatAppends() }
     if store.hasLogs, resources.nextTrim == .max { resources.nextTrim = monotonic + 1_000_000_000 }
     if monotonic >= resources.nextTrim { trimLogs() }
+    if replication.parts != nil, replication.progress.isDue(now: monotonic) { reviewProgress() }
+  }
+
+  /// Reports stalled copies to the other cores, and has core 0 log the node's warnings.
+  private mutating func reviewProgress() {
+    guard let own = replication.slot else { return }
+    let isConnected = replication.peers.map { $0?.pointee.isConnected == true }
+    let parts = UnsafeBufferPointer(start: replication.parts, count: partitions.count)
+    let isFull = resources.fullNodes.current(now: monotonicMilliseconds).contains(ownID)
+    let counts = replication.progress.review(parts, own: own, core: index, isFull: isFull, now: monotonic) {
+      Int($0) < isConnected.count && isConnected[Int($0)]
+    }
+    if resources.stalledCopies.note(counts) {
+      for core in 0..<coreCount where core != index { outboxes[core].post(.stalledCopies, counts) }
+    }
+    // Every core must notice that the node has become ready, not only those that happen to receive a probe.
+    if cluster.view != nil, hasQuorum { _ = immaturity() }
+    guard index == 0 else { return }
+    let warnings = nodeWarnings
+    for line in resources.warningLog.lines(for: warnings, node: configuration.name, now: monotonic)
+    where configuration.logLevel <= line.level {
+      let text = turn.logScratch.copy(line.text)
+      effects.append(.log(line.level, text.baseAddress!, count: text.count))
+    }
   }
 }
 
