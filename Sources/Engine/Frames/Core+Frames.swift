@@ -168,7 +168,8 @@ extension Core {
   ) -> Bool {
     // A node that relays knows the cluster; it is told what this one can't do yet, and tries once more.
     guard peer.pointee.isGreeted, !peer.pointee.isNode, count >= 8 else { return false }
-    return FrameView(bytes).kind == .request && mustFramesWaitForCluster()
+    // The frame hasn't been checked yet: its kind may be any byte.
+    return FrameView(bytes).kindByte == FrameKind.request.rawValue && mustFramesWaitForCluster()
   }
 
   /// Bytes of the longest frame that is taken now.
