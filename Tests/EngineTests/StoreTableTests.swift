@@ -173,6 +173,23 @@ import Wire
     #expect(ours == theirs && all == .max - keys.count)
   }
 
+  @Test("reading a log record by record takes linear time, also beside a reader at its tail")
+  func scanning() throws {
+    var harness = StoreHarness(memory: 64 << 20)
+    let count = 20_000
+    try Self.load((0..<count).map { "user\($0)" }, &harness)
+    let p = Self.partition(&harness)
+    var list = RecordList()
+    for offset in 1...UInt64(count / 2) {
+      for wanted in [offset, UInt64(count)] {
+        list.removeAll()
+        _ = harness.store.scan(harness.store.id(p), from: Offset(wanted), maximumBytes: 1, into: &list)
+        #expect(list.count == 1 && list[0].offset == Offset(wanted))
+      }
+    }
+    #expect(harness.store.scanCursors[p - harness.store.partitions].steps < count)
+  }
+
   @Test("keys made to crowd a few tags stay close to their homes")
   func crowding() throws {
     var harness = StoreHarness(memory: 16 << 20)

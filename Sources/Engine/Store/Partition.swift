@@ -26,8 +26,8 @@ struct Partition {
   var tail: Segment.ID = 0
   /// The segment that `cursor` is in, always the tail; 0 when there is none.
   var open: Segment.ID = 0
-  /// Where the last `scan` far from the tail began; it may have been freed or reused since.
-  var scanHint: Segment.ID = 0
+  /// Whether its `ScanCursors` were ever set; until then, freeing a segment needn't fetch them.
+  var hasScanCursors = false
   /// Tombstones from this offset on are kept by cleaning.
   var tombstoneFloor = UInt64.max
 

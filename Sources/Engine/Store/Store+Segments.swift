@@ -194,6 +194,7 @@ extension Store {
     if previous == 0 { p.pointee.head = next } else { segments[Int(previous)].next = next }
     if next == 0 { p.pointee.tail = previous } else { segments[Int(next)].previous = previous }
     if p.pointee.sweepNext == id { p.pointee.sweepNext = next }
+    if p.pointee.hasScanCursors { scanCursors[p - partitions].forget(id) }
     p.pointee.logPages -= segment.pointee.pages
     p.pointee.used -= Int(segment.pointee.used)
     p.pointee.dead -= Int(segment.pointee.dead)

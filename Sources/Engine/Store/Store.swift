@@ -60,6 +60,8 @@ package struct Store: ~Copyable {
   let indexes: UnsafeMutablePointer<MapIndex>
   /// Pages that these indexes have.
   var indexPages = 0
+  /// By partition.
+  let scanCursors: UnsafeMutablePointer<ScanCursors>
   let segments: UnsafeMutablePointer<Segment>
   /// The segment of each page of the process. Entries of pages that no segment has were never written: whoever comes
   /// from an arbitrary address checks the descriptor (Briggs and Torczon 1993, sparse sets).
@@ -218,6 +220,8 @@ package struct Store: ~Copyable {
     partitions.initialize(repeating: Partition(), count: owned.count)
     indexes = .allocate(capacity: owned.count)
     indexes.initialize(repeating: MapIndex(), count: owned.count)
+    scanCursors = .allocate(capacity: owned.count)
+    scanCursors.initialize(repeating: ScanCursors(), count: owned.count)
     dueLeaves = 1 << PageAllocator.order(owned.count)
     due = .allocate(capacity: 2 * dueLeaves)
     due.initialize(repeating: .max, count: 2 * dueLeaves)
@@ -234,6 +238,7 @@ package struct Store: ~Copyable {
     partitions.deallocate()
     indexes.deinitialize(count: partitionTotal)
     indexes.deallocate()
+    scanCursors.deallocate()
     segments.deallocate()
     segmentOfPage.deallocate()
     due.deallocate()

@@ -1,0 +1,98 @@
+import Wire
+
+/// Where recent scans of one partition's log began, so that the next one doesn't search for its offset again.
+///
+/// Records have no index by offset. Without these cursors each scan would walk the chain of segments from the tail, and
+/// then one segment from its start, so that reading a large partition piecemeal would take quadratic time.
+struct ScanCursors {
+  /// A record of the log. The store clears it when the segment is freed or truncated.
+  struct Cursor {
+    var segment: Segment.ID = 0
+    var offset: UInt64 = 0
+    var position: UInt64 = 0
+  }
+
+  /// Of readers in the last two segments, such as watchers, and of those further back, such as a new replica.
+  var near = Cursor()
+  var far = Cursor()
+  /// Segments and records that searches have passed over.
+  var steps = 0
+
+  /// Clears the cursors that point into a segment.
+  mutating func forget(_ segment: Segment.ID) {
+    if near.segment == segment { near = Cursor() }
+    if far.segment == segment { far = Cursor() }
+  }
+}
+
+extension Store {
+  /// Adds records of the partition's log in order of offsets, superseded ones and tombstones included as far as they
+  /// are still there, from `offset` on, until `maximumBytes` are reached; at least one. Returns the offset to continue
+  /// from, nil at the log's end.
+  package func scan(_ id: PartitionID, from offset: Offset, maximumBytes: Int, into list: inout RecordList) -> Offset? {
+    let p = partition(id)
+    settle(p)
+    var cursor = seek(p, to: offset.rawValue)
+    var bytes = 0
+    while cursor.segment != 0 {
+      let segment = segments + Int(cursor.segment)
+      var record = self.record(cursor.position)
+      let end = self.record(segment.pointee.start).base + Int(segment.pointee.used)
+      while record.base < end {
+        if bytes >= maximumBytes { return record.offset }
+        list.append(record)
+        bytes += record.length
+        record = RecordView(record.base + record.room)
+      }
+      cursor.segment = segment.pointee.next
+      if cursor.segment != 0 { cursor.position = segments[Int(cursor.segment)].start }
+    }
+    return nil
+  }
+
+  /// The first record at or after an offset, which is remembered; its segment is 0 if there is none.
+  private func seek(_ p: UnsafeMutablePointer<Partition>, to offset: UInt64) -> ScanCursors.Cursor {
+    let cursors = scanCursors + (p - partitions)
+    var id = segment(p, containing: offset, cursors)
+    while id != 0 {
+      let segment = segments + Int(id)
+      let isNear = segment.pointee.next == 0 || segment.pointee.next == p.pointee.tail
+      let known = isNear ? cursors.pointee.near : cursors.pointee.far
+      var record = self.record(known.segment == id && known.offset <= offset ? known.position : segment.pointee.start)
+      let end = self.record(segment.pointee.start).base + Int(segment.pointee.used)
+      while record.base < end && record.offset.rawValue < offset {
+        record = RecordView(record.base + record.room)
+        cursors.pointee.steps &+= 1
+      }
+      if record.base < end {
+        let found = ScanCursors.Cursor(segment: id, offset: record.offset.rawValue, position: position(record))
+        if isNear { cursors.pointee.near = found } else { cursors.pointee.far = found }
+        p.pointee.hasScanCursors = true
+        return found
+      }
+      id = segment.pointee.next
+    }
+    return ScanCursors.Cursor()
+  }
+
+  /// The last segment that starts at or before an offset, else the first; 0 if the log is empty.
+  private func segment(
+    _ p: UnsafeMutablePointer<Partition>, containing offset: UInt64, _ cursors: UnsafeMutablePointer<ScanCursors>
+  ) -> Segment.ID {
+    var id = p.pointee.tail
+    guard id != 0, segments[Int(id)].firstOffset > offset else { return id }
+    let far = cursors.pointee.far
+    if far.segment != 0, max(far.offset, offset) - min(far.offset, offset) < segments[Int(id)].firstOffset - offset {
+      id = far.segment
+    }
+    while segments[Int(id)].next != 0, segments[Int(segments[Int(id)].next)].firstOffset <= offset {
+      id = segments[Int(id)].next
+      cursors.pointee.steps &+= 1
+    }
+    while segments[Int(id)].firstOffset > offset, segments[Int(id)].previous != 0 {
+      id = segments[Int(id)].previous
+      cursors.pointee.steps &+= 1
+    }
+    return id
+  }
+}
