@@ -112,7 +112,7 @@ extension Core {
       pool.sources[number].isWatched = true
       pool.sources[number].watchedAt = monotonicMilliseconds
     }
-    let question = WorkerPool.Question(source: number, takesOne: takesOne, round: pool.round)
+    let question = pool.question(to: number, takesOne: takesOne)
     let outcome: Outcome? = pool.topic.type.withUnsafeBytes { type in
       pool.topic.map.withUnsafeBytes { map in
         let partition = PartitionID(UInt16(source.partition))
@@ -136,27 +136,27 @@ extension Core {
   /// What a source answers.
   mutating func noteJob(_ outcome: Outcome, _ question: WorkerPool.Question, _ pool: WorkerPool) {
     resources.pools.wake(pool)
-    let isCurrent = question.round == pool.round
-    if isCurrent {
+    let number = pool.index(of: question)
+    if let number {
       if question.takesOne {
-        pool.sources[question.source].asked -= 1
+        pool.sources[number].asked -= 1
       } else {
-        pool.sources[question.source].isWatched = false
+        pool.sources[number].isWatched = false
       }
     }
     guard outcome.status == 200, let page = JobPage(outcome.value) else {
       // Its partitions may have moved: who has them is asked again in a moment.
-      if isCurrent { pool.restart(version: pool.version) }
+      if number != nil { pool.restart(version: pool.version) }
       pool.pausedUntil = monotonic + Core.pause * 1_000_000
       return retryLater()
     }
-    if isCurrent {
-      let source = pool.sources[question.source]
-      pool.learn(page, from: question.source) { jobPlace($0) }
+    if let number {
+      let source = pool.sources[number]
+      pool.learn(page, from: number) { jobPlace($0) }
       // One that has too much to do doesn't wait with its answer.
       let isEarly = monotonicMilliseconds < source.watchedAt + Core.pause
       if source.isKnown, !question.takesOne, page.waiting == 0, isEarly {
-        pool.sources[question.source].notBefore = monotonicMilliseconds + Core.pause
+        pool.sources[number].notBefore = monotonicMilliseconds + Core.pause
       }
     }
     if let ticket = page.ticket { give(page, outcome, ticket, pool) }

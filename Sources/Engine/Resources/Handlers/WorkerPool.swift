@@ -30,23 +30,20 @@ final class WorkerPool {
 
   /// A question to a source, as its answer names it.
   struct Question {
-    let source: Int
+    /// The source's serial number, which is not reused after a restart: see `index(of:)`.
+    fileprivate let serial: UInt32
     let takesOne: Bool
-    let round: UInt8
 
-    init(source: Int, takesOne: Bool, round: UInt8) {
-      self.source = source
+    fileprivate static var serialMask: UInt32 { .max >> 1 }
+
+    fileprivate init(serial: UInt32, takesOne: Bool) {
+      self.serial = serial & Question.serialMask
       self.takesOne = takesOne
-      self.round = round
     }
 
-    init(packed: UInt32) {
-      source = Int(packed & 0xFFFF)
-      takesOne = packed >> 16 & 1 == 1
-      round = UInt8(packed >> 24)
-    }
+    init(packed: UInt32) { self.init(serial: packed >> 1, takesOne: packed & 1 == 1) }
 
-    var packed: UInt32 { UInt32(source) | (takesOne ? 1 << 16 : 0) | UInt32(round) << 24 }
+    var packed: UInt32 { serial << 1 | (takesOne ? 1 : 0) }
   }
 
   let id: UInt32
@@ -56,9 +53,10 @@ final class WorkerPool {
   /// By partition, who has its jobs; -1 for nobody that is known.
   private var source = [Int16](repeating: -1, count: partitionCount)
   private var unknown = partitionCount
-  /// Which topology the sources are of, and how often they were looked for: answers to earlier questions say nothing.
+  /// Which topology the sources are of.
   private(set) var version = UInt64.max
-  private(set) var round: UInt8 = 0
+  /// The serial number of the first source. A poll can outlast hundreds of restarts while partitions move.
+  private var firstSerial: UInt32 = 0
   /// Where the next job is looked for first, so that each source has its turn.
   private var next = 0
   /// When a worker last waited, and when sources are asked again after one had no answer (monotonic nanoseconds).
@@ -73,10 +71,21 @@ final class WorkerPool {
   /// Jobs that were asked for and haven't come.
   var asked: Int { sources.reduce(0) { $0 + $1.asked } }
 
+  /// A question to the source with this index.
+  func question(to index: Int, takesOne: Bool) -> Question {
+    Question(serial: firstSerial &+ UInt32(index), takesOne: takesOne)
+  }
+
+  /// The index of the source that was asked; nil if the pool has restarted since.
+  func index(of question: Question) -> Int? {
+    let index = Int((question.serial &- firstSerial) & Question.serialMask)
+    return index < sources.count ? index : nil
+  }
+
   /// Looks for all sources anew.
   func restart(version: UInt64) {
     self.version = version
-    round &+= 1
+    firstSerial &+= UInt32(sources.count)
     sources = []
     for partition in 0..<partitionCount { source[partition] = -1 }
     unknown = partitionCount
