@@ -148,6 +148,7 @@ extension ClientCore {
     if isFirst, cluster != greeting.cluster {
       if cluster != .none { forgetCluster() }
       cluster = greeting.cluster
+      writes.move(to: cluster, isStillConnected: false)
     }
     reconnect()
   }
@@ -280,6 +281,7 @@ extension ClientCore {
     let before = ring.page
     guard ring.take(page) else { return }
     cluster = page.cluster
+    writes.move(to: cluster, isStillConnected: true)
     tellChanges(before)
     learnPlaces()
     reconnect()

@@ -265,7 +265,6 @@ package struct ClientCore: ~Copyable {
   mutating func forgetCluster() {
     ring = ClientRing()
     maps = ClientMaps()
-    writes = ClientWrites()
   }
 
   /// A delay that doubles with each failure up to `most`, of which a random half is left out.

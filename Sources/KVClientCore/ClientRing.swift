@@ -65,6 +65,22 @@ struct ClientWrites: Sendable {
   }
   /// Empty until the first write.
   private var last: [Write] = []
+  private var cluster = UniqueID.none
+  /// The writes to the cluster that the client left last. A node that has restarted alone is a cluster of its own for a
+  /// while, so the client may well return.
+  private var previous: (cluster: UniqueID, last: [Write]) = (.none, [])
+
+  /// Sets the writes to the present cluster aside, and takes up those to another one.
+  ///
+  /// - Parameter isStillConnected: whether connections to the present cluster may remain; its writes then still count.
+  mutating func move(to new: UniqueID, isStillConnected: Bool) {
+    guard new != cluster else { return }
+    let resumed = previous.cluster == new ? previous.last : []
+    if cluster != .none, !last.isEmpty { previous = (cluster, last) }
+    // Writes to a node without a cluster have founded the one that it is in now.
+    if last.isEmpty || (cluster != .none && !isStillConnected) { last = resumed }
+    cluster = new
+  }
 
   /// Notes a write that a node has answered.
   mutating func note(_ revision: Revision, by node: NodeID) {

@@ -194,6 +194,12 @@ package struct SimulationOptions: Sendable {
     1069
   ]
 
+  /// The same with three such programs, and `harsh`.
+  package static let keptHarshLibrary: [UInt64] = [
+    // A client forgot its writes when it reached a node that had restarted alone, and then read from a stale copy.
+    179_828_900_000_889
+  ]
+
   /// The same of whole nodes of which clients ask simple things; see `plain`.
   package static let keptPlain: [UInt64] = [
     // A partition that was dropped and filled again took bytes inside a record for the next record.

@@ -113,6 +113,30 @@ import Wire
     }
   }
 
+  @Test(
+    "a client still reads what it wrote after it was connected to a node outside the cluster",
+    arguments: [UniqueID.none, UniqueID(high: 8, low: 9)])
+  func returnsToItsCluster(other: UniqueID) {
+    var network = TestNetwork(["gate", "lone", "10.0.0.1:3100"])
+    network.clusters["lone"] = other
+    network.store.ring = testRing(1...1)
+    func connect(only address: String, _ tag: UInt64) {
+      network.unreachable = Set(["gate", "lone", "10.0.0.1:3100"]).subtracting([address])
+      for number in network.links.keys { network.breakConnection(number) }
+      network.core.submit(nil, tag, deadline: network.now + 60_000, now: network.now)
+      network.run()
+      #expect(network.links.values.map(\.address) == [address])
+    }
+    connect(only: "10.0.0.1:3100", 901)
+    count(1...50, &network)
+    connect(only: "lone", 902)
+    connect(only: "gate", 903)
+    // The copy behind the gate has none of the writes, so it must not answer.
+    network.core.submit(get("k1", .local), 1000, deadline: network.now + 500, now: network.now)
+    network.run(limit: 1000)
+    #expect(network.results[1000] != nil && number(network.results[1000]) == nil)
+  }
+
   @Test("events tell of connections and nodes")
   func events() {
     var network = TestNetwork(["10.0.0.1:3100"])

@@ -24,6 +24,8 @@ struct TestNetwork: ~Copyable {
   /// Whether nodes take connections at all, and those that don't.
   var isReachable = true
   var unreachable: Set<String> = []
+  /// The clusters of the nodes that aren't in the usual one, by address.
+  var clusters: [String: UniqueID] = [:]
   /// Whether the next answer says that it is a megabyte longer than it is.
   var damagesLength = false
   /// Bytes that a connection takes in one exchange.
@@ -94,6 +96,7 @@ struct TestNetwork: ~Copyable {
     guard isReachable, !unreachable.contains(address) else { return core.ended(number, "refused", now: now) }
     var node = TestNode()
     node.id = self.node(at: address)
+    node.cluster = clusters[address] ?? TestNode.cluster
     links[number] = Link(address: address, node: node)
     core.connected(number)
   }

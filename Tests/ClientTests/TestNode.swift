@@ -63,6 +63,7 @@ struct TestNode {
 
   /// Who it is.
   var id = UniqueID(high: 3, low: 4)
+  var cluster = TestNode.cluster
   private var input: [UInt8] = []
   private var incoming = FrameBinding.none
   private(set) var outgoing = FrameBinding.none
@@ -124,7 +125,7 @@ struct TestNode {
 
   private mutating func welcome(_ hello: Greeting, hasRing: Bool) -> [UInt8] {
     let greeting = Greeting(
-      version: hasRing ? hello.version : 1, role: .peer, cluster: TestNode.cluster, sender: id, receiver: hello.sender,
+      version: hasRing ? hello.version : 1, role: .peer, cluster: cluster, sender: id, receiver: hello.sender,
       session: 7,
       frameLimit: UInt32(frameLimit), valueLimit: 1 << 26, keyLimit: 1 << 14)
     (incoming, outgoing) = (greeting.incoming, greeting.outgoing)
