@@ -190,6 +190,49 @@ import Wire
     #expect(harness.store.scanCursors[p - harness.store.partitions].steps < count)
   }
 
+  @Test("bookmarks find records in any order without a search, and never another record after cleaning")
+  func bookmarks() throws {
+    var harness = StoreHarness(memory: 64 << 20)
+    let keys = (0..<20_000).map { "user\($0)" }
+    try Self.load(keys, &harness)
+    let p = Self.partition(&harness)
+    let id = harness.store.id(p)
+    var list = RecordList()
+    _ = harness.store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
+    var marks: [RecordBookmark] = []
+    for index in 0..<list.count { marks.append(harness.store.bookmark(list[index], in: id)) }
+    let steps = harness.store.scanCursors[p - harness.store.partitions].steps
+    let found = marks.reversed().map { harness.store.record(at: $0)?.offset.rawValue }
+    #expect(found == (1...UInt64(keys.count)).reversed().map { $0 })
+    #expect(harness.store.scanCursors[p - harness.store.partitions].steps == steps)
+
+    // Replacing the first half frees its segments, and new records take their pages.
+    try Self.load(Array(keys[..<10_000]), &harness)
+    harness.settle()
+    let later = marks.map { harness.store.record(at: $0).map { String(decoding: $0.key, as: UTF8.self) } }
+    #expect(later[0] == nil)
+    let areRight = keys.indices.allSatisfy { later[$0] == keys[$0] || ($0 < 10_000 && later[$0] == nil) }
+    #expect(areRight)
+  }
+
+  @Test("the latest removals of a large map are searched for once, not at every acknowledgement")
+  func latestRemovals() throws {
+    var harness = StoreHarness(memory: 64 << 20)
+    try Self.load((0..<1_000).map { "user\($0)" }, &harness)
+    let p = Self.partition(&harness)
+    let id = harness.store.id(p)
+    harness.store.setTombstoneFloor(Offset(1), of: id)
+    for index in 0..<500 { _ = try harness.remove("user\(index)", map: Self.map) }
+    try Self.load((1_000..<20_000).map { "user\($0)" }, &harness)
+    let first = harness.store.latestRemovals(of: id)
+    let steps = harness.store.scanCursors[p - harness.store.partitions].steps
+    #expect(first <= Offset(1_500) && steps > 0)
+    #expect(harness.store.latestRemovals(of: id) == first)
+    #expect(harness.store.scanCursors[p - harness.store.partitions].steps == steps)
+    for index in 1_000..<5_000 { _ = try harness.remove("user\(index)", map: Self.map) }
+    #expect(harness.store.latestRemovals(of: id) > Offset(1_500))
+  }
+
   @Test("keys made to crowd a few tags stay close to their homes")
   func crowding() throws {
     var harness = StoreHarness(memory: 16 << 20)

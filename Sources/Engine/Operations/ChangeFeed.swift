@@ -6,8 +6,7 @@ struct ChangeFeed {
   /// A record that nobody can take back any more.
   struct Change {
     var map: UInt64
-    var offset: UInt64
-    var partition: UInt16
+    var record: RecordBookmark
   }
 
   /// A number by chance; another one whenever the core's partitions change, since numbers of before say nothing then.
@@ -47,7 +46,7 @@ struct ChangeFeed {
     next = 0
     changed = PartitionSet()
     if ring.isEmpty {
-      ring = [Change](repeating: Change(map: 0, offset: 0, partition: 0), count: ChangeFeed.capacity)
+      ring = [Change](repeating: Change(map: 0, record: RecordBookmark()), count: ChangeFeed.capacity)
     }
   }
 

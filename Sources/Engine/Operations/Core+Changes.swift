@@ -168,8 +168,7 @@ extension Core {
       for index in 0..<records.count where records[index].offset.rawValue <= end {
         let map = ChangeFeed.number(of: records[index].map)
         guard !records[index].isMessage, operations.feed.follows(map) else { continue }
-        operations.feed.note(
-          ChangeFeed.Change(map: map, offset: records[index].offset.rawValue, partition: id.rawValue))
+        operations.feed.note(ChangeFeed.Change(map: map, record: store.bookmark(records[index], in: id)))
         for reader in operations.feed.take(map, changed: records[index].key) { operations.held.wake(reader) }
       }
       operations.feed.seen[part] = end
@@ -222,21 +221,18 @@ extension Core {
     page.feed = operations.feed.id
     page.next = request.next
     var bytes = 0
-    var found = RecordList(capacity: 4)
     while page.next < operations.feed.next, bytes < Core.pageBytes {
       let change = operations.feed[page.next]
       page.next += 1
       guard change.map == map else { continue }
-      found.removeAll()
-      _ = store.scan(PartitionID(change.partition), from: Offset(change.offset), maximumBytes: 1, into: &found)
-      guard found.count > 0, found[0].offset.rawValue == change.offset else {
+      guard let record = store.record(at: change.record) else {
         // A value that was replaced may be gone: then what replaced it comes. A removal would be missed.
-        if change.offset < store.removalsKept(from: PartitionID(change.partition)).rawValue { return ChangePage() }
+        if change.record.offset < store.removalsKept(from: change.record.partition).rawValue { return ChangePage() }
         continue
       }
-      guard matches(found[0], key) else { continue }
-      list.append(found[0])
-      bytes += found[0].room
+      guard matches(record, key) else { continue }
+      list.append(record)
+      bytes += record.room
     }
     page.isWhole = page.next == operations.feed.next
     if page.isWhole, request.wantsPlaces {

@@ -17,15 +17,56 @@ struct ScanCursors {
   var far = Cursor()
   /// Segments and records that searches have passed over.
   var steps = 0
+  /// Changes whenever records leave the log, which invalidates all bookmarks.
+  private(set) var generation: UInt32 = 0
+  /// The last result of `Store.latestRemovals`, and the bytes of tombstones that the log had then.
+  var latestRemovals: (tombstones: Int, offset: Offset)?
 
-  /// Clears the cursors that point into a segment.
+  /// Clears everything, for a log that is truncated.
+  mutating func forgetAll() {
+    (near, far) = (Cursor(), Cursor())
+    forget(0)
+  }
+
+  /// Clears what may point into a segment.
   mutating func forget(_ segment: Segment.ID) {
+    generation &+= 1
+    latestRemovals = nil
     if near.segment == segment { near = Cursor() }
     if far.segment == segment { far = Cursor() }
   }
 }
 
+/// Finds a record again without a search, as long as no record has left its log since.
+struct RecordBookmark {
+  fileprivate(set) var offset: UInt64 = 0
+  fileprivate var position: UInt64 = 0
+  fileprivate var generation: UInt32 = 0
+  fileprivate(set) var partition = PartitionID(0)
+}
+
 extension Store {
+  /// The bookmark of a record that `scan` has just returned.
+  func bookmark(_ record: RecordView, in id: PartitionID) -> RecordBookmark {
+    RecordBookmark(
+      offset: record.offset.rawValue, position: position(record),
+      generation: scanCursors[partition(id) - partitions].generation, partition: id)
+  }
+
+  /// The bookmarked record; nil if the log no longer has it.
+  func record(at bookmark: RecordBookmark) -> RecordView? {
+    let p = partition(bookmark.partition)
+    var position = bookmark.position
+    if scanCursors[p - partitions].generation != bookmark.generation {
+      settle(p)
+      let cursor = seek(p, to: bookmark.offset)
+      guard cursor.segment != 0 else { return nil }
+      position = cursor.position
+    }
+    let found = record(position)
+    return found.offset.rawValue == bookmark.offset ? found : nil
+  }
+
   /// Adds records of the partition's log in order of offsets, superseded ones and tombstones included as far as they
   /// are still there, from `offset` on, until `maximumBytes` are reached; at least one. Returns the offset to continue
   /// from, nil at the log's end.

@@ -26,17 +26,27 @@ extension Store {
     let p = partition(id)
     let bytes = min(4 << 10, (limitPages << PageAllocator.pageShift) / (64 * partitionTotal))
     guard p.pointee.tombstones > bytes else { return Offset(1) }
+    let first = startOfLatestRemovals(p, bytes: bytes)
     let held = removalHolds.isEmpty ? nil : heldRemovals(of: id)
+    return held.map { min($0, first) } ?? first
+  }
+
+  /// The first offset of the fewest last segments that hold so many bytes of tombstones. The result is cached: every
+  /// acknowledgement asks for it, and a large map with few removals has thousands of segments to walk.
+  private func startOfLatestRemovals(_ p: UnsafeMutablePointer<Partition>, bytes: Int) -> Offset {
+    let cursors = scanCursors + (p - partitions)
+    if let known = cursors.pointee.latestRemovals, known.tombstones == p.pointee.tombstones { return known.offset }
     var (segment, sum) = (p.pointee.tail, 0)
     while segment != 0 {
       sum += Int(segments[Int(segment)].tombstones)
-      if sum >= bytes {
-        let first = Offset(max(1, segments[Int(segment)].firstOffset))
-        return held.map { min($0, first) } ?? first
-      }
+      if sum >= bytes { break }
       segment = segments[Int(segment)].previous
+      cursors.pointee.steps &+= 1
     }
-    return Offset(1)
+    let first = Offset(segment == 0 ? 1 : max(1, segments[Int(segment)].firstOffset))
+    cursors.pointee.latestRemovals = (p.pointee.tombstones, first)
+    p.pointee.hasScanCursors = true
+    return first
   }
 
   /// Of removals up to this offset some are gone where the log comes from; all others come with it.

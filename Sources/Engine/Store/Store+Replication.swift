@@ -203,7 +203,7 @@ extension Store {
     precondition(offset.rawValue >= p.pointee.committed, "record \(offset.rawValue + 1) is committed")
     closeOutput(p)
     p.pointee.sweepNext = 0
-    scanCursors[p - partitions] = ScanCursors()
+    scanCursors[p - partitions].forgetAll()
     // A segment that is taken from must not be freed before all is done.
     settle(p)
     var hasAll = true
