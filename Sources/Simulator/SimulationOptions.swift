@@ -200,6 +200,12 @@ package struct SimulationOptions: Sendable {
     179_828_900_000_889
   ]
 
+  /// The same of whole nodes with mostly atomic batches.
+  package static let keptAtomic: [UInt64] = [
+    // The survivor of two nodes didn't know that it had left a synced set, and reported no loss.
+    179_829_719_201_033
+  ]
+
   /// The same of whole nodes of which clients ask simple things; see `plain`.
   package static let keptPlain: [UInt64] = [
     // A partition that was dropped and filled again took bytes inside a record for the next record.

@@ -75,12 +75,15 @@ import Simulator
     library.libraries = 4
     var harshLibrary = harsh
     harshLibrary.libraries = 3
+    var atomic = whole
+    atomic.isAtomic = true
     return run(Sweep(of: SimulationOptions.kept), control, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptWhole), whole, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptHarsh), harsh, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptPlain), plain, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptLibrary), library, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptHarshLibrary), harshLibrary, jobs: jobs, budget: nil)
+      && run(Sweep(of: SimulationOptions.keptAtomic), atomic, jobs: jobs, budget: nil)
   }
 
   /// Takes a flag and its number out of the arguments.

@@ -90,3 +90,17 @@ def test_commits_never_decrease(cluster):
     cluster.start(hosts[2:], "--replicas", "1", is_ready=False)
     until(lambda: cluster.metric(first, "kvd_keys") < 200, "the first node drops its copies of lost partitions", 60)
     assert cluster.metric(first, "kvd_commits_total") >= commits
+
+
+def test_the_survivor_of_two_reports_that_the_leader_may_have_gone_on_alone(cluster):
+    nodes = cluster.start(cluster.network.hosts[:2], "--expect", "2")
+    cluster.until_one(nodes)
+    until(lambda: nodes[0].call("PUT", "/kept?w=2", "v").status in (200, 201), "both nodes hold the key")
+    partition = int(nodes[0].call("GET", "/kept").header("ETag").strip('"').split("-")[0])
+    leader = cluster.leader(nodes)
+    (survivor,) = [node for node in nodes if node is not leader]
+    cluster.kill(leader)
+    until(lambda: "waiting for" in survivor.call("GET", "/readyz?verbose").body.decode(), "the way out")
+    assert recover(survivor, "--yes").returncode == 0
+    assert survivor.call("GET", "/kept?read=linearizable").body == b"v"
+    assert partition in [item["partition"] for item in survivor.call("GET", "/v1/lost").json()["incomplete"]]

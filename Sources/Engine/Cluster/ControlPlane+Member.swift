@@ -397,7 +397,9 @@ extension ControlPlane {
     case .removeMember(let id): parts.news.effects.append(.event(.memberRemoved(id)))
     case .place(let items): parts.news.effects.append(.event(.partitions(.placed, items.count)))
     case .fence(let items): parts.news.effects.append(.event(.partitions(.fenced, items.count)))
-    case .skipEpochs: parts.news.effects.append(.event(.partitions(.fenced, partitionCount)))
+    case .skipEpochs:
+      parts.news.effects.append(.event(.partitions(.fenced, partitionCount)))
+      noteUncertainPartitions()
     case .activate(let items):
       parts.news.effects.append(.event(.partitions(.activated, items.count)))
       let losses = items.reduce(0) { $1.isLoss ? $0 + 1 : $0 }
