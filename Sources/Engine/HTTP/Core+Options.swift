@@ -88,6 +88,9 @@ extension Core {
     var hasDelta = false
     var hasTimeToLive = false
     var answer: AnswerLevel?
+    /// In milliseconds.
+    var wait: UInt32?
+    var touch: UInt64?
   }
 
   private mutating func read(
@@ -126,8 +129,7 @@ extension Core {
       guard cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard let milliseconds = Text.parseDuration(value), milliseconds > 0 else { throw .badTimeToLive }
       operation.pointee.kind = .touch
-      operation.pointee.options.timeToLive = milliseconds
-      operation.pointee.options.bounds = FrameBounds(returnsOld: true)
+      words.touch = milliseconds
     } else if name.equals("by") {
       guard let delta = Text.parseSigned(value) else { throw Problem(400, "by is a decimal 64-bit integer.") }
       operation.pointee.options.delta = delta
@@ -136,10 +138,7 @@ extension Core {
       try read(bound: name, value, operation)
     } else if name.equals("wait") {
       guard cluster.permits(.messages) else { throw .needs(.messages) }
-      // What is new is known at once where the key is owned.
-      operation.pointee.options.timeout = try Core.readWait(value)
-      operation.pointee.options.range = FrameRange()
-      operation.pointee.options.readLevel = .committed
+      words.wait = try Core.readWait(value)
     } else {
       try read(clusterWord: name, value, operation)
     }
@@ -206,6 +205,22 @@ extension Core {
 
   /// What method and query mean together.
   private func settle(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>) throws(Problem) {
+    // These share fields with other parameters, so they are applied last, whatever the order of the query.
+    if let wait = words.wait {
+      operation.pointee.options.timeout = wait
+      operation.pointee.options.range = FrameRange()
+      // What is new is known at once where the key is owned.
+      if operation.pointee.options.readLevel == .local { operation.pointee.options.readLevel = .committed }
+    }
+    if let touch = words.touch {
+      guard !words.hasTimeToLive || operation.pointee.options.timeToLive == touch else {
+        throw Problem(400, "touch and ttl name different times to live: use touch alone.")
+      }
+      var bounds = operation.pointee.options.bounds ?? FrameBounds()
+      bounds.returnsOld = true
+      operation.pointee.options.bounds = bounds
+      operation.pointee.options.timeToLive = touch
+    }
     if words.isSend { return try settleSend(words, operation) }
     if words.answer != nil { throw Problem(400, "answer goes with send.") }
     if words.hasPointer && words.isIncrement {
