@@ -65,6 +65,7 @@ extension Core {
       request.pointee.isPlain =
         operation.pointee.isPlain && request.pointee.keepAlive && head.pointee.http11 && head.pointee.method != .head
         && !logsRequests && !(replication.isUsed && operation.pointee.kind == .put) && !operation.pointee.key.isCached
+        && !connection.pointee.isShared
     }
     joinBatch(core == index ? operation.pointee.key.hash : nil, isWrite: operation.pointee.kind != .get)
   }

@@ -176,6 +176,7 @@
     at += Text.write("Access-Control-Allow-Methods: ", to: bytes + at)
     at += ResponseHead.copy(allow, to: bytes + at)
     at += Text.write("\r\nAccess-Control-Allow-Headers: Authorization, Content-Type, Idempotency-Key, ", to: bytes + at)
+    at += Text.write("Cache-Control, Prefer, ", to: bytes + at)
     at += Text.write("If-Match, If-None-Match, Last-Event-ID\r\nAccess-Control-Max-Age: 600\r\n", to: bytes + at)
     return at
   }
