@@ -358,6 +358,18 @@ class TestOrigins:
         # What a browser repeats doesn't open a short way for others.
         assert node.call("PUT", key, b"1", {"Origin": self.OTHER[0]}).status == 403
 
+    @pytest.mark.parametrize("options", [(), ("--cores", "1"), ("--log-level", "debug")])
+    def test_that_are_allowed_get_their_headers_on_every_path(self, start, options):
+        page = {"Origin": "https://app.example.com"}
+        node = start("--allow-origin", page["Origin"], *options)
+        # Repeated, since a connection's first request never takes the fast path.
+        for method, target, body in 3 * [("PUT", "/k", b"1"), ("POST", "/k", b"1"), ("GET", "/k", None),
+                                         ("PUT", "/v1/maps/m/k", b"1"), ("GET", "/v1/maps/m/k", None)]:
+            answer = node.call(method, target, body, page)
+            assert answer.status < 300 and answer.header("access-control-allow-origin"), (method, target)
+        asked = node.call("OPTIONS", "/k", None, {**page, "Access-Control-Request-Method": "PUT"})
+        assert {"prefer", "cache-control"} <= set(asked.header("access-control-allow-headers").lower().split(", "))
+
     def test_that_are_allowed_write_and_read(self, guarded):
         page = {"Origin": "https://app.example.com"}
         asked = guarded.call("OPTIONS", "/page", None, {

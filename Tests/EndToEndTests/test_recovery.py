@@ -97,7 +97,7 @@ def test_the_survivor_of_two_reports_that_the_leader_may_have_gone_on_alone(clus
     cluster.until_one(nodes)
     until(lambda: nodes[0].call("PUT", "/kept?w=2", "v").status in (200, 201), "both nodes hold the key")
     partition = int(nodes[0].call("GET", "/kept").header("ETag").strip('"').split("-")[0])
-    leader = cluster.leader(nodes)
+    leader = cluster.goose(nodes)
     (survivor,) = [node for node in nodes if node is not leader]
     cluster.kill(leader)
     until(lambda: "waiting for" in survivor.call("GET", "/readyz?verbose").body.decode(), "the way out")
