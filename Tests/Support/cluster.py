@@ -41,9 +41,14 @@ class Cluster:
         return nodes
 
     def until_in_step(self, nodes, copies=3):
-        """Waits until each partition has all its copies: from then on no single loss costs anything."""
+        """Waits until each partition has all its copies and its final owner: no single loss then costs anything."""
         until(lambda: sum(member["replicas"] for member in self.view(nodes[0])["members"]) == copies * 1024,
               "all copies in step", 20)
+        # A node that missed the founding gets its copies first, and only then becomes an owner.
+        for node in nodes:
+            until(lambda node=node: all(
+                partition["state"] == "active" and [partition["owner"]] == partition["replicas"][:1]
+                for partition in node.call("GET", "/v1/ring").json()["partitions"]), "no owner is about to change", 20)
 
     def __iter__(self):
         return iter([node for node in self.nodes.values() if node.process.poll() is None])
