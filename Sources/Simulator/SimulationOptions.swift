@@ -206,6 +206,12 @@ package struct SimulationOptions: Sendable {
     179_829_719_201_033
   ]
 
+  /// The same of `bulk`.
+  package static let keptBulk: [UInt64] = [
+    // Old beacons from before the founding made a node count living voters as gone, and elect itself.
+    179_829_921_400_702
+  ]
+
   /// The same of whole nodes of which clients ask simple things; see `plain`.
   package static let keptPlain: [UInt64] = [
     // A partition that was dropped and filled again took bytes inside a record for the next record.

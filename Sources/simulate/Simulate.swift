@@ -77,6 +77,8 @@ import Simulator
     harshLibrary.libraries = 3
     var atomic = whole
     atomic.isAtomic = true
+    var bulk = whole
+    bulk.isBulk = true
     return run(Sweep(of: SimulationOptions.kept), control, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptWhole), whole, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptHarsh), harsh, jobs: jobs, budget: nil)
@@ -84,6 +86,7 @@ import Simulator
       && run(Sweep(of: SimulationOptions.keptLibrary), library, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptHarshLibrary), harshLibrary, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptAtomic), atomic, jobs: jobs, budget: nil)
+      && run(Sweep(of: SimulationOptions.keptBulk), bulk, jobs: jobs, budget: nil)
   }
 
   /// Takes a flag and its number out of the arguments.

@@ -48,6 +48,30 @@ struct SurvivorTests {
     #expect(hasRallied(street, 0) != hasRallied(street, 1) && street.foundings == 1)
   }
 
+  @Test("a delayed beacon from before a member joined doesn't make it count as gone")
+  func delayedBeacon() throws {
+    var street = Street()
+    for _ in 0..<3 { street.start(expect: 3) }
+    street.cut(0, 1)
+    try street.run { $0.beacons[1] != nil }
+    let delayed = try #require(street.beacons[1])
+    street.cut = []
+    try street.run { $0.areOne([0, 1, 2]) && $0.nodes[0].voters.count == 3 }
+    street.nodes[0].markWritten()
+    try street.run { street in street.nodes.allSatisfy { $0.isWritten == true } }
+    street.run(milliseconds: 2000)
+    street.dead = [2]
+    street.cut(0, 1)
+    street.start(at: 2)
+    street.run(milliseconds: 6000)
+    #expect(street.nodes[0].leader == nil)
+    street.cut.remove([1, 0])
+    street.deliver(delayed, 1, 0)
+    street.cut(0, 1)
+    street.run(milliseconds: 2000)
+    #expect(!hasRallied(street, 0) && street.nodes[0].leader == nil)
+  }
+
   @Test("a member that came while this one was cut off knows more, and leads")
   func stranger() throws {
     var street = try street(3)

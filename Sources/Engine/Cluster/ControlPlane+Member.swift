@@ -21,6 +21,7 @@ extension ControlPlane {
     if case .evicted(let eviction) = beacon.body { return receive(eviction, now) }
     guard admit(beacon, address, now) else { return }
     noteAddress(of: beacon.source, address, now)
+    if isMember(beacon.source) { successors.note(participant: beacon.source) }
     switch beacon.body {
     case .election(let message): parts.raft.receive(message, from: beacon.source, now, &chance)
     case .ping(let probe) where parts.hasMembership:
@@ -382,7 +383,7 @@ extension ControlPlane {
     let updated = members.map { (id: $0.id, address: $0.peer) }.sorted { $0.id < $1.id }
     guard !updated.elementsEqual(parts.news.addresses, by: ==) else { return }
     parts.news.addresses = updated
-    if !successors.isEmpty { successors.keep { node in updated.contains { $0.id == node } } }
+    successors.keep { node in updated.contains { $0.id == node } }
     parts.news.heard.removeAll { node in members.contains { $0.id == node.id && $0.peer != .none } }
     parts.news.roamers.removeAll { node in home(of: node.id).map { $0 == node.address } ?? true }
     let reachable = updated.map { (id: $0.id, address: address(of: $0.id) ?? .none) }

@@ -10,10 +10,12 @@ extension ControlPlane {
       successors.note(member.id, now)
     }
     guard hello.isMember else { return successors.note(seeker: beacon.source, now) }
-    guard beacon.cluster == cluster, parts.hasTopology, hello.index > parts.raft.lastIndex,
-      parts.topology.slot(of: beacon.source) == nil
-    else { return }
-    strangerHeard = now
+    guard beacon.cluster == cluster, parts.hasTopology else { return }
+    if parts.topology.slot(of: beacon.source) != nil {
+      successors.note(participant: beacon.source)
+    } else if hello.index > parts.raft.lastIndex {
+      strangerHeard = now
+    }
   }
 
   /// Whether another process has a member's address, or an operator gave it up.

@@ -16,6 +16,8 @@ struct Successors: Sendable {
   private(set) var givenUp: [NodeID] = []
   /// Nodes that say of themselves that they have no cluster, and when they did last; at most `ClusterLimits.seekers`.
   private var seekers: [(id: NodeID, heard: UInt64)] = []
+  /// Members that were heard taking part in the cluster. A node never becomes a seeker again under the same id.
+  private var participants: Set<NodeID> = []
   private let silence: UInt64
   /// How long another one must have been heard there. Longer than it takes to join a cluster that has a leader: so
   /// whoever still seeks one there hears none either.
@@ -47,10 +49,14 @@ struct Successors: Sendable {
     if seekers.count < ClusterLimits.seekers { seekers.append((seeker, now)) }
   }
 
+  /// A member sent something that only a node with a log sends.
+  mutating func note(participant: NodeID) { participants.insert(participant) }
+
   /// Whether a node has nothing of any cluster, not even a log: a leader that is gone may have made it a member, but it
   /// never heard of that. It says so again and again, so this was after the leader's end, which takes longer to prove.
+  /// If a participant says so, the datagram was delayed or replayed.
   func isBlank(_ node: NodeID, _ now: UInt64) -> Bool {
-    seekers.contains { $0.id == node && now < $0.heard + silence }
+    !participants.contains(node) && seekers.contains { $0.id == node && now < $0.heard + silence }
   }
 
   /// An operator counts this member as dead.
@@ -69,6 +75,7 @@ struct Successors: Sendable {
   mutating func keep(_ isMember: (NodeID) -> Bool) {
     places.removeAll { !isMember($0.member) }
     givenUp.removeAll { !isMember($0) }
+    participants = participants.filter(isMember)
   }
 
   /// Whether a member is dead, or was given up.
