@@ -26,15 +26,17 @@ struct LogAppend: ParsableCommand {
     do {
       if let message { return try send(Array(message.utf8), "") }
       var text: [UInt8] = []
+      var wasReached = false
       while true {
         let more = try StandardInput.readSome(atMost: LogAppend.piece)
         text += more
         guard !more.isEmpty else { break }
         guard let end = text.lastIndex(of: UInt8(ascii: "\n")) else { continue }
-        try send(Array(text[...end]), "?split=lines")
+        try send(Array(text[...end]), "?split=lines", wasReached: wasReached)
+        wasReached = true
         text.removeFirst(end + 1)
       }
-      if !text.isEmpty { try send(text, "?split=lines") }
+      if !text.isEmpty { try send(text, "?split=lines", wasReached: wasReached) }
     } catch let failure as ExitCode {
       throw failure
     } catch {
@@ -44,10 +46,12 @@ struct LogAppend: ParsableCommand {
   }
 
   /// Sends messages until a node has them: under one idempotency key, so that they are stored once.
-  private func send(_ body: [UInt8], _ query: String) throws {
+  private func send(_ body: [UInt8], _ query: String, wasReached: Bool = false) throws {
     let target = try Target.log(log, query, at: node)
     let key = String(UInt64.random(in: 1 ... .max), radix: 16)
-    var answer = try Retry.untilAnswered { try target.request("POST", body: body, fields: ["Idempotency-Key: \(key)"]) }
+    var answer = try Retry.untilAnswered(wasReached: wasReached) {
+      try target.request("POST", body: body, fields: ["Idempotency-Key: \(key)"])
+    }
     guard answer.status != 201 else { return }
     if answer.body.last != UInt8(ascii: "\n") { answer.body.append(UInt8(ascii: "\n")) }
     answer.body.withUnsafeBytes { _ = Glibc.write(2, $0.baseAddress, $0.count) }
@@ -73,19 +77,20 @@ struct LogTail: ParsableCommand {
   }
 
   private func follow() throws {
-    var next = max(from ?? 0, 1)
-    if from == nil { next = try max(ask("?limit=1").last, 9) - 8 }
+    // Asked even if `from` is given: it tells a wrong address from a node that goes away during the first wait.
+    let last = try ask("?limit=1", wasReached: false).last
+    var next = max(from ?? max(last, 10) - 9, 1)
     while true {
-      let page = try ask("?from=\(next)&limit=1000\(once ? "" : "&wait=30s")")
+      let page = try ask("?from=\(next)&limit=1000\(once ? "" : "&wait=30s")", wasReached: true)
       do { try StandardOutput.write(page.lines) } catch { throw ExitCode.failure }
       if once, page.next > page.last { return }
       next = page.next
     }
   }
 
-  private func ask(_ query: String) throws -> (last: UInt64, next: UInt64, lines: [UInt8]) {
+  private func ask(_ query: String, wasReached: Bool) throws -> (last: UInt64, next: UInt64, lines: [UInt8]) {
     let target = try Target.log(log, query, at: node)
-    let answer = try Retry.untilAnswered { try target.request("GET") }
+    let answer = try Retry.untilAnswered(wasReached: wasReached) { try target.request("GET") }
     guard answer.status == 200 else {
       throw ClientFailure(description: String(decoding: answer.body, as: UTF8.self))
     }
