@@ -191,7 +191,10 @@ extension Core {
     }
     let gather = gather(request)
     gather.page = position != nil ? .one : request.isEnveloped ? .data : .list
-    if position != nil { range.count = 1 }
+    if position != nil {
+      range.count = 1
+      gather.range = range
+    }
     let accept = UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.accept)
     if position == nil, accept.contains("text/event-stream") {
       if range.from == 0 { range.from = 1 }
@@ -258,7 +261,7 @@ extension Core {
     let page = LogPage(outcome, &turn.scratch)
     let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
     if gather.page == .one {
-      guard let page, let message = page.message(0), page.position(of: message) == page.from else {
+      guard let page, let message = page.message(0), page.position(of: message) == gather.range.from else {
         gather.failure = (404, [UInt8](Outcome(.noSuchMessage).sentence), .noSuchMessage)
         return
       }
