@@ -21,6 +21,8 @@ extension Core {
     var head = ResponseHead(.ok)
     head.contentType = ContentType.literal
     head.keepAlive = false
+    // Otherwise nginx holds events back until its buffer is full.
+    head.extra = "X-Accel-Buffering: no\r\n"
     head.isShared = connection.pointee.isShared
     let chunk = connections.reserve(connection, ResponseHead.maximumCount + ResponseHead.sharedCount)
     head.chunked = isChunked
