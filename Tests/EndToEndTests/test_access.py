@@ -90,7 +90,8 @@ class TestTokens:
     def test_each_request_takes_its_role(self, guarded, method, target, body, role):
         for token in (None, UNKNOWN, READER[:-1], READER + "x"):
             answer = guarded.call(method, target, body, bearer(token))
-            assert answer.status == 401 and answer.header("www-authenticate") == "Bearer", (token, answer)
+            challenge = 'Bearer realm="kvd"' + (', error="invalid_token"' if token else "")
+            assert answer.status == 401 and answer.header("www-authenticate") == challenge, (token, answer)
             if method != "HEAD":
                 assert "token" in answer.problem(401)["detail"]
         is_enough = False

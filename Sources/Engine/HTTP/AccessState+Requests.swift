@@ -141,6 +141,13 @@ extension AccessState {
     connection.pointee.credential = .make([UInt8](shown), grant)
   }
 
+  /// The header field of a 401 (RFC 6750, section 3).
+  static func challenge(for problem: Problem) -> StaticString {
+    problem.detail.description == Problem.unknownToken.detail.description
+      ? "WWW-Authenticate: Bearer realm=\"kvd\", error=\"invalid_token\"\r\n"
+      : "WWW-Authenticate: Bearer realm=\"kvd\"\r\n"
+  }
+
   /// The token of `Authorization: Bearer TOKEN` (RFC 6750, section 2.1).
   static func bearerToken(_ field: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
     let scheme: StaticString = "bearer "

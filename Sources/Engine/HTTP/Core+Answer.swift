@@ -225,7 +225,7 @@ extension Core {
       if outcome.problem.isCoding { head.extra = "Accept-Encoding: identity\r\n" }
       if status == .notFound { head.extra = outcome.staleness.field }
       if outcome.isReplayed { head.extra = Core.replayed }
-      if status == .unauthorized { head.extra = "WWW-Authenticate: Bearer\r\n" }
+      if status == .unauthorized { head.extra = AccessState.challenge(for: outcome.problem) }
       head.isShared = connection.pointee.isShared
       if status == .serviceUnavailable || status == .tooManyRequests { head.retryAfter = 1 }
       let needed = ResponseHead.maximumCount + ResponseHead.sharedCount + bodyCount
