@@ -129,8 +129,11 @@ extension AccessState {
     if let credential = connection.pointee.credential, credential.pointee.isOf(shown) { return }
     var token = Self.bearerToken(shown)
     // What else is there may be the password of a proxy. The cookie is for the dashboard's requests: a page that
-    // somebody stored here isn't shown with it, as it would have the visitor's rights.
-    if token == nil, !head.pointee.isNavigation(bytes), let cookie = head.pointee.field("cookie", in: bytes) {
+    // somebody stored here isn't shown with it, as it would have the visitor's rights. The same goes for pages of
+    // other origins, to whose requests a browser adds the cookie.
+    if token == nil, !head.pointee.isNavigation(bytes), let cookie = head.pointee.field("cookie", in: bytes),
+      !RequestHead.isPresent(head.pointee.origin) || isOwn(head, bytes)
+    {
       if let credential = connection.pointee.credential, credential.pointee.isOf(cookie) { return }
       shown = cookie
       token = Self.sessionToken(cookie)
