@@ -34,8 +34,6 @@ struct LogPage {
   }
 
   var next: UInt64 { head.next }
-  /// Where it begins.
-  var from: UInt64 { head.next - head.count }
   var count: Int { records.count }
 
   func message(_ place: Int) -> RecordView? { place < records.count ? records[place] : nil }
