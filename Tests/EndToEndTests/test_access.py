@@ -417,6 +417,8 @@ class TestSession:
         assert guarded.call("GET", "/cookie", None, page).status == 401
         foreign = {"Cookie": cookie, "Origin": "https://evil.example.com"}
         assert guarded.call("PUT", "/cookie", b"1", foreign).status == 403
+        for origin, status in (("https://app.example.com", 401), ("http://kvd.test", 200)):
+            assert guarded.call("PUT", "/cookie", b"1", {"Cookie": cookie, "Origin": origin}).status == status
         answer = guarded.call("POST", "/v1/session", None, bearer(ADMIN, Origin="https://kvd.test"))
         assert "; Secure" in answer.header("set-cookie")
         assert "Max-Age=0" in guarded.call("DELETE", "/v1/session").header("set-cookie")
