@@ -175,7 +175,8 @@ extension ClientCore {
     while end < most, operations.range(end).count <= limit, operations.range(first..<end).count < room {
       let partition = operations.partitions[end]
       guard self.link(for: partition, now) == link,
-        !operations.first.isContent || writes.minimum(partition, at: node) == nil, keepsOrder(partition, at: link)
+        !operations.first.isContent || writes.minimum(partition, at: node, in: ring) == nil,
+        keepsOrder(partition, at: link)
       else { break }
       end += 1
     }

@@ -369,8 +369,8 @@ package struct ClientCore: ~Copyable {
     // A reader of changes wants to know of which cluster they are, and that the ring says for certain.
     if operation.isPatient, links[place].connection.hasRing, ring.page.owners.isEmpty { return false }
     guard operation.isPatient || keepsOrder(partition, at: place) else { return false }
-    if operation.isContent, job.mayAskForRevision, let minimum = writes.minimum(partition, at: links[place].node),
-      !maps.isCache(operation)
+    if operation.isContent, job.mayAskForRevision,
+      let minimum = writes.minimum(partition, at: links[place].node, in: ring), !maps.isCache(operation)
     {
       job.asksForRevision = true
       links[place].connection.add(operation.asking(for: minimum), tag, in: partition)

@@ -25,6 +25,11 @@ struct ClientRing: Sendable {
     return owner == RingPage.nobody ? nil : Int(owner)
   }
 
+  /// Whether a node owns a partition. Any node may, as long as none has sent a ring.
+  func mayOwn(_ node: NodeID, _ partition: PartitionID) -> Bool {
+    page.owners.isEmpty || owner(of: partition).map { page.nodes[$0].id } == node
+  }
+
   /// Whether it has this node.
   func has(_ node: NodeID) -> Bool { page.nodes.contains { $0.id == node } }
 
@@ -90,12 +95,12 @@ struct ClientWrites: Sendable {
     last[place] = Write(epoch: revision.epoch, offset: revision.offset, node: node)
   }
 
-  /// The revision that a node must have before it is asked for a key of this partition; nil if it has answered the last
-  /// write itself.
-  func minimum(_ partition: PartitionID, at node: NodeID) -> Revision? {
+  /// The revision that a node must have before it is asked for a key of this partition; nil if it is the owner and has
+  /// answered the last write itself. Any other node may have no copy, and pass the read on to one that is behind.
+  func minimum(_ partition: PartitionID, at node: NodeID, in ring: borrowing ClientRing) -> Revision? {
     guard !last.isEmpty else { return nil }
     let write = last[Int(partition.rawValue)]
-    guard write.node != .none, write.node != node else { return nil }
+    guard write.node != .none, write.node != node || !ring.mayOwn(node, partition) else { return nil }
     return Revision(partition: partition, epoch: write.epoch, offset: write.offset)
   }
 }

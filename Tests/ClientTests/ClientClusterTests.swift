@@ -113,6 +113,20 @@ import Wire
     }
   }
 
+  @Test("a client reads what it wrote through a node that passes reads on to a copy that is behind")
+  func readsItsRelayedWrites() {
+    var network = TestNetwork(["gate"])
+    network.store.ring = testRing(1...1)
+    network.unreachable = ["10.0.0.1:3100"]
+    count(1...50, &network)
+    count(51...100, &network)
+    network.store.copied = [:]
+    network.core.submit(get("k1", .local), 1000, deadline: network.now + 500, now: network.now)
+    network.run(limit: 1000)
+    #expect(network.store.executed == 100)
+    #expect(network.results[1000] != nil && number(network.results[1000]) == nil)
+  }
+
   @Test(
     "a client still reads what it wrote after it was connected to a node outside the cluster",
     arguments: [UniqueID.none, UniqueID(high: 8, low: 9)])

@@ -13,7 +13,7 @@ struct TestStore {
   private var logs: [PartitionID: [Entry]] = [:]
   private var results: [[UInt8]: Entry] = [:]
   /// By node, how much of the logs its copies have.
-  private var copied: [NodeID: [PartitionID: Int]] = [:]
+  var copied: [NodeID: [PartitionID: Int]] = [:]
   /// Increments that were executed, repetitions left out.
   private(set) var executed = 0
   /// Who owns what; nil where nodes don't tell.
