@@ -88,6 +88,24 @@ struct SurvivorTests {
     #expect(!street.nodes[3].events(in: street).contains(.restarting(.evicted)))
   }
 
+  @Test("such a member still counts when it falls silent, until it is replaced or given up", arguments: [true, false])
+  func silentStranger(isReplaced: Bool) throws {
+    var street = try street(3)
+    for other in 1...2 { street.cut(0, other) }
+    street.start()
+    street.cut(0, 3)
+    try street.run { $0.nodes[1].topology?.member(Street.id(3))?.state == .active }
+    street.dead = [1, 2]
+    street.cut = []
+    street.run(milliseconds: 3000)
+    street.dead = [1, 2, 3]
+    for place in [1, 2] { street.start(at: place) }
+    street.run(milliseconds: 20_000)
+    #expect(!hasRallied(street, 0) && street.nodes[0].leader == nil)
+    if isReplaced { street.start(at: 3) } else { street.nodes[0].giveUp(Street.id(1), now: street.now) }
+    try street.run { $0.nodes[0].leads($0.now) }
+  }
+
   @Test("without proof an operator's word counts, until the member is heard")
   func givenUp() throws {
     var street = try street(3)

@@ -64,9 +64,9 @@ package final class ControlPlane {
   }
   /// A member said that the cluster took a write, which this node's log doesn't have yet.
   var heardOfWrite = false
-  /// Which members are dead for good, and when a member was heard last that this node's log doesn't have.
+  /// Which members are dead for good, and which members were heard that this node's log doesn't have.
   var successors: Successors
-  var strangerHeard: UInt64?
+  var strangers: Strangers
   /// When this node held a lease last, or else started. Of what the cluster did since, it may know nothing.
   var leaseHeld: UInt64
   /// Partitions that went on with less than a majority of their copies, since the others were gone for good.
@@ -101,6 +101,7 @@ package final class ControlPlane {
     let nameHash = name.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
     discovery = Discovery(identity.id, nameHash: nameHash, settings: settings, now: now, wall: wall)
     successors = Successors(settings)
+    strangers = Strangers(settings)
     leaseHeld = now
   }
 

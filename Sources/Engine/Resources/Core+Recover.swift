@@ -73,6 +73,7 @@ extension ControlPlane {
   package func giveUp(_ node: NodeID, now: UInt64) {
     guard node != id, parts.hasTopology, parts.topology.slot(of: node) != nil else { return }
     successors.giveUp(node)
+    strangers.giveUp()
     mayWantRequest = true
     nextRequest = min(nextRequest, now)
   }

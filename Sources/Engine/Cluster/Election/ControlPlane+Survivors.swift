@@ -9,12 +9,13 @@ extension ControlPlane {
     for member in parts.news.addresses where member.address == address && member.id != beacon.source {
       successors.note(member.id, now)
     }
+    strangers.note(sender: beacon.source, at: address, now)
     guard hello.isMember else { return successors.note(seeker: beacon.source, now) }
     guard beacon.cluster == cluster, parts.hasTopology else { return }
     if parts.topology.slot(of: beacon.source) != nil {
       successors.note(participant: beacon.source)
     } else if hello.index > parts.raft.lastIndex {
-      strangerHeard = now
+      strangers.note(beacon.source, at: address, index: hello.index, now)
     }
   }
 
@@ -48,8 +49,6 @@ extension ControlPlane {
   /// All members that aren't dead, learners too, since any of them may know most; none where they needn't or mustn't go
   /// on by themselves.
   private func survivors(_ now: UInt64) -> [NodeID] {
-    // A member that this node doesn't know knows more: it has to lead, or the one that let it in.
-    if let strangerHeard, now < strangerHeard + 2 * settings.joinTimeout { return [] }
     var members = parts.topology.members.compactMap { $0 }
     guard members.contains(where: { $0.id == id }) else { return [] }
     // What the log has beyond the topology may have been committed.
@@ -63,6 +62,8 @@ extension ControlPlane {
       }
       index = index.next
     }
+    // A member that this node doesn't know knows more: it has to lead, or the one that let it in.
+    if strangers.mayKnowMore(than: parts.raft.lastIndex, members: members, now) { return [] }
     let dead = members.filter { $0.id != id && (isDead($0, parts.topology) || successors.isBlank($0.id, now)) }
       .map(\.id)
     let voters = parts.raft.voters
