@@ -73,6 +73,8 @@ import Simulator
     whole.isPlain = false
     harsh.isHarsh = true
     library.libraries = 4
+    var threeLibraries = form
+    threeLibraries.libraries = 3
     var harshLibrary = harsh
     harshLibrary.libraries = 3
     var atomic = whole
@@ -84,6 +86,7 @@ import Simulator
       && run(Sweep(of: SimulationOptions.keptHarsh), harsh, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptPlain), plain, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptLibrary), library, jobs: jobs, budget: nil)
+      && run(Sweep(of: SimulationOptions.keptThreeLibraries), threeLibraries, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptHarshLibrary), harshLibrary, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptAtomic), atomic, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptBulk), bulk, jobs: jobs, budget: nil)

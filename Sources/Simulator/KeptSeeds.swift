@@ -1,0 +1,109 @@
+// Seeds that once failed. `simulate --kept` runs them all.
+extension SimulationOptions {
+  /// Seeds of control planes alone that once found something, and run with every test.
+  package static let kept: [UInt64] = [
+    5030, 100000, 100024, 100039, 100117, 100190, 100220, 100221, 100229, 100254, 100296, 200026, 200089, 200103,
+    200173,
+    200321,
+    // A voter that died before it could vote; replicas that died before they were missed; a lease for a member that was
+    // removed and came back; more pings for others than bounded; a factor below the number of holders.
+    179_529_454_400_239, 179_529_454_400_321, 179_529_454_401_001, 179_529_454_401_050, 179_529_454_401_528,
+    // Fate killed one of two that were left of a synced set, since it didn't see what a leader had proposed.
+    970178,
+    // A voter whose removal only it knew of did not campaign, and the others could elect nobody without it.
+    1_010_436,
+    // A leader removed one of three voters just when another one died.
+    1_021_734,
+    // Voters that were leaving: gave up a cluster, which then had too few of them; kept the others from founding one.
+    1_061_290, 1_071_523,
+    // A voter that held the entry of its own removal voted for nobody who lacked it, as all did whom it could reach.
+    179_543_435_700_935, 179_543_435_702_629,
+    // One of three copies died, and one gave up a cluster before it knew of its first write: the checker's mistake.
+    179_543_435_701_565,
+    // A node that heard two clusters forgot one of them, and founded a third.
+    5_000_498, 5_000_521,
+    // A survivor was held to the voters, owners or term of a dead leader: the checker's mistake.
+    5_000_702, 6_000_110, 6_001_132,
+  ]
+
+  /// The same of whole nodes; see `wholeSwarm`.
+  package static let keptWhole: [UInt64] = [
+    // Owners that were cut off removed what expired; see also `LeaseTests`.
+    930149, 1_030_155,
+    // A refusal that was remembered for its idempotency key had no sentence at the next owner, which ended.
+    1_040_353,
+    // A founder ended while the first owners were being named, and was named nevertheless.
+    940094,
+    // An operation that had come home and waited there forgot that it had been sent on before.
+    970197,
+    // A partition was activated with more members than its factor, and could never get another one.
+    980001,
+    // A value expired at an owner that had asked to hand its partition over.
+    980095,
+    // What a cluster that never took a write had said of a key arrived when its node was in another cluster: the
+    // checker's mistake.
+    1_300_022,
+    // An owner whose log was a copy didn't know which removals it lacked, and brought an older log in step without.
+    179_543_435_700_445,
+    // A leader took back that a voter was removed, since two had died; one that had been told of it refused its vote.
+    179_549_271_300_005,
+    // A member was pinged for good where somebody else's copy of its datagram had come from, and never healthy again.
+    179_551_198_801_911,
+    // An owner waited for ever to hand its partitions to a node that was about to leave, and that waited for them.
+    179_774_852_000_102,
+    // A node took its time from a HELLO that had waited for seconds, and what it wrote expired early.
+    8_000_122,
+    // The same with a backlog of HELLOs: the node stayed behind by less than the tolerance.
+    179_827_902_100_098,
+    // The cluster was founded after the faults and never written, so no final read counted: the checker's mistake.
+    8_200_197,
+    // A node forgot a member that it had only heard of, and elected itself without it.
+    179_830_096_102_200,
+  ]
+
+  /// The same of whole nodes with few keys and busy clients; see `harsh`.
+  package static let keptHarsh: [UInt64] = [
+    // Two of four copies, one more than wanted, were no majority, and a failover dropped what `w=2` had been told.
+    179_776_759_000_048
+  ]
+
+  /// The same of whole nodes with four programs that use the client library.
+  package static let keptLibrary: [UInt64] = [
+    // An answer with a damaged length took in all that followed it, signs of life too, and a client waited for its end.
+    1069
+  ]
+
+  /// The same with three such programs.
+  package static let keptThreeLibraries: [UInt64] = [
+    // A client wrote through a node without a copy, which passed its next read on to a copy that was behind.
+    179_830_096_101_329
+  ]
+
+  /// The same with three such programs, and `harsh`.
+  package static let keptHarshLibrary: [UInt64] = [
+    // A client forgot its writes when it reached a node that had restarted alone, and then read from a stale copy.
+    179_828_900_000_889
+  ]
+
+  /// The same of whole nodes with mostly atomic batches.
+  package static let keptAtomic: [UInt64] = [
+    // The survivor of two nodes didn't know that it had left a synced set, and reported no loss.
+    179_829_719_201_033
+  ]
+
+  /// The same of `bulk`.
+  package static let keptBulk: [UInt64] = [
+    // Old beacons from before the founding made a node count living voters as gone, and elect itself.
+    179_829_921_400_702
+  ]
+
+  /// The same of whole nodes of which clients ask simple things; see `plain`.
+  package static let keptPlain: [UInt64] = [
+    // A partition that was dropped and filled again took bytes inside a record for the next record.
+    700142,
+    // A member that was gone and one whose log was of no use kept each other in a synced set.
+    700077,
+    // A wrong address in the log kept a voter out without which there was no majority to put it right.
+    700134,
+  ]
+}
