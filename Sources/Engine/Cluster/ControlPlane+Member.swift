@@ -55,7 +55,8 @@ extension ControlPlane {
         return false
       }
     }
-    if self.address(of: source) == nil {
+    // The latest address counts: the first datagram may have been somebody else's copy.
+    if self.address(of: source) != address {
       parts.news.heard.removeAll { $0.id == source }
       if parts.news.heard.count == ClusterLimits.heard { parts.news.heard.removeFirst() }
       parts.news.heard.append((source, address))
