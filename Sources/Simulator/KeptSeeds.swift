@@ -76,7 +76,9 @@ extension SimulationOptions {
   /// The same with three such programs.
   package static let keptThreeLibraries: [UInt64] = [
     // A client wrote through a node without a copy, which passed its next read on to a copy that was behind.
-    179_830_096_101_329
+    179_830_096_101_329,
+    // A dead value was still in the log after its tombstone was gone, and counted as alive: the checker's mistake.
+    179_830_432_801_354,
   ]
 
   /// The same with three such programs, and `harsh`.
@@ -94,7 +96,9 @@ extension SimulationOptions {
   /// The same of `bulk`.
   package static let keptBulk: [UInt64] = [
     // Old beacons from before the founding made a node count living voters as gone, and elect itself.
-    179_829_921_400_702
+    179_829_921_400_702,
+    // A node that was behind replied for good to where a copy of its new leader's first datagram had come from.
+    179_830_768_100_271,
   ]
 
   /// The same of whole nodes of which clients ask simple things; see `plain`.

@@ -69,6 +69,16 @@ extension Core {
       lastEpoch: replication.parts![part].replica.end.epoch)
   }
 
+  /// The latest record of a key of the map "default": its offset, and the revision that clients see. Nil if there is
+  /// none, or if it expires.
+  package func lastingRecord(of key: String) -> (offset: Offset, revision: Revision)? {
+    Array(key.utf8).withUnsafeBytes {
+      let key = KeyRef($0)
+      guard let record = store.peek(key), record.isPut, !record.hasExpiry else { return nil }
+      return (record.offset, record.tag(in: key.partition))
+    }
+  }
+
   /// What its owner knows of the partition's copies, in words; nil at a node that doesn't own it.
   package func account(of partition: Int) -> String? {
     guard replication.parts != nil, let owner = replication.parts![partition - partitions.lowerBound].owner else {
@@ -103,7 +113,8 @@ extension Core {
     let id = PartitionID(UInt16(partition))
     _ = store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
     var latest: [UInt64: UInt64] = [:]
-    for index in 0..<list.count {
+    // A dead value may stay in the log after its tombstone was cleaned away.
+    for index in 0..<list.count where store.isNeeded(list[index], of: id) {
       let record = list[index]
       latest[record.hash] = record.hasValue ? xxh3(record.base, count: record.length, seed: 0) : nil
     }
