@@ -64,6 +64,15 @@ public enum ContentType {
     matches(bytes, essenceCount(bytes, count), essence)
   }
 
+  /// Whether a browser may run scripts in a value of this type: HTML, XML and SVG, and whatever isn't in the table.
+  @inlinable @inline(__always)
+  package static func isActive(code: UInt8) -> Bool {
+    switch code {
+    case 4, 5, 14, 15, 20, 29...32, 74...77, 91, 255: true
+    default: false
+    }
+  }
+
   /// The count of `type/subtype`, without parameters and the blanks before them.
   private static func essenceCount(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int {
     var end = 0

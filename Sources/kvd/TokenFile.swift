@@ -51,7 +51,8 @@ enum TokenFile {
       guard let prefixes = prefixes(words[2...]) else {
         throw wrong("has a name that no map or log can have behind the token")
       }
-      tokens.append(AccessTable.Token(text: words[1], role: role, prefixes: prefixes))
+      let sessionKey = BeaconKey(secret: words[1])
+      tokens.append(AccessTable.Token(text: words[1], role: role, prefixes: prefixes, sessionKey: sessionKey))
     }
     guard !tokens.isEmpty else { throw SettingError(sentence: "it has no token") }
     guard tokens.count <= maximumTokens else {

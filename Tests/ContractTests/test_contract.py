@@ -34,7 +34,8 @@ BEYOND_GRAMMAR = (
     "renew goes with", "timeout is a duration", "w is majority", "by is a", "replicas is a", "history is a size",
     "map goes with", "Say what the log keeps", "mode is replicated", "The request is not JSON",
     "A value is not base64", "Operation ", "send goes with", "answer goes with", "handle goes with",
-    "An error changes nothing", "Nothing was written", "There is no line")
+    "An error changes nothing", "Nothing was written", "There is no line", "op=incr and op=touch take no body",
+    "The lines are in UTF-16", "If-Match and If-None-Match go with")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
     "object": (b'{"a":{"b":[1,2,{"c":null}]},"":0,"~":"\\u00fc"}', "application/json"),

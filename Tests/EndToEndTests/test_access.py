@@ -7,6 +7,7 @@ import pytest
 
 import frames
 from frames import DELETE, LIST
+from http1 import request
 from node import BINARY, Node, run_kvd, until
 
 KEY = "a key that all nodes of this cluster share"
@@ -192,6 +193,14 @@ class TestFrames:
                 guarded.frames(token=token)
             assert closed.value.reason == "noToken" and "--token-file" in closed.value.sentence
 
+    def test_a_reader_may_send_an_atomic_batch_of_gets(self, guarded):
+        assert guarded.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}', bearer(ADMIN)).status == 200
+        atomic_batch = 17
+        with guarded.frames(token=READER.encode()) as reader:
+            for last, status in ((frames.GET, 200), (frames.DELETE, 403)):
+                body = b"".join(frames.padded(frames.operation(kind, b"ann")) for kind in (frames.GET, last))
+                assert reader.one(atomic_batch, b"ann", body, map_name=b"bank").status == status
+
     def test_each_operation_takes_its_role(self, guarded):
         with guarded.frames(token=WRITER.encode()) as writer, guarded.frames(token=READER.encode()) as reader:
             assert writer.put(b"framed", b"1").status in (200, 201)
@@ -229,6 +238,16 @@ class TestNewTokens:
         files.replace(text)
         until(lambda: len(node.events_named("the tokens of --token-file changed and are in force")) > count,
               "new tokens are in force")
+
+    @pytest.mark.parametrize("behind", [("/k", READER), ("/k", None), ("/v1/watch", READER), ("/v1/watch", WRITER)])
+    def test_a_wait_ends_whatever_is_sent_behind_it(self, start, files, behind):
+        node = start(*files.arguments)
+        target, token = behind
+        with node.connect() as connection:
+            connection.send(request("GET", "/secret?wait=1h", None, bearer(WRITER))
+                            + request("GET", target, None, bearer(token)))
+            self.new(node, files, TOKENS.replace(WRITER, "another-token-0123456789"))
+            until(lambda: connection.ended(0.1), "the connection is closed")
 
     def test_old_ones_end_with_all_that_they_began(self, start, files):
         node = start(*files.arguments, "--cores", "2")
@@ -406,6 +425,12 @@ class TestSession:
         answer = guarded.call("POST", "/v1/session", None, bearer(ADMIN, Origin="http://kvd.test"))
         assert answer.status == 204
         cookie, *attributes = answer.header("set-cookie").split("; ")
+        assert ADMIN not in cookie
+        session = cookie.partition("=")[2]
+        expiry, _, code = session.partition(":")
+        assert guarded.call("GET", "/cookie", None, bearer(session)).status == 401
+        prolonged = {"Cookie": f"kvd-token={int(expiry, 16) + 1:x}:{code}"}
+        assert guarded.call("GET", "/cookie", None, prolonged).status == 401
         assert sorted(attributes) == ["HttpOnly", "Path=/", "SameSite=Strict"]
         for fields in ({"Cookie": cookie}, {"Cookie": f"a=b; {cookie}; c=d"},
                        {"Cookie": cookie, "Authorization": "Basic of-the-proxy"}):

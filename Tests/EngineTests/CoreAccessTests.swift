@@ -41,6 +41,22 @@ struct CoreAccessTests {
     #expect(node.cores[0].checkInvariants() == nil)
   }
 
+  @Test("a session is valid at any node with its token until it expires, also if its head is repeated")
+  func session() {
+    let nodes = [TestNode(), TestNode()]
+    let token = AccessTable.Token(text: Array("good".utf8), role: .write, sessionKey: Self.hash)
+    for node in nodes { Self.adopt(AccessTable([token], hash: Self.hash), node) }
+    let field = nodes[0].ask("POST", "/v1/session", "Authorization: Bearer good", body: "")["set-cookie"] ?? ""
+    let cookie = "Cookie: \(field.prefix { $0 != ";" })"
+    func statuses() -> Set<Int> {
+      let calls = [("PUT", "/k"), ("POST", "/v1/logs/l")].flatMap { repeatElement($0, count: 4) }
+      return Set(calls.map { nodes[1].ask($0, $1, cookie, body: "1").status })
+    }
+    #expect(statuses() == [200, 201])
+    nodes[1].advance(.init(Session.lifetime))
+    #expect(statuses() == [401])
+  }
+
   @Test("what needs no token teaches no short way to keys")
   func openPaths() {
     let node = TestNode()
@@ -69,7 +85,8 @@ struct CoreAccessTests {
   @Test("a token includes another if it takes nothing away")
   func includes() {
     func grant(_ role: AccessRole, _ prefixes: [String]) -> AccessGrant {
-      AccessGrant(code: BeaconCode(first: 0, last: 0), role: role, prefixes: prefixes.map { Array($0.utf8) })
+      AccessGrant(
+        code: BeaconCode(first: 0, last: 0), role: role, prefixes: prefixes.map { Array($0.utf8) }, sessionKey: nil)
     }
     #expect(grant(.write, []).includes(grant(.read, ["a"])))
     #expect(!grant(.read, []).includes(grant(.write, [])))

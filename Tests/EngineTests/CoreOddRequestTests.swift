@@ -81,7 +81,7 @@ struct CoreOddRequestTests {
     cluster.settle()
     for read in ["", ",\"read\":\"committed\",\"w\":\"all\""] {
       let answer = compare(cluster, "batch") { key in
-        let operations = ["put\",\"value\":1,\"by\":3", "incr\"", "get\"", "delete\""].flatMap { name in
+        let operations = ["put\",\"value\":1", "incr\"", "get\"", "delete\""].flatMap { name in
           ["", ",\"ttl\":\"5s\"", ",\"ttl\":0"].map { "{\"key\":\"\(key)\",\"op\":\"\(name)\($0)\(read)}" }
         }
         return request("POST", "/v1/batch", body: "[" + operations.joined(separator: ",") + "]")

@@ -64,8 +64,6 @@ struct HTTPViolationTests {
       ("A: b\tc\r\n\r\n", nil),
       ("Host: h\r\n", .duplicateHost), ("host:\r\n", .duplicateHost),
       ("Content-Type: a\r\nContent-Type: a\r\n", .duplicateContentType),
-      ("If-Match: *\r\nIf-Match: *\r\n", .duplicateIfMatch),
-      ("If-None-Match:\r\nIf-None-Match:\r\n", .duplicateIfNoneMatch),
       ("Idempotency-Key: 1\r\nIdempotency-Key: 1\r\n", .duplicateIdempotencyKey),
       ("Authorization: 1\r\nAuthorization: 1\r\n", .duplicateAuthorization),
       ("Accept: a\r\nAccept: b\r\nOrigin: a\r\nOrigin: b\r\n\r\n", nil),

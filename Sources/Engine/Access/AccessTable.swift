@@ -20,6 +20,8 @@ package struct AccessGrant: Sendable {
   let role: AccessRole
   /// How the names of its maps and logs begin; none for all maps and logs.
   let prefixes: [[UInt8]]
+  /// See `AccessTable.Token.sessionKey`.
+  let sessionKey: BeaconKey?
 
   /// Whether it is good for a map or log of this name.
   func covers(_ name: UnsafeRawBufferPointer) -> Bool {
@@ -42,8 +44,11 @@ package struct AccessTable: Sendable {
     package let role: AccessRole
     /// How the names of its maps and logs begin; none for all.
     package let prefixes: [[UInt8]]
+    /// Signs its sessions. It is derived from the text alone, so all nodes have the same. Without one there are none.
+    package let sessionKey: BeaconKey?
 
-    package init(text: [UInt8], role: AccessRole, prefixes: [[UInt8]] = []) {
+    package init(text: [UInt8], role: AccessRole, prefixes: [[UInt8]] = [], sessionKey: BeaconKey? = nil) {
+      self.sessionKey = sessionKey
       self.text = text
       self.role = role
       self.prefixes = prefixes
@@ -67,7 +72,9 @@ package struct AccessTable: Sendable {
   package init(_ tokens: [Token], hash: BeaconKey, origins: [[UInt8]] = []) {
     self.hash = hash
     grants = tokens.map { token in
-      AccessGrant(code: token.text.withUnsafeBytes { hash.code($0) }, role: token.role, prefixes: token.prefixes)
+      AccessGrant(
+        code: token.text.withUnsafeBytes { hash.code($0) }, role: token.role, prefixes: token.prefixes,
+        sessionKey: token.sessionKey)
     }
     self.origins = origins
   }
@@ -77,6 +84,14 @@ package struct AccessTable: Sendable {
 
   /// What the bearer of a token may do; nil if nobody knows it.
   func grant(for token: UnsafeRawBufferPointer) -> AccessGrant? { hash.flatMap { find($0.code(token)) } }
+
+  /// What the token of a session may do; nil if nobody knows it.
+  func grant(for session: Session) -> AccessGrant? {
+    grants.first { $0.sessionKey.map { session.isSigned(by: $0) } == true }
+  }
+
+  /// Whether a token still permits all that it did.
+  func upholds(_ grant: AccessGrant) -> Bool { find(grant.code)?.includes(grant) == true }
 
   /// The grant with this code. It takes the same time whichever that is.
   func find(_ code: BeaconCode) -> AccessGrant? {

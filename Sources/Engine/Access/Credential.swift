@@ -7,6 +7,19 @@ struct Credential {
   /// Empty for the binary protocol, whose clients say it once.
   let text: [UInt8]
   var grant: AccessGrant
+  /// Whether the text is a cookie's value, and when it expires (milliseconds of the cluster's time).
+  var isCookie = false
+  var expiry = UInt64.max
+  /// The grants of other tokens with which requests of the connection may still be waiting; each at most once.
+  var earlier: [AccessGrant] = []
+
+  /// Takes over from the connection's previous credential.
+  mutating func succeed(_ previous: Credential) {
+    earlier = (previous.earlier + [previous.grant]).filter { !$0.code.isEqual(to: grant.code) }
+  }
+
+  /// No request of the connection is waiting.
+  mutating func forgetEarlier() { if !earlier.isEmpty { earlier = [] } }
 
   /// Whether these are the bytes that were looked up.
   func isOf(_ bytes: UnsafeRawBufferPointer) -> Bool {
@@ -15,9 +28,9 @@ struct Credential {
 }
 
 extension UnsafeMutablePointer where Pointee == Credential {
-  static func make(_ text: [UInt8], _ grant: AccessGrant) -> UnsafeMutablePointer<Credential> {
+  static func make(_ value: Credential) -> UnsafeMutablePointer<Credential> {
     let credential = allocate(capacity: 1)
-    credential.initialize(to: Credential(text: text, grant: grant))
+    credential.initialize(to: value)
     return credential
   }
 

@@ -104,6 +104,8 @@ extension Problem {
   static var keyTooLong: Problem { Problem(414, "The key is longer than the limit of this node (limits.key).") }
   static var keyEmpty: Problem { Problem(400, "The key is empty. Put it after the map's name: /v1/maps/{map}/{key}.") }
   static var keyNotText: Problem { Problem(400, "The key must be valid UTF-8 once its percent escapes are decoded.") }
+  static var frameKeyEmpty: Problem { Problem(400, "The key is empty.") }
+  static var frameKeyNotText: Problem { Problem(400, "The key must be valid UTF-8.") }
   static var badEscape: Problem {
     Problem(400, "A percent sign must be followed by two hexadecimal digits (RFC 3986).")
   }

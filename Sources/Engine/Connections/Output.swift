@@ -15,6 +15,8 @@ struct Chunk {
   var route: Route
   /// For the gap of a plain append: bytes of the log's name, which is where the answer will be.
   var nameCount: UInt8 = 0
+  /// For a gap: see `BatchEntry.isLongPoll`.
+  var isLongPoll = false
   var count: Int32
   var tail: UnsafeRawPointer?
   var tailCount: Int

@@ -14,11 +14,12 @@ extension Core {
   private mutating func review(_ connection: UnsafeMutablePointer<Connection>) {
     guard let credential = connection.pointee.credential, connection.pointee.state == .open else { return }
     let grant = connections.access.table.find(credential.pointee.grant.code)
-    let isLess = grant.map { !$0.includes(credential.pointee.grant) } ?? true
+    let isLess = !connections.access.table.upholds(credential.pointee.grant)
+    let wasLess = credential.pointee.earlier.contains { !connections.access.table.upholds($0) }
+    credential.pointee.earlier.removeAll { !connections.access.table.upholds($0) }
     if let grant { credential.pointee.grant = grant } else { connection.pointee.forgetCredential() }
-    if connection.pointee.stream != 0 {
-      if isLess { endStream(connection) }
-    } else if isLess && connection.pointee.output.gaps > 0 {
+    if isLess { endStream(connection) }
+    if isLess || wasLess, connection.pointee.output.gaps > (connection.pointee.stream == 0 ? 0 : 1) {
       close(connection)  // a reader may wait for an hour
     } else if let peer = connection.pointee.peer {
       if let grant { peer.pointee.permitted = OperationKind.permitted(by: grant) } else { refuse(connection, .noToken) }

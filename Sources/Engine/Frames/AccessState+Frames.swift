@@ -11,29 +11,44 @@ extension AccessState {
     guard let token = Greeting.token(hello), let grant = table.grant(for: token) else {
       return false
     }
-    connection.pointee.credential = .make([], grant)
+    connection.pointee.credential = .make(Credential(text: [], grant: grant))
     peer.pointee.permitted = OperationKind.permitted(by: grant)
     return true
   }
 
   /// Refuses an operation that the client may not do.
+  ///
+  /// - Parameter body: nil if it hasn't arrived yet; the operation is checked again then.
   @inline(__always)
   func check(
     _ kind: OperationKind, _ map: UnsafeRawBufferPointer, _ connection: UnsafeMutablePointer<Connection>,
-    _ peer: UnsafeMutablePointer<PeerState>, key: UnsafeRawBufferPointer
+    _ peer: UnsafeMutablePointer<PeerState>, key: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer?
   ) throws(Problem) {
-    if peer.pointee.permitted &>> UInt32(kind.rawValue) & 1 == 0 { try checkSlowly(kind, map, connection, key) }
+    if peer.pointee.permitted &>> UInt32(kind.rawValue) & 1 == 0 { try checkSlowly(kind, map, connection, key, body) }
   }
 
   @inline(never)
   private func checkSlowly(
     _ kind: OperationKind, _ map: UnsafeRawBufferPointer, _ connection: UnsafeMutablePointer<Connection>,
-    _ key: UnsafeRawBufferPointer
+    _ key: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer?
   ) throws(Problem) {
     if kind == .lost || kind == .readPartition { return try checkAllMaps(connection, .read) }
     // Whoever may do anything may know whom to ask for it.
     if kind == .readRing { return }
-    try check(connection, kind.role, kind.frameOperation.concernsLog ? key : map)
+    let role = kind == .batch && body.map(Self.onlyReads) != false ? .read : kind.role
+    try check(connection, role, kind.frameOperation.concernsLog ? key : map)
+  }
+
+  /// Whether the body of an atomic batch is well formed, and has nothing but gets.
+  private static func onlyReads(_ body: UnsafeRawBufferPointer) -> Bool {
+    guard OperationView.count(in: body) != nil else { return false }
+    var offset = 0
+    while offset < body.count {
+      let view = OperationView(body.baseAddress! + offset)
+      guard view.operation == .get else { return false }
+      offset += FrameLayout.padded(view.length)
+    }
+    return true
   }
 }
 

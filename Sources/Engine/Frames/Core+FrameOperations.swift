@@ -64,7 +64,8 @@ extension Core {
     do {
       try prepare(
         view, record, valueCount: record.length &- record.valueStart, keepsKey: frame.isForwarded, into: operation)
-      try connections.access.check(operation.pointee.kind, record.map, connection, peer, key: record.key)
+      try connections.access.check(
+        operation.pointee.kind, record.map, connection, peer, key: record.key, body: operation.pointee.body)
       operation.pointee.isRelayed = frame.isForwarded
       if frame.isForwarded { operation.pointee.source = slot(of: peer) }
       if operation.pointee.key.isCached { try admitCached(view, frame, peer, operation) }
@@ -73,6 +74,8 @@ extension Core {
           try prepareRepeatable(view, operation)
         } else {
           try prepareTerms(view, record, operation)
+          // What another node relays has passed its checks, which may be those of an older version.
+          if !frame.isForwarded { try operation.pointee.validate() }
         }
       }
     } catch {
@@ -233,7 +236,6 @@ extension Core {
     }
     if let bounds = view.bounds {
       guard cluster.permits(.bounds) else { throw .needs(.bounds) }
-      if let problem = bounds.problem(for: operation.pointee.kind) { throw problem }
       operation.pointee.options.bounds = bounds
     }
     guard operation.pointee.kind.isListing, let listing = view.listing else { return }
@@ -402,8 +404,10 @@ extension Core {
     connection.pointee.output.gaps += 1
     var target = ReplyTarget(connection: connection.pointee.id, gap: nil, gather: 0, element: 0)
     target.frame = number
+    let kind = operation.pointee.kind
+    let isLongPoll = operation.pointee.isPatient && !kind.isWrite
     target.element =
-      FrameTarget(index: entry.pointee.index, answer: entry.pointee.answer, kind: operation.pointee.kind).packed
+      FrameTarget(index: entry.pointee.index, answer: entry.pointee.answer, kind: kind, isLongPoll: isLongPoll).packed
     return target
   }
 
@@ -470,7 +474,8 @@ extension Core {
       }
       return
     }
-    metrics.answered(element.kind.route, outcome.status, nanoseconds: monotonic &- request.started)
+    let duration = element.isLongPoll ? 0 : monotonic &- request.started
+    metrics.answered(element.kind.route, outcome.status, nanoseconds: duration)
     if element.answer.wantsResult(outcome.status) && connection.pointee.state == .open {
       write(
         outcome, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index))
@@ -488,9 +493,4 @@ extension Core {
     }
     unblock(connection)
   }
-}
-
-extension Problem {
-  static var frameKeyEmpty: Problem { Problem(400, "The key is empty.") }
-  static var frameKeyNotText: Problem { Problem(400, "The key must be valid UTF-8.") }
 }

@@ -180,7 +180,7 @@ extension Core {
         outcome.revision.partition == answer.pointee.partition
       else { return false }
       answerWhenHeld(entry.token, outcome)
-    } else if answer.pointee.kind.isWrite && outcome.status < 300 && outcome.hasRevision {
+    } else if answer.pointee.kind.isWrite && outcome.status < 400 && outcome.hasRevision {
       guard outcome.revision.partition == answer.pointee.partition else { return false }
       answerWhenCopied(entry.token, outcome)
     } else if entry.renewal == 0 || !RelayedPoll.renew(entry, of: request, after: outcome, core: &self) {

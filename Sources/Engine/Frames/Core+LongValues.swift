@@ -20,7 +20,8 @@ extension Core {
       let view = OperationView(copy + FrameLayout.headCount)
       let operation = frames.operations  // the batch is empty, so its first slot is free to try the operation out
       try prepare(view, view.record, valueCount: 0, keepsKey: frame.isForwarded, into: operation)
-      try connections.access.check(operation.pointee.kind, view.record.map, connection, peer, key: view.record.key)
+      try connections.access.check(
+        operation.pointee.kind, view.record.map, connection, peer, key: view.record.key, body: nil)
       if view.operation == .put {
         long.pointee.staged = try stage(view, operation, count)
       } else {
@@ -114,13 +115,15 @@ extension Core {
       try prepare(view, view.record, valueCount: 0, keepsKey: isRelayed, into: operation)
       let connection = entry.connection
       try connections.access.check(
-        operation.pointee.kind, view.record.map, connection, connection.pointee.peer!, key: view.record.key)
+        operation.pointee.kind, view.record.map, connection, connection.pointee.peer!, key: view.record.key,
+        body: collected)
       if let staged, staged.hash != operation.pointee.key.hash { throw .mapChanged }
       operation.pointee.isRelayed = isRelayed
       if isRelayed { operation.pointee.source = slot(of: entry.connection.pointee.peer!) }
       operation.pointee.staged = staged
       if staged == nil { operation.pointee.body = collected }
       if view.conditions != 0 || view.record.hasExpiry { try prepareTerms(view, view.record, operation) }
+      if !isRelayed { try operation.pointee.validate() }
     } catch {
       if let staged { discard(staged) }
       return refuse(operation: operation, entry, error)

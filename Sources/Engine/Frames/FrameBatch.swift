@@ -18,16 +18,21 @@ struct FrameTarget {
   var index: UInt16
   var answer: AnswerLevel
   var kind: OperationKind
+  /// See `BatchEntry.isLongPoll`.
+  var isLongPoll: Bool
 }
 
 extension FrameTarget {
   init(packed: UInt32) {
     index = UInt16(truncatingIfNeeded: packed)
-    answer = AnswerLevel(rawValue: UInt8(truncatingIfNeeded: packed >> 16))!
+    answer = AnswerLevel(rawValue: UInt8(truncatingIfNeeded: packed >> 16) & 0x7F)!
+    isLongPoll = packed >> 23 & 1 == 1
     kind = OperationKind(rawValue: UInt8(truncatingIfNeeded: packed >> 24))!
   }
 
-  var packed: UInt32 { UInt32(index) | UInt32(answer.rawValue) << 16 | UInt32(kind.rawValue) << 24 }
+  var packed: UInt32 {
+    UInt32(index) | UInt32(answer.rawValue) << 16 | (isLongPoll ? 1 << 23 : 0) | UInt32(kind.rawValue) << 24
+  }
 }
 
 /// What a core needs for frames: the batch of operations, and the REPLY that is being written.

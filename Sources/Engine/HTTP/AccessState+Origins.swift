@@ -26,6 +26,25 @@ extension AccessState {
     isOwn(Self.origin(head, bytes), head, bytes)
   }
 
+  /// Whether a GET may be from a page of another origin. Browsers send no Origin with what a page embeds, and
+  /// Sec-Fetch-Site only to HTTPS and localhost. Elsewhere a browser's request counts as foreign unless it shows
+  /// otherwise, since a page can suppress its Referer.
+  func mayBeForeign(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
+    if RequestHead.isPresent(head.pointee.origin) { return !isOwn(head, bytes) }
+    // A page can't add this without a preflight request.
+    if Self.bearerToken(UnsafeRawBufferPointer(start: bytes, slice: head.pointee.authorization)) != nil { return false }
+    if let site = head.pointee.field("sec-fetch-site", in: bytes) {
+      return !site.equals("same-origin") && !site.equals("none")
+    }
+    guard head.pointee.field("user-agent", in: bytes)?.starts("Mozilla/") == true else { return false }
+    if let referer = head.pointee.field("referer", in: bytes) {
+      let parts = String(decoding: referer, as: UTF8.self).split(separator: "/", omittingEmptySubsequences: false)
+      return !isOwn(parts.prefix(3).joined(separator: "/").lowercased(), head, bytes)
+    }
+    // Some programs call themselves Mozilla, but only browsers name their languages too.
+    return head.pointee.lines("accept-language", in: bytes).contains { _ in true }
+  }
+
   /// Whether the page came from where the request goes: from this node, or from the proxy in front of it, which says in
   /// `X-Forwarded-Host` how it was called. A page of another origin can't set that field without being permitted to.
   private func isOwn(_ origin: String, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {

@@ -12,29 +12,31 @@ extension AccessState {
   }
 
   /// Why a request isn't served to who sent it; nil if it is.
+  ///
+  /// - Parameters:
+  ///   - now: the cluster's time.
+  ///   - isBatchEmpty: whether all earlier requests have been submitted.
   @inline(never)
   func refusal(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
-    _ path: UnsafeRawBufferPointer
+    _ path: UnsafeRawBufferPointer, now: UInt64, isBatchEmpty: Bool
   ) -> Problem? {
     do throws(Problem) {
       try checkOrigin(connection, head, bytes)
       // Browsers ask with OPTIONS whether they may send a token.
       guard isGuarded, head.pointee.method != .options else { return nil }
+      let resource = Resource.route(path)
+      if case .endpoint(let place) = resource, Endpoint.all[place].isForEverybody { return nil }
+      try authenticate(connection, head, bytes, now: now)
+      if isBatchEmpty, connection.pointee.output.gaps == 0 { connection.pointee.credential?.pointee.forgetEarlier() }
       let isWrite = head.pointee.method.isWrite
-      switch Resource.route(path) {
-      case .key(let map, _): try check(connection, head, bytes, isWrite ? .write : .read, map)
-      case .map(let name):
-        let finishesJob = head.pointee.method == .post
-        try check(connection, head, bytes, finishesJob ? .write : isWrite ? .admin : .read, name)
-      case .log(let name, _, _):
-        try check(connection, head, bytes, head.pointee.method == .post ? .write : isWrite ? .admin : .read, name)
-      case .endpoint(let place):
-        let endpoint = Endpoint.all[place]
-        guard !endpoint.isForEverybody else { return nil }
-        try authenticate(connection, head, bytes)
-        if let role = endpoint.role { try checkAllMaps(connection, role) }
-      case .server, .unknown: try authenticate(connection, head, bytes)
+      switch resource {
+      case .key(let map, _): try check(connection, isWrite ? .write : .read, map)
+      case .map(let name), .log(let name, _, _):
+        // A POST finishes a job or appends a message. The other writes change settings.
+        try check(connection, head.pointee.method == .post ? .write : isWrite ? .admin : .read, name)
+      case .endpoint(let place): if let role = Endpoint.all[place].role { try checkAllMaps(connection, role) }
+      case .server, .unknown: break
       }
       return nil
     } catch {
@@ -46,27 +48,29 @@ extension AccessState {
   func permitsPlain(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) -> Bool {
-    // What browsers are told about origins is written the long way.
-    guard !RequestHead.isPresent(head.pointee.origin), !connection.pointee.isShared else { return false }
+    guard permitsTemplate(connection, head, bytes) else { return false }
     guard isGuarded else { return true }
     let role = head.pointee.method == .put ? AccessRole.write : .read
     do throws(Problem) {
-      try check(connection, head, bytes, role, UnsafeRawBufferPointer(start: nil, count: 0))
+      try authenticate(connection, head, bytes, now: .max)
+      try check(connection, role, UnsafeRawBufferPointer(start: nil, count: 0))
       return true
     } catch {
       return false
     }
   }
 
-  // MARK: Tokens
-
-  private func check(
-    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
-    _ role: AccessRole, _ name: UnsafeRawBufferPointer
-  ) throws(Problem) {
-    try authenticate(connection, head, bytes)
-    try check(connection, role, name)
+  /// Whether a head that was permitted once needs no look when it comes again. Responses to browsers are written the
+  /// long way, and a session expires.
+  func permitsTemplate(
+    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
+  ) -> Bool {
+    guard !RequestHead.isPresent(head.pointee.origin), !connection.pointee.isShared else { return false }
+    let field = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.authorization)
+    return !isGuarded || Self.bearerToken(field) != nil
   }
+
+  // MARK: Tokens
 
   /// Whether a connection's client, which has shown a token if there are any, may do this to a map or log.
   ///
@@ -84,8 +88,7 @@ extension AccessState {
     guard isCovered else { throw .otherMaps }
   }
 
-  /// Whether a client may touch a key, which it does with GET, though that writes. Browsers send no Origin with what a
-  /// page embeds, but say that it is of another site (Fetch Metadata).
+  /// Whether a client may touch a key or take a job, which it does with GET, though that writes.
   @inline(never)
   func checkTouch(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
@@ -93,10 +96,7 @@ extension AccessState {
   ) throws(Problem) {
     try check(connection, .write, map)
     guard !connection.pointee.isShared, !head.pointee.method.isWrite else { return }
-    let isForeign = RequestHead.isPresent(head.pointee.origin) && !isOwn(head, bytes)
-    if isForeign || head.pointee.field("sec-fetch-site", in: bytes)?.equals("cross-site") == true {
-      throw .foreignOrigin
-    }
+    if mayBeForeign(head, bytes) { throw .foreignOrigin }
   }
 
   func check(
@@ -121,27 +121,39 @@ extension AccessState {
     guard credential.pointee.grant.prefixes.isEmpty else { throw .someMaps }
   }
 
-  /// Looks the request's token up, unless the connection's last request had the same.
+  /// Looks the request's token or session up, unless the connection's last request had the same.
   private func authenticate(
-    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
+    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
+    now: UInt64
   ) throws(Problem) {
+    let known = connection.pointee.credential
     var shown = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.authorization)
-    if let credential = connection.pointee.credential, credential.pointee.isOf(shown) { return }
-    var token = Self.bearerToken(shown)
-    // What else is there may be the password of a proxy. The cookie is for the dashboard's requests: a page that
-    // somebody stored here isn't shown with it, as it would have the visitor's rights. The same goes for pages of
-    // other origins, to whose requests a browser adds the cookie.
-    if token == nil, !head.pointee.isNavigation(bytes), let cookie = head.pointee.field("cookie", in: bytes),
-      !RequestHead.isPresent(head.pointee.origin) || isOwn(head, bytes)
-    {
-      if let credential = connection.pointee.credential, credential.pointee.isOf(cookie) { return }
-      shown = cookie
-      token = Self.sessionToken(cookie)
+    if let known, !known.pointee.isCookie, known.pointee.isOf(shown) { return }
+    var grant: AccessGrant?
+    var (expiry, isCookie) = (UInt64.max, false)
+    if let token = Self.bearerToken(shown) {
+      grant = table.grant(for: token)
+    } else {
+      // What else is in Authorization may be the password of a proxy. The cookie is for the dashboard's requests: a
+      // page that somebody stored here isn't shown with it, as it would have the visitor's rights. The same goes for
+      // pages of other origins, to whose requests a browser adds the cookie.
+      guard !head.pointee.isNavigation(bytes), !RequestHead.isPresent(head.pointee.origin) || isOwn(head, bytes),
+        let cookie = Self.cookieValue(head, bytes)
+      else { throw .noToken }
+      if let known, known.pointee.isCookie, now < known.pointee.expiry, known.pointee.isOf(cookie) { return }
+      (shown, isCookie) = (cookie, true)
+      if let session = Session(cookie) {
+        guard now < session.expiry else { throw .noToken }
+        (grant, expiry) = (table.grant(for: session), session.expiry)
+      } else {
+        grant = table.grant(for: cookie)  // as 0.2.0 set it
+      }
     }
+    guard let grant else { throw .unknownToken }
+    var credential = Credential(text: [UInt8](shown), grant: grant, isCookie: isCookie, expiry: expiry)
+    if let known { credential.succeed(known.pointee) }
     connection.pointee.forgetCredential()
-    guard let token else { throw .noToken }
-    guard let grant = table.grant(for: token) else { throw .unknownToken }
-    connection.pointee.credential = .make([UInt8](shown), grant)
+    connection.pointee.credential = .make(credential)
   }
 
   /// The header field of a 401 (RFC 6750, section 3).
@@ -164,9 +176,11 @@ extension AccessState {
   /// What the cookie with a token is called.
   static let cookie: StaticString = "kvd-token="
 
-  /// The token in a Cookie field; nil if it has none.
-  static func sessionToken(_ field: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-    for part in field.split(separator: UInt8(ascii: ";")) {
+  /// That cookie's value; nil if the request has none. Proxies for HTTP/2 may pass on a line for each cookie.
+  private static func cookieValue(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
+  ) -> UnsafeRawBufferPointer? {
+    for part in head.pointee.lines("cookie", in: bytes).flatMap({ $0.split(separator: UInt8(ascii: ";")) }) {
       let pair = UnsafeRawBufferPointer(rebasing: part.drop { $0 == UInt8(ascii: " ") })
       guard pair.starts(Self.cookie), pair.count > Self.cookie.utf8CodeUnitCount else { continue }
       return UnsafeRawBufferPointer(rebasing: pair[Self.cookie.utf8CodeUnitCount...])
@@ -177,7 +191,5 @@ extension AccessState {
 
 extension RequestHead {
   /// Whether a browser asks for what it is to show as a page.
-  func isNavigation(_ bytes: UnsafePointer<UInt8>) -> Bool {
-    UnsafeRawBufferPointer(start: bytes, slice: accept).contains("application/xhtml+xml")
-  }
+  func isNavigation(_ bytes: UnsafePointer<UInt8>) -> Bool { accepts("application/xhtml+xml", in: bytes) }
 }

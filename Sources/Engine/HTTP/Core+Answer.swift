@@ -57,6 +57,7 @@ extension Core {
     gap.pointee.keepAlive = request.pointee.keepAlive
     gap.pointee.isHTTP10 = request.pointee.isHTTP10
     gap.pointee.route = request.pointee.route
+    gap.pointee.isLongPoll = request.pointee.isLongPoll
     gap.pointee.started = request.pointee.started
     if logsRequests { requests.logged[gap] = LoggedRequest(request.pointee) }
     connection.pointee.output.append(gap)
@@ -88,7 +89,8 @@ extension Core {
     } else {
       write(connection, gap, style, outcome, pin: pin)
     }
-    metrics.answered(gap.pointee.route, outcome.status, nanoseconds: monotonic &- gap.pointee.started)
+    let duration = gap.pointee.isLongPoll ? 0 : monotonic &- gap.pointee.started
+    metrics.answered(gap.pointee.route, outcome.status, nanoseconds: duration)
     if let request = requests.logged.removeValue(forKey: gap) { log(request, outcome, connection.pointee.id) }
     unblock(connection)
   }
@@ -139,6 +141,7 @@ extension Core {
       let hasValue = outcome.isInLog || outcome.value.count > 0
       if outcome.contentType.code != 0 {
         head.contentType = outcome.contentType.code
+        head.isSandboxed = ContentType.isActive(code: head.contentType)
         head.contentTypeBytes = outcome.contentType.literal?.assumingMemoryBound(to: UInt8.self)
         head.contentTypeCount = Int(outcome.contentType.literalCount)
       } else if hasValue {

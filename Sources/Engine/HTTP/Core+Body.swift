@@ -189,7 +189,7 @@ extension Core {
   ) throws(Problem) -> BodyPlan {
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
     if connections.access.mustCheck(connection, head),
-      let problem = connections.access.refusal(connection, head, bytes, path)
+      let problem = connections.access.refusal(connection, head, bytes, path, now: wall, isBatchEmpty: true)
     {
       throw problem
     }

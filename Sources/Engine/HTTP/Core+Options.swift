@@ -11,16 +11,13 @@ extension Core {
     operation.pointee.hasOptions = true
     operation.pointee.options = OperationOptions()
     defer { if isChecked { operation.pointee.options.isChecked = operation.pointee.kind.isCheckable } }
-    // A field without a value is most often a client's unset variable: taken as absent it would lift the condition.
     if RequestHead.isPresent(head.pointee.ifMatch) {
-      guard !head.pointee.ifMatch.isEmpty else { throw .badEntityTags }
-      guard Int(head.pointee.ifMatch.count) <= OperationTerms.maximumText else { throw .conditionTooLong }
-      operation.pointee.options.ifMatch = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.ifMatch)
+      operation.pointee.options.ifMatch = try head.pointee.entityTags(
+        "if-match", first: head.pointee.ifMatch, bytes, &turn.scratch)
     }
     if RequestHead.isPresent(head.pointee.ifNoneMatch) {
-      guard !head.pointee.ifNoneMatch.isEmpty else { throw .badEntityTags }
-      guard Int(head.pointee.ifNoneMatch.count) <= OperationTerms.maximumText else { throw .conditionTooLong }
-      operation.pointee.options.ifNoneMatch = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.ifNoneMatch)
+      operation.pointee.options.ifNoneMatch = try head.pointee.entityTags(
+        "if-none-match", first: head.pointee.ifNoneMatch, bytes, &turn.scratch)
     }
     try readIdempotencyKey(head, bytes, operation)
     if head.pointee.hasQuery {
@@ -38,6 +35,8 @@ extension Core {
       bounds.returnsOld = true
       operation.pointee.options.bounds = bounds
     }
+    operation.pointee.body = UnsafeRawBufferPointer(start: nil, count: 0)
+    try operation.pointee.validate()
   }
 
   func readIdempotencyKey(
@@ -52,19 +51,27 @@ extension Core {
   }
 
   /// Visits the decoded pairs of the query.
+  ///
+  /// - Parameter allowsRepeats: whether a parameter may come again with another value.
   mutating func readQuery(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, allowsRepeats: Bool = false,
     _ body: (inout Core, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
   ) throws(Problem) {
     guard head.pointee.hasQuery else { return }
     let room = turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
     var query = QueryIterator(head.pointee.query)
+    var names = QueryNames(scratch: &turn.scratch)
     while true {
       switch query.next(bytes, into: room) {
       case .pair(let pair):
-        try body(
-          &self, UnsafeRawBufferPointer(start: room, slice: pair.name),
-          UnsafeRawBufferPointer(start: room, slice: pair.value))
+        let name = UnsafeRawBufferPointer(start: room, slice: pair.name)
+        let value = UnsafeRawBufferPointer(start: room, slice: pair.value)
+        guard allowsRepeats || names.add(name, value) else {
+          let shown = String(decoding: name.prefix(64), as: UTF8.self)
+          turn.problemText = Array("The query has \"\(shown)\" twice, with different values.".utf8)
+          throw Problem(400, "")
+        }
+        try body(&self, name, value)
       case .end: return
       case .malformed: throw .badEscape
       }
@@ -246,12 +253,6 @@ extension Core {
       guard words.hasTimeToLive else { throw .touchNeedsTime }
     }
     if words.hasDelta && !words.isIncrement { throw Problem(400, "by goes with op=incr.") }
-    let kind = operation.pointee.kind
-    if words.hasTimeToLive && !kind.hasValue { throw .needlessTimeToLive }
-    if let problem = operation.pointee.options.bounds?.problem(for: kind) { throw problem }
-    if kind.isWrite && operation.pointee.options.range != nil {
-      throw Problem(400, "wait goes with GET, and not with touch.")
-    }
   }
 
   /// The same of a request that a worker is to serve.
@@ -270,17 +271,20 @@ extension Core {
   }
 }
 
-extension FrameBounds {
-  /// Why an operation can't have these; nil if it can.
-  func problem(for kind: OperationKind) -> Problem? {
-    let isBounded = least != .min || most != .max
-    if isBounded && kind != .increment { return Problem(400, "min and max go with op=incr.") }
-    if least > most { return Problem(400, "min is greater than max.") }
-    if returnsOld && kind != .put && kind != .delete && kind != .touch {
-      return Problem(400, "Only put, delete and touch return the old value.")
+extension RequestHead {
+  /// The value of If-Match or If-None-Match; several lines are joined in scratch memory.
+  fileprivate func entityTags(
+    _ name: StaticString, first: Slice, _ bytes: UnsafePointer<UInt8>, _ scratch: inout Scratch
+  ) throws(Problem) -> UnsafeRawBufferPointer {
+    var tags = UnsafeRawBufferPointer(start: bytes, slice: first)
+    if hasRepeatedCondition {
+      let all = lines(name, in: bytes).filter { !$0.isEmpty }
+      tags = scratch.copy([UInt8](all.joined(separator: [UInt8(ascii: ",")])))
     }
-    if keepsExpiry && kind == .touch { return Problem(400, "renew=false leaves nothing for touch to do.") }
-    return kind.hasValue || !keepsExpiry ? nil : Problem(400, "renew goes with a write that stores a value.")
+    // A field without a value is most often a client's unset variable: taken as absent it would lift the condition.
+    guard !tags.isEmpty else { throw .badEntityTags }
+    guard tags.count <= OperationTerms.maximumText else { throw .conditionTooLong }
+    return tags
   }
 }
 

@@ -141,7 +141,9 @@ extension Core {
   ) -> Bool {
     let value = record.value
     let contentType = record.contentTypeCode
-    guard value.count <= limits.copiedValue, !record.hasExpiry, contentType != ContentType.literal else { return false }
+    guard value.count <= limits.copiedValue, !record.hasExpiry,
+      contentType == ContentType.absent || !ContentType.isActive(code: contentType)
+    else { return false }
     if place.end - place.at < PlainHead.maximumCount &+ value.count {
       let connection = place.connection.unsafelyUnwrapped
       finish(&place)

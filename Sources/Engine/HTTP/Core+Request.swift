@@ -18,7 +18,8 @@ extension Core {
         isHTTP10: !head.pointee.http11, method: head.pointee.method, core: 0, started: started, path: path))
     if !head.pointee.keepAlive || isWindingDown { endBehind(request, connection, path) }
     if connections.access.mustCheck(connection, head),
-      let problem = connections.access.refusal(connection, head, bytes, path)
+      let problem = connections.access.refusal(
+        connection, head, bytes, path, now: wall, isBatchEmpty: requests.count == 0)
     {
       if let staged { discard(staged.pointee) }
       return dispatchFailed(problem, head.pointee.method)
@@ -31,9 +32,14 @@ extension Core {
       return dispatchFailed(seeking, head.pointee.method)
     }
     let operation = requests.operations + requests.count
-    do {
+    do throws(Problem) {
       try prepare(head, bytes, map: map, key: key, into: operation)
-      if operation.pointee.kind == .touch { try connections.access.checkTouch(connection, head, bytes, map) }
+      if operation.pointee.hasOptions {
+        let kind = operation.pointee.kind
+        if kind == .touch { try connections.access.checkTouch(connection, head, bytes, map) }
+        if kind == .touch || kind == .increment, !body.isEmpty, head.pointee.method.isWrite { throw .needlessBody }
+        request.pointee.isLongPoll = operation.pointee.options.range != nil && !kind.isWrite
+      }
     } catch {
       if let staged { discard(staged.pointee) }
       return dispatchFailed(error, head.pointee.method)

@@ -28,6 +28,8 @@ struct Endpoint: Sendable {
   var isOpen = false
   /// Whether it reads or writes keys: then it waits for the cluster as they do.
   var concernsKeys = false
+  /// Whether it answers with server-sent events.
+  var isEventStream = false
   /// The longest body that it takes.
   var bodyLimit: @Sendable (Limits) -> Int = { _ in 64 << 10 }
   /// What to do with a longer one: a sentence behind a space.

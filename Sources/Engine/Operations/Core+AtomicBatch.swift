@@ -75,6 +75,7 @@ extension Core {
     operation.pointee.key = KeyRef(map: map, key: record.key)
     if view.conditions != 0 || record.hasExpiry || view.operation.isIncrement {
       try prepareTerms(view, record, operation)
+      try operation.pointee.validate()
     }
   }
 
@@ -129,6 +130,7 @@ extension Core {
     if operation.pointee.hasOptions {
       if let keeps, operation.pointee.options.bounds?.keepsExpiry == true { return keeps }
       if operation.pointee.options.timeToLive > 0 { return wall &+ operation.pointee.options.timeToLive }
+      if operation.pointee.options.bounds?.isLasting == true { return 0 }
     }
     return old ?? operations.maps.expiry(of: operation.pointee.key, now: wall)
   }

@@ -133,7 +133,7 @@ extension Core {
 
   /// Whether the answer to a write of a cached key has to wait for copies.
   func mustInvalidate(_ outcome: Outcome, _ partition: PartitionID) -> Bool {
-    outcome.status < 300 && outcome.hasRevision && readers(of: part(partition)).until > monotonic
+    outcome.status < 400 && outcome.hasRevision && readers(of: part(partition)).until > monotonic
   }
 
   /// Has copies of the key dropped, and the answer given then.

@@ -149,7 +149,7 @@ extension Core {
     if outcome.status == 503, outcome.problem.passes { return mayHold(outcome, operation) }
     guard operation.pointee.kind.isWrite else { return mustWait(outcome, operation) }
     if operation.pointee.key.isCached { return mustInvalidate(outcome, operation.pointee.key.partition) }
-    if outcome.status < 300 { return outcome.hasRevision && !isHeld(outcome.revision, concern(of: operation)) }
+    if outcome.status < 400 { return outcome.hasRevision && !isHeld(outcome.revision, concern(of: operation)) }
     guard let found = revisionFound(outcome, operation) else { return false }
     return !isHeld(found, .majority)
   }
@@ -189,7 +189,7 @@ extension Core {
     _ outcome: Outcome, _ operation: UnsafePointer<Operation>, _ target: Requester
   ) -> Bool {
     guard target.reply.frame != 0, operation.pointee.source != .max, outcome.value.count <= limits.copiedValue,
-      !outcome.isInLog, !outcome.isReplayed, replication.parts != nil
+      !outcome.isInLog, !outcome.isReplayed, outcome.status < 300, replication.parts != nil
     else { return false }
     let part = part(operation.pointee.key.partition)
     let concern = concern(of: operation)

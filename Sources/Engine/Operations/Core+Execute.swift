@@ -75,7 +75,8 @@ extension Core {
   private func expiry(
     _ asked: UInt64, _ record: RecordView?, _ operation: UnsafePointer<Operation>
   ) -> UInt64 {
-    asked != 0 ? asked : record?.expiry ?? mapExpiry(operation)
+    let isLasting = operation.pointee.hasOptions && operation.pointee.options.bounds?.isLasting == true
+    return asked != 0 || isLasting ? asked : record?.expiry ?? mapExpiry(operation)
   }
 
   /// Stores `value` under the operation's key and content type.
@@ -175,6 +176,9 @@ extension Core {
     if options.ifNoneMatch.count > 0 {
       guard let matches = EntityTagCondition.matches(options.ifNoneMatch, current: revision, weak: true) else {
         return discardStaged(operation, Outcome(.badEntityTags))
+      }
+      if matches, operation.pointee.kind == .touch, options.bounds?.returnsOld == true {
+        return touch(operation, expiry: wall &+ options.timeToLive, isKnown: true)
       }
       if matches && !isRead { return discardStaged(operation, Outcome(.hasValue)) }
       if matches, let current {

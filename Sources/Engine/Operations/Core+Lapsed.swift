@@ -10,7 +10,7 @@ extension Core {
   mutating func hasLapsed(
     _ outcome: Outcome, _ operation: UnsafePointer<Operation>, written: UInt64
   ) -> Bool {
-    guard outcome.status < 300 else { return false }
+    guard outcome.status < 400 else { return false }
     if operation.pointee.kind == .batch { return hasLapsed(batch: operation, outcome.revision, written: written) }
     let options = operation.pointee.options
     guard options.timeToLive > 0, options.ifMatch.count + options.ifNoneMatch.count > 0 else { return false }

@@ -5,12 +5,14 @@ import Wire
 extension Core {
   /// Gives the key's value another expiry. The log gets a record that repeats the value, since replicas know expiries
   /// by records alone; clients go on to know the value by its revision.
-  mutating func touch(_ operation: UnsafePointer<Operation>, expiry: UInt64) -> Outcome {
+  ///
+  /// - Parameter isKnown: the client has the value already, and gets 304.
+  mutating func touch(_ operation: UnsafePointer<Operation>, expiry: UInt64, isKnown: Bool = false) -> Outcome {
     guard operation.pointee.hasOptions, operation.pointee.options.timeToLive > 0 else {
       return Outcome(.touchNeedsTime)
     }
     guard let record = lookUp(operation.pointee.key) else { return Outcome(.notFound) }
-    let isShown = operation.pointee.options.bounds?.returnsOld == true
+    let isShown = operation.pointee.options.bounds?.returnsOld == true && !isKnown
     guard record.value.count <= limits.editedValue else { return Outcome(.touchTooLarge) }
     if isShown, let problem = showProblem(record, operation) { return Outcome(problem) }
     let room = turn.scratch.take(256)
@@ -25,7 +27,7 @@ extension Core {
     } catch {
       return Outcome(Problem(error))
     }
-    var outcome = Outcome(stored: 200, stored.revision(in: partition))
+    var outcome = Outcome(stored: isKnown ? 304 : 200, stored.revision(in: partition))
     outcome.value = copyAsWritten(stored.record, hasValue: isShown)
     outcome.form = .currentRecord
     return outcome

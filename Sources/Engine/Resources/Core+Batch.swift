@@ -26,10 +26,19 @@ extension Core {
     var isAtomic = terms.isAtomic
     let operations = try operations(of: document, &isAtomic)
     var items: [BatchItem] = []
+    var options = OperationOptions()
+    if !isAtomic {
+      (options.concern, options.readLevel, options.timeout) = (terms.concern, terms.readLevel, terms.timeout)
+    }
     var elements = operations.elements()
     while let element = elements.next() {
       guard items.count < limits.batchOperations else { throw .tooManyOperations }
-      items.append(try readItem(element, isAtomic ? BatchTerms() : terms, entry.connection))
+      do throws(Problem) {
+        items.append(try readItem(element, options, entry.connection))
+      } catch {
+        turn.problemText = Array("Nothing was changed. operations[\(items.count)]: ".utf8) + Outcome(error).sentence
+        throw Problem(error.status, "")
+      }
     }
     if isAtomic && !items.isEmpty { return try serveAtomicBatch(items, terms, entry) }
     if terms.idempotencyKey.count > 0 { try nameWrites(&items, terms.idempotencyKey) }
@@ -48,12 +57,14 @@ extension Core {
     let form = Problem(400, "A batch is a JSON array of operations, or {\"atomic\":true,\"operations\":[…]}.")
     guard document.kind == .object else { throw form }
     var operations: JSONValue?
+    var said: Bool? = isAtomic ? true : nil
     var members = document.members()
     while let member = members.next() {
-      if member.name.isString("operations") && member.value.kind == .array {
+      if member.name.isString("operations") && member.value.kind == .array && operations == nil {
         operations = member.value
       } else if member.name.isString("atomic"), let flag = member.value.boolean {
-        isAtomic = flag
+        guard said ?? flag == flag else { throw Problem(400, "The batch is said to be both atomic and not.") }
+        (isAtomic, said) = (flag, flag)
       } else {
         throw form
       }
@@ -161,163 +172,33 @@ extension Core {
     var problem: Problem?
   }
 
-  private struct BatchFields {
-    var kind: OperationKind?
-    var map = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// The map as the client has it.
-    var mapName = UnsafeRawBufferPointer(start: nil, count: 0)
-    var key: UnsafeRawBufferPointer?
-    var value: JSONValue?
-    var isBase64 = false
-    var delta = Int64(1)
-    var timeToLive = UInt64(0)
-    var bounds: FrameBounds?
-    var ifMatch = UnsafeRawBufferPointer(start: nil, count: 0)
-    var ifNoneMatch = UnsafeRawBufferPointer(start: nil, count: 0)
-    var concern = WriteConcern.majority
-    var readLevel = ReadLevel.local
-    var problem: Problem?
-  }
-
+  /// - Throws: if the element is malformed.
   private mutating func readItem(
-    _ element: JSONValue, _ terms: BatchTerms, _ connection: UnsafeMutablePointer<Connection>
+    _ element: JSONValue, _ options: OperationOptions, _ connection: UnsafeMutablePointer<Connection>
   ) throws(Problem) -> BatchItem {
-    guard element.kind == .object else { throw Problem(400, "Each operation of a batch is a JSON object.") }
-    var fields = BatchFields()
-    fields.concern = terms.concern
-    fields.readLevel = terms.readLevel
-    var members = element.members()
-    while let member = members.next() { try read(member, into: &fields) }
-    guard let kind = fields.kind else { throw Problem(400, "An operation's op is put, get, delete or incr.") }
-    guard let key = fields.key else { throw Problem(400, "An operation needs a key.") }
-    if key.isEmpty { fields.problem = .keyEmpty }
-    if key.count > limits.key { fields.problem = .keyTooLong }
-    if fields.timeToLive > 0 && !kind.hasValue { fields.problem = .needlessTimeToLive }
-    if let bounds = fields.bounds {
-      fields.problem = bounds.problem(for: kind) ?? (cluster.permits(.bounds) ? fields.problem : .needs(.bounds))
+    let given = try BatchOperation(element, options: options, scratch: &turn.scratch)
+    try checkMapName(given.map)
+    let isDefault = given.map.isEmpty || given.map.equals("default")
+    let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : operations.maps.marked(given.map)
+    var item = BatchItem(operation: try given.operation(in: map, scratch: &turn.scratch))
+    // A put needs the flag only where its map has a time to live; so it works at level 0 elsewhere.
+    if given.isLasting, given.kind != .put || operations.maps.settings(of: map).timeToLive > 0 {
+      item.operation.options.bounds = item.operation.options.bounds ?? FrameBounds()
+      item.operation.options.bounds?.isLasting = true
+      item.operation.hasOptions = true
     }
-    do { try connections.access.check(connection, kind.role, fields.mapName) } catch { fields.problem = error }
-    var operation = Operation(kind: kind, key: KeyRef(map: fields.map, key: key))
-    if kind == .put {
-      guard let value = fields.value else { throw Problem(400, "A put needs a value.") }
-      try readValue(value, isBase64: fields.isBase64, into: &operation)
+    do throws(Problem) {
+      try connections.access.check(connection, given.kind.role, given.map)
+      guard !given.key.isEmpty else { throw .keyEmpty }
+      guard given.key.count <= limits.key else { throw .keyTooLong }
+      if let problem = given.misplacedMember { throw problem }
+      try item.operation.validate()
+      guard item.operation.options.bounds == nil || cluster.permits(.bounds) else { throw .needs(.bounds) }
+    } catch {
+      item.problem = error
     }
-    if kind == .increment || fields.timeToLive > 0 || fields.bounds != nil || fields.concern != .majority
-      || fields.readLevel != .local || terms.timeout > 0 || fields.ifMatch.count + fields.ifNoneMatch.count > 0
-    {
-      operation.hasOptions = true
-      operation.options.delta = fields.delta
-      operation.options.timeToLive = fields.timeToLive
-      operation.options.bounds = fields.bounds
-      operation.options.ifMatch = fields.ifMatch
-      operation.options.ifNoneMatch = fields.ifNoneMatch
-      operation.options.concern = fields.concern
-      operation.options.readLevel = fields.readLevel
-      operation.options.timeout = terms.timeout
-    }
-    if operations.maps.hasModes { noteCheck(fields.map, &operation) }
-    return BatchItem(operation: operation, problem: fields.problem)
-  }
-
-  private mutating func read(_ member: JSONMember, into fields: inout BatchFields) throws(Problem) {
-    let value = member.value
-    if member.name.isString("op") {
-      fields.kind = kind(of: value)
-    } else if member.name.isString("map") {
-      let name = try string(value)
-      try checkMapName(name)
-      fields.mapName = name
-      fields.map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : operations.maps.marked(name)
-    } else if member.name.isString("key") {
-      fields.key = try string(value)
-    } else if member.name.isString("value") {
-      fields.value = value
-    } else if member.name.isString("base64") {
-      guard let flag = value.boolean else { throw Problem(400, "base64 is true or false.") }
-      fields.isBase64 = flag
-    } else if member.name.isString("by") {
-      guard let delta = value.integer else { throw Problem(400, "by is a 64-bit integer.") }
-      fields.delta = delta
-    } else if member.name.isString("min") {
-      guard let bound = value.integer else { throw .badBound }
-      fields.bounds = fields.bounds.with { $0.least = bound }
-    } else if member.name.isString("max") {
-      guard let bound = value.integer else { throw .badBound }
-      fields.bounds = fields.bounds.with { $0.most = bound }
-    } else if member.name.isString("renew") {
-      guard let renews = value.boolean else { throw .badRenewal }
-      fields.bounds = fields.bounds.with { $0.keepsExpiry = !renews }
-    } else if member.name.isString("ttl") {
-      let text = value.kind == .string ? try string(value) : value.bytes
-      guard let milliseconds = Text.parseDuration(text) else {
-        throw Problem(400, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
-      }
-      fields.timeToLive = milliseconds
-    } else if member.name.isString("if-match") {
-      fields.ifMatch = try entityTags(value)
-    } else if member.name.isString("if-none-match") {
-      fields.ifNoneMatch = try entityTags(value)
-    } else if member.name.isString("w") {
-      guard let concern = WriteConcern(text: value.kind == .string ? try string(value) : value.bytes) else {
-        throw .badConcern
-      }
-      fields.concern = concern
-    } else if member.name.isString("read") {
-      guard let level = ReadLevel(text: try string(value)) else { throw .badReadLevel }
-      fields.readLevel = level
-    } else {
-      throw Problem(
-        400,
-        """
-        An operation of a batch has only op, map, key, value, base64, by, min, max, ttl, renew, if-match, \
-        if-none-match, w and read.
-        """)
-    }
-  }
-
-  /// Entity tags as in HTTP, or one as batches answer it, without quotes.
-  private mutating func entityTags(_ value: JSONValue) throws(Problem) -> UnsafeRawBufferPointer {
-    let text = try string(value)
-    guard let first = text.first else { throw .badEntityTags }
-    guard text.count + 2 <= OperationTerms.maximumText else { throw .conditionTooLong }
-    let quote = UInt8(ascii: "\"")
-    let isBare = first >= UInt8(ascii: "0") && first <= UInt8(ascii: "9")
-    return isBare ? turn.scratch.copy([quote] + [UInt8](text) + [quote]) : text
-  }
-
-  private func kind(of value: JSONValue) -> OperationKind? {
-    if value.isString("put") { return .put }
-    if value.isString("get") { return .get }
-    if value.isString("delete") { return .delete }
-    return value.isString("incr") ? .increment : nil
-  }
-
-  /// A JSON string's meaning, in scratch memory.
-  private mutating func string(_ value: JSONValue) throws(Problem) -> UnsafeRawBufferPointer {
-    guard value.kind == .string else { throw Problem(400, "map and key are strings.") }
-    let room = turn.scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard let count = value.string(to: room) else { throw .keyNotText }
-    return UnsafeRawBufferPointer(start: room, count: count)
-  }
-
-  /// A string is stored as its text (or the bytes its base64 stands for), any other value as its JSON.
-  mutating func readValue(
-    _ value: JSONValue, isBase64: Bool, into operation: inout Operation
-  ) throws(Problem) {
-    guard value.kind == .string else {
-      operation.body = value.bytes
-      operation.contentType = RecordContentType(code: ContentType.json)
-      return
-    }
-    let room = turn.scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard var count = value.string(to: room) else { throw Problem(400, "A value has half of a surrogate pair.") }
-    if isBase64 {
-      guard let decoded = Base64.decode(room, count) else { throw Problem(400, "A value is not base64 (RFC 4648).") }
-      count = decoded
-    } else {
-      operation.contentType = RecordContentType(code: ContentType.plainText)
-    }
-    operation.body = UnsafeRawBufferPointer(start: room, count: count)
+    if operations.maps.hasModes { noteCheck(map, &item.operation) }
+    return item
   }
 
   // MARK: Writing
@@ -388,15 +269,6 @@ extension Core {
     }
     appendJSON("]\n", to: &text)
     return text
-  }
-}
-
-extension FrameBounds? {
-  /// These bounds, or none yet, with one more.
-  fileprivate func with(_ change: (inout FrameBounds) -> Void) -> FrameBounds {
-    var bounds = self ?? FrameBounds()
-    change(&bounds)
-    return bounds
   }
 }
 

@@ -16,7 +16,7 @@ extension Core {
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ entry: BatchEntry
   ) throws(Problem) {
     var names: [String] = []
-    try readQuery(head, bytes) { (core, word, value) throws(Problem) in
+    try readQuery(head, bytes, allowsRepeats: true) { (core, word, value) throws(Problem) in
       guard word.equals("lost") else { throw core.unknownWord(word, known: "lost") }
       names += String(decoding: value, as: UTF8.self).split(separator: ",").map(String.init)
     }

@@ -9,7 +9,7 @@ extension Endpoint {
   }
 }
 
-// `POST /v1/session`: keeps the token of the request in a cookie, for pages that this node serves. A browser can't send
+// `POST /v1/session`: keeps a `Session` of the request's token in a cookie, for the dashboard. A browser can't send
 // `Authorization` with an event stream. `HttpOnly` hides it from scripts, and `SameSite=Strict` keeps it out of the
 // requests of other sites' pages.
 extension Core {
@@ -23,8 +23,8 @@ extension Core {
     } else if connections.access.isGuarded {
       let field = UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.authorization)
       guard let token = AccessState.bearerToken(field) else { throw .noToken }
-      guard connections.access.table.grant(for: token) != nil else { throw .unknownToken }
-      line += token
+      guard let key = connections.access.table.grant(for: token)?.sessionKey else { throw .unknownToken }
+      line += Session(key: key, now: wall).text.utf8
     }
     add("; Path=/; HttpOnly; SameSite=Strict")
     // A browser that came over TLS shall send it nowhere else.

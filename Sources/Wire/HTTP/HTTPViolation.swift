@@ -15,7 +15,7 @@
   case lengthAndTransferEncoding, duplicateTransferEncoding, chunkedNotFinal, unsupportedTransferEncoding
   case transferEncodingInHTTP10
   case unknownExpectation
-  case duplicateContentType, duplicateIfMatch, duplicateIfNoneMatch, duplicateIdempotencyKey, duplicateAuthorization
+  case duplicateContentType, duplicateIdempotencyKey, duplicateAuthorization
   // Chunked bodies
   case badChunkSize, chunkTooLong, badChunkExtension, missingChunkEnd, badTrailer, chunkOverheadTooLarge
 
@@ -71,8 +71,6 @@
     case .duplicateContentLength: "A request must have only one Content-Length: remove the others."
     case .contentTooLong: "Content-Length is beyond what any server can take: send a smaller body."
     case .duplicateContentType: "A request must have only one Content-Type: remove the others."
-    case .duplicateIfMatch: "A request must have only one If-Match field: join the entity tags with commas."
-    case .duplicateIfNoneMatch: "A request must have only one If-None-Match field: join the entity tags with commas."
     case .duplicateIdempotencyKey: "A request must have only one Idempotency-Key: remove the others."
     case .duplicateAuthorization: "A request must have only one Authorization field: remove the others."
     case .unknownExpectation: "The only expectation known here is 100-continue: remove the Expect field."

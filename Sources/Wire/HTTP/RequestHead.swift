@@ -63,6 +63,10 @@ extension HTTPMethod {
   public var hasHost = false
   /// `Prefer: return=representation` (RFC 7240, section 4.2).
   public var wantsOld = false
+  /// If-Match or If-None-Match has several lines, which form one list (RFC 9110, section 5.3). The slice is the first.
+  public var hasRepeatedCondition = false
+  /// Prefer has named `return`: only its first occurrence counts.
+  var hasReturnPreference = false
   /// What a write says that can't be done.
   public var unserved = UnservedField.none
   /// The tokens of Connection, as `keepAlive` needs them.
@@ -91,25 +95,6 @@ extension HTTPMethod {
   /// Whether the request has this captured field, possibly with an empty value.
   @inlinable @inline(__always)
   package static func isPresent(_ field: Slice) -> Bool { field.offset != 0 }
-}
-
-extension RequestHead {
-  /// The value of a field that isn't captured, sought in the head's bytes; the name in small letters.
-  package func field(_ name: StaticString, in bytes: UnsafePointer<UInt8>) -> UnsafeRawBufferPointer? {
-    let head = UnsafeRawBufferPointer(start: bytes, count: Int(headCount))
-    for line in head.split(separator: UInt8(ascii: "\n")) where line.count > name.utf8CodeUnitCount {
-      let start = line.startIndex
-      guard line[start + name.utf8CodeUnitCount] == UInt8(ascii: ":"),
-        (0..<name.utf8CodeUnitCount).allSatisfy({ line[start + $0] | 0x20 == name.utf8Start[$0] | 0x20 })
-      else { continue }
-      let isSpace = { (byte: UInt8) in byte == 0x20 || byte == 0x09 || byte == 0x0D }
-      let value = line[(start + name.utf8CodeUnitCount + 1)...]
-      guard let first = value.firstIndex(where: { !isSpace($0) }), let last = value.lastIndex(where: { !isSpace($0) })
-      else { return nil }
-      return UnsafeRawBufferPointer(rebasing: head[first...last])
-    }
-    return nil
-  }
 }
 
 /// What came of parsing: trivial, two bytes.

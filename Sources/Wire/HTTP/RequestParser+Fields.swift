@@ -117,7 +117,8 @@ extension HeadParser {
     case 4 where matches(name, colon, "host"): return host(start, stop, &head)
     case 6: return field6(name, colon, start, stop, &head)
     case 8 where matches(name, colon, "if-match"):
-      return capture(start, stop, .duplicateIfMatch, &head.ifMatch)
+      if head.ifMatch.offset == 0 { head.ifMatch = slice(start, stop) } else { head.hasRepeatedCondition = true }
+      return 0
     case 10 where matches(name, colon, "connection"):
       connection(start, stop, &head)
       return 0
@@ -174,9 +175,7 @@ extension HeadParser {
     } else if matches(name, colon, "origin") {
       if head.origin.offset == 0 { head.origin = slice(start, stop) }
     } else if matches(name, colon, "prefer") {
-      forEachElement(start, stop) { first, last in
-        if matches(first, min(last, first &+ 21), "return=representation") { head.wantsOld = true }
-      }
+      prefer(start, stop, &head)
     } else if matches(name, colon, "expect") {
       guard matches(start, stop, "100-continue") else { return fail(.unknownExpectation) }
       head.expectContinue = true
@@ -184,8 +183,25 @@ extension HeadParser {
     return 0
   }
 
+  /// RFC 7240, section 2.
+  @inline(never)
+  private func prefer(_ start: Int, _ stop: Int, _ head: inout RequestHead) {
+    for element in FieldList(UnsafeRawBufferPointer(start: bytes + start, count: stop - start)) {
+      var parts = FieldList(element, separator: ";")
+      guard !head.hasReturnPreference, let preference = parts.next().map({ FieldParameter($0) }),
+        preference.name.equalsIgnoringCase("return")
+      else { continue }
+      head.hasReturnPreference = true
+      head.wantsOld = preference.value.equalsIgnoringCase("representation")
+    }
+  }
+
   private func field13(_ name: Int, _ colon: Int, _ start: Int, _ stop: Int, _ head: inout RequestHead) -> Int {
-    if matches(name, colon, "if-none-match") { return capture(start, stop, .duplicateIfNoneMatch, &head.ifNoneMatch) }
+    if matches(name, colon, "if-none-match") {
+      if head.ifNoneMatch.offset != 0 { head.hasRepeatedCondition = true }
+      if head.ifNoneMatch.offset == 0 { head.ifNoneMatch = slice(start, stop) }
+      return 0
+    }
     if matches(name, colon, "authorization") {
       return capture(start, stop, .duplicateAuthorization, &head.authorization)
     }

@@ -16,7 +16,7 @@
 /// a 304. Without it they could decide themselves for how long they don't ask (RFC 9111, section 4.2.2).
 @frozen public struct ResponseHead {
   /// The most bytes that `write` writes.
-  public static var maximumCount: Int { 1_184 }
+  public static var maximumCount: Int { 1_248 }
   /// What `isShared` adds to that.
   public static var sharedCount: Int { 480 }
   /// The most bytes of `location`, `allow` and `extra`.
@@ -57,6 +57,8 @@
   /// The answer is for a page of another origin, which the browser lets see it only with some fields more
   /// (https://fetch.spec.whatwg.org, CORS protocol).
   public var isShared = false
+  /// The body is a stored page. Its scripts get an origin of their own, and not the node's.
+  public var isSandboxed = false
   /// More field lines, each with its CRLF.
   public var extra: StaticString?
 
@@ -88,7 +90,7 @@
       at &+= Text.writeDecimal(UInt64(ttlMilliseconds), to: bytes + at)
       at &+= Text.write("ms", to: bytes + at)
     }
-    if retryAfter != 0 || acceptPatch || allow != nil || location != nil || extra != nil || isShared {
+    if retryAfter != 0 || acceptPatch || allow != nil || location != nil || extra != nil || isShared || isSandboxed {
       at &+= Text.write("\r\n", to: bytes + at)
       at &+= writeRareFields(bytes + at) &- 2  // the line end that follows is already there
     }
@@ -159,6 +161,7 @@
       at += locationCount
       at += Text.write("\r\n", to: bytes + at)
     }
+    if isSandboxed { at += Text.write("Content-Security-Policy: sandbox allow-scripts\r\n", to: bytes + at) }
     if isShared { at += writeSharing(bytes + at) }
     if let extra {
       precondition(extra.utf8CodeUnitCount <= ResponseHead.maximumExtra, "too long an extra field")

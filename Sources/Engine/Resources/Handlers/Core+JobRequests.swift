@@ -121,9 +121,9 @@ extension Core {
     guard status < 400 || value == nil else { throw Problem(400, "An error changes nothing: leave value out.") }
     let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
     var parts = (Operation(kind: .put, key: KeyRef(nothing)), Operation(kind: .put, key: KeyRef(nothing)))
-    if let reply { try readValue(reply, isBase64: isBase64, into: &parts.0) }
+    if let reply { try parts.0.setBody(reply, isBase64: isBase64, scratch: &turn.scratch) }
     let isRemoval = value?.kind == .null
-    if let value, !isRemoval { try readValue(value, isBase64: isBase64, into: &parts.1) }
+    if let value, !isRemoval { try parts.1.setBody(value, isBase64: isBase64, scratch: &turn.scratch) }
     return JobAnswer.bytes(
       status: status, reply: parts.0.body, parts.0.contentType,
       change: value == nil ? .none : isRemoval ? .removal : .value, value: parts.1.body, parts.1.contentType,

@@ -67,7 +67,7 @@ extension Core {
   /// Keeps a head, if it is that of a plain append.
   mutating func learnAppend(_ request: LogRequest) {
     guard !request.isEnveloped, request.position == nil, request.head.pointee.isPlainAppend, !logsRequests,
-      !RequestHead.isPresent(request.head.pointee.origin), !request.entry.connection.pointee.isShared,
+      connections.access.permitsTemplate(request.entry.connection, request.head, request.bytes),
       request.name.baseAddress == UnsafeRawPointer(request.bytes + Core.nameStart),
       request.head.pointee.headCount <= HeadTemplates.maximumTail, request.body.count <= limits.editedValue
     else { return }

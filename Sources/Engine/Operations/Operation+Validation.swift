@@ -1,0 +1,55 @@
+import Wire
+
+extension Operation {
+  /// Refuses options that would have no effect on this kind of operation. HTTP requests, the operations of batches and
+  /// frames all pass through here, so they agree.
+  func validate() throws(Problem) {
+    guard hasOptions else { return }
+    if options.timeToLive > 0, !kind.takesTimeToLive { throw .needlessTimeToLive }
+    if options.ifMatch.count + options.ifNoneMatch.count > 0, !kind.takesConditions { throw .needlessCondition }
+    if options.pointer.count > 0, !kind.takesPointer {
+      throw Problem(400, "at goes with GET, PUT, DELETE and op=incr. The other operations concern the whole value.")
+    }
+    if options.range != nil, kind.isCheckable || kind == .touch {
+      throw Problem(400, "wait goes with GET, and not with touch.")
+    }
+    if kind == .touch, !body.isEmpty { throw .needlessBody }
+    guard let bounds = options.bounds else { return }
+    if bounds.least != .min || bounds.most != .max, kind != .increment {
+      throw Problem(400, "min and max go with op=incr.")
+    }
+    if bounds.least > bounds.most { throw Problem(400, "min is greater than max.") }
+    if bounds.returnsOld, kind != .put, kind != .delete, kind != .touch {
+      throw Problem(400, "Only put, delete and touch return the old value.")
+    }
+    if bounds.keepsExpiry, kind == .touch { throw Problem(400, "renew=false leaves nothing for touch to do.") }
+    if bounds.keepsExpiry, !kind.takesTimeToLive { throw Problem(400, "renew goes with a write that stores a value.") }
+  }
+}
+
+extension OperationKind {
+  /// Whether it stores the value of a key.
+  var takesTimeToLive: Bool {
+    switch self {
+    case .put, .increment, .append, .pointerSet, .mergePatch, .jsonPatch, .touch, .finishJob: true
+    default: false
+    }
+  }
+
+  /// Whether it reads or writes one key, whose revision it can compare.
+  fileprivate var takesConditions: Bool {
+    isCheckable || self == .get || self == .pointerGet || self == .touch || self == .finishJob
+  }
+
+  /// Jobs carry their type in the pointer's place.
+  fileprivate var takesPointer: Bool { frameOperation.hasPointer || self == .increment || concernsJobs }
+}
+
+extension Problem {
+  static var needlessCondition: Problem {
+    Problem(400, "If-Match and If-None-Match go with reads and writes of one key. Leave them out here.")
+  }
+  static var needlessBody: Problem {
+    Problem(400, "op=incr and op=touch take no body. Name the amount in the query: by=5.")
+  }
+}

@@ -1,0 +1,30 @@
+"""Plain requests take a fast path, which must respond as the general one does under every option of the server."""
+
+import itertools
+
+import pytest
+
+from test_access import READER, WRITER, Files, bearer
+
+VARYING = ("date", "etag", "location", "content-length")
+
+
+@pytest.mark.parametrize("options", [
+    [], ["--allow-origin", "*"], ["--allow-origin", "https://app.example.com"], ["--log-level", "debug"],
+    ["--evict", "lru"], "tokens"], ids=str)
+def test_the_fast_path_responds_like_the_slow_one(start, tmp_path, options):
+    """A head takes the fast path once a connection has repeated it. A query always takes the slow one."""
+    node = start("--cores", "1", *(Files(tmp_path).arguments if options == "tokens" else options))
+
+    def shape(connection, method, target, fields):
+        answer = connection.call(method, target, None if method == "GET" else b"<p>", fields)
+        return answer.status, sorted((name, None if name in VARYING else value) for name, value in answer.fields)
+
+    for origin, token, kind in itertools.product(
+            (None, "http://kvd.test", "https://app.example.com"), (WRITER, READER, None), ("text/plain", "text/html")):
+        fields = bearer(token, **{"Content-Type": kind}, **({"Origin": origin} if origin else {}))
+        assert node.call("PUT", "/k", b"<p>", bearer(WRITER, **{"Content-Type": kind})).status in (200, 201)
+        for method, target in (("PUT", "/k"), ("GET", "/k"), ("POST", "/v1/logs/l")):
+            with node.connect() as connection:
+                slow = shape(connection, method, target + "?", fields)
+                assert [shape(connection, method, target, fields) for _ in range(4)] == [slow] * 4, fields
