@@ -48,12 +48,13 @@ extension World {
     watchers[number].response = HTTPResponse()
     watchers[number].events = EventStream()
     watchers[number].told = [:]
-    if watchers[number].mark == nil { watchers[number].revisions = [:] }
     var end = Pipe.End(party: -1 - clients.count - number, incarnation: 0)
     end.isOpen = true
     watchers[number].pipe = open(from: end, to: watchers[number].host)
     watchers[number].generation = pipeGeneration
-    let patience = watchers[number].isLast ? 10 * World.second : 200_000_000 + chance.below(5 * World.second)
+    // Some connections outlast the waits of the node's own reads, and several faults.
+    let longest = (chance.permille(300) ? 20 : 5) * World.second
+    let patience = watchers[number].isLast ? 10 * World.second : 200_000_000 + chance.below(longest)
     alarmWatcher(number, at: now + patience)
   }
 
@@ -100,8 +101,9 @@ extension World {
       let line = event.id.map { "id: " + $0 } ?? "data: " + data
       trace.add(now, "w\(number)", "n\(watchers[number].host) \(name) \(line.prefix(80))")
     }
+    if let id = event.id { watchers[number].mark = id }
     if name == "mark" {
-      watchers[number].mark = event.id
+      checkMark(number)
       if watchers[number].isLast { compare(number) }
       return
     }
@@ -126,6 +128,28 @@ extension World {
     watchers[number].revisions[key] = name == "put" ? tag : nil
     // It was shown to somebody: nobody takes it back.
     acknowledged("\"\(tag)\"", watchers[number].host)
+  }
+
+  /// A mark says how far each partition's log was told. So the watcher has every key whose latest record is before it.
+  /// The comparison at the end doesn't see a lost change, since the key is written again meanwhile.
+  private mutating func checkMark(_ number: Int) {
+    guard !options.mayLoseMajority, checker.writtenClusters < 2, let mark = watchers[number].mark else { return }
+    var digits = Array(String(mark.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }).utf8)
+    while digits.count % 4 != 0 { digits.append(UInt8(ascii: "=")) }
+    guard let count = digits.withUnsafeMutableBufferPointer({ Base64.decode($0.baseAddress!, $0.count) }), count > 4,
+      let offsets = ChangePage.offsets(digits[4..<count])
+    else { return checker.violate(.answersMakeSense, "the mark \(mark.prefix(80))", now) }
+    for key in workload.keys where key.name.hasPrefix(World.watched) {
+      for host in hosts.indices {
+        guard let machine = hosts[host].machine, machine.takesWrites(key.partition, hosts[host].clock(now)),
+          checker.lives.latest(of: key.partition, hosts[host].control!.cluster) == nil,
+          let record = machine.cores[machine.core(of: key.partition)].lastingRecord(of: key.name),
+          record.offset.rawValue <= offsets[key.partition],
+          watchers[number].revisions[key.name].flatMap({ Revision(tag: $0) }) != record.revision
+        else { continue }
+        checker.violate(.watchersFollow, "w\(number) has a mark, but not \(record.revision) of \(key.name)", now)
+      }
+    }
   }
 
   // MARK: The end

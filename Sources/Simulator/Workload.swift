@@ -318,7 +318,7 @@ struct Workload {
   }
 
   /// All messages of a log.
-  private static let wholeLog = "limit=10000"
+  private static let wholeLog = "limit=10000&read=committed"
 
   /// The messages of a log, one behind the other; nil if their positions have gaps.
   static func messages(_ body: [UInt8]) -> String? {

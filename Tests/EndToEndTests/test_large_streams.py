@@ -30,7 +30,7 @@ def open_streams(stack, node, target, count):
     connections = [stack.enter_context(node.connect(receive_buffer=1 << 16, timeout=60)) for _ in range(count)]
     for connection in connections:
         connection.send(request("GET", target, headers={"Accept": "text/event-stream"}))
-    return [connection.socket.makefile("rb") for connection in connections]
+    return [connection.stream() for connection in connections]
 
 
 def skip_to(stream, line):

@@ -87,7 +87,8 @@ struct CoreLargeValueTests {
       value.withUnsafeBytes { Base64.append($0, to: &expected) }
     }
     for client in live + late {
-      let isFound = Self.has(client, expected + "\n\nid: 2\ndata: end\n\n".utf8)
+      let isFound = Self.has(client, expected + "\n\nevent: mark\nid: 1-".utf8)
+      #expect(Self.has(client, Array("\n\nid: 2\ndata: end\n\n".utf8)))
       #expect(isFound)
       client.reset()
     }

@@ -155,18 +155,18 @@ struct CoreLogTests {
     let client = node.connect()
     client.send(request("GET", "/v1/logs/orders", ["Accept: text/event-stream"], nil))
     node.settle()
-    #expect(client.takeText().hasSuffix("\r\n\r\nid: 1\ndata: one\n\n"))
+    #expect(client.takeMessages().hasSuffix("\r\n\r\nid: 1\ndata: one\n\n"))
     for text in ["two\nlines", "\u{0}"] {
       _ = append(node, text)
       node.settle()
     }
-    #expect(client.takeText() == "id: 2\ndata: two\ndata: lines\n\nid: 3\ndata: \u{0}\n\n")
+    #expect(client.takeMessages() == "id: 2\ndata: two\ndata: lines\n\nid: 3\ndata: \u{0}\n\n")
     node.advance(16_000)
-    #expect(client.takeText() == ":\n\n")
+    #expect(client.takeText() == ":\n")
     let next = node.connect()
     next.send(request("GET", "/v1/logs/orders", ["Accept: text/event-stream", "Last-Event-ID: 2"], nil))
     node.settle()
-    #expect(next.takeText().hasSuffix("\r\n\r\nid: 3\ndata: \u{0}\n\n"))
+    #expect(next.takeMessages().hasSuffix("\r\n\r\nid: 3\ndata: \u{0}\n\n"))
     for gone in [client, next] { gone.reset() }
     node.advance(16_000)  // they were waiting for messages
     node.checkAtRest()
@@ -211,7 +211,22 @@ struct CoreLogTests {
     #expect(cluster.topology.partitions[Int(partition.rawValue)].owner == order[0])
     cluster.nodes[0].connect().send(request("POST", "/v1/logs/orders", body: "m"))
     cluster.advance(100)
-    for stream in streams { #expect(stream.takeText().hasSuffix("id: 1\ndata: m\n\n")) }
+    for stream in streams { #expect(stream.takeMessages().hasSuffix("id: 1\ndata: m\n\n")) }
+  }
+
+  @Test("a long poll at any node is told of a removal, whenever that comes", arguments: [100, 3_000, 7_000])
+  func removal(after milliseconds: Int) {
+    let cluster = TestCluster(3, factor: 3)
+    cluster.advance(100)
+    let writer = cluster.nodes[0].connect()
+    writer.send(request("POST", "/v1/logs/orders", body: "m"))
+    cluster.advance(100)
+    let readers = cluster.nodes.map { $0.connect() }
+    for reader in readers { reader.send(request("GET", "/v1/logs/orders?from=2&wait=30s")) }
+    cluster.advance(milliseconds)
+    writer.send(request("DELETE", "/v1/logs/orders"))
+    cluster.advance(100)
+    for reader in readers { #expect(reader.takeAnswers().first?.text.contains("\"next\":1,") == true) }
   }
 
   @Test("who asks for what is yet to come gets the next messages, at any node")
@@ -235,7 +250,7 @@ struct CoreLogTests {
       let first = 2 + 2 * number
       let page = reader.takeAnswers().first?.text ?? ""
       #expect(page.contains("\"next\":\(first + 1),") && page.contains("\"value\":\"a\(number)\""), "\(page)")
-      let events = stream.takeText()
+      let events = stream.takeMessages()
       #expect(events.hasSuffix("\r\n\r\nid: \(first)\ndata: a\(number)\n\nid: \(first + 1)\ndata: b\(number)\n\n"))
       reader.send(request("GET", "/v1/logs/orders?from=now"))
       cluster.advance(10)

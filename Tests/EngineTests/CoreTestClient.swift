@@ -1,4 +1,5 @@
 import Testing
+import Wire
 
 @testable import Engine
 
@@ -37,6 +38,8 @@ final class TestClient {
   var isGone = false
   /// Bytes of answers that arrived and were not looked at yet.
   private(set) var received: [UInt8] = []
+  /// Takes the chunk framing off a stream of events.
+  private(set) var events = EventChunks()
   /// Where the engine wants the next bytes.
   var loan: UnsafeMutableRawBufferPointer?
   private var inputs: [Input] = []
@@ -116,6 +119,9 @@ final class TestClient {
     return text
   }
 
+  /// The same without the marks of a log's stream.
+  func takeMessages() -> String { takeText().replacing(/event: mark\nid: [0-9-]+\n\n/, with: "") }
+
   // MARK: What the node's owner does
 
   /// Whether a turn would have something to tell of it.
@@ -151,7 +157,7 @@ final class TestClient {
   func take() {
     checkPending()
     takesOnce = false
-    if !isTaken { received += pending!.bytes }
+    if !isTaken { received += events.decode(pending!.bytes) }
     pending = nil
     isTaken = false
   }
@@ -175,7 +181,7 @@ final class TestClient {
     if bytes.isEmpty { Issue.record("a send of nothing") }
     pending = (parts, bytes)
     if isAwaited || holdsSends || isBroken { return }
-    received += bytes
+    received += events.decode(bytes)
     isTaken = true
   }
 
@@ -195,6 +201,34 @@ final class TestClient {
     if isPaused == pauses { Issue.record("paused or resumed twice") }
     if pauses { self.pauses += 1 }
     isPaused = pauses
+  }
+}
+
+/// Passes bytes through, but decodes the chunks behind the head of an event stream.
+struct EventChunks {
+  private var decoder: ChunkedDecoder?
+  /// Whether the last chunk has come.
+  private(set) var isComplete = false
+
+  mutating func decode(_ bytes: [UInt8]) -> [UInt8] {
+    var (plain, rest) = ([UInt8](), bytes[...])
+    if decoder == nil {
+      let start = "Transfer-Encoding: chunked\r\nContent-Type: text/event-stream"
+      guard let head = bytes.prefix(4096).firstRange(of: start.utf8),
+        let end = bytes[head.upperBound...].firstRange(of: "\r\n\r\n".utf8)
+      else { return bytes }
+      (plain, rest, decoder) = (Array(bytes[..<end.upperBound]), bytes[end.upperBound...], ChunkedDecoder())
+    }
+    while !rest.isEmpty, !isComplete {
+      let step = rest.withUnsafeBufferPointer { decoder!.next($0.baseAddress!, $0.count) }
+      plain += rest.dropFirst(step.dataOffset).prefix(step.dataCount)
+      rest = rest.dropFirst(step.consumed)
+      isComplete = step.state == .done
+      guard case .failed(let violation) = step.state else { continue }
+      Issue.record("a malformed chunk: \(violation)")
+      break
+    }
+    return plain
   }
 }
 

@@ -40,9 +40,6 @@ class Stream(Actor):
         self.last_id = None
         self.events = 0
 
-    def connected(self):
-        pass
-
     def receive(self, fields):
         raise NotImplementedError
 
@@ -54,23 +51,20 @@ class Stream(Actor):
                 head = connection.head()
                 if head.status not in RETRYABLE:
                     assert head.status == 200, f"GET {self.path}: {head.status} {bytes(connection.buffer[:300])}"
-                    self.connected()
-                    self._follow(connection)
+                    self._follow(connection.stream(head))
         except CONNECTION_ERRORS:
             pass
 
-    def _follow(self, connection):
+    def _follow(self, body):
         """An event that the end of the connection cuts short is dropped."""
-        pending, searched = connection.buffer, 0
-        while not self.is_stopped:
+        pending, searched = bytearray(), 0
+        while not self.is_stopped and (received := body.read1()):
+            pending += received
             if (end := pending.rfind(b"\n\n", searched)) >= 0:
                 for block in pending[:end].split(b"\n\n"):
                     self._dispatch(block.decode())
                 del pending[:end + 2]
             searched = max(0, len(pending) - 1)
-            if not (received := connection.socket.recv(1 << 18)):
-                return
-            pending += received
 
     def _dispatch(self, block):
         fields = dict(line.partition(": ")[::2] for line in block.split("\n"))
@@ -87,10 +81,6 @@ class Mirror(Stream):
         super().__init__(fleet, name, f"/v1/watch?map={map_name}" + (f"&prefix={prefix}" if prefix else ""))
         self.map_name, self.expected, self.is_atomic = map_name, expected, is_atomic
         self.values = {}
-
-    def connected(self):
-        if not self.last_id:
-            self.values = {}
 
     def receive(self, fields):
         event, data = fields["event"], json.loads(fields["data"])
@@ -119,6 +109,7 @@ class LogFollower(Stream):
 
     def receive(self, fields):
         position = self.position + 1
+        assert "event" not in fields, f"got {fields} instead of message {position}"
         assert int(fields["id"]) == position, f"got message {fields['id']} instead of {position}"
         assert fields["data"].encode() == self.appender.message(position), f"wrong message {position}: {fields}"
         self.position = position

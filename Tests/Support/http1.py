@@ -1,5 +1,6 @@
 """A small, strict HTTP/1.1 client on a raw socket: it sends the bytes it is given and takes only correct answers."""
 
+import io
 import json
 import re
 import select
@@ -55,6 +56,20 @@ class Response:
         assert members["title"]
         assert len(members["detail"]) > 10, members
         return members
+
+
+class _Stream(io.RawIOBase):
+    def __init__(self, pieces):
+        self.pieces, self.rest = pieces, b""
+
+    def readable(self):
+        return True
+
+    def readinto(self, room):
+        self.rest = self.rest or next(self.pieces, b"")
+        count = min(len(room), len(self.rest))
+        room[:count], self.rest = self.rest[:count], self.rest[count:]
+        return count
 
 
 class Connection:
@@ -155,6 +170,23 @@ class Connection:
             assert self._take(2) == b"\r\n"
         assert self._line() == b"", "trailers are never sent"
         return bytes(body)
+
+    def stream(self, head=None):
+        """The body of a response that goes on, as a file. It ends with the last chunk or the connection. Without
+        `head`, that is read first."""
+        return io.BufferedReader(_Stream(self._pieces(head)), 1 << 16)
+
+    def _pieces(self, head):
+        try:
+            head = head or self.head()
+            if head.header("transfer-encoding") != "chunked":
+                yield self._take(int(head.header("content-length")))
+                return
+            while size := int(self._line(), 16):
+                yield self._take(size)
+                assert self._take(2) == b"\r\n"
+        except Closed:
+            return
 
     def rest(self):
         """Everything up to the end of the connection."""

@@ -1,9 +1,12 @@
 """Nodes of one cluster on this machine's loopback interface, and clients that follow their streams."""
 
+import itertools
 import json
 import threading
+from collections import namedtuple
 from contextlib import contextmanager
 
+from http1 import request
 from node import Node, own_cluster, until
 
 
@@ -34,6 +37,48 @@ def nodes(io, count, *arguments, memory="64MiB", limits=None):
             node.folder.cleanup()
 
 
+Event = namedtuple("Event", "event id data")
+
+
+class Events:
+    """The server-sent events of one connection, also those without data."""
+
+    def __init__(self, node, target, last_id=None):
+        self.connection = node.connect(timeout=40)
+        fields = {"Accept": "text/event-stream"} | ({"Last-Event-ID": last_id} if last_id else {})
+        self.connection.send(request("GET", target, headers=fields))
+        self.lines = self.connection.stream()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.connection.close()
+
+    def __iter__(self):
+        """Until the stream ends."""
+        fields = {}
+        for line in self.lines:
+            if line == b"\n":
+                yield Event(fields.get("event", "message"), fields.get("id"), fields.get("data"))
+                fields = {}
+            name, _, fields[name] = line.decode().rstrip("\n").partition(": ")
+
+    def next(self):
+        return next(iter(self))
+
+    def until(self, name):
+        """The events up to and including the next one of this type."""
+        events = [self.next()]
+        while events[-1].event != name:
+            events.append(self.next())
+        return events
+
+    def messages(self, count):
+        """The data of the next events, of which only marks are skipped."""
+        return list(itertools.islice((event.data for event in self if event.event != "mark"), count))
+
+
 class Follower(threading.Thread):
     """Follows a path as a browser's EventSource does: when the stream ends it goes on behind the last id, at another
     node."""
@@ -58,14 +103,14 @@ class Follower(threading.Thread):
                     last = f"Last-Event-ID: {self.last}\r\n" if self.last else ""
                     head = f"GET {self.path} HTTP/1.1\r\nHost: kvd\r\nAccept: text/event-stream\r\n{last}\r\n"
                     connection.send(head.encode())
-                    self.follow(connection.socket.makefile("rb"))
+                    self.follow(connection.stream())
             except OSError:
                 continue
 
     def follow(self, lines):
         event, own = "message", None
         for line in lines:
-            if self.is_over:
+            if self.is_over or not line.endswith(b"\n"):
                 return
             name, _, value = line.strip().decode().partition(": ")
             if name == "event":
@@ -74,6 +119,7 @@ class Follower(threading.Thread):
                 own = self.last = value
             elif name == "data":
                 self.events.append((event, own, value))
+            elif line == b"\n":
                 event, own = "message", None
 
     def count(self, name):

@@ -63,6 +63,12 @@ struct ClusterState: ~Copyable {
     UInt32(truncatingIfNeeded: cluster.low) &+ UInt32(truncatingIfNeeded: losses) &* 0x9E37_79B1
   }
 
+  /// The same as `life`, but it changes only with the losses of one partition.
+  func life(of partition: PartitionID) -> UInt32 {
+    let losses = routes.entries.isEmpty ? 0 : Int(routes.entries[Int(partition.rawValue)].losses)
+    return ClusterState.life(of: id, losses: losses)
+  }
+
   /// What is wrong with it; nil if nothing is.
   func checkInvariants() -> String? {
     if (0..<partitionCount).contains(where: { none[$0] != 0 }) { return "without a lease writes are permitted" }
@@ -82,6 +88,14 @@ struct ClusterState: ~Copyable {
   func permits(_ feature: Feature) -> Bool {
     guard let view else { return true }
     return view.topology?.permits(feature) ?? false
+  }
+
+  /// Whether a member runs 0.2.0, which would take a log's cursor for no event id at all, and start from the beginning.
+  var hasNodeWithoutCursors: Bool { routes.members.contains { $0?.version == "0.2.0" } }
+
+  /// Whether the node has been without a lease for longer than clients wait for one.
+  func isCutOff(now: UInt64, _ limits: Limits) -> Bool {
+    !hasLease && now >= leaseLost + UInt64(limits.clusterWait) * 1_000_000
   }
 
   /// Whether a partition has no owner and waits for nodes that are down.

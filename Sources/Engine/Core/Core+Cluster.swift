@@ -60,6 +60,10 @@ extension Core {
   private mutating func changeLease(_ hasLease: Bool) {
     cluster.hasLease = hasLease
     if !hasLease { cluster.leaseLost = monotonic }
+    // Those who wait for news would hear none from now on.
+    if !hasLease, operations.held.hasReaders {
+      for partition in partitions { operations.held.wake(PartitionID(UInt16(partition))) }
+    }
     // What waited for the lease goes on.
     if hasLease, !operations.held.isEmpty { operations.held.nextTry = 0 }
   }

@@ -76,6 +76,19 @@ extension Core {
       }
       return settle(refusal, waiter)
     }
+    // A reader of a log that has started again is told so, as soon as that can't be taken back.
+    if operation.pointee.kind == .readMessages, case .message = waiter.wait, reason.status == 200,
+      let known = MessagePage(reason.value), let record = store.peek(operation.pointee.key),
+      LogSettings(record.value).base != known.base
+    {
+      guard store.isCommitted(record, in: waiter.partition) || !cluster.hasLease else {
+        operations.held.append(waiter)
+        return true
+      }
+      guard cluster.hasLease else { return settle(Outcome(.readOnlyRead), waiter) }
+      complete(waiter.token, LogSettings(record.value).startPage(&turn.scratch))
+      return false
+    }
     let isPaced = operation.pointee.kind == .readMessages && !operations.pacer.admitsMessages
     if place.rawValue == index, replication.isUsed, mayWait(operation), !isPaced {
       // A read changes nothing: whether it can be answered is seen by trying.
@@ -98,6 +111,9 @@ extension Core {
     var waiter = waiter
     var hasCapacity = true
     if case .message = waiter.wait {
+      #if DEBUG
+        if configuration.mutation == .forgetsWakeUp { return drop(waiter) }
+      #endif
       // A reader that was woken now waits for an owner: no commit may come to wake it again, and its timeout must not
       // say that nothing has changed. Readers leave half of the capacity to writes.
       waiter.wait = .owner

@@ -622,14 +622,27 @@ paths:
       summary: Read, wait for, or follow messages
       description: |
         Only messages that a majority holds are shown, in the order of their positions. With `Accept: text/event-stream` the
-        response doesn't end: each message is an event whose id is its position, and `Last-Event-ID` continues behind it.
+        response doesn't end: each message is an event whose id is its position, and `Last-Event-ID` continues behind it. The
+        events `mark`, `reset` and `gap` say where to continue, that the log has started again, and that it has dropped messages.
       parameters:
         - name: from
           in: query
-          description: The first position, or `now` for messages that are yet to come.
+          description: The first position, the `cursor` of the last page, or `now` for messages that are yet to come.
           schema:
             type: string
-            pattern: '^([0-9]{1,18}|now)$'
+            pattern: '^([0-9]{1,18}(-[0-9]{1,9}-[0-9]{1,18})?|now)$'
+        - name: ids
+          in: query
+          description: With `cursor`, a page has a `cursor`, and the messages of a stream have cursors as their ids.
+          schema:
+            enum: [position, cursor]
+        - name: read
+          in: query
+          description: |
+            `local` reads this node's copy, and `committed` only the owner's. By default the owner is asked, and the copy is read
+            if there is no majority.
+          schema:
+            enum: [local, committed]
         - name: limit
           in: query
           description: Messages at most; beyond 10000 it is 10000.
@@ -659,6 +672,12 @@ paths:
                     minimum: 0
                   last: *position
                   next: *position
+                  cursor:
+                    description: Where to continue. Unlike `next`, it shows when the log has started again.
+                    type: string
+                  reset:
+                    description: The log has started again since the cursor, and the page begins with its oldest message.
+                    const: true
                   messages:
                     type: array
                     items:
@@ -1470,9 +1489,9 @@ paths:
   /v1/session:
     post:
       tags: [node]
-      summary: Keep the token of this request in a cookie
+      summary: Start a session with the token of this request
       description: |
-        For pages in browsers, whose `EventSource` can't send `Authorization`. From then on the cookie is as good as that field.
+        For pages in browsers, whose `EventSource` can't send `Authorization`. For 12 hours the cookie is as good as that field.
       responses:
         '204':
           description: The cookie is set; it is out of reach for scripts and for pages of other sites.
@@ -1820,7 +1839,7 @@ components:
           minLength: 1
           maxLength: 16384
         value:
-          description: For `put`, which needs it; a string is stored as its text, any other value as its JSON.
+          description: Only for `put`, which needs it; a string is stored as its text, any other value as its JSON.
         base64:
           description: The value is a string of base64 (RFC 4648), and its bytes are stored.
           type: boolean

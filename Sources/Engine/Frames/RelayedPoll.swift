@@ -45,6 +45,8 @@ enum RelayedPoll {
     switch operation.pointee.kind {
     case .readMessages:
       guard outcome.status == 200, let page = MessagePage(outcome.value), page.count == 0 else { return false }
+      // A page that ends before the position says that the log has started again.
+      if let from = operation.pointee.options.range?.from, from != .max, page.next < from { return false }
       // `from=now` must not skip what is appended between two intervals.
       if operation.pointee.options.range?.from == .max { operation.pointee.options.range?.from = page.next }
       return true

@@ -34,6 +34,7 @@ extension Core {
       page = changes(behind: request.places, key, into: &records)
     }
     page.count = records.count
+    page.keyspace = key.isAtomic ? 2 : key.isCached ? 3 : 1
     if records.count > 0, records[records.count - 1].isLarge {
       if request.hasStubs {
         page.hasStubs = true
@@ -130,7 +131,7 @@ extension Core {
     store.setTombstoneFloor(isNeeded ? store.latestRemovals(of: id) : nil, of: id)
   }
 
-  /// The partitions that this core has to tell about changed: all readers say anew how far they are.
+  /// The partitions that this core has to tell about changed, or a map's mode did: all readers start over.
   mutating func resetFeed() {
     guard operations.feed.isUsed else { return }
     let readers = operations.feed.all

@@ -34,11 +34,15 @@ extension Core {
     return wait(operation, for: nil, outcome, target)
   }
 
-  /// Reads messages, which only the owner of their partition does; nil if the client waits for the first one.
+  /// Reads messages at the owner of their partition, or from this node's copy if the read level is `local`. Returns nil
+  /// if the client waits for the first one.
   private mutating func readOrWait(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> Outcome? {
     let partition = operation.pointee.key.partition
+    if operation.pointee.options.readLevel == .local, cluster.routes.table[Int(partition.rawValue)].isReadable {
+      return operations.pacer.admitsMessages ? execute(operation) : Outcome(.overloaded)
+    }
     if let problem = refusalOfReading(partition) {
       let refusal = operation.pointee.isRelayed ? wrongOwner(partition) : Outcome(problem)
       guard mayHold(refusal, operation) else { return refusal }
@@ -76,9 +80,10 @@ extension Core {
       let awaited = operation.pointee.options.minRevision
       return store.isCommitted(awaited.offset, in: partition) ? nil : awaited
     }
-    guard let last = store.lastMessage(of: operation.pointee.key.name, in: partition),
-      !store.isCommitted(last.offset, in: partition)
-    else { return nil }
+    // The log's settings count too: they say whether it was removed.
+    var last = store.lastMessage(of: operation.pointee.key.name, in: partition)
+    if let settings = store.peek(operation.pointee.key), settings.offset > last?.offset ?? Offset(0) { last = settings }
+    guard let last, !store.isCommitted(last.offset, in: partition) else { return nil }
     return last.revision(in: partition)
   }
 

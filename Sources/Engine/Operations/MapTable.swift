@@ -10,6 +10,8 @@ struct MapTable: ~Copyable {
   private(set) var hasModes = false
   /// The names of all entries behind the mark, in their order: memory that stays where it is while the entries do.
   private var marked: [UnsafeMutableRawBufferPointer] = []
+  /// Those of them under which keys are stored.
+  private var movedNames: Set<[UInt8]> = []
   /// The partitions that have a map in mode `atomic`.
   private(set) var atomicPartitions = PartitionSet()
 
@@ -33,14 +35,14 @@ struct MapTable: ~Copyable {
     return settings.timeToLive == 0 ? 0 : now &+ settings.timeToLive
   }
 
-  /// Takes what the topology has.
-  mutating func replace(with entries: [MapEntry]) {
-    guard entries != self.entries else { return }
+  /// Takes what the topology has. Returns whether a map's keys are now stored under another name.
+  mutating func replace(with entries: [MapEntry]) -> Bool {
+    guard entries != self.entries else { return false }
     self.entries = entries
-    mark()
+    return mark()
   }
 
-  private mutating func mark() {
+  private mutating func mark() -> Bool {
     for name in marked { name.deallocate() }
     marked = entries.map { entry in
       let name = UnsafeMutableRawBufferPointer.allocate(byteCount: entry.name.count + 1, alignment: 1)
@@ -55,6 +57,12 @@ struct MapTable: ~Copyable {
       let name = UnsafeRawBufferPointer(name)
       atomicPartitions.insert(Int(KeyRef(map: name, key: name).partition.rawValue))
     }
+    let before = movedNames
+    movedNames = []
+    for (entry, name) in zip(entries, marked) where entry.settings.mode == .atomic || entry.settings.mode == .cache {
+      movedNames.insert([UInt8](name))
+    }
+    return movedNames != before
   }
 
   /// The name under which a map's keys are: with the mark of its mode, if that has one. Good until the entries change.
@@ -76,15 +84,16 @@ struct MapTable: ~Copyable {
     entries.count < Topology.maximumMaps || entries.contains { $0.name.elementsEqual(name) }
   }
 
-  /// Sets a map's settings in a core that has no cluster, unless it has newer ones.
-  mutating func set(_ name: UnsafeRawBufferPointer, _ settings: MapSettings) {
-    guard settings.version > self.settings(of: name).version else { return }
+  /// Sets a map's settings in a core that has no cluster, unless it has newer ones. Returns as `replace` does.
+  @discardableResult
+  mutating func set(_ name: UnsafeRawBufferPointer, _ settings: MapSettings) -> Bool {
+    guard settings.version > self.settings(of: name).version else { return false }
     if let index = entries.firstIndex(where: { $0.name.elementsEqual(name) }) {
       entries[index].settings = settings
     } else {
       entries.append(MapEntry(name: [UInt8](name), settings: settings))
     }
-    mark()
+    return mark()
   }
 
   /// The version of settings that core `core` sets now, where there is no cluster: a Lamport clock (1978) with the

@@ -50,5 +50,7 @@
     case tearsSnapshots
     /// A node keeps its copies of partitions that it no longer holds.
     case keepsSurplus
+    /// A watcher's read that was woken and then refused waits on, and its timeout says that nothing has changed.
+    case forgetsWakeUp
   }
 #endif

@@ -40,7 +40,7 @@ extension Core {
     var reply = GatherReply(id: request.id, kind: request.kind)
     var text: [UInt8] = []
     switch Gather.Kind(rawValue: request.kind)! {
-    case .settings: operations.maps.set(map, request.settings)
+    case .settings: if operations.maps.set(map, request.settings) { resetFeed() }
     case .metrics: appendMetrics(to: &text)
     case .cluster:
       appendMetrics(to: &text)
@@ -135,7 +135,6 @@ extension Core {
     if gather.kind == .cluster { gather.text = clusterText(numbers(gather.values), showsData: gather.showsData) }
     var outcome = Outcome(status: gather.status)
     outcome.contentType = RecordContentType(code: gather.contentType)
-    outcome.staleness = gather.staleness
     if let revision = gather.revision {
       outcome.hasRevision = true
       outcome.revision = revision
@@ -155,6 +154,7 @@ extension Core {
       outcome.status = failure.status
       gather.text = failure.sentence
     }
+    outcome.staleness = gather.staleness
     if let body = gather.sharedBody {
       outcome.value = body.bytes
       return answer(gather, outcome, body.pin)

@@ -46,7 +46,7 @@ extension Core {
   ) {
     var settings = asked
     settings.version = operations.maps.nextVersion(on: index)
-    operations.maps.set(map, settings)
+    if operations.maps.set(map, settings) { resetFeed() }
     gather.expected = coreCount - 1
     gather.text = settingsText(name, settings)
     var request = GatherRequest()

@@ -20,6 +20,14 @@ extension Core {
       try serve(resource, head, bytes, body, &entry)
     } catch {
       metrics.count(.badRequests)
+      if error.status == 503, resource.hasEvents, head.pointee.method == .get,
+        head.pointee.accepts("text/event-stream", in: bytes)
+      {
+        // An EventSource gives up for good at any other status. It reconnects when a stream ends.
+        let comment = Array(": ".utf8) + refused(error).sentence + [UInt8(ascii: "\n")]
+        respond(entry, comment, ContentType.eventStream)
+        return turn.scratch.reset()
+      }
       var outcome = refused(error)
       if error.status == 405 { outcome.allow = resource.allow }
       respond(connection, entry, outcome)
@@ -47,6 +55,7 @@ extension Core {
       guard !name.isEmpty else { throw .badMapName }
       if head.pointee.method == .post || isRead && head.pointee.asksForJob(bytes) {
         entry.route = .job
+        entry.isLongPoll = isRead
         try serveWorker(name, head, bytes, body, entry)
       } else if isRead {
         entry.route = .list
@@ -113,6 +122,17 @@ extension Core {
     where configuration.logLevel <= line.level {
       let text = turn.logScratch.copy(line.text)
       effects.append(.log(line.level, text.baseAddress!, count: text.count))
+    }
+  }
+}
+
+extension Resource {
+  /// Whether it can be followed as server-sent events.
+  fileprivate var hasEvents: Bool {
+    switch self {
+    case .endpoint(let place): Endpoint.all[place].isEventStream
+    case .log(_, let position, _): position == nil
+    default: false
     }
   }
 }

@@ -27,11 +27,12 @@ final class Gather {
   var location: [UInt8] = []
   /// Of messages: how they are shown, from where on, and whether others follow for as long as the client is there.
   var page = LogPage.Form.none
-  var range = FrameRange()
+  var log = LogReader()
   var stream = false
   /// Of a stream: what is still to be written of the text that was made last, and when something was (monotonic
   /// nanoseconds).
   var rest = StreamBuffer()
+  var framing = StreamFraming()
   var spokeAt: UInt64 = 0
   /// Whether it is among the streams that continue in the next turn, because this turn's budget was spent.
   var isYielding = false

@@ -4,7 +4,7 @@
 /// ```
 ///  0  u32  feed: which sequence of changes the number belongs to; 0 for none
 ///  4  u32  flags: 1 all there is was told; of a request, 2 to be told the offsets, and not to wait;
-///          4 stubs; 8 one record: see `hasStubs` and `wantsRecord`
+///          4 stubs; 8 one record: see `hasStubs` and `wantsRecord`; 16 and 32: see `keyspace`
 ///  8  u64  number of the change that comes next in the feed
 /// 16  u32  how many offsets follow
 /// 20  u32  how many records follow them, each padded
@@ -44,6 +44,9 @@ package struct ChangePage {
   package var hasStubs = false
   /// Of a request: the result is to be the whole record at the only place, instead of a page.
   package var wantsRecord = false
+  /// Of a result: where the map's mode keeps its keys, from 1 to 3. When this changes, all keys of before are hidden.
+  /// Nodes up to 0.2.0 send 0.
+  package var keyspace: UInt8 = 0
   /// The change that comes next.
   package var next: UInt64 = 0
   /// How far logs are known.
@@ -69,6 +72,7 @@ package struct ChangePage {
     wantsPlaces = word(4) & 2 != 0
     hasStubs = word(4) & 4 != 0
     wantsRecord = word(4) & 8 != 0
+    keyspace = UInt8(word(4) >> 4 & 3)
     next = UInt64(littleEndian: base.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
     let number = Int(word(16))
     count = Int(word(20))
@@ -120,7 +124,7 @@ package struct ChangePage {
       let base = $0.baseAddress!
       let flags: UInt32 = (isWhole ? 1 : 0) | (wantsPlaces ? 2 : 0) | (hasStubs ? 4 : 0) | (wantsRecord ? 8 : 0)
       base.storeBytes(of: feed.littleEndian, as: UInt32.self)
-      base.storeBytes(of: flags.littleEndian, toByteOffset: 4, as: UInt32.self)
+      base.storeBytes(of: (flags | UInt32(keyspace) << 4).littleEndian, toByteOffset: 4, as: UInt32.self)
       base.storeBytes(of: next.littleEndian, toByteOffset: 8, as: UInt64.self)
       base.storeBytes(of: UInt32(places.count).littleEndian, toByteOffset: 16, as: UInt32.self)
       base.storeBytes(of: UInt32(count).littleEndian, toByteOffset: 20, as: UInt32.self)

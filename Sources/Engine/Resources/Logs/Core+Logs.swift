@@ -26,6 +26,9 @@ extension Core {
       guard let number = Text.parseSigned(text), number > 0 else { throw .noSuchMessage }
       position = UInt64(number)
     }
+    // A browser sends If-None-Match by itself when it reads a message again; the whole response is right then, too.
+    let hasNoneMatch = RequestHead.isPresent(request.head.pointee.ifNoneMatch) && request.head.pointee.method.isWrite
+    if hasNoneMatch || RequestHead.isPresent(request.head.pointee.ifMatch) { throw .needlessCondition }
     switch request.head.pointee.method {
     case .get, .head: try serveRead(request, position)
     case .post where position == nil: try serveAppend(request)
@@ -45,7 +48,7 @@ extension Core {
         UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.contentType))
     }
     try readIdempotencyKey(request.head, request.bytes, operation)
-    var isSplit = false
+    var (isSplit, hasConcern) = (false, false)
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
       if word.equals("split") {
         guard value.equals("lines") else { throw Problem(400, "split is lines.") }
@@ -54,16 +57,28 @@ extension Core {
         guard word.equals("w") || word.equals("timeout") else {
           throw core.unknownWord(word, known: "split, w and timeout")
         }
+        if word.equals("w") { hasConcern = true }
         try core.read(clusterWord: word, value, operation)
       }
     }
     if isSplit {
       guard !request.isEnveloped else { throw Problem(400, "split goes with POST /v1/logs/{log}.") }
+      guard !request.body.starts(with: [0xFF, 0xFE]), !request.body.starts(with: [0xFE, 0xFF]) else {
+        throw Problem(400, "The lines are in UTF-16. Send UTF-8, or use kvd log append, which converts them.")
+      }
       operation.pointee.options.range = FrameRange(count: 1)
       // What curl says of every body; a line isn't a form.
       if operation.pointee.contentType.code != 0 { operation.pointee.contentType = RecordContentType() }
     } else if request.isEnveloped {
-      try unwrap(operation)
+      let envelope = try MessageEnvelope(plainJSON(request.body))
+      operation.pointee.body = envelope.data
+      operation.pointee.contentType = RecordContentType(code: ContentType.json)
+      if let concern = envelope.concern {
+        guard !hasConcern || concern == operation.pointee.options.concern else {
+          throw Problem(400, "w and meta.concern differ. Use one of them.")
+        }
+        operation.pointee.options.concern = concern
+      }
     }
     guard operation.pointee.body.count <= (isSplit ? limits.batchBody : limits.editedValue) else {
       throw .messageTooLarge
@@ -79,8 +94,10 @@ extension Core {
     submit(operation, gather)
   }
 
-  private func gather(_ request: LogRequest) -> Gather {
-    let gather = Gather(request.entry, kind: .log, expected: 1)
+  private func gather(_ request: LogRequest, isLongPoll: Bool = false) -> Gather {
+    var entry = request.entry
+    entry.isLongPoll = isLongPoll
+    let gather = Gather(entry, kind: .log, expected: 1)
     gather.map = [UInt8](request.name)
     return gather
   }
@@ -128,29 +145,6 @@ extension Core {
     outcome.contentType = RecordContentType(code: ContentType.json)
   }
 
-  /// Takes data and concern out of `{"data":…,"meta":{"concern":3}}`.
-  private mutating func unwrap(_ operation: UnsafeMutablePointer<Operation>) throws(Problem) {
-    guard let document = try? JSONValue(validating: plainJSON(operation.pointee.body)), document.kind == .object else {
-      throw .badEnvelope
-    }
-    var data: JSONValue?
-    var members = document.members()
-    while let member = members.next() {
-      if member.name.isString("data") { data = member.value }
-      guard member.name.isString("meta") else { continue }
-      guard member.value.kind == .object else { throw .badEnvelope }
-      var terms = member.value.members()
-      while let term = terms.next() {
-        guard term.name.isString("concern") else { continue }
-        guard let count = term.value.integer, let concern = WriteConcern(nodes: count) else { throw .badConcern }
-        operation.pointee.options.concern = concern
-      }
-    }
-    guard let data else { throw .badEnvelope }
-    operation.pointee.body = data.bytes
-    operation.pointee.contentType = RecordContentType(code: ContentType.json)
-  }
-
   private mutating func serveSettings(_ request: LogRequest) throws(Problem) {
     let operation = frames.operations
     let isRemoval = request.head.pointee.method == .delete
@@ -163,60 +157,68 @@ extension Core {
       try settings.read(plainJSON(request.body))
     }
     prepare(operation, .setLog, request.name, isRemoval ? none : request.body)
+    try readIdempotencyKey(request.head, request.bytes, operation)
+    fingerprint(operation)
     submit(operation, gather(request))
   }
 
   // MARK: Reading
 
   private mutating func serveRead(_ request: LogRequest, _ position: UInt64?) throws(Problem) {
-    var range = FrameRange(from: position ?? 0, count: 100, bytes: UInt32(LogPage.maximumBytes))
-    var wait: UInt64 = 0
+    var reader = LogReader()
+    let isStream = position == nil && request.head.pointee.accepts("text/event-stream", in: request.bytes)
+    var isLocal = false
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
-      let number = Text.parseSigned(value)
       if word.equals("from"), position == nil {
-        if value.equals("now") {
-          range.from = .max
-          return
-        }
-        guard let number, number >= 0 else { throw Problem(400, "from is a position from 1 on, or now.") }
-        range.from = UInt64(number)
+        try reader.start(from: value)
       } else if word.equals("limit"), position == nil {
-        guard let number, number > 0 else { throw Problem(400, "limit is a number of messages from 1 on.") }
-        range.count = UInt32(clamping: min(number, Int64(LogPage.maximumCount)))
+        guard let number = Text.parseSigned(value), number > 0 else {
+          throw Problem(400, "limit is a number of messages from 1 on.")
+        }
+        reader.range.count = UInt32(min(number, Int64(LogPage.maximumCount)))
+        reader.remaining = UInt64(number)
       } else if word.equals("wait") {
-        wait = UInt64(try Core.readWait(value))
+        reader.patience = UInt64(try Core.readWait(value))
+      } else if word.equals("read") {
+        isLocal = value.equals("local")
+        guard isLocal || value.equals("committed") else { throw Problem(400, "For logs, read is local or committed.") }
+        if !isLocal { reader.source = .owner }
+      } else if word.equals("ids"), position == nil {
+        reader.hasCursorIDs = value.equals("cursor")
+        guard reader.hasCursorIDs || value.equals("position") else { throw Problem(400, "ids is position or cursor.") }
       } else {
-        throw core.unknownWord(word, known: "from, limit and wait")
+        throw core.unknownWord(word, known: "from, limit, wait, read and ids")
       }
     }
-    let gather = gather(request)
+    let gather = gather(request, isLongPoll: reader.patience > 0)
     gather.page = position != nil ? .one : request.isEnveloped ? .data : .list
-    if position != nil {
-      range.count = 1
-      gather.range = range
+    if gather.page == .data, !isStream, reader.wantsCursor {
+      throw Problem(400, "The response of /messages has no place for a cursor. Read /v1/logs/messages.")
     }
-    let accept = UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.accept)
-    if position == nil, accept.contains("text/event-stream") {
-      if range.from == 0 { range.from = 1 }
-      let last = request.head.pointee.field("last-event-id", in: request.bytes)
-      if let last, let number = Text.parseSigned(last), number >= 0 { range.from = UInt64(number) + 1 }
-      gather.range = range
+    if isStream {
+      try reader.follow(after: request.head.pointee.field("last-event-id", in: request.bytes))
+      gather.log = reader
       return openStream(gather)
     }
+    // New messages are awaited at the owner, as new values of keys are.
+    if isLocal, reader.patience == 0 { reader.source = .copy }
+    if let position { (reader.range.from, reader.range.count) = (position, 1) }
     // All that there is, as the clients of such a log expect.
-    if gather.page == .data, !request.head.pointee.hasQuery { range.count = UInt32(LogPage.maximumCount) }
-    read(range, wait: wait, gather)
+    if gather.page == .data, !request.head.pointee.hasQuery { reader.range.count = UInt32(LogPage.maximumCount) }
+    gather.log = reader
+    readLog(gather)
   }
 
-  /// Asks for messages; see `noteMessages`.
-  mutating func read(_ range: FrameRange, wait: UInt64, _ gather: Gather) {
+  /// Asks for the messages that a reader wants next; see `noteMessages`.
+  mutating func readLog(_ gather: Gather) {
     let operation = frames.operations
+    gather.expected = 1
     gather.map.withUnsafeBytes { name in
       prepare(operation, .readMessages, name, UnsafeRawBufferPointer(start: nil, count: 0))
-      operation.pointee.options.range = range
-      operation.pointee.options.timeout = UInt32(clamping: wait)
-      // The owner is asked, which knows what a majority has.
-      operation.pointee.options.readLevel = .committed
+      operation.pointee.options.range = gather.log.range
+      operation.pointee.options.timeout = UInt32(clamping: gather.log.wait)
+      // Only the owner knows all that a majority has.
+      operation.pointee.options.readLevel = gather.log.readsCopy ? .local : .committed
       operation.pointee.options.staysHere = place(of: operation) == index
       submit(operation, gather)
     }
@@ -244,7 +246,7 @@ extension Core {
 
   /// Makes the answer of an operation's outcome.
   mutating func noteMessages(_ outcome: Outcome, _ gather: Gather) {
-    if gather.stream { return goOn(gather, outcome) }
+    guard gather.page == .none else { return noteRead(outcome, gather) }
     guard outcome.status < 300 else {
       // Once an attempt may have been applied, the outcome isn't known, whatever becomes of the next.
       if gather.failure?.status != 504 {
@@ -257,11 +259,41 @@ extension Core {
     gather.failure = nil
     gather.status = outcome.status
     if outcome.hasRevision { gather.revision = outcome.revision }
-    if gather.page == .none { return noteAppended(outcome, gather) }
-    let page = LogPage(outcome, &turn.scratch)
+    noteAppended(outcome, gather)
+  }
+
+  /// Shows what was read, or has the reader try again.
+  private mutating func noteRead(_ read: Outcome, _ gather: Gather) {
     let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
+    var outcome = read
+    var page = read.status == 200 ? LogPage(read, life: cluster.life(of: partition), &turn.scratch) : nil
+    if gather.log.range.from == .max { page?.limitNext() }
+    var verdict = page.map { gather.log.review($0) } ?? .show
+    if read.status >= 503, !cluster.hasLease || cluster.isStalled(partition), gather.log.fallBack() {
+      verdict = .readAgain
+    }
+    if verdict == .readAgain {
+      if !gather.stream {
+        register(gather)
+        gather.expected = 1
+      }
+      return resources.readyStreams.append(gather.id)
+    }
+    if verdict == .refuse { (outcome, page) = (Outcome(.copyCannotTell), nil) }
+    if gather.stream { return goOn(gather, outcome, page) }
+    guard outcome.status == 200 else {
+      gather.failure = (outcome.status, [UInt8](outcome.sentence), outcome.problem)
+      return
+    }
+    if gather.log.readsCopy { gather.staleness = outcome.staleness }
+    page?.isReset = gather.log.isReset
+    page?.showsCursor = gather.log.wantsCursor
+    show(page, of: partition, gather)
+  }
+
+  private mutating func show(_ page: LogPage?, of partition: PartitionID, _ gather: Gather) {
     if gather.page == .one {
-      guard let page, let message = page.message(0), page.position(of: message) == gather.range.from else {
+      guard let page, let message = page.message(0), page.position(of: message) == gather.log.range.from else {
         gather.failure = (404, [UInt8](Outcome(.noSuchMessage).sentence), .noSuchMessage)
         return
       }
@@ -296,6 +328,9 @@ extension Core {
 extension Problem {
   static var noSuchMessage: Problem {
     Problem(404, "The log has no message at this position. GET /v1/logs/{log} tells the first and the last one.")
+  }
+  static var copyCannotTell: Problem {
+    Problem(503, "This node's copy of the log has no newer messages, and may be behind. Ask another node.")
   }
   static var messageTooLarge: Problem {
     Problem(413, "A message is as large as limits.editedValue permits, the lines of a request as limits.batchBody.")

@@ -194,7 +194,9 @@ extension Core {
     do {
       let stored = try put(settings, key)
       var outcome = Outcome(stored: isRemoval ? 204 : 200, stored.revision(in: key.partition))
-      if !isRemoval {
+      if isRemoval {
+        wakeReaders(key.partition)
+      } else {
         outcome.value = turn.scratch.copy(settings.text(key.name))
         outcome.contentType = RecordContentType(code: ContentType.json)
         trim(key, settings)

@@ -11,26 +11,35 @@ extension Core {
 
   /// Follows a log.
   mutating func openStream(_ gather: Gather) {
-    startStream(gather)
-    if gather.stream { readOn(gather) }
+    startStream(gather, defersHead: gather.log.range.from == .max)
+    guard gather.stream else { return }
+    gather.log.range.bytes = Core.streamBytes
+    gather.log.patience = Core.heartbeat
+    readLog(gather)
   }
 
   /// Answers with a stream, which ends with its connection; only with its head if no more was asked for.
-  mutating func startStream(_ gather: Gather, type: StaticString = "text/event-stream", isChunked: Bool = false) {
+  ///
+  /// - Parameter defersHead: see `StreamFraming.head`.
+  mutating func startStream(_ gather: Gather, defersHead: Bool = false) {
     let connection = gather.entry.connection
+    // Without the charset, Python's `requests` decodes text as Latin-1.
+    let type: StaticString = gather.kind == .snapshot ? "application/octet-stream" : "text/event-stream; charset=utf-8"
     var head = ResponseHead(.ok)
     head.contentType = ContentType.literal
     head.keepAlive = false
     // Otherwise nginx holds events back until its buffer is full.
     head.extra = "X-Accel-Buffering: no\r\n"
     head.isShared = connection.pointee.isShared
-    let chunk = connections.reserve(connection, ResponseHead.maximumCount + ResponseHead.sharedCount)
-    head.chunked = isChunked
+    head.chunked = !gather.entry.isHTTP10
     head.contentTypeBytes = type.utf8Start
     head.contentTypeCount = type.utf8CodeUnitCount
-    connections.advance(
-      connection, chunk,
-      head.write(into: chunk.end, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self))))
+    let room = turn.scratch.take(ResponseHead.maximumCount + ResponseHead.sharedCount)
+    let count = head.write(into: room, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
+    let bytes = UnsafeRawBufferPointer(start: room, count: count)
+    if defersHead, !gather.entry.isHead { gather.framing.head = [UInt8](bytes) } else { write(bytes, to: connection) }
+    // A snapshot writes its own chunks.
+    gather.framing.isChunked = head.chunked && gather.kind != .snapshot
     metrics.answered(gather.entry.route, 200)
     connection.pointee.isLast = true
     guard !gather.entry.isHead else { return }
@@ -40,20 +49,17 @@ extension Core {
     connection.pointee.output.gaps += 1  // it is never answered to the end
   }
 
-  private mutating func readOn(_ gather: Gather) {
-    gather.expected = 1
-    gather.range.count = UInt32(LogPage.maximumCount)
-    gather.range.bytes = Core.streamBytes
-    read(gather.range, wait: Core.heartbeat, gather)
-  }
-
   /// Writes what came; the next messages are asked for when that was sent.
-  mutating func goOn(_ gather: Gather, _ outcome: Outcome) {
+  mutating func goOn(_ gather: Gather, _ outcome: Outcome, _ page: LogPage?) {
     guard let connection = connection(gather.connection), connection.pointee.state == .open else { return }
     if outcome.status == 503, outcome.sentence.elementsEqual(Outcome(.overloaded).sentence) {
       return resources.watches.retry(stream: gather.id, now: monotonic)
     }
-    guard outcome.status == 200, let page = LogPage(outcome, &turn.scratch) else { return endStream(connection) }
+    guard let page else {
+      gather.rest.append(EventText(Array(": ".utf8) + outcome.sentence + [UInt8(ascii: "\n")]))
+      _ = writeRest(gather, connection)
+      return endStream(connection)
+    }
     let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
     // A large message has a page to itself, and needs a copy unless it is in this core's log.
     if let message = page.message(0), !outcome.isInPlace,
@@ -62,31 +68,36 @@ extension Core {
     {
       return resources.watches.retry(stream: gather.id, now: monotonic)
     }
-    var text = EventText()
-    page.appendEvents(to: &text) { LargeValues.value(of: $0, in: partition, isInLog: outcome.isInPlace, core: &self) }
-    if page.count == 0 { appendJSON(":\n\n", to: &text.bytes) }
-    gather.range.from = page.next
+    let text = gather.log.events(of: page, marksPositions: cluster.hasNodeWithoutCursors) {
+      LargeValues.value(of: $0, in: partition, isInLog: outcome.isInPlace, core: &self)
+    }
     gather.rest.append(text)
     _ = writeRest(gather, connection)
   }
 
-  /// The client has taken what was written.
+  /// Continues streams whose clients have taken what was written, and reads of logs that need another attempt.
   mutating func resumeStreams() {
     let ready = resources.readyStreams
     resources.readyStreams.removeAll(keepingCapacity: true)
     for id in ready {
-      guard let gather = resources.gathers[id], let connection = connection(gather.connection),
-        connection.pointee.state == .open
-      else { continue }
+      guard let gather = resources.gathers[id] else { continue }
+      guard let connection = connection(gather.connection), connection.pointee.state == .open else {
+        if !gather.stream { resources.gathers[id] = nil }
+        continue
+      }
       gather.isYielding = false
-      if isShuttingDown {
+      if !gather.stream {
+        // Those who hang up while they wait are released in time, but this one has done so before.
+        if connection.pointee.hasHungUp { gather.log.patience = min(gather.log.patience, limits.waitAfterHangUp) }
+        readLog(gather)
+      } else if isShuttingDown {
         endStream(connection)
       } else if gather.kind == .watch {
         resumeWatch(gather)
       } else if gather.kind == .snapshot {
         goOn(snapshot: gather)
       } else if writeRest(gather, connection), gather.expected == 0, connection.pointee.output.isEmpty {
-        readOn(gather)
+        if gather.log.remaining == 0 { endStream(connection) } else { readLog(gather) }
       }
       turn.scratch.reset()
     }
@@ -100,7 +111,10 @@ extension Core {
       subscription.reader.watch.asOf.isEmpty
     {
       // It goes on behind the last event, and not behind the last mark.
-      subscription.mark.bytes.withUnsafeBytes { write($0, to: connection) }
+      subscription.mark.bytes.withUnsafeBytes { client.framing.write($0) { write($0, to: connection) } }
+    }
+    if let client = resources.gathers[connection.pointee.stream] {
+      client.framing.finish(isInsideEvent: !client.rest.isEmpty) { write($0, to: connection) }
     }
     leaveStream(connection.pointee.stream)
     connection.pointee.stream = 0
@@ -116,8 +130,8 @@ extension Core {
     guard !gather.rest.isEmpty else { return true }
     connection.pointee.isResting = false
     var budget = turn.streamBudget
-    gather.rest.drain(capacity: Core.unsentBytes - connection.pointee.output.unsent, budget: &budget) {
-      write($0, to: connection)
+    gather.rest.drain(capacity: Core.unsentBytes - connection.pointee.output.unsent, budget: &budget) { bytes in
+      gather.framing.write(bytes) { write($0, to: connection) }
       gather.spokeAt = monotonic
     }
     turn.streamBudget = budget

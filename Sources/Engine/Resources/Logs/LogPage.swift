@@ -9,13 +9,18 @@ struct LogPage {
   static var maximumCount: Int { 10_000 }
   static var maximumBytes: Int { 4 << 20 }
 
-  private let head: MessagePage
+  private var head: MessagePage
+  let generation: LogGeneration
+  /// Whether the client is to be told that the log has started again.
+  var isReset = false
+  var showsCursor = false
   private let records: UnsafeBufferPointer<RecordView>
 
   /// Reads the value of an outcome; nil if it isn't whole.
-  init?(_ outcome: Outcome, _ scratch: inout Scratch) {
+  init?(_ outcome: Outcome, life: UInt32, _ scratch: inout Scratch) {
     guard let head = MessagePage(outcome.value) else { return nil }
     self.head = head
+    generation = LogGeneration(life: life, base: head.base)
     let bytes = UnsafeRawBufferPointer(rebasing: outcome.value[MessagePage.headCount...])
     if outcome.isInPlace {
       records = bytes.bindMemory(to: RecordView.self)
@@ -33,8 +38,15 @@ struct LogPage {
     records = UnsafeBufferPointer(start: found, count: count)
   }
 
+  var first: UInt64 { head.first }
+  var last: UInt64 { head.last }
   var next: UInt64 { head.next }
+  /// Where to continue.
+  var cursor: LogCursor { LogCursor(position: max(head.next, 1) - 1, generation: generation) }
   var count: Int { records.count }
+
+  /// For a reader who starts "now": messages that were under way then may have been taken back since.
+  mutating func limitNext() { head.next = min(head.next, head.last + 1) }
 
   func message(_ place: Int) -> RecordView? { place < records.count ? records[place] : nil }
 
@@ -47,9 +59,12 @@ struct LogPage {
   /// Identifies the body of a page that isn't empty. Messages never change, so the last one stands for all.
   func key(_ form: Form, in partition: PartitionID) -> SharedBuffers.Key {
     let last = records[records.count - 1]
-    let bounds = form == .list ? [head.first, head.last, head.next, head.base] : []
+    let bounds = [
+      head.first, head.last, head.next, head.base, UInt64(generation.life), isReset ? 2 : showsCursor ? 1 : 0,
+    ]
+    let shown = form == .list ? bounds : []
     return SharedBuffers.Key(
-      revision: last.revision(in: partition), variant: [UInt64(last.checksum), head.count, form.rawValue] + bounds)
+      revision: last.revision(in: partition), variant: [UInt64(last.checksum), head.count, form.rawValue] + shown)
   }
 
   /// The body of a response, in memory that the caller deallocates.
@@ -75,7 +90,7 @@ struct LogPage {
   func list() -> UnsafeRawBufferPointer {
     // Enough as long as nothing must be escaped.
     var left = records.reduce(0) { $0 &+ LogPage.plainCount($1) }
-    var text = TextWriter(room: left + 256)
+    var text = TextWriter(room: left + 384)
     text.write(atMost: 128) { room in
       var at = Text.write("{\"first\":", to: room)
       at &+= Text.writeDecimal(head.first, to: room + at)
@@ -106,7 +121,9 @@ struct LogPage {
       text.append(other)
       place &+= 1
     }
-    text.write(atMost: 8) { Text.write("]}\n", to: $0) }
+    text.write(atMost: 8) { Text.write("]", to: $0) }
+    if showsCursor { text.append(Array(",\"cursor\":\"\(cursor)\"\(isReset ? ",\"reset\":true" : "")".utf8)) }
+    text.write(atMost: 8) { Text.write("}\n", to: $0) }
     return text.finish()
   }
 
@@ -150,10 +167,14 @@ struct LogPage {
   }
 
   /// An event per message, named by its position, so that a browser goes on behind the last one it saw.
-  func appendEvents(to text: inout EventText, largeValue: (RecordView) -> LargeValue) {
+  func appendEvents(to text: inout EventText, hasCursorIDs: Bool, largeValue: (RecordView) -> LargeValue) {
     for message in records {
       appendJSON("id: ", to: &text.bytes)
-      appendJSONInteger(position(of: message), to: &text.bytes)
+      if hasCursorIDs {
+        text.bytes += LogCursor(position: position(of: message), generation: generation).description.utf8
+      } else {
+        appendJSONInteger(position(of: message), to: &text.bytes)
+      }
       text.bytes.append(UInt8(ascii: "\n"))
       let value = message.value
       if message.isLarge {

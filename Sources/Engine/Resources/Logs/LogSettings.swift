@@ -30,6 +30,17 @@ struct LogSettings: Equatable {
   /// Whether anything but a removal makes messages go.
   var hasLimits: Bool { messages | age | bytes != 0 }
 
+  /// The result of a read that finds nothing, and continues at the log's first message.
+  func startPage(_ scratch: inout Scratch) -> Outcome {
+    var page = MessagePage()
+    (page.first, page.last, page.next, page.base) = (first - base, first - base - 1, first - base, base)
+    let room = scratch.take(MessagePage.headCount)
+    page.write(to: room)
+    var outcome = Outcome(status: 200)
+    outcome.value = UnsafeRawBufferPointer(start: room, count: MessagePage.headCount)
+    return outcome
+  }
+
   // MARK: JSON
 
   /// Takes over what the body of `PUT /v1/logs/{log}` says: `{"keep":{"messages":…,"age":…,"bytes":…}}`.

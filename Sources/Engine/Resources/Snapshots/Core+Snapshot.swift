@@ -32,7 +32,7 @@ extension Core {
     }
     let gather = Gather(request.entry, kind: .snapshot, expected: 0)
     let isChunked = !request.entry.isHTTP10
-    startStream(gather, type: "application/octet-stream", isChunked: isChunked)
+    startStream(gather)
     guard gather.stream else { return }
     var text: [UInt8] = []
     var writer = SnapshotWriter(time: wall, to: &text)

@@ -213,7 +213,7 @@ extension Core {
         guard monotonic >= client.spokeAt + Core.heartbeat / 2, client.rest.isEmpty,
           let connection = connection(client.connection), connection.pointee.output.isEmpty
         else { continue }
-        client.rest.append(WatchPiece.heartbeat)
+        client.rest.append(.heartbeat)
         _ = writeRest(client, connection)
       }
       guard count == 0 else {

@@ -4,8 +4,11 @@ import Wire
 // reader of its own; then it gets what all clients get that watch the same.
 extension Core {
   mutating func serveWatch(_ request: Endpoint.Request) throws(Problem) {
-    guard cluster.permits(.messages) else { throw .needs(.messages) }
     if cluster.gate == .refusesAll { throw seeking }
+    guard cluster.permits(.messages) else { throw .needs(.messages) }
+    guard !cluster.isCutOff(now: monotonic, limits) else {
+      throw Problem(503, "This node can't reach a majority of its cluster, and sees no changes. Ask another node.")
+    }
     var map: [UInt8] = []
     var prefix: [UInt8] = []
     var from: [UInt8] = []
@@ -34,7 +37,8 @@ extension Core {
     if let last = request.head.pointee.field("last-event-id", in: request.bytes) { from = [UInt8](last) }
     var piece = WatchPiece()
     var isResumed = false
-    if from == Array("now".utf8) {
+    let isFromNow = from == Array("now".utf8)
+    if isFromNow {
       watch.offsets = [UInt64](repeating: ChangePage.Place.end, count: partitionCount)
     } else if !from.isEmpty {
       guard let isKnown = from.withUnsafeBytes({ watch.resume($0) }) else {
@@ -44,7 +48,7 @@ extension Core {
       if !isKnown { watch.reset(Array(0..<partitionCount), into: &piece) }
     }
     let client = Gather(request.entry, kind: .watch, expected: 0)
-    startStream(client)
+    startStream(client, defersHead: isFromNow)
     guard client.stream else { return }
     // What it lacks may be here still, change by change.
     if isResumed, let subscription = resources.watches[watch.topic], subscription.covers(watch, isChecked: false) {
@@ -53,6 +57,7 @@ extension Core {
     }
     client.rest.append(piece.text)
     readOn(watch, for: client)
+    client.reader?.needsStartID = from.isEmpty
   }
 
   /// Has a client read by itself, from where it knows the logs.
@@ -137,6 +142,7 @@ extension Core {
       return
     }
     reader.watch.setAsked(number, false)
+    guard !cluster.isCutOff(now: monotonic, limits), isCurrent(reader.watch.topic) else { return end(reader) }
     var piece = WatchPiece()
     guard reader.watch.life == cluster.life else {
       // What copies had is lost for good: all that there is now replaces what clients know.
@@ -150,7 +156,7 @@ extension Core {
     guard outcome.status == 200, let page = ChangePage(outcome.value), page.feed != 0 || source.isWhole else {
       // Its partitions may have moved: who has them is asked again in a moment.
       reader.watch.lose(number)
-      return resources.watches.retry(reader, now: monotonic)
+      return retry(reader, after: source)
     }
     guard page.feed != 0 else {
       // The number says nothing there any more; how far the logs are known still does.
@@ -175,14 +181,43 @@ extension Core {
       reader.markedAt = monotonic
     }
     give(piece, to: reader)
+    guard isTold else { return retry(reader, after: source) }
+    if !source.isWhole || reader.watch.isWhole { reader.failingSince = nil }
     // Some of its partitions are somebody else's by now.
     if reader.watch.untold > 0 { resources.watches.retry(reader, now: monotonic) }
-    guard isTold else { return }
     guard reader.client == nil, page.isWhole, reader.depth < 4 else { return resumeSoon(reader) }
     // There is nothing more to tell yet: so this waits, and costs no turn of its own.
     reader.depth += 1
     ask(number, reader)
     reader.depth -= 1
+  }
+
+  /// Asks again in a moment for the partitions of a source that failed, unless that has gone on for too long. Where the
+  /// whole cluster lacks a partition nothing changes, so subscribers miss nothing and stay.
+  private mutating func retry(_ reader: WatchReader, after source: Watch.Source) {
+    let since = reader.failingSince ?? monotonic
+    reader.failingSince = since
+    let missesNothing = reader.client == nil && cluster.isStalled(PartitionID(UInt16(source.partition)))
+    guard monotonic < since + Core.longestWait * 1_000_000 || missesNothing else { return end(reader) }
+    resources.watches.retry(reader, now: monotonic)
+  }
+
+  /// Whether a topic's map still has the mode under which its keys are watched.
+  private func isCurrent(_ topic: WatchTopic) -> Bool {
+    topic.map.withUnsafeBytes { operations.maps.marked(KeyRef.unmarked($0)).elementsEqual($0) }
+  }
+
+  /// Ends the streams of a reader that can't keep them up to date. Their clients continue here or elsewhere.
+  private mutating func end(_ reader: WatchReader) {
+    let subscription = reader.subscription
+    for client in reader.client.map({ [$0] }) ?? subscription?.members ?? [] {
+      guard let connection = connections.find(client.connection), connection.pointee.state == .open,
+        connection.pointee.stream == client.id
+      else { continue }
+      endStream(connection)
+    }
+    if let subscription { resources.watches.remove(subscription) }
+    reader.subscription = nil
   }
 
   /// Whether somebody still wants what a reader reads.
@@ -216,6 +251,11 @@ extension Core {
     if let subscription = reader.subscription {
       if !piece.events.isEmpty || !piece.places.isEmpty { publish(piece, subscription) }
     } else if let client = reader.client, let connection = connection(client.connection) {
+      if reader.needsStartID, let first = piece.events.first {
+        reader.needsStartID = false
+        // A line of the first event, unless that is a mark.
+        if first.offset != .max { client.rest.append(EventText(Array("id: ".utf8) + reader.watch.startID + [10])) }
+      }
       client.rest.append(piece.text)
       _ = writeRest(client, connection)
     }
@@ -232,7 +272,7 @@ extension Core {
 }
 
 extension Endpoint {
-  static let watch = Endpoint(path: "v1/watch", route: .list, concernsKeys: true) { (core, request) throws(Problem) in
-    try core.serveWatch(request)
-  }
+  static let watch = Endpoint(
+    path: "v1/watch", route: .list, concernsKeys: true, isEventStream: true,
+    serve: { (core, request) throws(Problem) in try core.serveWatch(request) })
 }

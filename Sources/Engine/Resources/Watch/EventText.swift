@@ -14,6 +14,9 @@ struct EventText {
 
   init(_ bytes: [UInt8] = []) { self.bytes = bytes }
 
+  /// A comment that shows that the stream is alive. An empty line behind it would be an event for some clients.
+  static var heartbeat: EventText { EventText([UInt8](":\n".utf8)) }
+
   var isEmpty: Bool { bytes.isEmpty }
   /// Bytes that it keeps in memory.
   var size: Int { insertions.reduce(bytes.count) { $0 + $1.value.bytes.count } }

@@ -15,6 +15,10 @@ final class WatchReader {
   var markedAt: UInt64 = 0
   /// It asks again in a moment.
   var isRetrying = false
+  /// Since when some of its partitions can't be read (monotonic nanoseconds); nil if all can.
+  var failingSince: UInt64?
+  /// Whether its client has no event id to continue with yet.
+  var needsStartID = false
   /// Answers that it is in the middle of; see `Core.noteChanges`.
   var depth = 0
 

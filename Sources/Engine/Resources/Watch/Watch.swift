@@ -201,10 +201,18 @@ struct Watch {
 
   // MARK: Marks
 
+  /// The id that a client has until its first mark. It may know any part of the map then, so this is a mark of other
+  /// data, which leads to a reset at nodes of every version.
+  var startID: [UInt8] { Watch(topic, life: ~life).mark }
+
+  /// Tells apart the marks of a map's modes, each of which has keys of its own.
+  private var modeBits: UInt32 { topic.map.first == KeyRef.atomicMark ? 0x4154_4F4D : 0 }
+
   /// The id of a mark: whose data it is about, and how far each log is known; in Base64 that URLs and header fields can
   /// carry.
   var mark: [UInt8] {
     var bytes: [UInt8] = []
+    let life = life ^ modeBits
     for shift in stride(from: 24, through: 0, by: -8) { bytes.append(UInt8(truncatingIfNeeded: life >> UInt32(shift))) }
     ChangePage.append(offsets, to: &bytes)
     var text: [UInt8] = []
@@ -224,7 +232,7 @@ struct Watch {
     else { return nil }
     let life = bytes[..<4].reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
     guard let offsets = ChangePage.offsets(bytes[4..<count], most: ChangePage.Place.end - 1) else { return nil }
-    guard life == self.life else { return false }
+    guard life == self.life ^ modeBits else { return false }
     self.offsets = offsets
     // It may know of keys that came after the mark into a log that was empty, and must hear of their removals.
     for partition in 0..<partitionCount where offsets[partition] == 0 { asOf[partition] = 0 }

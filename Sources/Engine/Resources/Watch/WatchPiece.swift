@@ -78,9 +78,6 @@ struct WatchPiece {
     end(0, .max)
   }
 
-  /// Nothing, for clients that want to hear something now and then.
-  static var heartbeat: EventText { EventText([UInt8](":\n\n".utf8)) }
-
   private mutating func end(_ partition: Int, _ offset: UInt64) {
     events.append(Event(partition: partition, offset: offset, end: text.bytes.count))
   }
