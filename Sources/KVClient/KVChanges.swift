@@ -240,7 +240,7 @@ extension KVMap {
   ///   - cursor: where to continue: behind a change, or ``KVCursor/now``. Nil for all values that exist.
   /// - Throws: from the loop: ``KVError/refused(status:reason:)`` with status 410 if removals since the cursor may have
   ///   been forgotten, as after some hundred of them, or if it is from before the last of the values that existed.
-  ///   Begin without a cursor then.
+  ///   The same if the map's mode changes to or from `atomic`. Begin without a cursor then.
   public func changes(prefix: String = "", from cursor: KVCursor? = nil) -> KVChanges<Value> {
     KVChanges(client: client, map: map, prefix: prefix, cursor: cursor)
   }

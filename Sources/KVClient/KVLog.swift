@@ -24,7 +24,8 @@ public struct KVLog<Message: Codable & Sendable>: Sendable {
   /// The messages from a position on, and then those that are yet to come.
   ///
   /// - Parameter position: of the first message; 0 for the oldest that the log still has, `Int.max` for the next one
-  ///   that is appended. Where older messages are gone, it begins with the oldest that is there.
+  ///   that is appended. Where older messages are gone, or the log has started again, it continues with the oldest
+  ///   that is there: see ``KVMessage/followsGap``.
   public func messages(from position: Int = 0) -> KVMessages<Message> { KVMessages(log: self, position: position) }
 }
 
@@ -34,9 +35,15 @@ public struct KVMessage<Value: Sendable>: Sendable {
   public let position: Int
   /// What was appended.
   public let value: Value
+  /// Whether messages may be missing before this one. The log has dropped them, or it has started again since the last
+  /// message: it was removed, restored or lost. Positions may then repeat.
+  public internal(set) var followsGap = false
 }
 
-extension KVMessage: Equatable where Value: Equatable {}
+extension KVMessage: Equatable where Value: Equatable {
+  /// Messages are equal if their positions and values are.
+  public static func == (a: KVMessage, b: KVMessage) -> Bool { a.position == b.position && a.value == b.value }
+}
 
 /// The messages of a log as a sequence: see ``KVLog/messages(from:)``. Each loop over it begins anew.
 public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
@@ -54,49 +61,73 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
   /// Reads one message after the other, in pages of 64 KiB.
   public struct Iterator: AsyncIteratorProtocol {
     let log: KVLog<Message>
-    var next: UInt64
+    private var position: LogPosition
     /// The page's messages, the next one at the end.
-    private var page: [(position: Int, bytes: [UInt8])] = []
+    private var page: [Record] = []
+
+    private struct Record {
+      let position: UInt64
+      let epoch: Epoch
+      let bytes: [UInt8]
+    }
 
     init(log: KVLog<Message>, next: UInt64) {
       self.log = log
-      self.next = next
+      position = LogPosition(next: next)
     }
 
     /// Waits for the next message. Never nil: the sequence ends with an error or when its task is cancelled.
     public mutating func next() async throws -> KVMessage<Message>? {
-      while page.isEmpty { try await read() }
-      let (position, bytes) = page.removeLast()
-      return KVMessage(position: position, value: try KVCoding.decode(bytes, as: Message.self))
+      while page.isEmpty { try await advance() }
+      let record = page.removeLast()
+      let followsGap = position.pass(record.position, record.epoch)
+      return KVMessage(
+        position: Int(truncatingIfNeeded: record.position), value: try KVCoding.decode(record.bytes, as: Message.self),
+        followsGap: followsGap)
     }
 
-    private mutating func read() async throws {
-      let patience = ClientWatch.patience
+    private mutating func advance() async throws {
+      // The first read doesn't wait: it fixes what "now" is, and which log the position is of.
+      let wait = position.hasPage ? ClientWatch.patience : 0
+      let (head, cluster, records) = try await read(FrameRange(from: position.next, count: 1000, bytes: 64 << 10), wait)
+      // A partition that was lost begins with another epoch. So does one after a failover, but with the same messages.
+      if let last = position.last, let first = records.first, first.epoch != last.epoch {
+        let again = try await read(FrameRange(from: last.position, count: 1, bytes: 1), 0).records.first
+        if again?.position == last.position, again?.epoch != last.epoch { position.restart() }
+        guard position.last != nil else { return }
+      }
+      if position.accept(head, from: cluster) { page = records.reversed() }
+    }
+
+    private func read(
+      _ range: FrameRange, _ wait: UInt32
+    ) async throws -> (head: MessagePage, cluster: UniqueID, records: [Record]) {
       var terms = ClientTerms()
-      terms.range = FrameRange(from: next, count: 1000, bytes: 64 << 10)
+      terms.range = range
       // The owner is asked, which knows what a majority has.
-      terms.concern = FrameConcern(read: .committed, timeout: patience)
+      terms.concern = FrameConcern(read: .committed, timeout: wait)
       let operation: ClientOperation
       do throws(ClientFailure) {
         operation = try ClientOperation(.readMessages, map: [], key: Array(log.name.utf8), terms: terms)
       } catch {
         throw error.error
       }
-      let answer = try log.client.check(await log.client.patientCall(operation, wait: .milliseconds(Int(patience))))
-      try answer.bytes.withUnsafeBytes { bytes in
+      let patience = Duration.milliseconds(Int(ClientWatch.patience))
+      let answer = try log.client.check(await log.client.patientCall(operation, wait: patience))
+      return try answer.bytes.withUnsafeBytes { bytes in
         guard let head = MessagePage(bytes) else {
           throw KVError.refused(status: answer.status, reason: answer.sentence)
         }
+        var records: [Record] = []
         var rest = bytes.dropFirst(MessagePage.headCount)
         for _ in 0..<head.count {
           guard let record = try? RecordView(checking: UnsafeRawBufferPointer(rebasing: rest)), record.keyCount == 8
           else { break }
           let position = UInt64(littleEndian: record.key.loadUnaligned(as: UInt64.self)) &- head.base
-          page.append((Int(truncatingIfNeeded: position), [UInt8](record.value)))
+          records.append(Record(position: position, epoch: record.epoch, bytes: [UInt8](record.value)))
           rest = rest.dropFirst(record.room)
         }
-        page.reverse()
-        next = head.next
+        return (head, answer.cluster, records)
       }
     }
   }

@@ -39,7 +39,7 @@ package struct ClientWatch: Sendable {
     case changes([Change])
     /// The partition that was asked for has no owner now: ask again in a moment.
     case nobody
-    /// Removals may have been forgotten since. What is known of the map is void.
+    /// Removals may have been forgotten since, or the map's mode has changed. What is known of the map is void.
     case forgotten
   }
 
@@ -53,6 +53,8 @@ package struct ClientWatch: Sendable {
   package private(set) var offsets: [UInt64]
   private var asOf = [UInt64?](repeating: nil, count: partitionCount)
   private var sources: [Source] = []
+  /// See `ChangePage.keyspace`.
+  private var keyspace: UInt8 = 0
   /// By partition, who tells about it; -1 for nobody yet.
   private var source = [Int](repeating: -1, count: partitionCount)
 
@@ -121,6 +123,10 @@ package struct ClientWatch: Sendable {
       guard answer.status == 200, let page = ChangePage(bytes) else {
         lose(number)
         return .nobody
+      }
+      if page.keyspace != 0 {
+        guard keyspace == 0 || keyspace == page.keyspace else { return .forgotten }
+        keyspace = page.keyspace
       }
       guard page.feed != 0 else {
         // The number says nothing any more; how far the logs are known still does.

@@ -18,6 +18,18 @@ import Logging
     case "copy":
       let copy = try await connect(address).map(arguments[3], of: [UInt8].self).replica()
       return print(copy.dictionary.values.map(\.count).sorted())
+    case "tail":
+      for try await message in try await connect(address).log(arguments[3], of: String.self).messages() {
+        FileHandle.standardOutput.write(Data("\(message.followsGap ? "started again\n" : "")\(message.value)\n".utf8))
+      }
+    case "watch":
+      do {
+        for try await change in try await connect(address).map(arguments[3], of: String.self).changes() {
+          FileHandle.standardOutput.write(Data("\(change.key)\n".utf8))
+        }
+      } catch KVError.refused(let status, _) {
+        return print(status)
+      }
     case "token":
       do {
         _ = try await KVClient(join: [address], token: arguments[3], logger: logger)

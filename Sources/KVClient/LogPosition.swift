@@ -1,0 +1,41 @@
+import Wire
+
+/// Where a loop over a log's messages stands. It notices when the log has started again or has dropped messages.
+struct LogPosition {
+  /// 0 for the oldest message that is kept, and `.max` for the next one that is appended.
+  private(set) var next: UInt64
+  /// Whether messages may be missing before the next one that is handed out.
+  private var hasGap = false
+  /// Of the last page. A log that is removed or replaced gets another base.
+  private var generation: (cluster: UniqueID, base: UInt64)?
+  /// The last message that was read.
+  private(set) var last: (position: UInt64, epoch: Epoch)?
+
+  init(next: UInt64) { self.next = next }
+
+  /// Whether any page was read.
+  var hasPage: Bool { generation != nil }
+
+  /// Returns false if the page is of another log than those before it. Reading starts over then.
+  mutating func accept(_ page: MessagePage, from cluster: UniqueID) -> Bool {
+    let isSame = generation.map { $0.cluster == cluster && $0.base == page.base } ?? true
+    guard isSame, page.last >= last?.position ?? 0 else {
+      restart()
+      return false
+    }
+    generation = (cluster, page.base)
+    if next != 0, next < page.first { hasGap = true }
+    // Messages that were under way when a reader started "now" may have been taken back since.
+    next = next == .max ? min(page.next, page.last + 1) : page.next
+    return true
+  }
+
+  /// Continues with the oldest message.
+  mutating func restart() { (next, last, generation, hasGap) = (0, nil, nil, true) }
+
+  /// Records a message. Returns whether it follows a gap.
+  mutating func pass(_ position: UInt64, _ epoch: Epoch) -> Bool {
+    last = (position, epoch)
+    return exchange(&hasGap, with: false)
+  }
+}
