@@ -33,6 +33,11 @@ package enum ProgramArguments {
     while let word = given[words.count] { words.append(String(cString: word)) }
     return words
   }
+
+  /// The number of the first argument that isn't UTF-8, and that `all` therefore garbles.
+  package static var firstInvalid: Int? {
+    all.indices.dropFirst().first { String(validatingCString: kvd_arguments()[$0]!) == nil }
+  }
 }
 
 /// The mapped pages of the program and its libraries.

@@ -17,6 +17,10 @@ import Reactor
 
   static func main() {
     let arguments = Array(ProgramArguments.all.dropFirst())
+    if let place = ProgramArguments.firstInvalid {
+      let advice = "Convert it with iconv, or pass a binary value on standard input."
+      exit(withError: ValidationError("Argument \(place) is not valid UTF-8. \(advice)"))
+    }
     // The default subcommand would call it an unexpected argument.
     if let word = arguments.first, !word.hasPrefix("-"), !names.contains(word) {
       exit(withError: ValidationError("There is no command \"\(word)\": \(suggestion(for: word))"))

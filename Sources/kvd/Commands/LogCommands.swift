@@ -27,9 +27,10 @@ struct LogAppend: ParsableCommand {
       if let message { return try send(Array(message.utf8), "") }
       var text: [UInt8] = []
       var wasReached = false
+      var decoder = LineDecoder()
       while true {
         let more = try StandardInput.readSome(atMost: LogAppend.piece)
-        text += more
+        text += try decoder.decode(more)
         guard !more.isEmpty else { break }
         guard let end = text.lastIndex(of: UInt8(ascii: "\n")) else { continue }
         try send(Array(text[...end]), "?split=lines", wasReached: wasReached)
@@ -76,19 +77,40 @@ struct LogTail: ParsableCommand {
     }
   }
 
+  /// What the command needs of a page of messages.
+  private struct Page {
+    var first: UInt64 = 1
+    var last: UInt64 = 0
+    var next: UInt64 = 1
+    var cursor: String?
+    var isReset = false
+    var lines: [UInt8] = []
+  }
+
   private func follow() throws {
     // Asked even if `from` is given: it tells a wrong address from a node that goes away during the first wait.
-    let last = try ask("?limit=1", wasReached: false).last
-    var next = max(from ?? max(last, 10) - 9, 1)
+    let start = try ask("?limit=1", wasReached: false)
+    var next = max(from ?? max(max(start.last, 10) - 9, start.first), 1)
+    // Nodes up to 0.2.0 have no cursors, and refuse to be asked for one.
+    let probe = try Target.log(log, "?limit=1&ids=cursor", at: node)
+    let hasCursors = try Retry.untilAnswered(wasReached: true) { try probe.request("GET") }.status != 400
+    var cursor: String?
+    var waits = false
     while true {
-      let page = try ask("?from=\(next)&limit=1000\(once ? "" : "&wait=30s")", wasReached: true)
-      do { try StandardOutput.write(page.lines) } catch { throw ExitCode.failure }
+      let query = "?from=\(cursor ?? "\(next)")&limit=1000\(hasCursors ? "&ids=cursor" : "")"
+      let page = try ask(query + (waits ? "&wait=30s" : ""), wasReached: true)
+      if page.isReset || page.next < next {
+        writeError("kvd: the log has started again; messages of the old one may be missing.\n")
+      } else if page.first > next {
+        writeError("kvd: the log has dropped messages \(next) to \(page.first - 1).\n")
+      }
+      do { try StandardOutput.show(page.lines) } catch { throw ExitCode.failure }
       if once, page.next > page.last { return }
-      next = page.next
+      (next, cursor, waits) = (page.next, page.cursor, !once)
     }
   }
 
-  private func ask(_ query: String, wasReached: Bool) throws -> (last: UInt64, next: UInt64, lines: [UInt8]) {
+  private func ask(_ query: String, wasReached: Bool) throws -> Page {
     let target = try Target.log(log, query, at: node)
     let answer = try Retry.untilAnswered(wasReached: wasReached) { try target.request("GET") }
     guard answer.status == 200 else {
@@ -98,16 +120,19 @@ struct LogTail: ParsableCommand {
       guard let document = try? JSONValue(validating: text), document.kind == .object else {
         throw ClientFailure(description: "the answer of \(target.address) isn't a page of a log.")
       }
-      var (last, next, lines) = (UInt64(0), UInt64(1), [UInt8]())
+      var page = Page()
       var members = document.members()
       while let member = members.next() {
-        if member.name.isString("last") { last = UInt64(member.value.integer ?? 0) }
-        if member.name.isString("next") { next = UInt64(member.value.integer ?? 1) }
+        if member.name.isString("first") { page.first = UInt64(member.value.integer ?? 1) }
+        if member.name.isString("last") { page.last = UInt64(member.value.integer ?? 0) }
+        if member.name.isString("next") { page.next = UInt64(member.value.integer ?? 1) }
+        if member.name.isString("cursor") { page.cursor = member.value.plainText }
+        if member.name.isString("reset") { page.isReset = true }
         guard member.name.isString("messages") else { continue }
         var messages = member.value.elements()
-        while let message = messages.next() { LogTail.append(message, to: &lines) }
+        while let message = messages.next() { LogTail.append(message, to: &page.lines) }
       }
-      return (last, next, lines)
+      return page
     }
   }
 
@@ -133,6 +158,8 @@ struct LogTail: ParsableCommand {
 extension Target {
   /// A log of a node.
   static func log(_ name: String, _ query: String, at node: String?) throws -> Target {
-    try Target("http://\(node.map(Target.address) ?? Target.home)/v1/logs/\(name)\(query)")
+    // The node refuses a name with any other character, which must not become a part of the path or query instead.
+    let encoded = Target.encode(name.utf8) { $0 > 32 && $0 < 127 && !"/?#%".utf8.contains($0) }
+    return try Target("http://\(node.map(Target.address) ?? Target.home)/v1/logs/\(encoded)\(query)")
   }
 }

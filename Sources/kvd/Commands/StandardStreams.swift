@@ -47,6 +47,22 @@ enum StandardOutput {
     if isLast && written > 0 && close(1) != 0 && errno != EINTR { throw failure("standard output can't be written") }
   }
 
+  /// Writes users' data: unchanged, but on a terminal with control characters escaped, which it would obey.
+  static func show(_ bytes: [UInt8], isLast: Bool = false) throws {
+    guard isatty(1) == 1 else { return try write(bytes, isLast: isLast) }
+    var text = ""
+    for character in String(decoding: bytes, as: UTF8.self) {
+      guard !["\n", "\r\n", "\t"].contains(character), let scalar = character.unicodeScalars.first,
+        scalar.properties.generalCategory == .control
+      else {
+        text.append(character)
+        continue
+      }
+      text += (scalar.value < 16 ? "\\u000" : "\\u00") + String(scalar.value, radix: 16)
+    }
+    try write(Array(text.utf8), isLast: isLast)
+  }
+
   static func write(_ text: String) throws { try write(Array(text.utf8)) }
 }
 

@@ -15,7 +15,7 @@ struct Target {
       let slash = rest.firstIndex(of: "/") ?? rest.endIndex
       let authority = String(rest[..<slash])
       address = authority.contains(":") ? authority : authority + ":80"
-      path = slash == rest.endIndex ? "/" : String(rest[slash...])
+      path = slash == rest.endIndex ? "/" : Target.encode(rest[slash...].utf8) { $0 > 32 && $0 < 127 }
     } else if text.contains("://") {
       throw ValidationError("Only http:// is spoken here, not \"\(text)\".")
     } else {
@@ -52,10 +52,15 @@ struct Target {
   static func encode(_ key: String, inQuery: Bool = false) -> String {
     let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
     let plain = Swift.Set((letters + "0123456789-._~/:@!$'()*," + (inQuery ? "" : "&+;=")).utf8)
+    return encode(key.utf8) { plain.contains($0) }
+  }
+
+  /// Percent-encodes all bytes but the plain ones.
+  static func encode(_ bytes: some Sequence<UInt8>, isPlain: (UInt8) -> Bool) -> String {
     let digits = Array("0123456789ABCDEF".utf8)
     var encoded: [UInt8] = []
-    for byte in key.utf8 {
-      if plain.contains(byte) {
+    for byte in bytes {
+      if isPlain(byte) {
         encoded.append(byte)
       } else {
         encoded += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
@@ -118,7 +123,7 @@ struct Target {
     do {
       let answer = try request(method, body: body)
       if answer.status < 300 {
-        if prints { try StandardOutput.write(answer.body, isLast: true) }
+        if prints { try StandardOutput.show(answer.body, isLast: true) }
         return
       }
       answer.body.withUnsafeBytes { _ = Glibc.write(2, $0.baseAddress, $0.count) }

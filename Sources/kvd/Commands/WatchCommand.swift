@@ -25,7 +25,8 @@ struct Watch: ParsableCommand {
       do {
         let target = try Target("http://\(node.map(Target.address) ?? Target.home)\(path)")
         let begun = last
-        let fields = ["Accept: text/event-stream"] + (last.map { ["Last-Event-ID: \($0)"] } ?? [])
+        // Without Accept, a node that isn't ready responds with 503 and its reason instead of an empty stream.
+        let fields = last.map { ["Last-Event-ID: \($0)"] } ?? []
         var events = EventStream()
         // Streams say every 15 s that they are alive.
         let response = try target.request("GET", fields: fields, patience: 40) { bytes in
@@ -56,7 +57,7 @@ struct Watch: ParsableCommand {
     let rest = event.data.dropFirst()
     let separator = rest.first == UInt8(ascii: "}") ? "" : ","
     do {
-      try StandardOutput.write(Array("{\"event\":\"\(event.name)\"\(separator)".utf8) + rest + [UInt8(ascii: "\n")])
+      try StandardOutput.show(Array("{\"event\":\"\(event.name)\"\(separator)".utf8) + rest + [UInt8(ascii: "\n")])
     } catch {
       throw .failure
     }
