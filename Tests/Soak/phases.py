@@ -1,5 +1,6 @@
 """The steps of a soak run. A phase is a function of a `Run`; `PHASES` at the end has their order."""
 
+import signal
 import subprocess
 import time
 from array import array
@@ -11,6 +12,7 @@ from dataset import partition_of
 from figures import mebibytes
 from fleet import Client, process_memory
 from followers import LogFollower, Mirror, Worker
+from http1 import request
 
 # Of five nodes each holds three fifths of the partitions, but large values and the atomic map aren't spread evenly.
 MOST_KEPT_AFTER_SCALE_OUT = 0.85
@@ -129,6 +131,36 @@ def kill(run):
     fleet.wait_balanced()
 
 
+def pause(run):
+    """Stops two of the three nodes for longer than a lease, and then one for longer than a failover takes."""
+    for count, seconds in ((2, 0.8), (2, 0.8), (1, 3)):
+        victims = run.random.sample(run.fleet.nodes, count)
+        run.note(f"pausing {' and '.join(node.label for node in victims)} for {seconds} s")
+        for node in victims:
+            node.send_signal(signal.SIGSTOP)
+        run.fleet.pause(seconds)
+        for node in victims:
+            node.send_signal(signal.SIGCONT)
+        run.wait_for_writers()
+    run.fleet.wait_balanced()
+
+
+def cut(run):
+    """Cuts a node off from the others, but not from its clients, until it has ended their streams."""
+    fleet = run.fleet
+    victim = run.random.choice(fleet.nodes)
+    run.note(f"cutting {victim.label} off")
+    with fleet.http(victim, timeout=60) as watcher:
+        watcher.send(request("GET", "/v1/watch?map=idle"))
+        events = watcher.stream()
+        assert events.readline() == b"event: mark\n"
+        fleet.network.split([victim.host], [node.host for node in fleet.nodes if node is not victim])
+        events.read()
+    fleet.network.heal()
+    run.wait_for_writers()
+    fleet.wait_balanced()
+
+
 def rolling_restart(run):
     """As an orchestrator does it: /readyz of the new process alone decides when the next node stops."""
     for node in run.random.sample(run.fleet.nodes, len(run.fleet.nodes)):
@@ -221,6 +253,8 @@ PHASES = [
     ("free memory", free_memory, True),
     ("leave 5 -> 3", scale_in, True),
     ("kill -9", kill, True),
+    ("pause", pause, True),
+    ("cut", cut, True),
     ("rolling restart", rolling_restart, True),
     ("snapshot", snapshot, False),
     ("check", check, False),
