@@ -976,7 +976,7 @@ paths:
                   properties:
                     concern:
                       type: integer
-                      description: How many nodes must hold the message before the response.
+                      description: How many nodes must hold the message before the response. A different `w` is an error.
                       minimum: 1
                       maximum: 1
       responses:
