@@ -93,6 +93,12 @@ extension SimulationOptions {
     179_829_719_201_033
   ]
 
+  /// The same with `harsh`.
+  package static let keptHarshAtomic: [UInt64] = [
+    // A partition continued with what was left, and a key that it still had counted as absent: the checker's mistake.
+    179_830_907_000_193
+  ]
+
   /// The same of `bulk`.
   package static let keptBulk: [UInt64] = [
     // Old beacons from before the founding made a node count living voters as gone, and elect itself.

@@ -53,7 +53,18 @@ extension History {
   ///
   /// What was answered in an earlier one is declared lost. Where an answer doesn't tell its life, a read counts if it
   /// began when the new life was known, and a write may have happened in either, or so it must be thought of.
+  ///
+  /// A life that began with what was left may begin with the key instead: one earlier put may have taken effect.
   mutating func keep(_ life: Lives.Life, of key: String) {
+    var rest = operations.last { operation in
+      guard life.hasRest, operation.key == key, case .put = operation.kind, case .done(_, let tag?) = operation.outcome
+      else { return false }
+      return Revision(tag: tag).map { $0.epoch.rawValue < life.first } == true
+    }
+    rest?.outcome = .unknown
+    rest?.condition = nil
+    rest?.end = .max
+    defer { if let rest { operations.append(rest) } }
     operations = operations.compactMap { operation in
       guard operation.key == key else { return operation }
       var operation = operation

@@ -79,6 +79,8 @@ import Simulator
     harshLibrary.libraries = 3
     var atomic = whole
     atomic.isAtomic = true
+    var harshAtomic = harsh
+    harshAtomic.isAtomic = true
     var bulk = whole
     bulk.isBulk = true
     return run(Sweep(of: SimulationOptions.kept), control, jobs: jobs, budget: nil)
@@ -89,6 +91,7 @@ import Simulator
       && run(Sweep(of: SimulationOptions.keptThreeLibraries), threeLibraries, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptHarshLibrary), harshLibrary, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptAtomic), atomic, jobs: jobs, budget: nil)
+      && run(Sweep(of: SimulationOptions.keptHarshAtomic), harshAtomic, jobs: jobs, budget: nil)
       && run(Sweep(of: SimulationOptions.keptBulk), bulk, jobs: jobs, budget: nil)
   }
 

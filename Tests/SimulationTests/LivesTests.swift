@@ -33,6 +33,20 @@ import Wire
     #expect(lives.life(of: 7, ClusterID(high: 1, low: 3), in: 20) == 0)
   }
 
+  @Test("a life that began with what was left may begin with the key, but only once")
+  func rest() {
+    var update = operation(.put("b"), .done(value: nil, tag: "\"7-4-2\""), 110, 120)
+    update.condition = .exists
+    var operations = [operation(.put("a"), .done(value: nil, tag: "\"7-3-1\""), 10, 20), update]
+    var withRest = life
+    withRest.hasRest = true
+    #expect(verdict(operations, withRest) == .linearizable)
+    #expect(verdict(operations, life) != .linearizable)
+    (update.kind, update.outcome, update.call, update.end) = (.put("c"), .done(value: nil, tag: "\"7-4-4\""), 150, 160)
+    operations += [operation(.delete, .done(value: nil, tag: "\"7-4-3\""), 130, 140), update]
+    #expect(verdict(operations, withRest) != .linearizable)
+  }
+
   @Test("what was written in the life before is declared lost")
   func declared() {
     let operations = [
