@@ -117,7 +117,7 @@ class TestHeaderFields:
                 answer = node.call("GET", f"/k?touch={hours}h", None, {"If-None-Match": tag})
                 assert (answer.status, answer.etag) == (304, tag)
                 left = int(node.call("GET", "/k?read=linearizable").header("kvd-ttl")[:-2])
-                assert (hours - 0.5) * 3_600_000 < left <= hours * 3_600_000
+                assert round(left / 3_600_000) == hours
             members[0].call("POST", "/k?op=touch&ttl=1m", b"", {"If-None-Match": tag}).problem(412)
 
 

@@ -46,6 +46,8 @@ def fill(all):
         put(all[number % len(all)], f"/k{number}", f"value {number}")
     assert first.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
     assert first.call("PUT", "/v1/maps/sessions", b'{"ttl":"2h","history":65536}').status == 200
+    until(lambda: {node.call("GET", "/v1/maps/sessions").json()["settings"]["ttl"] for node in all} == {"2h"},
+          "all nodes have the settings")
     put(second, "/v1/maps/bank/alice", b'{"balance":10}', **{"Content-Type": "application/json"})
     put(first, "/v1/maps/sessions/s", b"usual")
     put(second, "/v1/maps/sessions/long", b"", "?ttl=1h", **{"Content-Type": "text/x-own; a=b"})
