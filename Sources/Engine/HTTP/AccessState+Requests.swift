@@ -60,8 +60,8 @@ extension AccessState {
     }
   }
 
-  /// Whether a head that was permitted once needs no look when it comes again. Responses to browsers are written the
-  /// long way, and a session expires.
+  /// Whether a head that was permitted once needs no look when it comes again. Responses to browsers take the slow
+  /// path, and a session expires.
   func permitsTemplate(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) -> Bool {

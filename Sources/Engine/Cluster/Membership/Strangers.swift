@@ -18,9 +18,9 @@ struct Strangers: Sendable {
   /// In the order in which they were last heard; at most `Topology.maximumMembers`.
   private var all: [Stranger] = []
   /// How long another process must be heard at an address; the same as in `Successors`.
-  private let patience: UInt64
+  private let joinTimeout: UInt64
 
-  init(_ settings: ClusterSettings) { patience = settings.joinTimeout }
+  init(_ settings: ClusterSettings) { joinTimeout = settings.joinTimeout }
 
   /// Records a beacon of a stranger.
   mutating func note(_ id: NodeID, at address: PeerAddress, index: LogIndex, _ now: UInt64) {
@@ -34,7 +34,7 @@ struct Strangers: Sendable {
     for place in all.indices where all[place].address == address && all[place].id != sender {
       let since = all[place].replacedSince ?? now
       all[place].replacedSince = since
-      if now >= since + patience { all[place].isDead = true }
+      if now >= since + joinTimeout { all[place].isDead = true }
     }
   }
 
@@ -47,7 +47,7 @@ struct Strangers: Sendable {
   /// Whether a stranger was heard lately, or may be alive with entries that this node's log lacks.
   func mayKnowMore(than lastIndex: LogIndex, members: [Member], _ now: UInt64) -> Bool {
     all.contains { stranger in
-      now < stranger.heard + 2 * patience
+      now < stranger.heard + 2 * joinTimeout
         || !stranger.isDead && stranger.index > lastIndex && !members.contains { $0.id == stranger.id }
     }
   }

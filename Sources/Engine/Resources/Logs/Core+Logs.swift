@@ -178,7 +178,7 @@ extension Core {
         reader.range.count = UInt32(min(number, Int64(LogPage.maximumCount)))
         reader.remaining = UInt64(number)
       } else if word.equals("wait") {
-        reader.patience = UInt64(try Core.readWait(value))
+        reader.timeout = UInt64(try Core.readWait(value))
       } else if word.equals("read") {
         isLocal = value.equals("local")
         guard isLocal || value.equals("committed") else { throw Problem(400, "For logs, read is local or committed.") }
@@ -190,7 +190,7 @@ extension Core {
         throw core.unknownWord(word, known: "from, limit, wait, read and ids")
       }
     }
-    let gather = gather(request, isLongPoll: reader.patience > 0)
+    let gather = gather(request, isLongPoll: reader.timeout > 0)
     gather.page = position != nil ? .one : request.isEnveloped ? .data : .list
     if gather.page == .data, !isStream, reader.wantsCursor {
       throw Problem(400, "The response of /messages has no place for a cursor. Read /v1/logs/messages.")
@@ -201,7 +201,7 @@ extension Core {
       return openStream(gather)
     }
     // New messages are awaited at the owner, as new values of keys are.
-    if isLocal, reader.patience == 0 { reader.source = .copy }
+    if isLocal, reader.timeout == 0 { reader.source = .copy }
     if let position { (reader.range.from, reader.range.count) = (position, 1) }
     // All that there is, as the clients of such a log expect.
     if gather.page == .data, !request.head.pointee.hasQuery { reader.range.count = UInt32(LogPage.maximumCount) }

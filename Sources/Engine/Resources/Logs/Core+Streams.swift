@@ -14,7 +14,7 @@ extension Core {
     startStream(gather, defersHead: gather.log.range.from == .max)
     guard gather.stream else { return }
     gather.log.range.bytes = Core.streamBytes
-    gather.log.patience = Core.heartbeat
+    gather.log.timeout = Core.heartbeat
     readLog(gather)
   }
 
@@ -88,7 +88,7 @@ extension Core {
       gather.isYielding = false
       if !gather.stream {
         // Those who hang up while they wait are released in time, but this one has done so before.
-        if connection.pointee.hasHungUp { gather.log.patience = min(gather.log.patience, limits.waitAfterHangUp) }
+        if connection.pointee.hasHungUp { gather.log.timeout = min(gather.log.timeout, limits.waitAfterHangUp) }
         readLog(gather)
       } else if isShuttingDown {
         endStream(connection)

@@ -52,7 +52,7 @@ struct LogReader {
   var range = FrameRange(from: 0, count: 100, bytes: UInt32(LogPage.maximumBytes))
   var source = Source.ownerOrCopy
   /// Milliseconds that the client waits for a message.
-  var patience: UInt64 = 0
+  var timeout: UInt64 = 0
   /// `ids=cursor`: the events of messages have cursors as their ids, instead of positions.
   var hasCursorIDs = false
   /// After how many more messages a stream ends.
@@ -71,7 +71,7 @@ struct LogReader {
   var wantsCursor: Bool { hasCursorIDs || generation != nil }
 
   /// Milliseconds that the next read may wait.
-  var wait: UInt64 { isProbing || readsCopy ? 0 : patience }
+  var wait: UInt64 { isProbing || readsCopy ? 0 : timeout }
   var readsCopy: Bool { source == .copy || source == .fallback }
 
   /// Starts at `now`, at a position or behind a cursor.
@@ -105,7 +105,7 @@ struct LogReader {
   mutating func review(_ page: LogPage) -> Verdict {
     let isOtherLog = generation.map { $0 != page.generation } ?? (hasSeenPrevious && range.from - 1 > page.last)
     // A copy may be behind, and nothing wakes those who wait for it.
-    if source == .fallback, isOtherLog || page.count == 0 && patience > 0 { return .refuse }
+    if source == .fallback, isOtherLog || page.count == 0 && timeout > 0 { return .refuse }
     if source == .copy, isOtherLog {
       source = .owner
       return .readAgain
@@ -114,7 +114,7 @@ struct LogReader {
       (range.from, generation, hasSeenPrevious, isProbing, isReset) = (0, page.generation, false, true, true)
       return .readAgain
     }
-    guard isProbing, !isStream, !isReset, page.count == 0, patience > 0 else { return .show }
+    guard isProbing, !isStream, !isReset, page.count == 0, timeout > 0 else { return .show }
     isProbing = false
     return .readAgain
   }
