@@ -98,6 +98,8 @@ struct Checker {
     /// last word of each such member.
     var heldUntil: UInt64 = 0
     var lastWords: [NodeID: UInt64] = [:]
+    /// The highest sequence number that each sender has delivered while this node sought a cluster.
+    var newest: [NodeID: UInt64] = [:]
     /// Some of the datagrams that it was given.
     var taken: Set<UInt64> = []
     /// Datagrams of this second by their kind.
@@ -190,9 +192,13 @@ struct Checker {
 
   /// Notes when a node that seeks a cluster hears one that is led or has data. What is heard again says nothing new.
   mutating func heard(_ datagram: [UInt8], _ number: Int, _ key: BeaconKey?, _ now: UInt64) {
-    guard datagram.withUnsafeBytes({ DatagramHead($0) }).isHello,
-      let beacon = try? Beacon(decoding: datagram, key: key), case .hello(let hello) = beacon.body,
-      beacon.destination == .none || beacon.destination == views[number].id,
+    guard let beacon = try? Beacon(decoding: datagram, key: key),
+      beacon.destination == .none || beacon.destination == views[number].id
+    else { return }
+    let newest = max(beacon.sequence, views[number].newest[beacon.source] ?? 0)
+    views[number].newest[beacon.source] = newest
+    // The replay window moves in blocks of 64 numbers, and what lies behind it must be dropped.
+    guard newest - beacon.sequence < ClusterLimits.replayWindow - 64, case .hello(let hello) = beacon.body,
       hello.isMember, hello.leader != .none || hello.isWritten,
       beacon.sequence > views[number].lastWords[beacon.source] ?? 0
     else { return }

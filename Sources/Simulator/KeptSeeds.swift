@@ -24,6 +24,8 @@ extension SimulationOptions {
     5_000_498, 5_000_521,
     // A survivor was held to the voters, owners or term of a dead leader: the checker's mistake.
     5_000_702, 6_000_110, 6_001_132,
+    // A replayed HELLO from behind the replay window counted as news of a leader: the checker's mistake.
+    179_831_436_100_716,
   ]
 
   /// The same of whole nodes; see `wholeSwarm`.
