@@ -172,6 +172,18 @@ struct CoreLogTests {
     node.checkAtRest()
   }
 
+  @Test("marks are plain positions while a client may reconnect to a node of 0.2.0", arguments: ["0.2.0", "0.3.0"])
+  func marksBesideOlderNodes(version: String) {
+    let cluster = TestCluster(3, factor: 3, versions: ["0.3.0", "0.3.0", version])
+    cluster.advance(100)
+    let (writer, reader) = (cluster.nodes[0].connect(), cluster.nodes[0].connect())
+    writer.send(request("POST", "/v1/logs/orders", body: "m"))
+    cluster.advance(100)
+    reader.send(request("GET", "/v1/logs/orders", ["Accept: text/event-stream"], nil))
+    cluster.advance(100)
+    #expect(reader.takeText().contains(version == "0.2.0" ? "event: mark\nid: 1\n" : "event: mark\nid: 1-"))
+  }
+
   @Test("clients of frames wait for messages at any node, and nobody waits behind them")
   func waitingAnywhere() {
     let cluster = TestCluster(3, factor: 3)

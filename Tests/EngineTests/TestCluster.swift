@@ -44,7 +44,7 @@ final class TestCluster {
   init(
     _ count: Int, cores: Int = 1, coreCounts: [Int] = [], limits: Limits = TestNode.limits, seed: UInt64? = nil,
     copies: [Int] = [], adopts: Bool = true, factor: Int = 0, owner: Int? = nil, keys: [UInt64?] = [],
-    eviction: Eviction = .none, logLevel: LogLevel = .info
+    eviction: Eviction = .none, logLevel: LogLevel = .info, versions: [String] = []
   ) {
     nodes = (0..<count).map {
       TestNode(
@@ -53,11 +53,12 @@ final class TestCluster {
         key: $0 < keys.count ? keys[$0].map(TestCluster.key) : nil)
     }
     random = seed.map { TestRandom(seed: $0) }
-    let members = (0..<count).map {
+    var members = (0..<count).map {
       Member(
         id: NodeID(high: UInt64($0 + 1), low: 7), name: "n\($0)",
         peer: PeerAddress(v4: 0x7F00_0001, port: UInt16(1000 + $0)))
     }
+    for (index, version) in versions.enumerated() { members[index].version = version }
     topology = Topology(
       founding: ClusterID(high: 5, low: 6), copies: UInt8(max(factor, 1)), members: members, voters: members.map(\.id),
       index: LogIndex(1))
