@@ -29,8 +29,13 @@ def started(io):
     with nodes(io, 4, memory="1GiB") as (all, _):
         for name in "atomic", "cache":
             assert all[0].call("PUT", f"/v1/maps/{name}", json.dumps({"mode": name})).status == 200
+            until(lambda name=name: {mode(node, name) for node in all} == {name}, "all nodes have the mode")
         until(lambda: all_have_copies(all), "all partitions have their copies", 30)
         yield all
+
+
+def mode(node, name):
+    return node.call("GET", f"/v1/maps/{name}").json()["settings"]["mode"]
 
 
 def all_have_copies(all):
