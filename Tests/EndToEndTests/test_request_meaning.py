@@ -66,6 +66,12 @@ class TestBatches:
     ("POST", "/v1/maps/m/k?send=work", b"", {"If-Match": "*"}), ("POST", "/messages", b'{"data":1,"concern":3}', {}),
     ("POST", "/v1/batch?atomic=true", b'{"atomic":false,"operations":[]}', {}),
     ("POST", "/messages?w=3", b'{"data":1,"meta":{"concern":1}}', {}),
+    ("GET", "/v1/maps/m", None, {"If-Match": '"1-1-1"'}), ("GET", "/v1/cluster", None, {"If-Match": '"1-1-1"'}),
+    ("GET", "/v1/watch?map=m", None, {"If-Match": '"1-1-1"'}), ("POST", "/v1/batch", b"[]", {"If-None-Match": "*"}),
+    ("GET", "/v1/logs/l?wait=1s", None, {"Accept": "text/event-stream"}),
+    ("PUT", "/v1/maps/m", b'{"ttl":"1s","\\u0074tl":"1h"}', {}),
+    ("PUT", "/v1/logs/l", b'{"keep":{"messages":1,"messages":9}}', {}),
+    ("PUT", "/v1/logs/l", b'{"keep":{"messages":1},"keep":{"age":"1h"}}', {}),
     ("POST", "/v1/logs/l?split=lines", "one\r\n".encode("utf-16"), {})])
 def test_what_cannot_be_honoured_is_refused(node, method, target, body, fields):
     node.call(method, target, body, fields).problem(400)

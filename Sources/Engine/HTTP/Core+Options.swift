@@ -272,6 +272,12 @@ extension Core {
 }
 
 extension RequestHead {
+  /// Refuses conditions on a resource that has no entity tag. Browsers add If-None-Match to repeated reads by
+  /// themselves, and the full response is a correct answer to that.
+  func refuseConditions() throws(Problem) {
+    if Self.isPresent(ifMatch) || (Self.isPresent(ifNoneMatch) && method.isWrite) { throw .needlessCondition }
+  }
+
   /// The value of If-Match or If-None-Match; several lines are joined in scratch memory.
   fileprivate func entityTags(
     _ name: StaticString, first: Slice, _ bytes: UnsafePointer<UInt8>, _ scratch: inout Scratch

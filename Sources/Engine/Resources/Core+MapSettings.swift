@@ -127,6 +127,19 @@ extension Problem {
   }
 }
 
+extension JSONValue {
+  /// Refuses an object that has a member twice, since their order would decide which one counts.
+  func refuseRepeatedSettings() throws(Problem) {
+    var names: Set<[UInt8]> = []
+    var all = members()
+    while let member = all.next() {
+      var name: [UInt8] = []
+      _ = member.name.string(into: &name)
+      guard names.insert(name).inserted else { throw Problem(400, "The settings have the same member twice.") }
+    }
+  }
+}
+
 extension MapSettings {
   /// Reads the body of `PUT /v1/maps/{map}`: an object of the four settings, each optional.
   init(_ body: UnsafeRawBufferPointer) throws(Problem) {
@@ -138,6 +151,7 @@ extension MapSettings {
       throw Problem(400, "The body is not valid JSON (RFC 8259).")
     }
     guard document.kind == .object else { throw Problem(400, "The settings of a map are a JSON object.") }
+    try document.refuseRepeatedSettings()
     var members = document.members()
     while let member = members.next() { try read(member) }
   }

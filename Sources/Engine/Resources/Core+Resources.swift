@@ -49,6 +49,8 @@ extension Core {
       guard endpoint.takes(head.pointee.method) else { throw .methodNotAllowed }
       let limit = bodyLimit(endpoint)
       guard body.count <= limit.bytes else { throw tooLong(limit) }
+      // A batch has a more helpful message of its own.
+      if endpoint.route != .batch { try head.pointee.refuseConditions() }
       try endpoint.serve(&self, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry))
     case .map(let name):
       try checkMapName(name)
@@ -59,6 +61,7 @@ extension Core {
         try serveWorker(name, head, bytes, body, entry)
       } else if isRead {
         entry.route = .list
+        try head.pointee.refuseConditions()
         try serveList(name, head, bytes, entry)
       } else if head.pointee.method == .put {
         entry.route = .settings

@@ -26,9 +26,7 @@ extension Core {
       guard let number = Text.parseSigned(text), number > 0 else { throw .noSuchMessage }
       position = UInt64(number)
     }
-    // A browser sends If-None-Match by itself when it reads a message again; the whole response is right then, too.
-    let hasNoneMatch = RequestHead.isPresent(request.head.pointee.ifNoneMatch) && request.head.pointee.method.isWrite
-    if hasNoneMatch || RequestHead.isPresent(request.head.pointee.ifMatch) { throw .needlessCondition }
+    try request.head.pointee.refuseConditions()
     switch request.head.pointee.method {
     case .get, .head: try serveRead(request, position)
     case .post where position == nil: try serveAppend(request)
@@ -178,6 +176,7 @@ extension Core {
         reader.range.count = UInt32(min(number, Int64(LogPage.maximumCount)))
         reader.remaining = UInt64(number)
       } else if word.equals("wait") {
+        guard !isStream else { throw Problem(400, "wait goes with pages. A stream waits for as long as it is open.") }
         reader.timeout = UInt64(try Core.readWait(value))
       } else if word.equals("read") {
         isLocal = value.equals("local")

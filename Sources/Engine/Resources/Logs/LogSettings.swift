@@ -47,9 +47,11 @@ struct LogSettings: Equatable {
   mutating func read(_ body: UnsafeRawBufferPointer) throws(Problem) {
     guard let document = try? JSONValue(validating: body), document.kind == .object else { throw .badLogSettings }
     (messages, age, bytes) = (0, 0, 0)
+    try document.refuseRepeatedSettings()
     var members = document.members()
     while let member = members.next() {
       guard member.name.isString("keep"), member.value.kind == .object else { throw .badLogSettings }
+      try member.value.refuseRepeatedSettings()
       var limits = member.value.members()
       while let limit = limits.next() { try read(limit) }
     }

@@ -9,8 +9,6 @@ extension Core {
   mutating func serveRestore(_ request: Endpoint.Request) throws(Problem) {
     let connection = request.entry.connection
     try connections.access.checkAllMaps(connection, .write)
-    let head = request.head.pointee
-    if RequestHead.isPresent(head.ifMatch) || RequestHead.isPresent(head.ifNoneMatch) { throw .needlessCondition }
     var replaces = false
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
       guard word.equals("replace") else { throw core.unknownWord(word, known: "replace") }
