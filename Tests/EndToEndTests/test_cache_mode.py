@@ -45,7 +45,8 @@ def test_a_cache_is_coherent_and_forgets_what_its_owner_had(cluster):
     assert moved.status == 307
     assert moved.header("Location").endswith("/v1/maps/c/large") and moved.header("Location").startswith("http://")
     assert owner.call("GET", "/v1/maps/c/large?redirect=true").body == large
-    assert other.call("GET", "/v1/maps/c").json()["keys"] == ["large"]
+    # Unlike a read, a listing doesn't wait for a lease that has lapsed.
+    assert until(lambda: other.call("GET", "/v1/maps/c").json().get("keys"), "a listing") == ["large"]
     cluster.kill(owner)
     rest = [node for node in nodes if node is not owner]
     until(lambda: all(node.call("GET", "/v1/maps/c/large").status == 404 for node in rest), "a miss", 20)

@@ -324,11 +324,11 @@ class TestRivals:
             until(lambda: cluster.metric(node, "kvd_cluster_rivals") == 1, "the rival is noticed")
             assert "[!]rivals" in node.call("GET", "/readyz?verbose").body.decode()
             assert len(cluster.view(node)["rivals"]) == 1 and cluster.view(node)["warnings"]
-            assert node.call("GET", "/health").json()["status"] == "degraded"
+            until(lambda: node.call("GET", "/health").json()["status"] == "degraded", "its health says so")
         for node in two:
             until(lambda: not node.is_ready(), "clients are to use the larger one")
-            assert "another cluster" in node.call("GET", "/readyz").problem(503)["detail"]
-        assert all(node.is_ready() for node in three)
+            until(lambda: "another cluster" in node.call("GET", "/readyz").problem(503)["detail"], "it says why")
+        until(lambda: all(node.is_ready() for node in three), "the larger one is ready")
         cluster.until_one(two)
         cluster.until_one(three)
 
