@@ -34,6 +34,7 @@ class Snapshot:
     # Where in the file each key was last, and changes that came while the snapshot was made.
     places: dict = field(default_factory=dict)
     changes: int = 0
+    is_partial: bool = False
 
 
 def xxh3(data, seed=0):
@@ -69,7 +70,7 @@ def read_records(data):
 
 def read(data):
     """A whole snapshot, every checksum compared."""
-    assert data[:8] == MAGIC and struct.unpack_from("<II", data, 8) == (1, 0)
+    assert data[:8] == MAGIC and struct.unpack_from("<II", data, 8) in ((1, 0), (2, 0))
     last, = struct.unpack_from("<Q", data, 24)
     assert last == xxh3(data[:24])
     snapshot, at, counts = Snapshot(), 32, [0, 0]
@@ -100,6 +101,8 @@ def take(snapshot, kind, payload, counts, at):
     if kind == 1:
         name, text = struct.unpack_from("<II", payload)
         snapshot.maps[payload[8:8 + name].decode()] = json.loads(payload[8 + name:8 + name + text])
+    elif kind == 7:
+        snapshot.is_partial = struct.unpack("<QQ", payload)[1] == 1
     elif kind in (2, 3, 6):
         for map_name, key, value, expiry, content_type, record in read_records(payload):
             counts[0] += 1

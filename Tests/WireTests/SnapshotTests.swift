@@ -149,12 +149,12 @@ import Testing
     }
     #expect(throws: SnapshotError.foreign) { _ = try read(Array("{\"keys\":[]}\n and more than a head of text".utf8)) }
     var later = bytes
-    later[8] = 2
+    later[8] = 3
     later.withUnsafeMutableBytes { bytes in
       let checksum = xxh3(bytes.baseAddress!, count: 24, seed: 0)
       bytes.storeBytes(of: checksum.littleEndian, toByteOffset: 24, as: UInt64.self)
     }
-    #expect(throws: SnapshotError.version(2)) { _ = try read(later) }
+    #expect(throws: SnapshotError.version(3)) { _ = try read(later) }
   }
 
   @Test("random snapshots are read back", arguments: 0..<20 as Range<UInt64>)

@@ -11,7 +11,13 @@ package struct HelloNotes: Equatable, Sendable {
   /// The time of the sender's cluster, in milliseconds since 1970; nil if it has no time of its own.
   package var time: UInt64?
 
-  package init(level: UInt8 = 0, clusterLevel: UInt8 = 0, time: UInt64? = nil) {
+  /// The files of a seeker that has any, or has a data directory.
+  package var offer: SnapshotOffer?
+  /// The sender's cluster has nothing but what it restored from a file.
+  package var hasOnlyRestoredData = false
+
+  package init(level: UInt8 = 0, clusterLevel: UInt8 = 0, time: UInt64? = nil, offer: SnapshotOffer? = nil) {
+    self.offer = offer
     self.level = level
     self.clusterLevel = clusterLevel
     self.time = time
@@ -21,12 +27,22 @@ package struct HelloNotes: Equatable, Sendable {
   private static let mark: UInt64 = 0x6B76_646E
   private static let levels: UInt64 = 1
   private static let clock: UInt64 = 2
+  private static let offerHead: UInt64 = 3
+  private static let offerTime: UInt64 = 4
+  private static let offerDirectory: UInt64 = 5
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
     guard level > 0 else { return [] }
-    let levels = HelloNotes.id(HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8)
-    return [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
+    let levels = HelloNotes.id(
+      HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8 | (hasOnlyRestoredData ? 1 << 16 : 0))
+    let common = [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
+    guard let offer else { return common }
+    let flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
+    return common + [
+      HelloNotes.id(HelloNotes.offerHead, UInt64(offer.file.generation) | flags << 32),
+      HelloNotes.id(HelloNotes.offerTime, offer.file.time), HelloNotes.id(HelloNotes.offerDirectory, offer.directory),
+    ]
   }
 
   private static func id(_ kind: UInt64, _ content: UInt64) -> NodeID {
@@ -40,7 +56,16 @@ package struct HelloNotes: Equatable, Sendable {
     case HelloNotes.levels:
       level = UInt8(truncatingIfNeeded: id.low)
       clusterLevel = UInt8(truncatingIfNeeded: id.low >> 8)
+      hasOnlyRestoredData = id.low >> 16 & 1 != 0
     case HelloNotes.clock: time = id.low
+    case HelloNotes.offerHead:
+      var head = SnapshotOffer()
+      head.file.generation = UInt32(truncatingIfNeeded: id.low)
+      let flags = id.low >> 32
+      (head.isWaiting, head.isOutdated, head.isForced) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+      offer = head
+    case HelloNotes.offerTime: offer?.file.time = id.low
+    case HelloNotes.offerDirectory: offer?.directory = id.low
     default: break
     }
     return true

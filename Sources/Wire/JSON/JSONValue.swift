@@ -157,3 +157,19 @@ package struct JSONElements {
     return element
   }
 }
+
+extension JSONValue {
+  /// The string that a JSON object has under a name; nil if it has none, or if the text is no such object.
+  package static func string(_ name: StaticString, in text: UnsafeRawBufferPointer) -> String? {
+    guard let document = try? JSONValue(validating: text) else { return nil }
+    var members = document.members()
+    while let member = members.next() {
+      var bytes: [UInt8] = []
+      guard member.name.isString(name), member.value.kind == .string, member.value.string(into: &bytes) else {
+        continue
+      }
+      return String(decoding: bytes, as: UTF8.self)
+    }
+    return nil
+  }
+}

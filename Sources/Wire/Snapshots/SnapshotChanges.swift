@@ -18,11 +18,14 @@ package struct SnapshotChanges: @unchecked Sendable {
   /// Addresses between which no record counts, in their order.
   private var voids: [Range<UInt>] = []
 
+  /// Logs that were trimmed or removed while they were read, and the offset of the block behind their last gap.
+  var logStarts: [[UInt8]: Int] = [:]
+
   /// Nothing has changed.
   package init() {}
 
   /// Whether all records count.
-  package var isEmpty: Bool { newest.isEmpty && voids.isEmpty }
+  package var isEmpty: Bool { newest.isEmpty && voids.isEmpty && logStarts.isEmpty }
 
   /// Notes a record, which comes behind those that were noted before: earlier ones of its key don't count.
   mutating func note(_ record: RecordView) {
@@ -54,8 +57,10 @@ package struct SnapshotChanges: @unchecked Sendable {
 package struct SnapshotRecords {
   private var records: RecordCursor
   private let changes: SnapshotChanges?
+  private let modes: SnapshotModes
 
-  init(_ records: RecordCursor, _ changes: SnapshotChanges?) {
+  init(_ records: RecordCursor, _ changes: SnapshotChanges?, _ modes: SnapshotModes) {
+    self.modes = modes
     self.records = records
     self.changes = changes
   }
@@ -63,7 +68,7 @@ package struct SnapshotRecords {
   /// The next record that gives its key a value.
   package mutating func next() -> RecordView? {
     while let record = records.next() {
-      if record.isPut, changes?.counts(record) != false { return record }
+      if record.isPut, changes?.counts(record) != false, modes.shows(record) { return record }
     }
     return nil
   }

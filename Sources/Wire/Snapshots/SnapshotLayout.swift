@@ -16,8 +16,8 @@ package enum SnapshotLayout {
   /// What every snapshot begins with: a byte that no text has, "kvd", and line ends of both kinds, so that whoever
   /// changes those in a file is found at its first bytes.
   package static var magic: UInt64 { 0x0A1A_0A0D_6476_6B89 }
-  /// The version that is written, and the only one there is. A new kind of block takes a new one.
-  package static var version: UInt32 { 1 }
+  /// The newest version. A new kind of block takes a new one.
+  package static var version: UInt32 { 2 }
   /// Bytes of the head of a snapshot, in all versions.
   package static var headCount: Int { 32 }
   /// Bytes of the head of a block.
@@ -37,6 +37,8 @@ package enum SnapshotLayout {
     case end = 5
     /// What became of keys while the snapshot was made: earlier records of them don't count.
     case changes = 6
+    /// The first block of version 2: see `SnapshotOrigin`.
+    case origin = 7
   }
 }
 
@@ -59,7 +61,7 @@ package enum SnapshotError: Error, Equatable, Sendable {
     case .empty: "the snapshot is empty"
     case .foreign: "this isn't a snapshot that kvd wrote"
     case .version(let version):
-      "the snapshot has format \(version), and this version of kvd reads format 1: use a newer one"
+      "the snapshot has format \(version), and this version of kvd reads formats 1 and 2: use a newer one"
     case .truncated: "the snapshot is incomplete: its end is missing"
     case .damaged(let place): "the snapshot is damaged: its bytes were changed behind byte \(place)"
     }

@@ -11,11 +11,16 @@ package enum SnapshotBlock {
 /// Reads a snapshot that lies in memory as a whole, be that a file's. Everything is checked before it is shown.
 package struct SnapshotReader {
   private let bytes: UnsafeRawBufferPointer
-  private var at = SnapshotLayout.headCount
+  /// How many bytes were read.
+  package private(set) var offset = SnapshotLayout.headCount
   /// The checksum that the next one goes on from.
   private var last: UInt64
   /// When the snapshot began, in milliseconds since 1970.
-  package let time: UInt64
+  package var time: UInt64 { origin.time }
+  package private(set) var origin: SnapshotOrigin
+  private var modes = SnapshotModes()
+  /// The log of the last block, and the position at which it should continue.
+  private var lastLog: (name: [UInt8], next: UInt64) = ([], 0)
   /// Records of keys and messages so far.
   package private(set) var records: UInt64 = 0
   package private(set) var messages: UInt64 = 0
@@ -38,15 +43,44 @@ package struct SnapshotReader {
     guard bytes.count >= SnapshotLayout.headCount else { throw .truncated }
     last = word(24)
     guard last == xxh3(bytes.baseAddress, count: 24, seed: 0) else { throw .damaged(0) }
-    guard word(8) == UInt64(SnapshotLayout.version) else { throw .version(UInt32(truncatingIfNeeded: word(8))) }
-    time = word(16)
+    guard 1...UInt64(SnapshotLayout.version) ~= word(8) else { throw .version(UInt32(truncatingIfNeeded: word(8))) }
+    origin = SnapshotOrigin(time: word(16))
     self.bytes = bytes
     allChanges = changes
+    guard word(8) > 1 else { return }
+    let start = offset
+    let (kind, payload) = try nextPayload()
+    guard kind == .origin, payload.count == 16, word(offset - 8) < 2 else { throw .damaged(start) }
+    (origin.machineTime, origin.isPartial) = (word(offset - 16), word(offset - 8) == 1)
   }
 
   /// The next block; nil behind the last one, which must end the bytes.
   package mutating func next() throws(SnapshotError) -> SnapshotBlock? {
-    let start = at
+    while true {
+      let start = offset
+      let (kind, payload) = try nextPayload()
+      if kind == .end {
+        guard isEnd(payload, start), offset == bytes.count else { throw .damaged(start) }
+        return nil
+      }
+      guard let block = kind == .changes ? changes(payload, start) : block(kind, payload) else { throw .damaged(start) }
+      if case .log(let piece) = block, !counts(piece, at: start) { continue }
+      return block
+    }
+  }
+
+  /// Whether a piece of a log comes after the log's last gap, if the gaps are known. What precedes a gap was gone by
+  /// the end of the snapshot.
+  private mutating func counts(_ piece: LogPiece, at start: Int) -> Bool {
+    if let allChanges { return start >= allChanges.logStarts[piece.name] ?? 0 }
+    if piece.name == lastLog.name, piece.position != lastLog.next { changes.logStarts[piece.name] = start }
+    lastLog = (piece.name, piece.position + UInt64(piece.count))
+    return true
+  }
+
+  /// Steps over the next block, and verifies its checksum.
+  private mutating func nextPayload() throws(SnapshotError) -> (SnapshotLayout.Kind, UnsafeRawBufferPointer) {
+    let start = offset
     let headCount = SnapshotLayout.blockHeadCount
     guard bytes.count - start >= headCount else { throw .truncated }
     let first = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: start, as: UInt64.self))
@@ -65,13 +99,8 @@ package struct SnapshotReader {
     let written = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: start + 8, as: UInt64.self))
     guard checksum == written else { throw .damaged(start) }
     last = checksum
-    at += length
-    if kind == .end {
-      guard isEnd(payload, start), at == bytes.count else { throw .damaged(start) }
-      return nil
-    }
-    guard let block = kind == .changes ? changes(payload, start) : block(kind, payload) else { throw .damaged(start) }
-    return block
+    offset += length
+    return (kind, payload)
   }
 
   /// All blocks of a snapshot that isn't long, with the records that count.
@@ -101,18 +130,19 @@ package struct SnapshotReader {
       let sizes = UInt64(littleEndian: payload.loadUnaligned(as: UInt64.self))
       let (name, text) = (Int(sizes & 0xFFFF_FFFF), Int(sizes >> 32))
       guard RecordLayout.padded(8 + name + text) == payload.count else { return nil }
-      return .map(
-        name: UnsafeRawBufferPointer(rebasing: payload[8..<8 + name]),
-        settings: UnsafeRawBufferPointer(rebasing: payload[(8 + name)..<(8 + name + text)]))
+      let map = UnsafeRawBufferPointer(rebasing: payload[8..<8 + name])
+      let settings = UnsafeRawBufferPointer(rebasing: payload[(8 + name)..<(8 + name + text)])
+      modes.note(map: map, settings: settings)
+      return .map(name: map, settings: settings)
     case .records, .longRecord:
       guard let count = SnapshotReader.count(payload), kind == .records || count == 1 else { return nil }
       records += count
-      return .records(SnapshotRecords(RecordCursor(payload), allChanges))
+      return .records(SnapshotRecords(RecordCursor(payload), allChanges, modes))
     case .log:
       guard let piece = LogPiece(payload), !piece.replaces else { return nil }
       messages += UInt64(piece.count)
       return .log(piece)
-    case .changes, .end: return nil
+    case .changes, .end, .origin: return nil
     }
   }
 
@@ -128,7 +158,7 @@ package struct SnapshotReader {
       while let record = cursor.next() { changes.note(record) }
     }
     records += count
-    return .records(SnapshotRecords(RecordCursor(payload), allChanges))
+    return .records(SnapshotRecords(RecordCursor(payload), allChanges, modes))
   }
 
   /// How many records there are, if all are intact ones of keys, and of values unless they may be removals.

@@ -11,12 +11,20 @@ package struct SnapshotWriter: Sendable {
   /// Begins a snapshot.
   ///
   /// - Parameter time: milliseconds since 1970.
-  package init(time: UInt64, to target: inout [UInt8]) {
+  package init(time: UInt64, to target: inout [UInt8]) { self.init(SnapshotOrigin(time: time), to: &target) }
+
+  /// Begins a snapshot, in the oldest format that can express its origin.
+  package init(_ origin: SnapshotOrigin, to target: inout [UInt8]) {
     var head: [UInt8] = []
-    for word in [SnapshotLayout.magic, UInt64(SnapshotLayout.version), time] { SnapshotWriter.add(word, to: &head) }
+    let version: UInt64 = origin.fitsFirstFormat ? 1 : 2
+    for word in [SnapshotLayout.magic, version, origin.time] { SnapshotWriter.add(word, to: &head) }
     last = head.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
     SnapshotWriter.add(last, to: &head)
     target += head
+    guard version > 1 else { return }
+    var payload: [UInt8] = []
+    for word in [origin.machineTime, origin.isPartial ? 1 : 0] { SnapshotWriter.add(word, to: &payload) }
+    append(.origin, payload, records: 0, to: &target)
   }
 
   /// Completes a block that lies behind room for its head.

@@ -1,0 +1,24 @@
+/// When and how a snapshot was taken. Times are milliseconds since 1970.
+package struct SnapshotOrigin: Equatable, Sendable {
+  /// When the snapshot began by the cluster's clock, which the expiries of its records refer to.
+  package var time: UInt64
+  /// The same moment by the machine's clock.
+  package var machineTime: UInt64
+  /// It was taken from the copies that were left, and may lack partitions or recent writes.
+  package var isPartial = false
+
+  package init(time: UInt64, machineTime: UInt64? = nil, isPartial: Bool = false) {
+    self.time = time
+    self.machineTime = machineTime ?? time
+    self.isPartial = isPartial
+  }
+
+  /// Whether format 1 can express it. That format is written where it can, since release 0.2.0 reads no other.
+  var fitsFirstFormat: Bool { time == machineTime && !isPartial }
+
+  /// What the clock of the snapshot's cluster would show when a machine's clock shows `now`. It never runs backwards.
+  package func clusterTime(atMachineTime now: UInt64) -> UInt64 {
+    let (sum, overflow) = time.addingReportingOverflow(now - min(now, machineTime))
+    return overflow ? .max : sum
+  }
+}
