@@ -14,7 +14,7 @@ from programs import Counter
 HOSTS = 4
 # The feature level of each release, and of this version.
 LEVELS = {"0.1.0": 0, "0.2.0": 1}
-LEVEL = 1
+LEVEL = 2
 KEYS = 2000
 CLIENTS = 8
 

@@ -36,7 +36,7 @@ BEYOND_GRAMMAR = (
     "A value is not base64", "Operation ", "send goes with", "answer goes with", "handle goes with",
     "An error changes nothing", "Nothing was written", "There is no line", "op=incr and op=touch take no body",
     "The lines are in UTF-16", "If-Match and If-None-Match go with", "w and meta.concern differ",
-    "The batch is said to be both")
+    "The batch is said to be both", "data goes without", "lost names the members")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
     "object": (b'{"a":{"b":[1,2,{"c":null}]},"":0,"~":"\\u00fc"}', "application/json"),

@@ -55,7 +55,7 @@ package enum Effect {
   case populate(Range<Int>)
   /// Have the cluster note that it takes writes; those that wait for it go on when a view shows it.
   case askForWrites
-  /// Ask the cluster for a map's settings: an encoded `TopologyCommand.setMap`.
+  /// Ask the cluster for an encoded `TopologyCommand`: a map's settings, or a step of a restore.
   case setMap(UnsafeRawPointer, count: Int)
   /// Have the cluster go on without this member, which an operator says is gone for good.
   case giveUp(NodeID)

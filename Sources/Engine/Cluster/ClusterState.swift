@@ -6,9 +6,9 @@ enum ClusterGate: UInt8 {
   case open
   /// Writes: the cluster notes first that it takes writes, which rules out that it dissolves into another.
   case holdsWrites
-  /// All that concern keys: the node seeks its cluster, or isn't an active member of it yet.
+  /// All that concern keys: the node seeks its cluster or isn't an active member of it yet, or the cluster restores.
   case holdsAll
-  /// None, but requests for keys are refused: the node has sought for longer than a client should wait.
+  /// None, but requests for keys are refused: that has lasted longer than a client should wait, or the cluster closes.
   case refusesAll
 }
 
@@ -36,6 +36,9 @@ struct ClusterState: ~Copyable {
   var hasAskedForWrites = false
   /// The node leaves its cluster and stops then.
   var isLeaving = false
+  /// See `Topology.isRestoring` and `Topology.isClosing`.
+  var isRestoring = false
+  var isClosing = false
   /// The cluster that the node belongs to: itself, as long as it is alone.
   var id: UniqueID
   /// What tells data apart whose offsets mean different things: those of another cluster, or of partitions that began
@@ -92,6 +95,19 @@ struct ClusterState: ~Copyable {
 
   /// Whether a member runs 0.2.0, which would take a log's cursor for no event id at all, and start from the beginning.
   var hasNodeWithoutCursors: Bool { routes.members.contains { $0?.version == "0.2.0" } }
+
+  /// What the machine's clock shows at a time of the cluster, if the two are far apart; else that time.
+  func machineTime(_ time: UInt64) -> UInt64 { time &+ UInt64(truncatingIfNeeded: (view?.clockError ?? 0) &* 1000) }
+
+  /// Whether clients are kept out although the cluster works.
+  var isClosed: Bool { isRestoring || isClosing }
+
+  /// Whether the node itself sent a request, to restore a snapshot or to save the final one. Such requests pass the
+  /// gate. The field is no credential: tokens are checked as usual.
+  func isOwnRequest(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
+    guard isClosing || view?.topology?.restorer?.id == node else { return false }
+    return head.pointee.field("kvd-node", in: bytes)?.elementsEqual("\(node)".utf8) ?? false
+  }
 
   /// Whether the node has been without a lease for longer than clients wait for one.
   func isCutOff(now: UInt64, _ limits: Limits) -> Bool {

@@ -40,6 +40,10 @@ package final class ClusterView: Sendable {
   package let ignored: IgnoredDatagrams
   /// The node seeks a cluster and is too old for the one that it hears.
   package let isOutdated: Bool
+  /// Which snapshot the nodes offered when this one found its cluster.
+  package let snapshots: SnapshotChoice
+  /// How this node's snapshots fare, if it has a data directory.
+  package let saving: SavingStatus?
   /// Seconds by which the machine's clock is ahead of the cluster's time; 0 where that hardly matters.
   package let clockError: Int64
   /// The node was told to stop: it has asked to leave its cluster, or will as soon as no clients are sent to it.
@@ -72,6 +76,8 @@ package final class ClusterView: Sendable {
     waiting = control.waiting
     outsider = control.outsider
     ignored = control.ignored
+    snapshots = control.discovery.snapshots
+    saving = control.saving
     isOutdated = !control.hasCluster && control.discovery.outdatedBy != nil
     let clockError = control.clock.error / 1000
     self.clockError = topology.map { $0.level > 0 } == true && clockError.magnitude >= 10 ? clockError : 0
@@ -102,9 +108,19 @@ package final class ClusterView: Sendable {
   /// Whether anything changed since `earlier`.
   package func differs(from earlier: ClusterView) -> Bool {
     isDecisive(since: earlier) || health != earlier.health || rivals != earlier.rivals || ignored != earlier.ignored
-      || departure != earlier.departure
+      || departure != earlier.departure || saving != earlier.saving
       || waiting != earlier.waiting || outsider != earlier.outsider || clockError != earlier.clockError
   }
+}
+
+/// How the snapshots of a node with a data directory fare.
+package struct SavingStatus: Equatable, Sendable {
+  /// When its newest snapshot began, by the machine's clock, in milliseconds since 1970; nil if it has none.
+  package var newest: UInt64?
+  /// Why the last attempt failed, if it did.
+  package var failure: String?
+
+  package init() {}
 }
 
 extension ControlPlane {

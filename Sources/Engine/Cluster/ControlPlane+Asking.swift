@@ -9,7 +9,7 @@ extension ControlPlane {
   }
 
   /// Asks the cluster to note that it takes writes, which rules out that it dissolves. Writes wait until
-  /// `topology.isWritten`.
+  /// `topology.takesWrites`.
   package func markWritten() {
     wantsWritten = true
     mayWantRequest = true
@@ -20,6 +20,12 @@ extension ControlPlane {
   package func request(_ command: TopologyCommand) {
     pendingCommand = command.encoded()
     mayWantRequest = true
+  }
+
+  /// The same, without delay.
+  package func request(_ command: TopologyCommand, now: UInt64) {
+    request(command)
+    nextRequest = min(nextRequest, now)
   }
 
   /// What this node's owners, candidates and promisers want: all of it, in place of what they wanted before. It is

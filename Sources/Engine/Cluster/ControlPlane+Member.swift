@@ -169,7 +169,8 @@ extension ControlPlane {
     guard beacon.cluster != .none else { return }
     let isLed = hello.leader != .none
     if rivals.note(
-      beacon.cluster, isWritten: hello.isWritten, isLed: isLed, size: max(1, Int(hello.size)), address, now)
+      beacon.cluster, isWritten: hello.isWritten, isLed: isLed, size: max(1, Int(hello.size)),
+      hasOnlyRestoredData: hello.notes.hasOnlyRestoredData, address, now)
     {
       parts.news.effects.append(.event(.rival(beacon.cluster, address)))
     }
@@ -223,7 +224,7 @@ extension ControlPlane {
     guard parts.hasTopology else { return false }
     if isLeaving || pendingCommand != nil || !partitionRequests.isEmpty || !mapRequests.isEmpty { return true }
     if !successors.givenUp.isEmpty, parts.raft.role != .leader { return true }
-    if wantsWritten && !parts.topology.isWritten { return true }
+    if wantsWritten && !parts.topology.takesWrites { return true }
     return needsDetails(parts.topology) || missingDetails(parts.topology) != nil
   }
 
@@ -242,7 +243,7 @@ extension ControlPlane {
     if needsDetails(topology) { requests.append(.join(join(leaderAddress))) }
     if let missing = missingDetails(topology) { requests.append(.request(.command(missing.encoded()))) }
     if isLeaving { requests.append(.request(.leave)) }
-    if wantsWritten, !topology.isWritten {
+    if wantsWritten, !topology.takesWrites {
       requests.append(.request(.command(TopologyCommand.markWritten.encoded())))
     }
     if let pendingCommand { requests.append(.request(.command(pendingCommand))) }
@@ -295,7 +296,9 @@ extension ControlPlane {
         return ignore(.malformed, address, now)
       }
       switch command {
-      case .markWritten: if !topology.isWritten { propose(command, now) }
+      case .markWritten, .raiseEpochs, .restore, .setStorage(source, _):
+        var changed = topology
+        if changed.change(command) { propose(command, now) }
       case .setMap(let entry):
         if topology.settings(of: entry.name).version == entry.settings.version { propose(command, now) }
       case .removeMember(let lost): if health(of: lost) != .healthy { giveUp(lost, now: now) }
@@ -413,7 +416,8 @@ extension ControlPlane {
     case .handOver(let items): parts.news.effects.append(.event(.partitions(.handedOver, items.count)))
     case .setLevel(let level): parts.news.effects.append(.event(.level(level)))
     case .setCopies(let copies): parts.news.effects.append(.event(.copies(copies)))
-    case .markWritten, .dissolve, .setMap, .describe: break
+    case .raiseEpochs: parts.news.effects.append(.event(.partitions(.fenced, partitionCount)))
+    case .markWritten, .dissolve, .setMap, .describe, .restore, .setStorage: break
     }
   }
 

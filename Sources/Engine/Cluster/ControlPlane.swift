@@ -79,6 +79,8 @@ package final class ControlPlane {
   var copyDispute: String?
   /// Bytes of memory that this node's data takes, as its owner said last.
   package var storedBytes = 0
+  /// How this node's snapshots fare, if it has a data directory.
+  package var saving: SavingStatus?
   /// Since when no leader was heard.
   var leaderlessSince: UInt64? {
     get { parts.news.leaderlessSince }

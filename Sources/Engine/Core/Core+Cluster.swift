@@ -12,7 +12,10 @@ extension Core {
     cluster.isLeaving = view.isLeaving
     // Its first lease is about to come.
     if wasForming, !view.isForming { cluster.leaseLost = monotonic }
-    let isOpen = view.topology?.isWritten == true && !view.isForming
+    cluster.isRestoring = view.topology?.isRestoring == true
+    cluster.isClosing = view.topology?.isClosing == true
+    let takesWrites = view.topology.map { $0.takesWrites || ($0.isRestoring && $0.isWritten) } == true
+    let isOpen = takesWrites && !view.isForming && !cluster.isClosing
     let own = isOpen ? view.topology!.slot(of: view.identity.id) : nil
     if let own {
       view.topology!.partitions.withUnsafeBufferPointer { entries in
@@ -31,7 +34,12 @@ extension Core {
     }
     if view.isForming {
       if !wasForming || cluster.gate == .open { hold(.holdsAll) }
-    } else if view.topology?.isWritten == true {
+    } else if cluster.isClosing {
+      releaseHeld()
+      cluster.gate = .refusesAll
+    } else if cluster.isRestoring {
+      if cluster.gate == .open || cluster.gate == .holdsWrites { hold(.holdsAll) }
+    } else if takesWrites {
       releaseHeld()
     } else if cluster.gate != .holdsWrites {
       releaseHeld()
@@ -110,12 +118,8 @@ extension Core {
   mutating func mustWaitForCluster(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
     guard cluster.gate == .holdsAll || cluster.gate == .holdsWrites else { return false }
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
-    switch Resource.route(path) {
-    case .key, .map, .log: break
-    case .endpoint(let place) where Endpoint.all[place].concernsKeys: break
-    default: return false
-    }
-    if cluster.gate == .holdsAll { return true }
+    guard Resource.route(path).concernsKeys else { return false }
+    if cluster.gate == .holdsAll { return !cluster.isOwnRequest(head, bytes) }
     switch head.pointee.method {
     case .get, .head, .options: return false
     default: return mustWaitForWrites()
@@ -154,13 +158,16 @@ extension Core {
   }
 
   private mutating func refusalOfWrite(_ operation: UnsafePointer<Operation>) -> Outcome {
+    if cluster.isClosing { return Outcome(.closing) }
     let partition = operation.pointee.key.partition
     let mayKnowMore = cluster.gate != .open || cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
     if operation.pointee.isRelayed && mayKnowMore { return wrongOwner(partition) }
     guard let view = cluster.view, let topology = view.topology, !view.isForming else { return Outcome(seeking) }
     guard cluster.hasLease else { return Outcome(cutOff) }
     let entry = topology.partitions[Int(partition.rawValue)]
-    guard topology.isWritten else { return Outcome(isShuttingDown ? .goingDown : .notYetWritable(passes: false)) }
+    guard topology.takesWrites || topology.isRestoring else {
+      return Outcome(isShuttingDown ? .goingDown : .notYetWritable(passes: false))
+    }
     guard entry.isActive, let owner = entry.owner, let member = topology.members[Int(owner)] else {
       return Outcome(topology.isStalled(entry) ? .stalled : .fenced)
     }
@@ -178,13 +185,19 @@ extension Core {
   /// first, and has no lease until it hears the next leader.
   var cutOff: Problem { isShuttingDown ? .goingDown : cluster.isLeaving ? .leaving : .readOnly }
   /// What a request is told that needs a cluster where there is none.
-  var seeking: Problem { isShuttingDown ? .goingDown : .seeking }
+  var seeking: Problem {
+    isShuttingDown ? .goingDown : cluster.isRestoring ? .restoring : cluster.isClosing ? .closing : .seeking
+  }
 }
 
 extension Problem {
   static var seeking: Problem {
     Problem(503, "This node is still looking for its cluster (see /readyz?verbose). Try again shortly.")
   }
+  static var restoring: Problem {
+    Problem(503, "The cluster is restoring a snapshot (see /readyz?verbose). Try again shortly.")
+  }
+  static var closing: Problem { Problem(503, "Not applied: the cluster is saving its data and stops then.") }
   static var readOnly: Problem {
     Problem(
       503,

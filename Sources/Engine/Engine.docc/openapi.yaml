@@ -838,6 +838,13 @@ paths:
         One file with the keys of all maps, their settings, and ordered logs. It is made while clients write: a key that
         nobody changes meanwhile is there exactly once, and maps in mode `atomic` are as they were at one moment. A response
         that breaks off isn't a whole snapshot.
+      parameters:
+        - name: partial
+          in: query
+          description: Whether partitions without a majority are taken from this node's copies, or left out.
+          schema:
+            type: boolean
+            default: false
       responses:
         '200':
           description: The snapshot, at most `limits.catchUpRate` bytes a second.
@@ -858,6 +865,13 @@ paths:
         they are. After an error, a part may be written: send it again. It may have 1 MiB and what `limits.editedValue`
         permits, and `limits.batchOperations` keys and messages; `kvd restore` takes longer ones.
       parameters:
+        - name: epoch
+          in: query
+          description: Makes new revisions higher than those of this epoch. The response is 503 until they are.
+          schema:
+            type: integer
+            minimum: 0
+            maximum: 3221225472
         - name: replace
           in: query
           description: Whether keys, logs and settings that exist are replaced.
@@ -1174,6 +1188,9 @@ paths:
                   written:
                     type: boolean
                     description: Whether the cluster ever took a write; one that never did dissolves into a rival.
+                  awaited_data:
+                    type: [string, 'null']
+                    description: The snapshot that the node waits for, and that `kvd recover` can go on without.
                   commits:
                     type: integer
                     description: Writes in this node's logs.
@@ -1419,6 +1436,20 @@ paths:
                           description: The epoch in which it began anew last.
                         times:
                           type: integer
+                  restored:
+                    type: object
+                    description: The snapshot with which the cluster was founded, if it was.
+                    required: [time, final, complete]
+                    properties:
+                      time:
+                        type: integer
+                        description: When it began, in milliseconds since 1970.
+                      final:
+                        type: boolean
+                        description: Whether it has every write of the previous cluster.
+                      complete:
+                        type: boolean
+                        description: Whether all of it was restored.
                   incomplete:
                     type: array
                     description: |
@@ -1448,12 +1479,19 @@ paths:
       parameters:
         - name: lost
           in: query
-          required: true
-          description: The lost members, by name or id, with commas between them.
+          description: The lost members, by name or id, with commas between them. Either this or `data` is required.
           schema:
             type: string
             minLength: 1
+        - name: data
+          in: query
+          description: Go on without the snapshot that the node waits for (`awaited_data` in `/v1/cluster`).
+          schema:
+            type: string
+            enum: ['true']
       responses:
+        '204':
+          description: The node no longer waits for the snapshot.
         '200':
           description: The node counts them as lost until it hears one of them.
           content:

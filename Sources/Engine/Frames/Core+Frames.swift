@@ -149,7 +149,9 @@ extension Core {
       case .whole: break
       }
       let frame = FrameView(bytes + used)
-      if cluster.gate == .refusesAll && frame.kind == .request && peer.pointee.isGreeted {
+      if cluster.gate == .refusesAll && frame.kind == .request && peer.pointee.isGreeted
+        && !(cluster.isClosed && peer.pointee.isNode)
+      {
         refuse(connection, .overloaded)
         return count
       }

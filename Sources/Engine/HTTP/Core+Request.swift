@@ -27,7 +27,7 @@ extension Core {
     guard case .key(let map, let key) = Resource.route(path), head.pointee.method != .options else {
       return dispatchOther(connection, head, bytes, body, path)
     }
-    if cluster.gate == .refusesAll {
+    if cluster.gate == .refusesAll, !cluster.isOwnRequest(head, bytes) {
       if let staged { discard(staged.pointee) }
       return dispatchFailed(seeking, head.pointee.method)
     }

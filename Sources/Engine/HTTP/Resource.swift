@@ -15,6 +15,15 @@ enum Resource {
   /// Anything else below `/v1/`.
   case unknown
 
+  /// Whether it reads or writes data, and so depends on the cluster's gate.
+  var concernsKeys: Bool {
+    switch self {
+    case .key, .map, .log: true
+    case .endpoint(let place): Endpoint.all[place].concernsKeys
+    case .server, .unknown: false
+    }
+  }
+
   /// The methods it takes, for `Allow`.
   var allow: StaticString {
     switch self {

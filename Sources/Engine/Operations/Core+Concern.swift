@@ -93,6 +93,7 @@ extension Core {
     let partition = operation.pointee.key.partition
     var hasShortCopy = false
     if operation.pointee.kind.isWrite {
+      if cluster.isClosing { return .closing }
       // Behind one of its partition that waits, since it came later.
       if !operations.held.isEmpty, operations.held.has(partition) { return .fenced }
       // The node that sent it on knows already that the cluster takes writes.

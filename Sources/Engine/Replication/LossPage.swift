@@ -67,6 +67,8 @@ struct LostPage {
   var partitions: [PartitionEntry] = []
   /// Partitions that went on with what was left of them, as one or another node knows.
   var remnants: [Remnant] = []
+  /// The JSON that describes the snapshot with which the cluster was founded, if it was.
+  var restored: [UInt8]?
 
   /// Adds a ledger's part; nil if it isn't one, else the partition where the node's next core begins.
   @discardableResult
@@ -175,7 +177,9 @@ struct LostPage {
     appendPartitions(to: &text)
     appendJSON("],\"incomplete\":[", to: &text)
     appendRemnants(to: &text)
-    appendJSON("]}\n", to: &text)
+    text += "]".utf8
+    if let restored { text += Array(",\"restored\":".utf8) + restored }
+    appendJSON("}\n", to: &text)
     return text
   }
 }

@@ -4,6 +4,7 @@ import Wire
 extension Core {
   /// Bytes of memory that its data takes.
   package var storedBytes: Int { store.usedBytes }
+  package var keyCount: Int { store.count }
 
   /// A core's part in a partition.
   package struct PartitionState: Equatable, Sendable {

@@ -117,6 +117,7 @@ extension Core {
     text.add("kvd_full_nodes \(resources.fullNodes.current(now: monotonicMilliseconds).count)")
     appendClusterMetrics(to: &text)
     resources.stalledCopies.appendMetrics(to: &text)
+    cluster.view?.appendSnapshotMetrics(to: &text)
     if cluster.view != nil { text.addDatagrams(gauges[(gauges.startIndex + Gauge.allCases.count)...]) }
     text.describe("kvd_info", "gauge", "Version and name of the node.")
     text.add("kvd_info{version=\"\(configuration.version)\",name=\"\(MetricsText.escape(configuration.name))\"} 1")

@@ -12,13 +12,26 @@ extension Endpoint {
 // counts them as dead until it hears one of them, and tells the leader, if there is one; without a leader all nodes
 // that are left must be asked, as `kvd recover` does.
 extension Core {
-  mutating func serveRecover(
+  fileprivate mutating func serveRecover(
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ entry: BatchEntry
   ) throws(Problem) {
     var names: [String] = []
+    var concernsData = false
     try readQuery(head, bytes, allowsRepeats: true) { (core, word, value) throws(Problem) in
-      guard word.equals("lost") else { throw core.unknownWord(word, known: "lost") }
+      if word.equals("data") {
+        guard value.equals("true") else { throw Problem(400, "data is true.") }
+        concernsData = true
+        return
+      }
+      guard word.equals("lost") else { throw core.unknownWord(word, known: "lost and data") }
       names += String(decoding: value, as: UTF8.self).split(separator: ",").map(String.init)
+    }
+    if concernsData {
+      guard names.isEmpty else { throw Problem(400, "data goes without lost.") }
+      guard cluster.view?.awaitedData != nil else { throw Problem(409, "Nothing waits for a snapshot.") }
+      let command = turn.logScratch.copy(TopologyCommand.restore(.abandon).encoded())
+      effects.append(.setMap(command.baseAddress!, count: command.count))
+      return respond(entry.connection, entry, Outcome(status: 204))
     }
     guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
     guard let view = cluster.view else { throw .nothingToRecover }

@@ -42,6 +42,7 @@ extension Core {
   ) throws(Problem) {
     let isRead = head.pointee.method == .get || head.pointee.method == .head
     if !head.pointee.unserved.isNone { throw Problem(head.pointee.unserved) }
+    if cluster.isClosed, resource.concernsKeys, !cluster.isOwnRequest(head, bytes) { throw seeking }
     switch resource {
     case .endpoint(let place):
       let endpoint = Endpoint.all[place]

@@ -87,7 +87,7 @@ extension Core {
   mutating func respondHealth(_ entry: BatchEntry) {
     let view = cluster.view
     let stalled = view?.topology?.stalledCount ?? 0
-    var isDegraded = view?.rivals.isEmpty == false || stalled > 0
+    var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || cluster.isRestoring
     var nodes: [(name: String, id: NodeID, health: HealthState, failedAttempts: Int, state: MemberState)] = []
     for health in view?.health ?? [] {
       guard let member = view?.topology?.member(health.id) else { continue }
@@ -129,6 +129,7 @@ extension Core {
     }
     if view.topology == nil && view.cluster == .none { return Problem(503, "The node is seeking its cluster.") }
     if view.isForming { return Problem(503, "The node is joining its cluster.") }
+    if cluster.isRestoring { return .restoring }
     if view.isLeaving { return Problem(503, "The node is leaving its cluster.") }
     if !cluster.hasLease { return Problem(503, "The node is read-only: it can't reach a majority of its cluster.") }
     if preferredRival != nil {
@@ -166,6 +167,7 @@ extension Core {
       text += hasQuorum ? "[+]quorum ok: leader \(leader)\n" : "[-]quorum failed: read-only\n"
     }
     if isIn, let readiness { text += readiness.text(wasReady: cluster.wasReady) }
+    if cluster.isRestoring { text += "[-]data failed: restoring\n" }
     if view?.isLeaving == true || isShuttingDown { text += "[-]lifetime failed: leaving\n" }
     for warning in warnings() { text += "[!]\(warning.name): \(warning.text)\n" }
     text += unreadiness == nil ? "readyz check passed\n" : "readyz check failed\n"
@@ -184,6 +186,7 @@ extension Core {
       $0.add("level", view == nil ? FeatureLevel.current : view?.topology?.level ?? 0)
       $0.add("term", view?.term.rawValue ?? 1)
       $0.add("written", view?.topology?.isWritten ?? true)
+      $0.add("awaited_data", view?.awaitedData)
       $0.add("commits", numbers.commits)
       $0.add("keys", numbers.keys)
       $0.add("topology", view?.topology.map { String($0.checksum, radix: 16) })

@@ -10,7 +10,7 @@ extension Core {
     return ofMemory + waitingWarnings(view) + keyWarnings(view) + rivalWarnings(view) + quorumWarnings(view)
       + stallWarnings(view)
       + copyWarnings(view) + roomWarnings(view) + replicaWarnings(view) + sizeWarnings(view) + departureWarnings(view)
-      + clockWarnings(view)
+      + clockWarnings(view) + view.snapshotWarnings
   }
 
   private func memoryWarnings() -> [Warning] {

@@ -21,13 +21,20 @@ import Wire
 //    14 describe      id 16, details
 //    15 setCopies     copies 1
 //    16 skipEpochs    count 4
+//    17 raiseEpochs   epoch 4
+//    18 restore       1 claim: id 16, source; 2 progress: id 16, percent 1; 3 finish: id 16, complete 1; 4 abandon
+//    19 setStorage    id 16, storage
+//   source      generation 4, rank's time 8, time 8, lossless 1
+//   storage     directory 8, final snapshot 1
+//   restoration phase 1 and, unless 0: restorer 16, percent 1, complete 1, present 1 and, if 1, source
 //   details     memory 4, replicas 1, version 1 + n
 //   map         name 1 + n, replicas 2, mode 1, time to live 8, history 8, version 8
-//   snapshot    version 1 (1, or 2 from level 1 on), cluster 16, copies 1, index 8, version 8, written at 8,
+//   snapshot    version 1 (1 more than the level), cluster 16, copies 1, index 8, version 8, written at 8,
 //               dissolved 16 (zero: no), voters: count 1, 16 each; members: count 2, each present 1 and, if 1, member;
 //               partitions: 1024 of epoch 4, version 4, active 1, rf 1, owner 2 (0xFFFF: none), candidate 2 (likewise),
 //               fencedAt 8, losses 2, lostBefore 4, replicas slots, synced slots; maps: count 2, each map;
-//               in version 2 also: level 1, and of each member details
+//               from version 2 on: level 1, and of each member details
+//               from version 3 on: of each member storage, and restoration
 
 extension BeaconWriter {
   fileprivate mutating func member(_ member: Member) {
@@ -119,6 +126,16 @@ extension TopologyCommand {
     case .skipEpochs(let count):
       writer.u8(16)
       writer.u32(count)
+    case .raiseEpochs(let epoch):
+      writer.u8(17)
+      writer.u32(epoch.rawValue)
+    case .restore(let step):
+      writer.u8(18)
+      writer.restoreStep(step)
+    case .setStorage(let id, let storage):
+      writer.u8(19)
+      writer.id(id)
+      writer.storage(storage)
     case .describe(let id, let details):
       writer.u8(14)
       writer.id(id)
@@ -192,6 +209,9 @@ extension TopologyCommand {
         return .describe(id, try reader.details())
       case 15: return .setCopies(try reader.u8())
       case 16: return .skipEpochs(try reader.u32())
+      case 17: return .raiseEpochs(Epoch(try reader.u32()))
+      case 18: return .restore(try reader.restoreStep())
+      case 19: return .setStorage(try reader.id(), try reader.storage())
       case let kind: return try TopologyCommand.list(kind, &reader)
       }
     }
@@ -301,7 +321,7 @@ extension Topology {
   /// The snapshot: the whole topology in some 30 KB for three copies.
   package func encoded() -> [UInt8] {
     var writer = BeaconWriter(capacity: 64 + 128 * members.count + 40 * partitions.count)
-    writer.u8(level == 0 ? 1 : 2)
+    writer.u8(min(level, 2) + 1)
     writer.id(cluster)
     writer.u8(copies)
     writer.u64(index.rawValue)
@@ -336,6 +356,9 @@ extension Topology {
     for case let member? in members {
       writer.details(member.details)
     }
+    guard level > 1 else { return writer.bytes }
+    for case let member? in members { writer.storage(member.storage) }
+    writer.restoration(restoration)
     return writer.bytes
   }
 
@@ -343,7 +366,7 @@ extension Topology {
   package init(decoding bytes: [UInt8]) throws(BeaconError) {
     self = try decode(bytes) { (reader) throws(BeaconError) in
       let format = try reader.u8()
-      guard format == 1 || format == 2 else { throw .version }
+      guard 1...3 ~= format else { throw .version }
       let (cluster, copies) = (try reader.id(), try reader.u8())
       let (index, version) = (LogIndex(try reader.u64()), try reader.u64())
       let (writtenAt, dissolved) = (LogIndex(try reader.u64()), try reader.id())
@@ -359,15 +382,19 @@ extension Topology {
       var maps: [MapEntry] = []
       for _ in 0..<(try reader.count16(atMost: Topology.maximumMaps)) { maps.append(try reader.map()) }
       let level = format == 1 ? 0 : try reader.u8()
-      guard (level == 0) == (format == 1) else { throw .malformed }
+      guard format == min(level, 2) + 1 else { throw .malformed }
       for slot in members.indices where level > 0 && members[slot] != nil {
         members[slot]!.details = try reader.details()
+      }
+      for slot in members.indices where level > 1 && members[slot] != nil {
+        members[slot]!.storage = try reader.storage()
       }
       var topology = Topology(
         decoded: cluster, level: level, copies: copies, index: index, version: version, voters: voters,
         members: members, partitions: partitions)
       topology.writtenAt = writtenAt
       topology.maps = maps
+      if level > 1 { topology.restoration = try reader.restoration() }
       topology.dissolved = dissolved == .none ? nil : dissolved
       return topology
     }

@@ -32,6 +32,8 @@ package struct Member: Equatable, Sendable {
   package var replicas: UInt8 = 0
   package var version = ""
   package var evicts = false
+  /// From `Feature.restarts` on.
+  package var storage = MemberStorage()
 
   package init(
     id: NodeID, name: String = "", peer: PeerAddress, http: PeerAddress = .none, weight: UInt16 = 100,
@@ -130,6 +132,8 @@ package struct Topology: Equatable, Sendable {
   package internal(set) var writtenAt = LogIndex(0)
   /// The cluster that this one, never written, dissolves into.
   package internal(set) var dissolved: ClusterID?
+  /// Nil unless the cluster was founded with a snapshot.
+  package internal(set) var restoration: Restoration?
   /// By slot; nil where nobody is.
   package internal(set) var members: [Member?]
   /// The maps that have settings.
@@ -150,6 +154,7 @@ package struct Topology: Equatable, Sendable {
   package init(founding cluster: ClusterID, copies: UInt8, members: [Member], voters: [NodeID], index: LogIndex) {
     self.cluster = cluster
     level = cluster.foundingLevel
+    restoration = cluster.isFoundedToRestore ? Restoration() : nil
     self.copies = min(max(copies, 1), UInt8(Topology.maximumCopies))
     self.index = index
     self.voters = voters
@@ -238,7 +243,7 @@ package struct Topology: Equatable, Sendable {
   package func agreesBesidesEntries(with other: Topology) -> Bool {
     cluster == other.cluster && level == other.level && copies == other.copies && index == other.index
       && version == other.version && voters == other.voters && writtenAt == other.writtenAt
-      && dissolved == other.dissolved
+      && dissolved == other.dissolved && restoration == other.restoration
       && members == other.members && maps == other.maps
   }
 

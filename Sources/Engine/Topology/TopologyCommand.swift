@@ -35,6 +35,11 @@ package enum TopologyCommand: Equatable, Sendable {
   /// Fences all partitions, and skips this many epochs of each, which members that are dead may have used; only from
   /// `Feature.skippedEpochs` on.
   case skipEpochs(UInt32)
+  /// Fences the partitions whose epochs are lower, and gives them this one: a snapshot has higher revisions than the
+  /// cluster. This and the following ones need `Feature.restarts`.
+  case raiseEpochs(Epoch)
+  case restore(Restoration.Step)
+  case setStorage(NodeID, MemberStorage)
 
   /// What a member tells of itself besides what its JOIN has; see `Member`.
   package struct Details: Equatable, Sendable {
@@ -138,12 +143,13 @@ extension Topology {
     case .setCopies(let copies):
       guard permits(.copies), copies != self.copies, 1...Topology.maximumCopies ~= Int(copies) else { return false }
       self.copies = copies
-    case .markWritten:
-      guard !isWritten else { return false }
-      writtenAt = index
+    case .raiseEpochs(let epoch): return raiseEpochs(to: epoch)
+    case .restore(let step): return take(step)
+    case .setStorage(let id, let storage): return setStorage(id, storage)
+    case .markWritten: return markWritten()
     case .dissolve(let other):
       // The log orders the first write and the dissolution: whichever comes first rules the other out.
-      guard !isWritten, other != cluster, other != .none else { return false }
+      guard !isWritten || hasOnlyRestoredData, other != cluster, other != .none else { return false }
       dissolved = other
     }
     return true
@@ -161,6 +167,7 @@ extension Topology {
       var known = member
       known.state = members[Int(slot)]!.state
       known.details = members[Int(slot)]!.details
+      known.storage = members[Int(slot)]!.storage
       guard members[Int(slot)] != known else { return false }
       members[Int(slot)] = known
       return true
@@ -274,6 +281,18 @@ extension Topology {
       changed.insert(partition)
     }
     return true
+  }
+
+  private mutating func raiseEpochs(to epoch: Epoch) -> Bool {
+    guard permits(.restarts) else { return false }
+    let lower = partitions.indices.filter { partitions[$0].epoch < epoch }
+    for partition in lower {
+      _ = fence(partition)
+      partitions[partition].epoch = epoch
+      partitions[partition].version += 1
+      changed.insert(partition)
+    }
+    return !lower.isEmpty
   }
 
   private mutating func activate(_ activation: TopologyCommand.Activation) -> Bool {

@@ -8,6 +8,14 @@ extension ControlPlane {
     if !hasCluster { discovery.update(list, now) }
   }
 
+  /// Tells what this node has on its disk, before the first `tick`.
+  package func offer(_ saved: SavedState, now: UInt64) { discovery.snapshots = SnapshotChoice(saved, now: now) }
+
+  /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.
+  package func stopWaitingForData(now: UInt64) {
+    if hasCluster { request(.restore(.abandon), now: now) } else { discovery.snapshots.force() }
+  }
+
   /// What keeps this node from having a cluster, where that is for people to know.
   package var waiting: Waiting? { hasCluster ? nil : discovery.waiting }
 

@@ -92,6 +92,7 @@ package struct Discovery: Sendable {
   private var watch = JoinWatch()
   /// Nodes of this name that can't be verified.
   var outsiders = Outsiders()
+  package internal(set) var snapshots = SnapshotChoice()
   private var nextHello: UInt64
   /// The feature level of a cluster that this node is too old for, and when it was heard last.
   private(set) var outdatedBy: (level: UInt8, heard: UInt64)?
@@ -146,6 +147,7 @@ package struct Discovery: Sendable {
       output.append(Message(to: nil, cluster: .none, body: .hello(hello(now))))
     }
     seekers.removeAll { $0.heard + settings.seekerSilence < now }
+    snapshots.forget(now)
     if let outdatedBy, outdatedBy.heard + settings.joinTimeout < now { self.outdatedBy = nil }
     if let promise, promise.until <= now { self.promise = nil }
     if let current = target {
@@ -172,7 +174,7 @@ package struct Discovery: Sendable {
       nameHash: nameHash, isMember: false, isWritten: false, expect: UInt8(clamping: settings.expect),
       size: stand.rawValue, index: LogIndex(0), leader: .none, leaderAddress: .none,
       seen: seekers.prefix(Founder.maximumCount).map(\.id),
-      notes: HelloNotes(level: settings.level))
+      notes: HelloNotes(level: settings.level, offer: snapshots.offer(now)))
   }
 
   /// What the node waits for, if it has for a while and that wasn't told last.
@@ -291,7 +293,8 @@ package struct Discovery: Sendable {
     let drawn = chance.drawID()
     let level = seekers.reduce(settings.level) { founders.contains($1.id) ? min($0, $1.level) : $0 }
     guard level > 0 else { return ClusterID(high: drawn.high, low: drawn.low) }
-    return ClusterID(level: level, wall: epoch &+ now / ClusterSettings.millisecond, random: drawn)
+    let restores = snapshots.best > .none && level >= Feature.restarts.level
+    return ClusterID(level: level, wall: epoch &+ now / ClusterSettings.millisecond, random: drawn, restores: restores)
   }
 
   /// What must change before this node founds a cluster, if anything.
@@ -303,6 +306,7 @@ package struct Discovery: Sendable {
     if let other = seekers.first(where: { $0.stand == .hasNeighbour && set.contains($0.id) }) {
       return .hearsay(other.address)
     }
+    if let obstacle = snapshots.obstacle(now) { return obstacle }
     if !watch.list.unresolved.isEmpty { return .names(watch.list.unresolved) }
     if !hasMajority(set, now) {
       let since = now - min(now, settings.seekerSilence)
@@ -466,6 +470,7 @@ package struct Discovery: Sendable {
   }
 
   private mutating func note(_ hello: Hello, _ from: NodeID, _ address: PeerAddress, _ now: UInt64) {
+    snapshots.note(hello.notes.offer, from: from, address, now)
     let seeker = Seeker(
       id: from, address: address, heard: now, expect: hello.expect, seen: hello.seen, level: hello.notes.level,
       stand: Stand(rawValue: hello.size) ?? .free)

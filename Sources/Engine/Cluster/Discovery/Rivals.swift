@@ -12,6 +12,8 @@ package struct Rivals: Sendable {
     package fileprivate(set) var size: Int
     /// Whether one of its members named its leader lately: it serves.
     package fileprivate(set) var isLed: Bool
+    /// Whether it has nothing but what it restored from a file; nil if none of its members was heard.
+    fileprivate var hasOnlyRestoredData: Bool?
     fileprivate var ledUntil: UInt64
     /// Where one of its members was heard last, and when.
     package fileprivate(set) var address: PeerAddress
@@ -23,7 +25,8 @@ package struct Rivals: Sendable {
 
   /// Takes news of a rival, and how many members it has if they are one of these; returns whether it is new.
   mutating func note(
-    _ cluster: ClusterID, isWritten: Bool, isLed: Bool, size: Int?, _ address: PeerAddress, _ now: UInt64
+    _ cluster: ClusterID, isWritten: Bool, isLed: Bool, size: Int?, hasOnlyRestoredData: Bool? = nil,
+    _ address: PeerAddress, _ now: UInt64
   ) -> Bool {
     let known = all.firstIndex { $0.cluster == cluster }
     guard known != nil || all.count < ClusterLimits.rivals else { return false }
@@ -34,6 +37,7 @@ package struct Rivals: Sendable {
     }
     let place = known ?? all.count - 1
     if isWritten { all[place].isWritten = true }
+    if let hasOnlyRestoredData { all[place].hasOnlyRestoredData = hasOnlyRestoredData }
     if let size { all[place].size = size }
     if isLed {
       all[place].isLed = true
@@ -54,6 +58,15 @@ package struct Rivals: Sendable {
   /// that can take its nodes in.
   func successor(of cluster: ClusterID) -> ClusterID? {
     all.first { $0.isWritten }?.cluster ?? all.filter { $0.isLed && $0.cluster < cluster }.map(\.cluster).min()
+  }
+
+  /// The rival that a cluster with nothing but restored data should dissolve into: one that clients have written to, or
+  /// else an older one of its own kind.
+  func successor(ofRestored cluster: ClusterID) -> ClusterID? {
+    all.first { rival in
+      guard rival.isWritten, let isRestored = rival.hasOnlyRestoredData else { return false }
+      return !isRestored || rival.isLed && (rival.cluster.low, rival.cluster.high) < (cluster.low, cluster.high)
+    }?.cluster
   }
 
   /// The rival that clients should use rather than a cluster of `size` members: the one with more, and of two with as

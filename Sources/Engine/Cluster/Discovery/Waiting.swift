@@ -18,6 +18,20 @@ package enum Waiting: Equatable, Sendable {
   case hearsay(PeerAddress)
   /// A node there comes first, and hasn't founded a cluster yet.
   case turn(PeerAddress)
+  /// Nodes of these names saved snapshots of the previous cluster, and aren't heard.
+  case keepers([String])
+  /// This node's newest snapshot is damaged, and nobody has one that is as new.
+  case damagedSnapshot
+  /// A node there waits for one of these two reasons.
+  case snapshot(PeerAddress)
+
+  /// Whether `kvd recover` ends it.
+  var concernsSnapshots: Bool {
+    switch self {
+    case .keepers, .damagedSnapshot, .snapshot: true
+    default: false
+    }
+  }
 
   /// What is the matter, and what the operator can do about it.
   package var sentence: String {
@@ -52,6 +66,18 @@ package enum Waiting: Equatable, Sendable {
       "The node at \(address) hears a cluster that this one doesn't: let UDP pass between this node and all others."
     case .turn(let address):
       "The node at \(address) is to found the cluster, and hasn't yet: ask its /readyz?verbose."
+    case .keepers(let names):
+      """
+      A newer snapshot may be on \(names.joined(separator: ", ")): start each with its --data-dir, or run \
+      kvd recover to go on without it.
+      """
+    case .damagedSnapshot:
+      """
+      The newest snapshot in --data-dir is damaged or missing: start the nodes that have another copy, or run kvd \
+      recover to go on with older data.
+      """
+    case .snapshot(let address):
+      "The node at \(address) waits for a newer snapshot: its /readyz?verbose says why."
     }
   }
 

@@ -6,7 +6,9 @@ extension ControlPlane {
   /// What this node's HELLOs say besides their fields.
   func helloNotes(_ now: UInt64) -> HelloNotes {
     let level = parts.hasTopology ? parts.topology.level : 0
-    return HelloNotes(level: settings.level, clusterLevel: level, time: level > 0 ? clock.time(now) : nil)
+    var notes = HelloNotes(level: settings.level, clusterLevel: level, time: level > 0 ? clock.time(now) : nil)
+    notes.hasOnlyRestoredData = parts.hasTopology && parts.topology.hasOnlyRestoredData
+    return notes
   }
 
   /// Whether this member understands more than its cluster uses, so that the leader must hear of it.

@@ -5,7 +5,7 @@ import Wire
 /// levels tells how to add to them.
 package enum FeatureLevel {
   /// What this version understands.
-  package static let current: UInt8 = 1
+  package static let current: UInt8 = 2
 }
 
 /// What older nodes can't read, and so is used only where none of them is a member: commands and snapshots of the
@@ -31,6 +31,8 @@ package enum Feature: CaseIterable, Sendable {
   case snapshots
   /// Survivors skip the epochs that the dead may have used: a command of the topology.
   case skippedEpochs
+  /// Restoring as a state of the cluster, keepers and final snapshots: commands and fields of the topology.
+  case restarts
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -38,6 +40,7 @@ package enum Feature: CaseIterable, Sendable {
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1
+    case .restarts: 2
     }
   }
 }
@@ -50,6 +53,13 @@ extension Topology {
 extension Epoch {
   /// A partition's epochs last longer than this on average. So a time bounds the number of epochs that it had.
   static let milliseconds: UInt64 = 125
+
+  /// The first epoch of a cluster that is founded at a time; nil before 2026, when the clock can't have been set.
+  package init?(at time: UInt64) {
+    let start: UInt64 = 1_767_225_600_000
+    guard time >= start else { return nil }
+    self.init(UInt32(truncatingIfNeeded: (time - start) / Epoch.milliseconds & 0x7FFF_FFFF) | 1)
+  }
 }
 
 extension ClusterID {
@@ -58,13 +68,17 @@ extension ClusterID {
   /// The id of a cluster whose founders all understand `level`, which is at least 1. It says so, and when it was
   /// founded, since whoever founds it knows nothing else of it: chance u48, level u8, `mark`, milliseconds since 1970
   /// u48, chance u16. Ids without a level have an odd first half.
-  package init(level: UInt8, wall: UInt64, random: (high: UInt64, low: UInt64)) {
+  ///
+  /// - Parameter restores: the cluster begins by restoring a snapshot; the top bit of the level's byte says so.
+  package init(level: UInt8, wall: UInt64, random: (high: UInt64, low: UInt64), restores: Bool = false) {
     self.init(
-      high: (random.high & ~0xFFFF) | UInt64(level) << 8 | ClusterID.mark, low: wall << 16 | (random.low & 0xFFFF))
+      high: (random.high & ~0xFFFF) | UInt64(level | (restores ? 0x80 : 0)) << 8 | ClusterID.mark,
+      low: wall << 16 | (random.low & 0xFFFF))
   }
 
   /// The feature level that the cluster began with.
-  package var foundingLevel: UInt8 { high & 0xFF == ClusterID.mark ? UInt8(truncatingIfNeeded: high >> 8) : 0 }
+  package var foundingLevel: UInt8 { high & 0xFF == ClusterID.mark ? UInt8(high >> 8 & 0x7F) : 0 }
+  var isFoundedToRestore: Bool { foundingLevel >= Feature.restarts.level && high >> 15 & 1 == 1 }
   /// When it was founded by its proposer's clock, in milliseconds since 1970; nil of one without a level.
   package var foundingTime: UInt64? { foundingLevel > 0 ? low >> 16 : nil }
 
@@ -74,10 +88,8 @@ extension ClusterID {
   /// often. They come again after eight years.
   package var firstEpoch: Epoch {
     guard let foundingTime else { return Epoch(1) }
-    let start: UInt64 = 1_767_225_600_000
-    // Before that, the clock wasn't set: machines without one that runs on begin at the same time again and again.
-    let steps = foundingTime >= start ? (foundingTime - start) / Epoch.milliseconds : high >> 16
-    return Epoch(UInt32(truncatingIfNeeded: steps & 0x7FFF_FFFF) | 1)
+    // Machines whose clock isn't set begin at the same time again and again.
+    return Epoch(at: foundingTime) ?? Epoch(UInt32(truncatingIfNeeded: high >> 16 & 0x7FFF_FFFF) | 1)
   }
 }
 
@@ -102,7 +114,8 @@ extension Problem {
   static func needs(_ feature: Feature) -> Problem {
     // One sentence for each level: the version that understands it first.
     switch feature.level {
-    default: Problem(503, "Not applied: for this, all nodes of the cluster must run version 0.2.0 or later.")
+    case 1: Problem(503, "Not applied: for this, all nodes of the cluster must run version 0.2.0 or later.")
+    default: Problem(503, "Not applied: for this, all nodes of the cluster must run version 0.3.0 or later.")
     }
   }
 }

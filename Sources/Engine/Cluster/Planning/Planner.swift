@@ -75,7 +75,7 @@ extension ControlPlane {
       measureData(parts.topology)
       planCopies(parts.topology, now)
       planLevel(parts.topology, now)
-      if let successor = rivals.successor(of: cluster), !parts.topology.isWritten { propose(.dissolve(successor), now) }
+      if let successor { propose(.dissolve(successor), now) }
     } else if parts.raft.voters.count % 2 == 0 {
       // Half-way through a replacement one loss more may cost the majority: the other half doesn't wait for its time.
       planVoters(parts.topology, now)
@@ -90,6 +90,12 @@ extension ControlPlane {
     }
     // What was proposed may be committed at once, by a leader that is the only voter.
     applyCommitted(now)
+  }
+
+  /// The cluster that this one should dissolve into, since it has nothing to lose.
+  private var successor: ClusterID? {
+    if parts.topology.hasOnlyRestoredData { return rivals.successor(ofRestored: cluster) }
+    return parts.topology.isWritten ? nil : rivals.successor(of: cluster)
   }
 
   /// The cluster has dissolved: once every member that can know does, so does the leader.
@@ -108,7 +114,7 @@ extension ControlPlane {
     for var newcomer in planner.newcomers where understandsCluster(newcomer, topology) {
       let known = topology.member(newcomer.id)
       newcomer.state = known?.state ?? .joining
-      if let known { newcomer.details = known.details }
+      if let known { (newcomer.details, newcomer.storage) = (known.details, known.storage) }
       if known != newcomer { propose(.addMember(newcomer), now) }
     }
     planner.newcomers = []

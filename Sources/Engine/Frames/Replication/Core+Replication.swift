@@ -8,7 +8,11 @@ extension Core {
   /// Takes the newest topology, of which the entries of these partitions, or the members, are other than they were. A
   /// node that is and was alone replicates nothing, and pays nothing for it.
   mutating func replicate(by topology: Topology, as slot: MemberSlot?, _ changed: [Int]) {
-    guard replication.parts != nil || topology.memberCount > 1 else { return beginEpochs(topology, changed) }
+    // A node that is alone needs replication only to answer a fence, as when a restore raises the epochs.
+    let isFenced = changed.contains { !topology.partitions[$0].isActive && !topology.partitions[$0].synced.isEmpty }
+    guard replication.parts != nil || topology.memberCount > 1 || isFenced else {
+      return beginEpochs(topology, changed)
+    }
     let isNew = replication.parts == nil
     if isNew { beginReplication() }
     replication.slot = slot
@@ -165,7 +169,7 @@ extension Core {
     let partition = operation.pointee.key.partition
     let part = part(partition)
     guard cluster.hasLease, replication.parts![part].leads, operations.held.isEmpty, !store.isEvicting,
-      cluster.gate != .holdsWrites || !operation.pointee.isRelayed
+      cluster.gate == .open || !(cluster.isClosing || cluster.gate == .holdsWrites && operation.pointee.isRelayed)
     else { return false }
     let owner = replication.owner(part)
     return owner.pointee.takesPuts && store.uncommitted(partition) < limits.uncommitted

@@ -7,6 +7,9 @@ struct PartitionPage {
   /// The last record of the partition's log that the answer knows of.
   var last: UInt64 = 0
 
+  /// In place of `Core.keysMark`: the keys are wanted only from an owner that refuses writes, since the cluster closes.
+  static var finalKeysMark: UInt8 { UInt8(ascii: "!") }
+
   /// Bytes of it.
   static var count: Int { FrameListing.count + 8 }
 
@@ -54,11 +57,12 @@ extension Core {
   /// Answers with a `PartitionPage`, and behind it records, those of long values without their value; or a `LogPiece`
   /// without messages, with the log's first position.
   ///
-  /// Whoever asks says `read=committed`: so the answer waits until a majority has all that it shows.
+  /// With `read=committed` the answer waits until a majority has all that it shows. With `local` it comes from a copy.
   mutating func readPartition(_ operation: UnsafePointer<Operation>) -> Outcome {
     guard cluster.permits(.snapshots) else { return Outcome(.needs(.snapshots)) }
     let question = operation.pointee.options.listing
-    guard mayTell(Int(question.partition)) else {
+    let readsCopy = operation.pointee.options.readLevel == .local && partitions.contains(Int(question.partition))
+    guard readsCopy || mayTell(Int(question.partition)) else {
       return operation.pointee.isRelayed ? wrongOwner(PartitionID(question.partition)) : Outcome(.noOwnerRead)
     }
     var page = PartitionPage(question.partition)
@@ -66,6 +70,7 @@ extension Core {
     var bytes = [UInt8](repeating: 0, count: PartitionPage.count)
     let key = operation.pointee.key.name
     let rest = UnsafeRawBufferPointer(rebasing: key[1...])
+    guard key[0] != PartitionPage.finalKeysMark || cluster.isClosing else { return Outcome(.noOwnerRead) }
     switch key[0] {
     case Core.logsMark: readLog(behind: rest, &page, into: &bytes)
     case Core.changesMark:
@@ -100,7 +105,9 @@ extension Core {
     #if DEBUG
       if configuration.mutation == .tearsSnapshots { return }
     #endif
-    guard !isWhole || next != nil, operations.maps.atomicPartitions.contains(Int(id.rawValue)) else { return }
+    guard !isWhole || next != nil, operations.maps.atomicPartitions.contains(Int(id.rawValue)),
+      mayTell(Int(id.rawValue))
+    else { return }
     page.needsChanges = true
     holdRemovals(of: id)
   }

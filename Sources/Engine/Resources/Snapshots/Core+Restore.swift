@@ -9,9 +9,21 @@ extension Core {
   mutating func serveRestore(_ request: Endpoint.Request) throws(Problem) {
     let connection = request.entry.connection
     try connections.access.checkAllMaps(connection, .write)
+    // A node that another one has replaced as the restorer must not bring back what clients have removed since.
+    if request.head.pointee.field("kvd-node", in: request.bytes) != nil, !cluster.isRestoring {
+      throw Problem(409, "The cluster is not restoring a snapshot.")
+    }
     var replaces = false
+    var epoch: Epoch?
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
-      guard word.equals("replace") else { throw core.unknownWord(word, known: "replace") }
+      if word.equals("epoch") {
+        guard let number = Text.parseSigned(value), 0...Topology.highestRestoredEpoch ~= number else {
+          throw Problem(400, "epoch is the middle number of a revision, at most 3221225472.")
+        }
+        epoch = Epoch(UInt32(number))
+        return
+      }
+      guard word.equals("replace") else { throw core.unknownWord(word, known: "replace and epoch") }
       guard value.equals("true") || value.equals("false") else { throw Problem(400, "replace is true or false.") }
       replaces = value.equals("true")
     }
@@ -21,6 +33,12 @@ extension Core {
     guard count <= limits.batchOperations else { throw .tooManyOperations }
     // What takes an admin elsewhere does so here, too.
     if restore.isForAdmins { try connections.access.checkAllMaps(connection, .admin) }
+    if let epoch, let command = cluster.view?.topology?.command(toExceed: epoch) {
+      guard cluster.permits(.restarts) else { throw Problem(409, "epoch needs version 0.3.0 or later on all nodes.") }
+      let bytes = turn.logScratch.copy(command.encoded())
+      effects.append(.setMap(bytes.baseAddress!, count: bytes.count))
+      throw Problem(503, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
+    }
     guard !(0..<coreCount).contains(where: { isOverloaded($0) }) else { throw .overloaded }
     let gather = Gather(request.entry, kind: .settings, expected: 0)
     gather.restore = restore
@@ -46,6 +64,8 @@ extension Core {
       let isDefault = name.equals("default")
       let current = operations.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
       settings.version = current.version
+      // With fewer copies than the map counts, writes wait for as many nodes as they would have.
+      if let copies = cluster.view?.topology?.copies { settings.replicas = min(settings.replicas, UInt16(copies)) }
       if settings != current, current.version == 0 || restore.replaces {
         restore.maps.append(([UInt8](name), settings))
       }
@@ -114,7 +134,8 @@ extension Core {
 
   /// Puts a value, with the time that it has left to live.
   private mutating func write(_ record: RecordView, _ restore: SnapshotRestore, _ gather: Gather) {
-    guard !record.isExpired(at: wall) else {
+    let now = restore.origin.clusterTime(atMachineTime: cluster.machineTime(wall))
+    guard !record.isExpired(at: now) else {
       restore.expired += 1
       return
     }
@@ -125,7 +146,7 @@ extension Core {
     operation.body = record.value
     operation.contentType = record.contentType
     operation.hasOptions = true
-    operation.options.timeToLive = record.hasExpiry ? min(record.expiry - wall, Core.longestLife) : 0
+    operation.options.timeToLive = record.hasExpiry ? min(record.expiry - now, Core.longestLife) : 0
     operation.options.bounds = .lasting
     if !restore.replaces {
       let any: StaticString = "*"

@@ -7,7 +7,7 @@ extension Endpoint {
     bodyLimit: { (1 << 20) + $0.editedValue }, advice: " kvd restore takes longer ones.",
     serve: { (core, request) throws(Problem) in
       guard core.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
-      if core.cluster.gate == .refusesAll { throw core.seeking }
+      if core.cluster.gate == .refusesAll, !core.cluster.isClosed { throw core.seeking }
       guard request.head.pointee.method == .post else { return try core.serveSnapshot(request) }
       try core.serveRestore(request)
     })
@@ -25,23 +25,29 @@ extension Core {
   /// Nanoseconds by which a snapshot that is too late for its pace may catch up.
   private static var longestBurst: UInt64 { 2_000_000 }
 
-  mutating func serveSnapshot(_ request: Endpoint.Request) throws(Problem) {
+  fileprivate mutating func serveSnapshot(_ request: Endpoint.Request) throws(Problem) {
     try connections.access.checkAllMaps(request.entry.connection, .read)
-    try readQuery(request.head, request.bytes) { (core, word, _) throws(Problem) in
-      throw core.unknownWord(word, known: "none")
+    var kind = cluster.isClosing ? SnapshotStream.Kind.final : .regular
+    try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
+      guard word.equals("partial") else { throw core.unknownWord(word, known: "partial") }
+      guard value.equals("true") || value.equals("false") else { throw Problem(400, "partial is true or false.") }
+      if value.equals("true") { kind = .partial }
     }
+    let isIncomplete = cluster.isCutOff(now: monotonic, limits) || cluster.view?.topology?.stalledCount ?? 0 > 0
+    guard kind == .partial || !isIncomplete else { throw .snapshotWithoutMajority }
     let gather = Gather(request.entry, kind: .snapshot, expected: 0)
     let isChunked = !request.entry.isHTTP10
     startStream(gather)
     guard gather.stream else { return }
     var text: [UInt8] = []
-    var writer = SnapshotWriter(time: wall, to: &text)
+    let origin = SnapshotOrigin(time: wall, machineTime: cluster.machineTime(wall), isPartial: kind == .partial)
+    var writer = SnapshotWriter(origin, to: &text)
     for entry in operations.maps.entries {
       var settings: [UInt8] = []
       entry.settings.append(to: &settings)
       writer.append(map: entry.name.isEmpty ? Array("default".utf8) : entry.name, settings: settings, to: &text)
     }
-    let snapshot = SnapshotStream(writer, isChunked: isChunked, now: monotonic)
+    let snapshot = SnapshotStream(writer, kind: kind, isChunked: isChunked, now: monotonic)
     gather.snapshot = snapshot
     send(text, snapshot, request.entry.connection)
   }
@@ -55,6 +61,14 @@ extension Core {
       guard let connection = connection(gather.connection), connection.pointee.output.isEmpty else { return }
       guard monotonic >= snapshot.notBefore else { return wait(gather, snapshot) }
       guard let question = snapshot.question else { return end(snapshot, connection) }
+      if snapshot.kind == .partial {
+        let route = cluster.routes.table[snapshot.partition]
+        snapshot.readsCopy = !cluster.hasLease || cluster.isStalled(PartitionID(UInt16(snapshot.partition)))
+        if snapshot.readsCopy, !route.isReadable {
+          snapshot.nextPartition()
+          continue
+        }
+      }
       gather.expected = 1
       guard let outcome = ask(question, snapshot, gather) else { return }
       gather.expected = 0
@@ -83,7 +97,7 @@ extension Core {
         switch question {
         case .changes: [Core.changesMark] + Array("\(snapshot.known!)".utf8)
         case .log: [Core.logsMark] + snapshot.log.name
-        default: [Core.keysMark]
+        default: [snapshot.kind == .final ? PartitionPage.finalKeysMark : Core.keysMark]
         }
       return key.withUnsafeBytes { key in
         var operation = Operation(
@@ -110,7 +124,7 @@ extension Core {
   /// Asks for what a majority has; what isn't confirmed yet is waited for.
   private mutating func ask(_ operation: inout Operation, _ gather: Gather) -> Outcome? {
     operation.hasOptions = true
-    operation.options.readLevel = .committed
+    operation.options.readLevel = gather.snapshot?.readsCopy == true ? .local : .committed
     return withUnsafePointer(to: operation) { operation in
       submit(operation, at: Place(rawValue: place(of: operation)), over: nil) { _ in
         ReplyTarget(connection: gather.connection, gap: nil, gather: gather.id, element: 0)
@@ -133,7 +147,7 @@ extension Core {
     }
     snapshot.progressAt = monotonic
     guard snapshot.isHopeless(now: monotonic, patience: Core.snapshotPatience) else { return true }
-    giveUp(snapshot, connection)
+    giveUp(snapshot, connection, "maps in mode atomic change too fast")
     return false
   }
 
@@ -202,7 +216,9 @@ extension Core {
     var text = snapshot.owed
     snapshot.owed = []
     let since = max(snapshot.notBefore, monotonic - min(monotonic, Core.longestBurst))
-    snapshot.notBefore = since + UInt64(count) * 1_000_000_000 / UInt64(limits.catchUpRate)
+    if snapshot.kind != .final {
+      snapshot.notBefore = since + UInt64(count) * 1_000_000_000 / UInt64(limits.catchUpRate)
+    }
     if snapshot.isChunked {
       text += Array((String(count, radix: 16) + "\r\n").utf8)
       snapshot.owed = Array("\r\n".utf8)
@@ -242,15 +258,18 @@ extension Core {
   private mutating func pause(
     _ gather: Gather, _ snapshot: SnapshotStream, _ connection: UnsafeMutablePointer<Connection>
   ) {
-    guard monotonic < snapshot.progressAt + Core.snapshotPatience else { return endStream(connection) }
+    guard monotonic < snapshot.progressAt + Core.snapshotPatience else {
+      return giveUp(snapshot, connection, "a partition can't be read from a majority of its copies")
+    }
     snapshot.notBefore = monotonic + Core.retryInterval
     wait(gather, snapshot)
   }
 
   /// Breaks off a snapshot that can't become whole.
-  private mutating func giveUp(_ snapshot: SnapshotStream, _ connection: UnsafeMutablePointer<Connection>) {
-    var line: [UInt8] = []
-    appendJSON("\"message\":\"a snapshot broke off: maps in mode atomic change too fast\"", to: &line)
+  private mutating func giveUp(
+    _ snapshot: SnapshotStream, _ connection: UnsafeMutablePointer<Connection>, _ reason: String
+  ) {
+    var line = Array("\"message\":\"a snapshot broke off: \(reason)\"".utf8)
     appendJSON(",\"type\":\"SNAPSHOT\",\"partition\":", to: &line)
     appendJSONInteger(Int64(snapshot.partition), to: &line)
     let text = turn.logScratch.copy(line)
@@ -269,5 +288,16 @@ extension Core {
     resources.nextSnapshot = releaseRemovals()
     resources.readyStreams += resources.pausedSnapshots
     resources.pausedSnapshots = []
+  }
+}
+
+extension Problem {
+  static var snapshotWithoutMajority: Problem {
+    Problem(
+      503,
+      """
+      A complete snapshot needs a majority of the cluster and of each partition's copies. To save what is left, use \
+      kvd snapshot --partial, or ?partial=true.
+      """)
   }
 }

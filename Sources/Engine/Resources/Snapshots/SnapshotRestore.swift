@@ -6,6 +6,8 @@ final class SnapshotRestore {
   var bytes: [UInt8]
   /// Whether what exists is replaced.
   let replaces: Bool
+  /// Which clock the expiries refer to.
+  let origin: SnapshotOrigin
   /// Settings of maps that are yet to be set.
   var maps: [(name: [UInt8], settings: MapSettings)] = []
   /// Whether it has messages of logs.
@@ -21,6 +23,7 @@ final class SnapshotRestore {
   init(_ bytes: UnsafeRawBufferPointer, replaces: Bool) {
     self.bytes = [UInt8](bytes)
     self.replaces = replaces
+    origin = (try? SnapshotReader(bytes))?.origin ?? SnapshotOrigin(time: 0)
   }
 
   /// Notes what became of so many records.
@@ -41,5 +44,20 @@ final class SnapshotRestore {
       $0.add("expired", expired)
     }
     return json.finish()
+  }
+}
+
+extension Topology {
+  /// Epochs that the cluster of a snapshot may have used after it.
+  private static var epochMargin: UInt32 { 4096 }
+  /// Leaves a quarter of the epochs for the life of the cluster.
+  static var highestRestoredEpoch: Int64 { 3 << 30 }
+
+  /// The command that makes revisions higher than those of a snapshot; nil if they are.
+  ///
+  /// A running cluster that has reached the epoch in any partition is taken for the snapshot's own, or a later one.
+  func command(toExceed epoch: Epoch) -> TopologyCommand? {
+    let isAbove = isRestoring ? partitions.allSatisfy { $0.epoch > epoch } : partitions.contains { $0.epoch >= epoch }
+    return isAbove ? nil : .raiseEpochs(Epoch(epoch.rawValue + Topology.epochMargin))
   }
 }

@@ -16,10 +16,21 @@ final class SnapshotStream {
     case messages
   }
 
+  enum Kind {
+    case regular
+    /// Of a cluster that is closing: at full speed, and only from owners that refuse writes.
+    case final
+    /// Partitions without an owner come from this node's copies, or are left out.
+    case partial
+  }
+
   /// How often the keys of a partition are begun anew.
   private static var maximumRestarts: Int { 3 }
 
   var writer: SnapshotWriter
+  let kind: Kind
+  /// Whether the next question goes to this node's copy.
+  var readsCopy = false
   /// Whether the answer is sent in chunks (RFC 9112, section 7.1): clients of HTTP/1.0 don't know them.
   let isChunked: Bool
   /// The partition that is being read; `partitionCount` behind the last one.
@@ -44,6 +55,7 @@ final class SnapshotStream {
   private(set) var log = LogPiece(name: [])
   private var hasMessages = false
   private var lastMessage: UInt64?
+  private var logBase: UInt64 = 0
   /// Bytes that are still to follow what was written last: the end of a long value's block, and of a chunk.
   var owed: [UInt8] = []
   /// When the next question may be asked (monotonic nanoseconds).
@@ -51,7 +63,8 @@ final class SnapshotStream {
   /// When the last answer came that was of use (monotonic nanoseconds).
   var progressAt: UInt64
 
-  init(_ writer: SnapshotWriter, isChunked: Bool, now: UInt64) {
+  init(_ writer: SnapshotWriter, kind: Kind, isChunked: Bool, now: UInt64) {
+    self.kind = kind
     self.writer = writer
     self.isChunked = isChunked
     progressAt = now
@@ -138,13 +151,18 @@ final class SnapshotStream {
   /// The first of the values that come one by one is through.
   func removeBareRecord() { bareRecords.removeLast() }
 
+  /// Leaves the current partition.
+  func nextPartition() {
+    partition += 1
+    beginKeys()
+    (log, restarts, hasMessages, bareRecords) = (LogPiece(name: []), 0, false, [])
+  }
+
   /// Takes the answer to the question for the next log; false if it isn't one.
   func take(log page: UnsafeRawBufferPointer) -> Bool {
     guard let head = PartitionPage(page) else { return false }
     guard Int(head.listing.partition) == partition else {
-      partition += 1
-      beginKeys()
-      (log, restarts) = (LogPiece(name: []), 0)
+      nextPartition()
       return true
     }
     guard let piece = LogPiece(UnsafeRawBufferPointer(rebasing: page[PartitionPage.count...])) else { return false }
@@ -154,9 +172,14 @@ final class SnapshotStream {
   }
 
   /// Takes a page of messages, which become those of `log`; false if it isn't one. A log is read up to the message that
-  /// was its last at first.
+  /// was its last at first. If it was removed meanwhile, it is read again, and readers drop what precedes the gap.
   func take(messages value: UnsafeRawBufferPointer) -> Bool {
     guard let page = MessagePage(value) else { return false }
+    guard lastMessage == nil || page.base == logBase else {
+      lastMessage = nil
+      return false
+    }
+    logBase = page.base
     var records: [UInt8] = []
     var rest = UnsafeRawBufferPointer(rebasing: value[MessagePage.headCount...])
     for _ in 0..<page.count {
