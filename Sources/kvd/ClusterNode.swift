@@ -117,6 +117,7 @@ final class ClusterNode {
     }
     control.setWall(Clock.realtime() / 1_000_000, now: now)
     control.storedBytes = shared.storedBytes.load(ordering: .relaxed)
+    if shared.settings.dataDirectory != nil { control.saving = shared.saving.withLock { $0 } }
     if shared.wantsWrites.exchange(false, ordering: .acquiringAndReleasing) {
       control.markWritten()
       control.tick(now, &chance)
@@ -126,7 +127,9 @@ final class ClusterNode {
       switch try? TopologyCommand(decoding: bytes) {
       case .setMap(let entry): control.setMap(entry, now: now)
       case .removeMember(let node): control.giveUp(node, now: now)
-      default: continue
+      case .restore(.abandon): control.stopWaitingForData(now: now)
+      case let command?: control.request(command, now: now)
+      case nil: continue
       }
       control.tick(now, &chance)
       carryOut(&loop, now)
@@ -158,12 +161,30 @@ final class ClusterNode {
   /// Leaves the cluster, and stops the node once others have what it holds; at once if nobody else is there.
   func leave(_ loop: inout Loop, now: UInt64) {
     shared.beginsAnew.store(false, ordering: .releasing)
-    guard !control.isAlone(now), control.restart == nil else { return shared.stop(core: 0) }
+    guard !control.isAlone(now) || awaitsFinalSnapshot, control.restart == nil else { return stop() }
     leaving = LeaveWatch(now: now, delay: shared.settings.limits.leaveDelay)
     nextLook = now
     nextWord = now + ClusterNode.firstWord
     log.leaving()
     beginLeaving(&loop, now)
+  }
+
+  /// Whether no other member stays, and the cluster's data is in no final snapshot.
+  private var isLastAndUnsaved: Bool {
+    guard let topology = control.topology, topology.isWritten, !topology.isRestoring else { return false }
+    let others = topology.members.compactMap { $0 }.filter { $0.id != control.id }
+    return others.allSatisfy { $0.state == .leaving || $0.state == .down } && !topology.hasFinalSnapshot
+  }
+
+  /// Whether the node must stay, since keepers have yet to save the final snapshot.
+  private var awaitsFinalSnapshot: Bool {
+    guard let topology = control.topology, topology.permits(.restarts), isLastAndUnsaved else { return false }
+    return shared.settings.dataDirectory != nil || !topology.keepers.isEmpty
+  }
+
+  private func stop() {
+    shared.endsUnsaved.store(control.restart == nil && isLastAndUnsaved, ordering: .releasing)
+    shared.stop(core: 0)
   }
 
   /// Asks the cluster to let the node go, once nobody sends it clients any more.
@@ -181,15 +202,15 @@ final class ClusterNode {
     guard var watch = leaving else { return }
     nextLook = now + ClusterNode.lookInterval
     if let departure = shared.departure { watch.note(departure, now: now) }
-    let isOver = watch.isOver(control, now: now)
+    let isOver = !awaitsFinalSnapshot && watch.isOver(control, now: now)
     leaving = watch
     beginLeaving(&loop, now)
     if isOver {
-      shared.stop(core: 0)
+      stop()
     } else if now >= leaveDeadline, watch.departure != nil || now >= leaveDeadline + ClusterNode.firstWord {
       giveUp()
       shared.stop(core: 0)
-    } else if now >= nextWord, let departure = watch.departure, !departure.isEmpty {
+    } else if now >= nextWord, let departure = watch.departure, !departure.isEmpty, !awaitsFinalSnapshot {
       nextWord = now + ClusterNode.wordInterval
       log.waits(departure, hasLeader: control.leader != nil)
     }

@@ -66,6 +66,7 @@ struct CoreThread: ~Copyable {
     loop.add(http, tag: 0)
     loop.add(peer, tag: CoreThread.peerTag)
     while !isDone { turn() }
+    shared.keysAtEnd.add(core.keyCount, ordering: .acquiringAndReleasing)
   }
 
   private mutating func turn() {

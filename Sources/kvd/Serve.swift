@@ -26,6 +26,10 @@ struct Serve: ParsableCommand {
   @Option(help: "Form of log lines: json or text. (default: text)") var log: String?
   @Option(help: "A JSON file with these names and limits.") var config: String?
   @Option(help: "A file of `kvd snapshot`: what a cluster that this node founds begins with.") var restore: String?
+  @Option(name: .customLong("data-dir"), help: "Keep snapshots here, so that data survives a stop of all nodes.")
+  var dataDirectory: String?
+  @Option(name: .customLong("snapshot-every"), help: "Time between two snapshots of --data-dir. (default: 5m)")
+  var snapshotEvery: String?
   @OptionGroup var cluster: ClusterFlags
   @OptionGroup var access: AccessFlags
   @OptionGroup(visibility: .hidden) var foreign: ForeignFlags
@@ -68,7 +72,7 @@ struct Serve: ParsableCommand {
     let pairs: [(String, String?)] = [
       ("http", http), ("peer", peer), ("name", name), ("cores", cores), ("io", io), ("memory", memory),
       ("evict", evict), ("huge-pages", hugePages), ("log-level", logLevel), ("log", log), ("config", config),
-      ("restore", restore),
+      ("restore", restore), ("data-dir", dataDirectory), ("snapshot-every", snapshotEvery),
     ]
     return (pairs + cluster.pairs + access.pairs).reduce(into: [:]) { flags, pair in flags[pair.0] = pair.1 }
   }

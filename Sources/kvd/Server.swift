@@ -48,10 +48,17 @@ struct Server {
         "everybody who reaches this node may read and write: it has no --token-file", metadata: ["type": "ACCESS"])
     }
     try TokenWatch.start(shared)
-    try FoundingRestore.start(shared, http: address)
+    try DataThread.start(shared, control, http: address)
+    try ServiceNotifier.start(shared, http: address)
     logger.info("listening", metadata: ["http": "\(address)", "peer": "\(peerAddress)"])
     try shared.runFirst(http: listener, peers: peers, control, signals)
     shared.join()
+    let discarded = shared.keysAtEnd.load(ordering: .acquiring)
+    if shared.endsUnsaved.load(ordering: .acquiring), discarded > 0 {
+      logger.warning(
+        "the cluster ends with this node, and its keys are lost: --data-dir would keep them",
+        metadata: ["type": "DISCARDED", "keys": "\(discarded)"])
+    }
     logger.info("stopped")
     if shared.beginsAnew.load(ordering: .acquiring) { return .beginsAnew(http: address, peer: peerAddress) }
     if shared.hasGivenUp.load(ordering: .acquiring) { return .gaveUp }

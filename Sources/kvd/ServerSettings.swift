@@ -26,12 +26,16 @@ struct ServerSettings {
   var access: AccessOptions
   /// A snapshot with which a cluster is founded.
   var restore: String?
+  /// Where snapshots are kept, and the milliseconds between two.
+  var dataDirectory: String?
+  var snapshotEvery: UInt64
   /// What the operator should know of how they were given, a sentence each.
   var warnings: [String]
 
   /// The settings' names, as on the command line and in the file.
   static let names =
     ["http", "peer", "name", "cores", "io", "memory", "evict", "huge-pages", "log-level", "log", "restore"]
+    + ["data-dir", "snapshot-every"]
     + ClusterOptions.names
     + AccessOptions.names
 
@@ -59,6 +63,8 @@ struct ServerSettings {
     access = try AccessOptions(values, keys: cluster.keys)
     memory = try ServerSettings.memory(values["memory"], cores: cores)
     restore = values["restore"]
+    dataDirectory = values["data-dir"].flatMap { $0.isEmpty ? nil : $0 }
+    snapshotEvery = try ServerSettings.snapshotEvery(values["snapshot-every"], hasDirectory: dataDirectory != nil)
     io = try ServerSettings.choice(
       values["io"] ?? "auto", "io", [("auto", .auto), ("io_uring", .ioUring), ("epoll", .epoll)],
       others: [("io-uring", .ioUring), ("iouring", .ioUring), ("uring", .ioUring)])
@@ -108,7 +114,7 @@ struct ServerSettings {
   /// A value without what files and templates leave around it: blanks and line ends, and quotes, which Docker's env
   /// files keep. A path and a name may have such characters, so the one loses line ends alone, the other no quotes.
   static func tidy(_ value: String, _ name: String) -> String {
-    let isPath = ["config", "cluster-key-file", "token-file", "restore"].contains(name)
+    let isPath = ["config", "cluster-key-file", "token-file", "restore", "data-dir"].contains(name)
     func isLoose(_ byte: UInt8) -> Bool { byte == 10 || byte == 13 || (!isPath && (byte == 9 || byte == 32)) }
     var text = value.utf8.drop(while: isLoose)
     while let last = text.last, isLoose(last) { text.removeLast() }
@@ -126,6 +132,16 @@ struct ServerSettings {
     } catch {
       throw SettingError(sentence: "--\(name): \(error.sentence)")
     }
+  }
+
+  private static func snapshotEvery(_ text: String?, hasDirectory: Bool) throws(SettingError) -> UInt64 {
+    guard var text else { return 300_000 }
+    guard hasDirectory else { throw SettingError(sentence: "--snapshot-every needs --data-dir.") }
+    let milliseconds = text.withUTF8 { bytes in bytes.baseAddress.flatMap { Text.parseDuration($0, bytes.count) } }
+    guard let milliseconds, milliseconds >= 1000 else {
+      throw SettingError(sentence: "--snapshot-every takes a duration such as 30s or 5m, from 1s on, not \"\(text)\".")
+    }
+    return milliseconds
   }
 
   private static func name(_ text: String) throws(SettingError) -> String { try label(text, "name") }

@@ -45,6 +45,11 @@ final class SharedState: @unchecked Sendable {
   let isHurried = Atomic<Bool>(false)
   /// It ended before others had all that it held.
   let hasGivenUp = Atomic<Bool>(false)
+  /// No member stays, and none has saved a final snapshot; and the keys that the cores had when they ended.
+  let endsUnsaved = Atomic<Bool>(false)
+  let keysAtEnd = Atomic<Int>(0)
+  /// How the node's snapshots fare, if it has a data directory.
+  let saving = Mutex<SavingStatus?>(nil)
   /// Once stopped, the process starts again as a new node.
   let beginsAnew = Atomic<Bool>(false)
   /// The node stops since it was cut off for too long.
@@ -172,7 +177,7 @@ final class SharedState: @unchecked Sendable {
     if core != 0 { wakers[0].wake() }
   }
 
-  /// Has core 0 ask the cluster for a map's settings, or that it goes on without a member.
+  /// Has core 0 ask the cluster for a map's settings, a step of a restore, or that it goes on without a member.
   func ask(for command: [UInt8]) {
     mapRequests.withLock { if $0.count < ClusterLimits.mapRequests { $0.append(command) } }
     hasMapRequests.store(true, ordering: .releasing)

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import Reactor
+import Wire
 
 /// `kvd recover`: goes on without nodes that are gone for good, where nothing proves that they are.
 struct Recover: ParsableCommand {
@@ -9,7 +10,8 @@ struct Recover: ParsableCommand {
     discussion: """
       A cluster waits for nodes that hold data and may come back. By itself it goes on without them only when other \
       nodes run at their addresses. This shows what the nodes that are left hold, and asks whether to go on with that. \
-      Writes that only the lost nodes had are missing then. The lost nodes must not run any more.
+      Writes that only the lost nodes had are missing then. The lost nodes must not run any more. \
+      It also lets a cluster start that waits for a node with a newer snapshot.
       """)
   @Argument(help: "A node that is left, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
   @Option(name: .long, help: "The lost nodes, by name or id. (default: all that don't answer)") var lost: [String] = []
@@ -27,6 +29,11 @@ struct Recover: ParsableCommand {
   }
 
   private func recover(_ address: String) throws {
+    if let answer = try? Target("http://\(address)/v1/cluster").request("GET", patience: 2),
+      let awaited = answer.body.withUnsafeBytes({ JSONValue.string("awaited_data", in: $0) })
+    {
+      return try stopWaiting(address, for: awaited)
+    }
     let table: ClusterTable
     do { table = try ClusterTable(asking: address) } catch { throw ClientFailure(description: "\(error)") }
     print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
@@ -52,6 +59,17 @@ struct Recover: ParsableCommand {
     guard yes || confirm(names) else { throw ClientFailure(description: "Nothing was changed.") }
     try tell(chosen, table)
     try watch(address, without: chosen)
+  }
+
+  /// Lets a cluster go on that waits for a snapshot, or for the rest of one.
+  private func stopWaiting(_ address: String, for awaited: String) throws {
+    print("\(awaited)\n\nGoing on means that writes which are only in the missing data are lost.")
+    guard yes || confirm("that data") else { throw ClientFailure(description: "Nothing was changed.") }
+    let answer = try? Target("http://\(address)/v1/recover?data=true").request("POST", patience: 2)
+    guard answer?.status == 204 else {
+      throw ClientFailure(description: answer.map { problemDetail($0.body) } ?? "\(address) doesn't answer.")
+    }
+    print("The cluster goes on with the data that it has: see http://\(address)/v1/lost")
   }
 
   /// How long so many pings without an answer took: ten a second.

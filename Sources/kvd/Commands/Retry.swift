@@ -9,17 +9,19 @@ enum Retry {
   static func untilAnswered(
     wasReached: Bool = false, _ ask: () throws -> HTTPResponse
   ) throws -> HTTPResponse {
-    var attempts = 0
+    // In microseconds. The pauses double up to a second.
+    var (waited, pause) = (0, 20_000)
     while true {
-      attempts += 1
+      let isLast = waited >= (patience - 1) * 1_000_000
       do {
         let answer = try ask()
-        if (answer.status != 503 && answer.status != 504) || attempts == patience { return answer }
+        if (answer.status != 503 && answer.status != 504) || isLast { return answer }
       } catch {
         // At first it is rather a wrong address.
-        if (attempts == 1 && !wasReached) || attempts == patience { throw ClientFailure(description: "\(error)") }
+        if (waited == 0 && !wasReached) || isLast { throw ClientFailure(description: "\(error)") }
       }
-      usleep(1_000_000)
+      usleep(UInt32(pause))
+      (waited, pause) = (waited + pause, min(2 * pause, 1_000_000))
     }
   }
 }

@@ -76,10 +76,10 @@ struct Target {
   ///   - receive: gets the body of a 200 in pieces as they come, which is then not kept.
   /// - Throws: `ReactorError` or `ClientFailure`, also where the answer breaks off, and what `receive` throws.
   func request(
-    _ method: String, body: [UInt8] = [], fields: [String] = [], patience: Int = 0,
+    _ method: String, body: [UInt8] = [], fields: [String] = [], patience: Int = 0, sendsToken: Bool = true,
     receive: (([UInt8]) throws -> Void)? = nil
   ) throws -> HTTPResponse {
-    var request = HTTPRequest(method, path, host: address, token: try ClientToken.current())
+    var request = HTTPRequest(method, path, host: address, token: sendsToken ? try ClientToken.current() : [])
     request.fields += fields + ["Connection: close"]
     let connection = try BlockingSocket(connectingTo: SocketAddress.parse(address), patience: patience)
     do {

@@ -3,63 +3,119 @@ import Glibc
 import Reactor
 import Wire
 
-/// `kvd serve --restore`: gives a cluster that was just founded what is in a snapshot, on a thread of its own and as a
-/// client does. A cluster that was ever written to keeps what it has.
+/// Gives a cluster that was just founded what is in a snapshot, or stands by to take over from the node that does.
 struct FoundingRestore {
-  private let shared: SharedState
-  private let path: String
-  /// Where this node answers.
-  private let address: String
+  enum Progress { case waiting, done }
 
-  /// Microseconds between two looks whether there is a cluster.
-  private static var interval: UInt32 { 50_000 }
-  /// What the first node that restores writes, so that others leave it to that one.
-  private static var claim: String { "/v1/maps/kvd.restore/claim?ttl=1h" }
+  private let node: OwnNode
+  private var snapshot: SnapshotFile?
+  private let name: String
+  private let rank: SnapshotRank
+  private let keeper: SnapshotKeeper?
+  /// Whether this node has written the file, and whether all of it.
+  private var isComplete: Bool?
+  /// Since when the data is back (monotonic nanoseconds).
+  private var restoredAt: UInt64?
 
-  /// Checks the file, and starts the thread; does nothing if no file was named.
-  ///
-  /// - Throws: `ClientFailure` if it isn't a whole snapshot.
-  static func start(_ shared: SharedState, http: SocketAddress) throws {
-    guard let path = shared.settings.restore else { return }
-    if let file = shared.settings.access.tokenFile {
-      // It is a client of its own node: see `TokenFlags`.
-      setenv(ClientToken.fileVariable, file, 1)
-      unsetenv(ClientToken.variable)
-    }
-    let snapshot = Handover(try SnapshotFile.check(path))
-    let restore = FoundingRestore(shared: shared, path: path, address: "\(http)")
-    let thread = try Thread.start(name: "kvd-restore") { restore.run(snapshot.take()) }
-    thread.detach()
+  /// Nanoseconds for which a restored cluster that no client writes to yields to a living one. Meanwhile requests take
+  /// the slow path.
+  private static var probation: UInt64 { 60_000_000_000 }
+  /// Nanoseconds between two reports of progress to the cluster, and to the log.
+  private static var reportInterval: UInt64 { 1_000_000_000 }
+  private static var logInterval: UInt64 { 10_000_000_000 }
+
+  init(_ node: OwnNode, _ snapshot: SnapshotFile, rank: SnapshotRank, keeper: SnapshotKeeper?) {
+    self.node = node
+    self.snapshot = snapshot
+    name = snapshot.name
+    self.rank = rank
+    self.keeper = keeper
   }
 
-  private func run(_ snapshot: consuming SnapshotFile) {
-    while shared.newestView()?.view.isForming != false { usleep(FoundingRestore.interval) }
-    do {
-      guard shared.newestView()?.view.topology?.isWritten == false, try claims() else {
-        return tell(.notice, "the cluster exists, or another node restores it: --restore is ignored")
+  mutating func step(_ view: ClusterView, _ topology: Topology) -> Progress {
+    guard let snapshot else { return endProbation(topology) }
+    if topology.restorer?.id == node.id {
+      if let isComplete {
+        // A final snapshot must not count as one after the first write.
+        if keeper?.record(topology) != false { node.ask(for: .restore(.finish(node.id, isComplete: isComplete))) }
+      } else {
+        write(snapshot)
       }
-      tell(.notice, "restoring \(snapshot.summary)")
-      var restorer = Restorer(address: address, replaces: false)
-      try restorer.restore(snapshot)
-      tell(.notice, "restored: \(restorer.summary)")
+    } else if topology.mayRestore(rank) {
+      isComplete = nil
+      guard isChosen(view, topology) else { return .waiting }
+      let source = Restoration.Source(
+        rank: rank, time: snapshot.origin.machineTime, isLossless: view.snapshots.isLossless)
+      node.ask(for: .restore(.claim(node.id, source)))
+    } else if !topology.isRestoring {
+      conclude(topology)
+      self.snapshot = nil
+    }
+    return .waiting
+  }
+
+  private func isChosen(_ view: ClusterView, _ topology: Topology) -> Bool {
+    guard let restoration = topology.restoration else { return view.snapshots.prefersOwn }
+    return restoration.source != nil || view.snapshots.best == rank
+  }
+
+  private mutating func write(_ snapshot: SnapshotFile) {
+    let node = node
+    let name = name
+    log(.notice, "restoring \(snapshot.summary)")
+    let losses = node.view.topology.map(FoundingRestore.losses)
+    let restorer = Restorer(snapshot, address: node.address, replaces: false)
+    restorer.fields = [node.field]
+    restorer.isPersistent = true
+    restorer.onWarning = { node.log(.error, $0, type: "RESTORE", [("file", name)]) }
+    var nextReport = Clock.monotonic() + FoundingRestore.reportInterval
+    var nextLog = Clock.monotonic() + FoundingRestore.logInterval
+    restorer.onProgress = { (percent) throws(ClientFailure) in
+      guard node.view.topology?.restorer?.id == node.id else {
+        throw ClientFailure(description: "this node was away, or leaves")
+      }
+      let now = Clock.monotonic()
+      guard now >= nextReport else { return }
+      nextReport = now + FoundingRestore.reportInterval
+      node.ask(for: .restore(.progress(node.id, percent: UInt8(clamping: percent))))
+      guard now >= nextLog else { return }
+      nextLog = now + FoundingRestore.logInterval
+      node.log(.info, "\(percent) % of the snapshot are back", type: "RESTORE", [("file", name)])
+    }
+    do {
+      // The previous cluster can't have used more epochs than its time allowed, also for keys that it had removed.
+      try restorer.restore(above: max(snapshot.highestEpoch, Epoch(at: snapshot.origin.time) ?? Epoch(0)))
+      guard node.view.topology.map(FoundingRestore.losses) == losses else {
+        throw ClientFailure(description: "nodes failed that held a part of it")
+      }
+      isComplete = restorer.failed == 0
+      log(restorer.failed == 0 ? .notice : .error, "restored: \(restorer.summary)")
     } catch {
-      tell(.error, "the cluster lacks a part of the snapshot; write it with kvd restore: \(error)")
+      log(.error, "the restore was interrupted, and starts again: \(error)")
+      usleep(1_000_000)
     }
   }
 
-  /// Whether no other node was first.
-  private func claims() throws -> Bool {
-    let target = try Target("http://\(address)\(FoundingRestore.claim)")
-    let answer = try Retry.untilAnswered {
-      try target.request("PUT", body: Array(shared.settings.name.utf8), fields: ["If-None-Match: *"])
+  private static func losses(_ topology: Topology) -> Int { topology.partitions.reduce(0) { $0 + Int($1.losses) } }
+
+  private func conclude(_ topology: Topology) {
+    guard topology.permits(.restarts) || topology.isWritten else {
+      return log(.error, "the file is ignored, since nodes of an older version are members: use kvd restore")
     }
-    guard answer.status == 201 || answer.status == 412 else {
-      throw ClientFailure(description: String(decoding: answer.body, as: UTF8.self))
+    guard isComplete != nil, let restoration = topology.restoration, let source = restoration.source else {
+      return log(.notice, "the cluster exists, or another node has restored it: the file is ignored")
     }
-    return answer.status == 201
+    guard restoration.mayHaveLostWrites else { return }
+    log(.warning, "the cluster has the data of \(timestamp(source.time)): later writes are lost")
   }
 
-  private func tell(_ level: LogLevel, _ message: String) {
-    shared.log.write(level, message, [("type", "RESTORE"), ("file", path)])
+  private mutating func endProbation(_ topology: Topology) -> Progress {
+    guard topology.hasOnlyRestoredData else { return .done }
+    let since = restoredAt ?? Clock.monotonic()
+    restoredAt = since
+    if Clock.monotonic() >= since + FoundingRestore.probation { node.ask(for: .markWritten) }
+    return .waiting
   }
+
+  private func log(_ level: LogLevel, _ message: String) { node.log(level, message, type: "RESTORE", [("file", name)]) }
 }

@@ -17,14 +17,27 @@ struct RestoreCommand: ParsableCommand {
   @OptionGroup var token: TokenFlags
 
   func run() throws {
+    var progress = ProgressLine()
     do {
-      let snapshot = try SnapshotFile.check(file)
-      var restorer = Restorer(address: to.map(Target.address) ?? Target.home, replaces: replace)
-      try restorer.restore(snapshot)
+      let snapshot = try SnapshotFile(checking: file) { progress.show("checking: \($0) %") }
+      if snapshot.origin.isPartial {
+        progress.clear()
+        writeError("kvd: \(snapshot.name) is a partial snapshot: it may lack keys and recent writes.\n")
+      }
+      let restorer = Restorer(snapshot, address: to.map(Target.address) ?? Target.home, replaces: replace)
+      restorer.onProgress = { progress.show("restoring: \($0) %") }
+      restorer.onWarning = {
+        progress.clear()
+        writeError("kvd: \($0)\n")
+      }
+      try restorer.restore(above: snapshot.highestEpoch)
+      progress.clear()
       print(restorer.summary)
+      if restorer.failed == 0 { return }
     } catch {
+      progress.clear()
       writeError("kvd: \(error)\n")
-      throw ExitCode.failure
     }
+    throw ExitCode.failure
   }
 }

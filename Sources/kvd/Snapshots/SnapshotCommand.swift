@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import Reactor
+import Wire
 
 /// `kvd snapshot`: all that a cluster has, in one file.
 struct SnapshotCommand: ParsableCommand {
@@ -12,30 +13,84 @@ struct SnapshotCommand: ParsableCommand {
       """)
   @Argument(help: "The file; - for standard output.") var file: String
   @Option(help: "A node, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
+  @Flag(help: "Verify the file and say what it holds; no node is asked.") var check = false
+  @Flag(help: "Save what the node has left of a cluster without a majority.") var partial = false
+  @Flag(help: "Let an empty or partial snapshot replace a complete one.") var force = false
   @OptionGroup var token: TokenFlags
 
+  func validate() throws {
+    guard !check || (node == nil && !partial && !force) else {
+      throw ValidationError("--check only reads a file: it takes no --node, --partial or --force.")
+    }
+  }
+
   func run() throws {
+    var progress = ProgressLine()
     do {
-      let target = try Target("http://\(node.map(Target.address) ?? Target.home)/v1/snapshot")
-      if try file == "-" || redirectOutput() {
-        try target.download { bytes in try StandardOutput.write(bytes) }
-        return try StandardOutput.write([], isLast: true)
-      }
-      let draft = try DraftFile(file)
-      try target.download { bytes in try draft.write(bytes) }
-      let snapshot = try SnapshotFile.check(draft.path)
-      try draft.finish()
-      print("\(file): \(snapshot.summary)")
+      let report = try check ? describe(&progress) : save(&progress)
+      progress.clear()
+      if let report { try StandardOutput.write(report + "\n") }
     } catch {
+      progress.clear()
       writeError("kvd: \(error)\n")
       throw ExitCode.failure
     }
+  }
+
+  private func describe(_ progress: inout ProgressLine) throws -> String {
+    let snapshot = try SnapshotFile(checking: file) { progress.show("checking: \($0) %") }
+    return """
+      \(snapshot.name): \(snapshot.summary)
+      taken: \(timestamp(snapshot.origin.machineTime))
+      bytes: \(snapshot.size)
+      logs: \(snapshot.logCount)
+      maps with settings: \(snapshot.modes.count)
+      """
+  }
+
+  /// Returns what to tell the user; nil if the snapshot itself went to standard output.
+  private func save(_ progress: inout ProgressLine) throws -> String? {
+    let address = node.map(Target.address) ?? Target.home
+    let target = try Target("http://\(address)/v1/snapshot\(partial ? "?partial=true" : "")")
+    var count = 0
+    func note(_ bytes: [UInt8]) {
+      count += bytes.count
+      progress.show("saving: \(count >> 20) MiB")
+    }
+    if try file == "-" || redirectOutput() {
+      try target.downloadSnapshot { bytes in
+        try StandardOutput.write(bytes)
+        note(bytes)
+      }
+      try StandardOutput.write([], isLast: true)
+      return nil
+    }
+    let draft = try DraftFile(file)
+    try target.downloadSnapshot { bytes in
+      try draft.write(bytes)
+      note(bytes)
+    }
+    let snapshot = try SnapshotFile(checking: draft.path) { progress.show("checking: \($0) %") }
+    if !force { try protectOldFile(from: snapshot) }
+    try draft.finish()
+    return "\(file): \(snapshot.summary)"
+  }
+
+  /// A cluster that has just lost its data must not destroy its own backup.
+  private func protectOldFile(from new: SnapshotFile) throws(ClientFailure) {
+    guard new.isEmpty || new.origin.isPartial, let old = try? SnapshotFile(checking: file), !old.isEmpty,
+      new.isEmpty || !old.origin.isPartial
+    else { return }
+    throw ClientFailure(
+      description: "the new snapshot is \(new.isEmpty ? "empty" : "partial"), and \(file) has \(old.summary). It was "
+        + "not replaced: name another file, or say --force.")
   }
 
   /// Makes a pipe or a device the standard output: no file may take its place. Returns false for a file, or a new name.
   ///
   /// - Throws: `ClientFailure` if it can't be written to, as a folder can't.
   private func redirectOutput() throws(ClientFailure) -> Bool {
+    try DraftFile.refuseForeignLinks(file)
     var status = stat()
     guard stat(file, &status) == 0, status.st_mode & S_IFMT != S_IFREG else { return false }
     let descriptor = open(file, O_WRONLY | O_CLOEXEC)
@@ -45,81 +100,29 @@ struct SnapshotCommand: ParsableCommand {
   }
 }
 
-/// A file that gets its name when it is whole: until then it is beside it, and is left there only if the process is
-/// killed; the next one takes it over. It has the owner and permissions of the file that it replaces.
-struct DraftFile: ~Copyable {
-  private let target: String
-  private let descriptor: Int32
-  /// Where it is as long as it isn't whole.
-  let path: String
-
-  /// - Parameter name: of the file, or of a symbolic link to it.
-  /// - Throws: `ClientFailure` if it can't be made, or somebody else writes it.
-  init(_ name: String) throws(ClientFailure) {
-    let resolved = realpath(name, nil)
-    defer { free(resolved) }
-    target = resolved.map { String(cString: $0) } ?? name
-    path = target + ".incomplete"
-    var old = stat()
-    let replaces = stat(target, &old) == 0
-    descriptor = try DraftFile.open(path, mode: replaces ? 0o600 : 0o666)
-    guard replaces else { return }
-    // Only root may give a file away, and some file systems have no permissions.
-    if fchown(descriptor, old.st_uid, old.st_gid) != 0 { _ = fchown(descriptor, .max, old.st_gid) }
-    fchmod(descriptor, old.st_mode & 0o777)
-  }
-
-  private static func open(_ path: String, mode: mode_t) throws(ClientFailure) -> Int32 {
-    while true {
-      let descriptor = Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC, mode)
-      guard descriptor >= 0 else { throw failure(path) }
-      guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
-        close(descriptor)
-        throw ClientFailure(description: "another process is writing \(path)")
+extension Target {
+  /// Gets a snapshot piece by piece, to its end.
+  ///
+  /// - Throws: `ReactorError` or `ClientFailure`, also if the snapshot breaks off, and what `receive` throws.
+  func downloadSnapshot(fields: [String] = [], _ receive: ([UInt8]) throws -> Void) throws {
+    var framing = SnapshotFraming()
+    let response = try withoutActuallyEscaping(receive) { receive in
+      // Longer than a node looks for the owner of a partition.
+      try request("GET", fields: fields, patience: 90) { bytes in
+        framing.consume(bytes)
+        try receive(bytes)
       }
-      // Whoever had it may have given it its name since it was opened.
-      var (own, named) = (stat(), stat())
-      if fstat(descriptor, &own) == 0, stat(path, &named) == 0, own.st_ino == named.st_ino {
-        guard ftruncate(descriptor, 0) == 0 else { throw failure(path) }
-        return descriptor
-      }
-      close(descriptor)
     }
-  }
-
-  deinit {
-    unlink(path)  // it isn't there any more if it was finished
-    close(descriptor)
-  }
-
-  borrowing func write(_ bytes: [UInt8]) throws(ClientFailure) {
-    var written = 0
-    while written < bytes.count {
-      let count = bytes.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress! + written, $0.count - written) }
-      if count < 0 && errno != EINTR { throw DraftFile.failure(path) }
-      written += max(count, 0)
+    guard response.status == 200 else {
+      throw ClientFailure(description: "\(address): \(problemDetail(response.body))")
     }
-  }
-
-  /// Gives it its name, once the disk has it.
-  borrowing func finish() throws(ClientFailure) {
-    guard fsync(descriptor) == 0 || errno == EINVAL, rename(path, target) == 0 else { throw DraftFile.failure(target) }
-  }
-
-  fileprivate static func failure(_ path: String) -> ClientFailure {
-    ClientFailure(description: "\(path) can't be written: \(String(cString: strerror(errno)))")
+    guard framing.isComplete else {
+      throw ClientFailure(description: "the snapshot of \(address) broke off. Try again, or ask another node.")
+    }
   }
 }
 
-extension Target {
-  /// Gets a long answer piece by piece, to its end.
-  ///
-  /// - Throws: `ReactorError` or `ClientFailure`, also if the answer breaks off, and what `receive` throws.
-  fileprivate func download(_ receive: ([UInt8]) throws -> Void) throws {
-    // Longer than a node looks for the owner of a partition.
-    let response = try withoutActuallyEscaping(receive) { try request("GET", patience: 90, receive: $0) }
-    guard response.status == 200 else {
-      throw ClientFailure(description: "\(address): \(String(decoding: response.body, as: UTF8.self))")
-    }
-  }
+/// The explanation in the body of an error.
+func problemDetail(_ body: [UInt8]) -> String {
+  body.withUnsafeBytes { JSONValue.string("detail", in: $0) } ?? String(decoding: body, as: UTF8.self)
 }

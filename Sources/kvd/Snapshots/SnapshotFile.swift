@@ -1,44 +1,70 @@
 import Glibc
 import Wire
 
-/// A snapshot in a file, which is read where it lies: it may be longer than memory.
-struct SnapshotFile: ~Copyable, Sendable {
-  private let memory: Mapping
+/// A snapshot in a file, which is read where it lies: it may be longer than memory. Nobody writes to the mapping.
+final class SnapshotFile: @unchecked Sendable {
+  private let bytes: UnsafeRawBufferPointer
   /// What it is called in sentences.
   let name: String
-  /// Keys and messages that it has.
-  let records: UInt64
-  let messages: UInt64
+  private(set) var origin = SnapshotOrigin(time: 0)
+  /// Keys and messages that a restore would write.
+  private(set) var records: UInt64 = 0
+  private(set) var messages: UInt64 = 0
+  private(set) var logCount = 0
+  /// The maps that have settings, with their modes.
+  private(set) var modes: [[UInt8]: String] = [:]
+  /// The highest epoch in the revisions of its keys.
+  private(set) var highestEpoch = Epoch(0)
   /// What changed while it was made.
-  private let changes: SnapshotChanges
+  private var changes: SnapshotChanges?
+
+  /// Bytes after which the pages that were read are unmapped, so that they don't count as the process's memory.
+  private static var window: Int { 4 << 20 }
+
+  var size: Int { bytes.count }
+  var isEmpty: Bool { records == 0 && messages == 0 }
 
   /// How much it has, in words.
   var summary: String {
     "\(records) key\(records == 1 ? "" : "s"), \(messages) message\(messages == 1 ? "" : "s") of logs"
+      + (origin.isPartial ? " (partial)" : "")
   }
 
   /// Reads a file from its beginning to its end.
   ///
   /// - Parameter path: `-` for standard input, if that is a file.
   /// - Throws: `ClientFailure` if it can't be read, or isn't a whole snapshot with all bytes as they were written.
-  static func check(_ path: String) throws(ClientFailure) -> SnapshotFile {
-    let memory = Mapping(bytes: try SnapshotFile.map(path))
-    let name = path == "-" ? "standard input" : path
-    let reader = try forEachBlock(memory.bytes, name) { _ in }
-    var records = reader.records
-    if !reader.changes.isEmpty {
-      records = 0
-      try forEachBlock(memory.bytes, name, without: reader.changes) { block in
-        guard case .records(var values) = block else { return }
-        while values.next() != nil { records += 1 }
+  init(checking path: String, progress: (_ percent: Int) -> Void = { _ in }) throws(ClientFailure) {
+    name = path == "-" ? "standard input" : path
+    bytes = try SnapshotFile.map(path)
+    let reader = try count(progress)
+    (origin, changes) = (reader.origin, reader.changes)
+    if !reader.changes.isEmpty { _ = try count(progress) }
+  }
+
+  deinit { if let start = bytes.baseAddress { munmap(UnsafeMutableRawPointer(mutating: start), bytes.count) } }
+
+  private func count(_ progress: (Int) -> Void) throws(ClientFailure) -> SnapshotReader {
+    var (records, highest, lastLog) = (UInt64(0), Epoch(0), [UInt8]())
+    (messages, logCount) = (0, 0)
+    let reader = try forEachBlock { block, percent in
+      progress(percent)
+      switch block {
+      case .map(let name, let settings):
+        modes[[UInt8](name)] = JSONValue.string("mode", in: settings) ?? "replicated"
+      case .records(var values):
+        while let record = values.next() { (records, highest) = (records + 1, max(highest, record.epoch)) }
+      case .log(let piece):
+        messages += UInt64(piece.count)
+        if piece.name != lastLog { (logCount, lastLog) = (logCount + 1, piece.name) }
       }
     }
-    return SnapshotFile(
-      memory: memory, name: name, records: records, messages: reader.messages, changes: reader.changes)
+    (self.records, highestEpoch) = (records, highest)
+    return reader
   }
 
   private static func map(_ path: String) throws(ClientFailure) -> UnsafeRawBufferPointer {
-    let descriptor = path == "-" ? dup(0) : open(path, O_RDONLY | O_CLOEXEC)
+    let descriptor = path == "-" ? dup(0) : open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
     defer { if descriptor >= 0 { close(descriptor) } }
     var status = stat()
     guard descriptor >= 0, fstat(descriptor, &status) == 0 else { throw unreadable(path) }
@@ -62,16 +88,10 @@ struct SnapshotFile: ~Copyable, Sendable {
   }
 
   /// Shows all blocks in their order, with the records that count. Each is checked again, since the file may have
-  /// changed.
-  borrowing func forEachBlock(_ body: (SnapshotBlock) throws(ClientFailure) -> Void) throws(ClientFailure) {
-    try SnapshotFile.forEachBlock(memory.bytes, name, without: changes, body)
-  }
-
-  /// The same of any bytes. Returns the reader, which knows what there was.
+  /// changed. Returns the reader, which knows what there was.
   @discardableResult
-  private static func forEachBlock(
-    _ bytes: UnsafeRawBufferPointer, _ name: String, without changes: SnapshotChanges? = nil,
-    _ body: (SnapshotBlock) throws(ClientFailure) -> Void
+  func forEachBlock(
+    _ body: (SnapshotBlock, _ percent: Int) throws(ClientFailure) -> Void
   ) throws(ClientFailure) -> SnapshotReader {
     func checked<Value>(_ read: () throws(SnapshotError) -> Value) throws(ClientFailure) -> Value {
       do throws(SnapshotError) { return try read() } catch {
@@ -79,14 +99,23 @@ struct SnapshotFile: ~Copyable, Sendable {
       }
     }
     var reader = try checked { () throws(SnapshotError) in try SnapshotReader(bytes, without: changes) }
-    while let block = try checked({ () throws(SnapshotError) in try reader.next() }) { try body(block) }
+    var released = 0
+    while let block = try checked({ () throws(SnapshotError) in try reader.next() }) {
+      try body(block, reader.offset * 100 / bytes.count)
+      while released + SnapshotFile.window <= reader.offset {
+        madvise(UnsafeMutableRawPointer(mutating: bytes.baseAddress! + released), SnapshotFile.window, MADV_DONTNEED)
+        released += SnapshotFile.window
+      }
+    }
     return reader
   }
 }
 
-/// Memory that shows a file, until nobody needs it. Nobody writes to it.
-private struct Mapping: ~Copyable, @unchecked Sendable {
-  let bytes: UnsafeRawBufferPointer
-
-  deinit { if let start = bytes.baseAddress { munmap(UnsafeMutableRawPointer(mutating: start), bytes.count) } }
+/// Milliseconds since 1970 in ISO 8601.
+func timestamp(_ milliseconds: UInt64) -> String {
+  String(unsafeUninitializedCapacity: 32) { room in
+    // The last moment of the year 9999.
+    Text.writeISO8601(unixMilliseconds: Int64(min(milliseconds, 253_402_300_799_999)), to: room.baseAddress!)
+    return 24
+  }
 }

@@ -1,0 +1,302 @@
+"""`--data-dir`: what survives a stop or a crash of all nodes, and which file wins."""
+
+import contextlib
+import itertools
+import json
+import resource
+import signal
+import socket
+import threading
+
+import pytest
+
+from http1 import Closed
+from node import BINARY, Node, own_cluster, run_kvd, until
+
+
+class Site:
+    """Machines, each with a data directory that outlives its node."""
+
+    def __init__(self, io, folder):
+        self.io, self.folder, self.cluster, self.started = io, folder, own_cluster(), []
+
+    def start(self, *numbers, every="1h", is_ready=True, **options):
+        nodes = [Node("--cluster", self.cluster, "--cores", "2", "--name", f"n{number}", "--snapshot-every", every,
+                      "--data-dir", str(self.folder / str(number)), io=self.io, memory="128MiB", is_ready=False,
+                      **options) for number in numbers]
+        self.started += nodes
+        for node in nodes if is_ready else []:
+            until(lambda node=node: is_serving(node), "it is ready", 40)
+        return nodes
+
+    def files(self, number, pattern="*.kvd"):
+        return sorted((self.folder / str(number)).glob(pattern), key=lambda path: path.name.split("-")[1:3])
+
+    def until_keepers(self, *numbers):
+        def count(number):
+            state = self.folder / str(number) / "state"
+            return state.read_text().count("keeper") if state.exists() else 0
+
+        until(lambda: all(count(number) == min(3, len(numbers)) for number in numbers), "all know the keepers", 20)
+
+
+@pytest.fixture
+def site(io, tmp_path):
+    site = Site(io, tmp_path)
+    yield site
+    kill(site.started)
+
+
+def is_serving(node):
+    """A node that has founded a cluster of its own restarts when it hears the others."""
+    try:
+        return node.is_ready()
+    except (Closed, OSError):
+        return False
+
+
+def stop(nodes):
+    for node in nodes:
+        node.send_signal(signal.SIGTERM)
+    assert [node.wait(40) for node in nodes] == [0] * len(nodes), nodes[0].lines[-20:]
+
+
+def kill(nodes):
+    for node in nodes:
+        node.process.kill()
+    for node in nodes:
+        node.process.wait()
+
+
+def put(node, key, value):
+    until(lambda: node.call("PUT", key, value).status < 300, f"{key} is written")
+
+
+def get(node, key):
+    answer = node.call("GET", f"{key}?read=linearizable")
+    return answer.body if answer.status == 200 else answer.status
+
+
+def restored(node):
+    return node.call("GET", "/v1/lost").json()["restored"]
+
+
+def awaited(node):
+    return until(lambda: node.call("GET", "/v1/cluster").json()["awaited_data"], "it waits", 20)
+
+
+def until_saved(node):
+    """Until the node has saved a snapshot that began after now."""
+    def count():
+        return sum(event["message"].startswith("saved a") for event in node.events)
+
+    before = count()
+    until(lambda: count() >= before + 2, "two more snapshots", 30)
+
+
+def damage(path):
+    data = bytearray(path.read_bytes())
+    data[len(data) // 2] ^= 1
+    path.write_bytes(data)
+
+
+def write_until_stopped(node, name, acknowledged):
+    try:
+        with node.connect(timeout=30) as client:
+            for number in itertools.count():
+                if client.call("PUT", f"/v1/maps/busy/{name}-{number}", b"v").status == 201:
+                    acknowledged.append(f"{name}-{number}")
+    except (Closed, OSError):
+        return
+
+
+@pytest.mark.parametrize("before, after", [
+    (1, 1), (3, 3), (3, 1), (1, 3), pytest.param(5, 5, marks=pytest.mark.extended)])
+def test_a_stop_of_all_nodes_under_load_loses_nothing(site, before, after):
+    nodes = site.start(*range(before))
+    assert nodes[0].call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
+    put(nodes[0], "/v1/maps/bank/a?ttl=1h", b"x" * (2 << 20))
+    assert nodes[-1].call("POST", "/v1/logs/l?split=lines", b"one\ntwo\n").status == 201
+    site.until_keepers(*range(before))
+    acknowledged = []
+    writers = [threading.Thread(target=write_until_stopped, args=(node, number, acknowledged))
+               for number, node in enumerate(nodes * 2)]
+    for writer in writers:
+        writer.start()
+    until(lambda: len(acknowledged) > 500, "writes are under way", 30)
+    stop(nodes)
+    for writer in writers:
+        writer.join(30)
+    assert not any(event.get("type") == "DISCARDED" for node in nodes for event in node.events)
+    node = site.start(*reversed(range(after)))[0]
+    for first in range(0, len(acknowledged), 1000):
+        batch = [{"op": "get", "map": "busy", "key": key} for key in acknowledged[first:first + 1000]]
+        results = node.call("POST", "/v1/batch?read=linearizable", json.dumps(batch)).json()
+        assert {result["status"] for result in results} == {200}
+    assert len(get(node, "/v1/maps/bank/a")) == 2 << 20
+    assert node.call("POST", "/v1/logs/l", b"three").json()["position"] == 3
+    assert restored(node)["final"] and restored(node)["complete"]
+
+
+def test_nodes_that_left_early_wait_for_the_last_one(site):
+    nodes = site.start(0, 1, 2)
+    put(nodes[0], "/k", b"first")
+    site.until_keepers(0, 1, 2)
+    stop(nodes[:1])
+    stop(nodes[1:2])
+    put(nodes[2], "/k", b"last")
+    stop(nodes[2:])
+    early = site.start(0, 1, is_ready=False)
+    until(lambda: "n2" in awaited(early[0]), "it names the missing keeper")
+    site.start(2)
+    until(lambda: is_serving(early[0]), "it is ready", 20)
+    assert get(early[0], "/k") == b"last"
+
+
+def test_after_a_crash_the_newest_snapshot_wins_although_its_node_is_late(site):
+    nodes = site.start(0, 1, 2, every="1s")
+    put(nodes[0], "/k", b"old")
+    site.until_keepers(0, 1, 2)
+    put(nodes[0], "/k", b"new")
+    until_saved(nodes[0])
+    kill(nodes)
+    late = max(range(3), key=lambda number: int(site.files(number)[-1].stem.split("-")[2]))
+    time = int(site.files(late)[-1].stem.split("-")[2])
+    early = site.start(*(number for number in range(3) if number != late), is_ready=False)
+    until(lambda: f"n{late}" in awaited(early[0]), "it names the missing keeper")
+    node, = site.start(late)
+    assert get(node, "/k") == b"new" and restored(node) == {"time": time, "final": False, "complete": True}
+    until(lambda: any("later writes are lost" in event["message"] for event in node.events), "the log says so")
+    assert f"\nkvd_restored_loss_timestamp_seconds {time // 1000}\n" in node.call("GET", "/metrics").body.decode()
+
+
+def test_a_final_snapshot_counts_as_one_only_once(site):
+    node, = site.start(0)
+    put(node, "/k", b"saved")
+    stop([node])
+    node, = site.start(0)
+    put(node, "/k", b"lost")
+    kill([node])
+    node, = site.start(0)
+    assert get(node, "/k") == b"saved" and not restored(node)["final"]
+
+
+@pytest.mark.parametrize("harm", [
+    damage, lambda path: path.write_bytes(path.read_bytes()[:-9]), lambda path: path.unlink()])
+def test_an_older_snapshot_is_used_only_on_request(site, harm):
+    node, = site.start(0)
+    put(node, "/k", b"older")
+    stop([node])
+    node, = site.start(0)
+    put(node, "/k", b"newest")
+    stop([node])
+    newest = site.files(0)[-1]
+    harm(newest)
+    was_there = newest.exists()
+    node, = site.start(0, is_ready=False)
+    assert "damaged or missing" in awaited(node) and not node.is_ready()
+    assert run_kvd("recover", node.url[len("http://"):], "--yes").returncode == 0
+    until(node.is_ready, "it goes on", 20)
+    assert get(node, "/k") == b"older" and not restored(node)["final"]
+    assert len(site.files(0, "*.damaged")) == was_there
+
+
+def test_another_keeper_makes_up_for_a_damaged_snapshot(site):
+    nodes = site.start(0, 1, 2)
+    put(nodes[0], "/k", b"v")
+    site.until_keepers(0, 1, 2)
+    stop(nodes)
+    first = next(number for number in range(3) if site.files(number, "*-final.kvd"))
+    copy = site.files(first, "*-final.kvd")[0]
+    (site.folder / "3").mkdir()
+    (site.folder / "3" / copy.name).write_bytes(copy.read_bytes())
+    damage(copy)
+    node, = site.start(first, is_ready=False)
+    assert "damaged" in awaited(node)
+    site.start(3)
+    until(lambda: is_serving(node), "it is ready", 20)
+    assert get(node, "/k") == b"v"
+
+
+def test_a_file_never_overrules_a_living_cluster(site):
+    node, = site.start(0)
+    put(node, "/old", b"v")
+    stop([node])
+    living, = site.start(1)
+    put(living, "/new", b"v")
+    node, = site.start(0)
+    assert (get(node, "/old"), get(node, "/new")) == (404, b"v")
+    until(lambda: site.files(0, "*-final.kvd.ignored"), "the file is set aside")
+
+
+def test_a_full_disk_keeps_the_node_up_and_the_old_file(site):
+    def confine():
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
+
+    node, = site.start(0, every="1s", confine=confine)
+    put(node, "/k", b"saved")
+    until_saved(node)
+    put(node, "/large", b"x" * 200_000)
+    until(lambda: b"\nkvd_snapshot_failed 1\n" in node.call("GET", "/metrics").body, "it reports the failure", 20)
+    assert get(node, "/k") == b"saved" and b"[!]snapshot:" in node.call("GET", "/readyz?verbose").body
+    node.send_signal(signal.SIGTERM)
+    until(lambda: sum("saving the final" in event["message"] for event in node.events) > 1, "it tries again", 20)
+    node.send_signal(signal.SIGTERM)
+    assert node.wait() == 4
+    node, = site.start(0)
+    assert (get(node, "/k"), get(node, "/large")) == (b"saved", 404)
+
+
+@pytest.mark.parametrize("call", ["fsync", "rename", "unlink"])
+@pytest.mark.extended
+def test_a_kill_at_any_step_leaves_a_complete_snapshot(site, call):
+    """Kills the node before each such system call of a whole life: restore, first write, stop."""
+    node, = site.start(0)
+    put(node, "/k", b"0")
+    stop([node])
+    for number in itertools.count(1):
+        wrapper = site.folder / "traced"
+        wrapper.write_text(f"#!/bin/sh\nexec strace -D -f -qq -o /dev/null -e trace={call} "
+                           f'-e inject={call}:signal=KILL:when={number} {BINARY} "$@"\n')
+        wrapper.chmod(0o700)
+        node, = site.start(0, is_ready=False, binary=wrapper)
+        until(lambda node=node: node.process.poll() is not None or is_serving(node), "it is ready or killed", 40)
+        with contextlib.suppress(Closed, OSError):
+            node.call("PUT", "/k", b"%d" % number)
+        node.send_signal(signal.SIGTERM)
+        is_orderly = node.wait(40) == 0
+        node, = site.start(0)
+        value = int(get(node, "/k"))
+        assert value == number if is_orderly else value <= number
+        stop([node])
+        if is_orderly:
+            break
+    assert number > 1, "it was never killed"
+
+
+def test_systemd_is_notified_when_the_data_is_back(site):
+    node, = site.start(0)
+    put(node, "/k", b"v")
+    stop([node])
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(str(site.folder / "notify"))
+        manager.settimeout(40)
+        node, = site.start(0, is_ready=False, environment={"NOTIFY_SOCKET": str(site.folder / "notify")})
+        assert manager.recv(100) == b"READY=1" and node.is_ready()
+
+
+def test_two_nodes_cannot_share_a_directory(site):
+    site.start(0)
+    done = run_kvd("serve", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0", "--cluster", own_cluster(), "--data-dir",
+                   str(site.folder / "0"))
+    assert done.returncode == 1 and "another node uses" in done.stderr
+
+
+def test_without_a_directory_the_last_node_says_what_ends_with_it(start):
+    node = start()
+    for key in "abc":
+        put(node, f"/{key}", b"v")
+    node.stop()
+    assert [(event["level"], event["keys"]) for event in node.events if event.get("type") == "DISCARDED"] == [
+        ("warning", "3")]
