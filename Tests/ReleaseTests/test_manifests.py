@@ -24,6 +24,8 @@ def render(values=None, name="kvd"):
 
 
 WAYS = {"base": lambda: kustomize("base"), "deployment": lambda: kustomize("deployment"), "chart": render,
+        "persistent": lambda: kustomize("persistent"),
+        "with storage": lambda: render({"storage": "8Gi", "storageClass": "fast"}),
         "another release": lambda: render({"keySecret": "mine", "env": {"KVD_REPLICAS": "5"}}, "blue")}
 
 
@@ -95,6 +97,15 @@ def test_the_chart_and_the_kustomization_describe_the_same():
     assert len(others) == len(base)
     for one in others:
         assert one == find(base, one["kind"], one["metadata"]["name"])
+
+
+def test_both_give_each_pod_the_same_volume():
+    workload = find(render({"storage": "8Gi"}), "StatefulSet")
+    assert workload == find(kustomize("persistent"), "StatefulSet")
+    container, = workload["spec"]["template"]["spec"]["containers"]
+    claim, = workload["spec"]["volumeClaimTemplates"]
+    directory, = [one["value"] for one in container["env"] if one["name"] == "KVD_DATA_DIR"]
+    assert {"name": claim["metadata"]["name"], "mountPath": directory} in container["volumeMounts"]
 
 
 def test_the_examples_of_the_manual_fit_the_manifests(tmp_path):

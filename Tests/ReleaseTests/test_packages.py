@@ -116,8 +116,7 @@ def wait_for_node(system):
 
 def test_the_service_of_make_install(boot, installed):
     system = boot({"/usr/local": installed})
-    system.run("systemctl start kvd")
-    wait_for_node(system)
+    assert system.run("systemctl start kvd; kvd set key value; systemctl restart kvd; kvd get key") == "value"
 
 
 def test_the_service_of_the_package(boot, packages):
@@ -125,6 +124,7 @@ def test_the_service_of_the_package(boot, packages):
     system.run("apt-get install --yes /packages/kvd.deb")
     wait_for_node(system)
     assert system.run("stat --format %U /proc/$(pidof kvd)") == "kvd\n"
+    assert system.run("kvd set key value; systemctl restart kvd; kvd get key") == "value"
 
 
 # What these commands do is the same in both releases.

@@ -36,6 +36,23 @@ groups:
           summary: kvd has lost data
           description: GET /v1/lost lists the partitions that began anew, and the writes that a failover dropped.
 
+      - alert: KvdRestoredOldData
+        expr: |
+          max by (job) (kvd_restored_loss_timestamp_seconds{job="kvd"}) > 0
+            unless on (job) max by (job) (kvd_uptime_seconds{job="kvd"}) > 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "kvd was restored from a snapshot of {{ $value | humanizeTimestamp }}"
+          description: Writes after that time are lost, and deleted keys may be back. See restored in GET /v1/lost.
+
+      - alert: KvdSnapshotFailed
+        expr: kvd_snapshot_failed{job="kvd"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "kvd node {{ $labels.instance }} can't save snapshots"
+          description: A crash of all nodes would lose more than it should. Its log says why.
+
       - alert: KvdMissingCopies
         # A node that is meant to be alone has no copies.
         expr: |

@@ -95,3 +95,20 @@ tests:
           - {labels: '{alertname="KvdErrors"}', value: 1}
           - {labels: '{alertname="KvdSlow"}', value: 1}
           - {labels: '{alertname="KvdMixedVersions"}', value: 1}
+
+  - name: A cluster that was restored after a crash, and whose disk is full
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kvd", instance="n1"}', values: 1x400}
+      - {series: 'kvd_uptime_seconds{job="kvd", instance="n1"}', values: 0+15x400}
+      - {series: 'kvd_restored_loss_timestamp_seconds{job="kvd", instance="n1"}', values: 1800000000x400}
+      - {series: 'kvd_snapshot_failed{job="kvd", instance="n1"}', values: 0x20 1x400}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"KvdRestoredOldData|KvdSnapshotFailed"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="KvdRestoredOldData"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"KvdRestoredOldData|KvdSnapshotFailed"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="KvdSnapshotFailed"}', value: 1}

@@ -55,6 +55,10 @@ spec:
               value: /etc/kvd/key
             - name: KVD_JOIN
               value: {{ .Release.Name }}-nodes
+            {{- if .Values.storage }}
+            - name: KVD_DATA_DIR
+              value: /var/lib/kvd
+            {{- end }}
             {{- range $name, $value := .Values.env }}
             - name: {{ $name }}
               value: {{ $value | quote }}
@@ -104,8 +108,26 @@ spec:
             - name: key
               mountPath: /etc/kvd
               readOnly: true
+            {{- if .Values.storage }}
+            - name: data
+              mountPath: /var/lib/kvd
+            {{- end }}
       volumes:
         - name: key
           secret:
             secretName: {{ .Values.keySecret | default (printf "%s-key" .Release.Name) }}
             defaultMode: 0440
+  {{- if .Values.storage }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes:
+          - ReadWriteOnce
+        {{- with .Values.storageClass }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage }}
+  {{- end }}
