@@ -43,14 +43,12 @@ package struct BlockingSocket: ~Copyable {
 
   /// Appends what comes next; false at the end of the peer's stream.
   package borrowing func readSome(into bytes: inout [UInt8]) throws(ReactorError) -> Bool {
-    let start = bytes.count
-    let room = 64 << 10
-    var count = 0
-    bytes.append(contentsOf: repeatElement(0, count: room))
-    defer { bytes.removeLast(room - count) }
-    count = try transfer("receiving failed", when: POLLIN) {
-      bytes.withUnsafeMutableBytes { Glibc.recv(descriptor, $0.baseAddress! + start, room, 0) }
+    let room = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: 64 << 10)
+    defer { room.deallocate() }
+    let count = try transfer("receiving failed", when: POLLIN) {
+      Glibc.recv(descriptor, room.baseAddress, room.count, 0)
     }
+    bytes.append(contentsOf: UnsafeBufferPointer(start: room.baseAddress, count: count))
     return count > 0
   }
 
