@@ -17,6 +17,7 @@ package struct MemberStorage: Equatable, Sendable {
 
 // Keepers are the members that save snapshots. Who they are follows from the topology, so all nodes agree.
 extension Topology {
+  /// Keepers at most: each needs disk space for the whole cluster.
   package static let maximumKeepers = 3
 
   private var membersWithStorage: [Member] { members.compactMap { $0 }.filter { $0.storage.directory != 0 } }

@@ -37,6 +37,7 @@ package struct Restoration: Equatable, Sendable {
     case abandon
   }
 
+  /// Only moves forward.
   package var phase = Phase.restoring
   /// Nil until a node has claimed the restore.
   package var source: Source?
@@ -47,6 +48,7 @@ package struct Restoration: Equatable, Sendable {
 }
 
 extension Topology {
+  /// Whether clients are kept out, since the data isn't back yet.
   package var isRestoring: Bool { restoration?.phase == .restoring }
 
   /// Whether clients may write without another entry of the log.

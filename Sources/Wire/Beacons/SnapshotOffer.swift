@@ -13,6 +13,7 @@ package struct SnapshotRank: Comparable, Sendable {
   /// Lower than any snapshot.
   package static var none: SnapshotRank { SnapshotRank(generation: 0, time: 0) }
 
+  /// Whether the snapshot was saved when its cluster stopped.
   package var isFinal: Bool { time == .max }
 
   package static func < (a: SnapshotRank, b: SnapshotRank) -> Bool { (a.generation, a.time) < (b.generation, b.time) }

@@ -9,8 +9,10 @@ package struct SnapshotFraming {
 
   package init() {}
 
+  /// Whether the bytes so far end with the last block.
   package var isComplete: Bool { isInLastBlock && remaining == 0 }
 
+  /// Takes the next bytes.
   package mutating func consume(_ bytes: [UInt8]) {
     var rest = bytes[...]
     while !rest.isEmpty {

@@ -103,7 +103,7 @@ struct FoundingRestore {
       return log(.error, "the file is ignored, since nodes of an older version are members: use kvd restore")
     }
     guard isComplete != nil, let restoration = topology.restoration, let source = restoration.source else {
-      return log(.notice, "the cluster exists, or another node has restored it: the file is ignored")
+      return log(.notice, "the cluster exists, or got its data from another node: the file is ignored")
     }
     guard restoration.mayHaveLostWrites else { return }
     log(.warning, "the cluster has the data of \(timestamp(source.time)): later writes are lost")

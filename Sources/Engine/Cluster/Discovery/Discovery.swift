@@ -92,6 +92,7 @@ package struct Discovery: Sendable {
   private var watch = JoinWatch()
   /// Nodes of this name that can't be verified.
   var outsiders = Outsiders()
+  /// Which snapshot a new cluster would start with.
   package internal(set) var snapshots = SnapshotChoice()
   private var nextHello: UInt64
   /// The feature level of a cluster that this node is too old for, and when it was heard last.

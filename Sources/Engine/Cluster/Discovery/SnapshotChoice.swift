@@ -4,7 +4,9 @@ import Wire
 package struct SavedState: Equatable, Sendable {
   /// A node that saved snapshots.
   package struct Keeper: Equatable, Sendable {
+    /// The id of its data directory.
     package let directory: UInt64
+    /// Its name, for messages.
     package let name: String
 
     package init(directory: UInt64, name: String) {
