@@ -43,7 +43,9 @@ struct FoundingRestore {
       }
     } else if topology.mayRestore(rank) {
       isComplete = nil
-      guard isChosen(view, topology) else { return .waiting }
+      guard isChosen(view, topology), topology.isWritten || FoundingRestore.hasAllCopies(topology) else {
+        return .waiting
+      }
       let source = Restoration.Source(
         rank: rank, time: snapshot.origin.machineTime, isLossless: view.snapshots.isLossless)
       node.ask(for: .restore(.claim(node.id, source)))
@@ -52,6 +54,11 @@ struct FoundingRestore {
       self.snapshot = nil
     }
     return .waiting
+  }
+
+  /// Once the cluster counts as written, a partition with a single copy would wait for that node if it failed.
+  private static func hasAllCopies(_ topology: Topology) -> Bool {
+    topology.partitions.allSatisfy { entry in entry.isActive && entry.replicas.allSatisfy(entry.synced.contains) }
   }
 
   private func isChosen(_ view: ClusterView, _ topology: Topology) -> Bool {
