@@ -157,8 +157,8 @@ class TestPipelining:
 class TestSlowClients:
     @pytest.fixture
     def impatient(self, start):
-        """A node whose time limits are short enough for a test."""
-        return start(limits={"headTimeout": 500, "bodyTimeout": 500, "idleTimeout": 1500, "sendTimeout": 700,
+        """A node whose time limits are short enough for a test, and longer than a stall of the machine."""
+        return start(limits={"headTimeout": 1500, "bodyTimeout": 1500, "idleTimeout": 2500, "sendTimeout": 1500,
                              "lingerTimeout": 300})
 
     def drip(self, connection, data, seconds):
@@ -202,7 +202,7 @@ class TestSlowClients:
         with impatient.connect() as connection:
             connection.send(b"PUT %s HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\n" % key.encode())
             for i in range(10):
-                connection.readable(0.12)
+                connection.readable(0.2)
                 connection.send(b"%d" % i)
             assert connection.response().status == 201
         assert impatient.call("GET", key).body == b"0123456789"

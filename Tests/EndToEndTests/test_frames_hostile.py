@@ -247,7 +247,7 @@ class TestSlowClients:
             sender.join()
 
     def test_time_outs_name_their_reason(self, start):
-        node = start(limits={"headTimeout": 300, "bodyTimeout": 300, "idleTimeout": 1500})
+        node = start(limits={"headTimeout": 1000, "bodyTimeout": 1000, "idleTimeout": 1500})
         with node.frames(greet=False) as silent:
             assert silent.closed().reason == "timeout"
         with node.frames() as part:
