@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import threading
 import time
 from array import array
@@ -90,7 +91,9 @@ class Actor(threading.Thread):
         if self.done % 16 == 15:
             self.client.close()
             again = self.client.expect(method, target, body, headers, statuses)
-            assert again.body == response.body, f"a retry of {target} returned {again.body}, not {response.body}"
+            # A restart of all nodes in between changes revisions.
+            first, second = (re.sub(rb'"revision":"[-0-9]+"', b"", each.body) for each in (response, again))
+            assert first == second, f"a retry of {target} returned {again.body}, not {response.body}"
         return response
 
 

@@ -3,6 +3,7 @@
 import itertools
 import os
 import re
+import shutil
 import signal
 import threading
 import time
@@ -58,8 +59,9 @@ def process_memory(pid, field="VmHWM"):
 class Member(Node):
     """One process. Its successor on the same host has the same name and another label."""
 
-    def __init__(self, host, name, label, binary):
-        super().__init__("--name", name, "--cores", "2", memory=None, host=host, binary=binary, is_ready=False)
+    def __init__(self, host, name, label, binary, options):
+        super().__init__("--name", name, "--cores", "2", *options, memory=None, host=host, binary=binary,
+                         is_ready=False)
         self.name, self.label = name, label
         self.may_exit = False
         # Resident bytes over its life and in the current phase; CPU seconds, or None if the binary has no such gauge.
@@ -84,8 +86,13 @@ class Member(Node):
 class Fleet:
     """Nodes on the hosts of a network. The last host is that of the clients."""
 
-    def __init__(self, network, binary):
+    def __init__(self, network, binary, folder):
         self.network, self.binary = network, binary
+        # Each host has its data directory in here.
+        self.data = Path(folder, "data")
+        self.data.mkdir()
+        # For nodes that start from now on.
+        self.options = []
         *self.hosts, self.client_host = network.hosts
         # The nodes that clients may use, and all that were ever started.
         self.nodes, self.started = [], []
@@ -114,7 +121,7 @@ class Fleet:
         host = host or next(host for host in self.hosts if all(node.host is not host for node in self.nodes))
         name = f"n{self.hosts.index(host) + 1}"
         life = 1 + sum(node.name == name for node in self.started)
-        node = Member(host, name, f"{name}.{life}", self.binary)
+        node = Member(host, name, f"{name}.{life}", self.binary, ["--data-dir", str(self.data / name), *self.options])
         self.started.append(node)
         self.nodes = [*self.nodes, node]
         return node
@@ -126,26 +133,34 @@ class Fleet:
             self.start()
         self.wait_balanced()
 
-    def stop(self, node):
-        """Stops a node with SIGTERM, and requires exit code 0."""
-        def has_exited():
+    def stop(self, *nodes):
+        """Stops nodes with SIGTERM, and requires exit code 0."""
+        def has_exited(node):
             self.sample(node)
             return node.process.poll() is not None
 
-        self._signal(node, signal.SIGTERM)
-        self.wait(has_exited, f"{node.label} to exit after SIGTERM")
-        self.nodes = [other for other in self.nodes if other is not node]
-        assert node.wait() == 0, f"{node.label} exited with code {node.process.returncode} after SIGTERM"
+        self._signal(nodes, signal.SIGTERM)
+        for node in nodes:
+            self.wait(lambda: has_exited(node), f"{node.label} to exit after SIGTERM")
+            assert node.wait() == 0, f"{node.label} exited with code {node.process.returncode} after SIGTERM"
+        self.nodes = [other for other in self.nodes if other not in nodes]
 
-    def kill(self, node):
-        self._signal(node, signal.SIGKILL)
-        self.nodes = [other for other in self.nodes if other is not node]
-        assert node.wait(60) == -signal.SIGKILL, f"{node.label} exited with code {node.process.returncode}"
+    def kill(self, *nodes):
+        self._signal(nodes, signal.SIGKILL)
+        self.nodes = [other for other in self.nodes if other not in nodes]
+        for node in nodes:
+            assert node.wait(60) == -signal.SIGKILL, f"{node.label} exited with code {node.process.returncode}"
 
-    def _signal(self, node, number):
-        self.sample(node)
-        node.may_exit = True
-        node.send_signal(number)
+    def _signal(self, nodes, number):
+        for node in nodes:
+            self.sample(node)
+        for node in nodes:
+            node.may_exit = True
+            node.send_signal(number)
+
+    def erase_data(self):
+        for directory in self.data.iterdir():
+            shutil.rmtree(directory)
 
     def crashed(self):
         return [node for node in self.started if not node.may_exit and node.process.poll() is not None]
@@ -160,6 +175,7 @@ class Fleet:
             node.folder.cleanup()
             if log_folder:
                 Path(log_folder, f"{node.label}.log").write_text("\n".join(node.lines) + "\n")
+        self.erase_data()
 
     # Requests
 
@@ -239,7 +255,8 @@ class Fleet:
 class Client:
     """An HTTP client that repeats a request, at the next node, until it gets a definite response."""
 
-    RETRY_SECONDS = 90
+    # Longer than a stop and a restart of all nodes take.
+    RETRY_SECONDS = 240
 
     def __init__(self, fleet):
         self.fleet = fleet

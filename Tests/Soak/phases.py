@@ -173,6 +173,26 @@ def rolling_restart(run):
     run.fleet.wait_balanced()
 
 
+def start_again(run, hosts):
+    """Starts nodes on the hosts of a cluster that is down, in any order. Returns `restored` of /v1/lost."""
+    began = time.monotonic()
+    for host in run.random.sample(hosts, len(hosts)):
+        run.fleet.start(host)
+        run.fleet.pause(run.random.random())
+    run.fleet.wait_balanced()
+    run.note(f"the data was back after {time.monotonic() - began:.1f} s")
+    return run.fleet.json(run.fleet.nodes[0], "/v1/lost")["restored"]
+
+
+def full_stop(run):
+    """Stops all nodes at once. The actors keep retrying, and must go on as if nothing had happened."""
+    hosts, began = [node.host for node in run.fleet.nodes], time.monotonic()
+    run.fleet.stop(*run.fleet.nodes)
+    run.note(f"all nodes had stopped after {time.monotonic() - began:.1f} s")
+    restored = start_again(run, hosts)
+    run.expect("the final snapshot is restored", [] if restored["final"] and restored["complete"] else [str(restored)])
+
+
 def command(run, *arguments):
     """Runs a command of kvd on the clients' host."""
     log, peak = run.folder / f"{arguments[0]}.log", 0
@@ -193,17 +213,18 @@ def expire(run):
     run.short_lived.clear()
 
 
+def progress(run):
+    with paused(run.actors):
+        return ({actor: actor.done for actor in run.actors if actor.is_writer}
+                | {dataset: dataset.generations[:] for dataset in run.datasets})
+
+
 def snapshot(run):
     """The writers keep running, so the snapshot has a state between those before and after it."""
-    def progress():
-        with paused(run.actors):
-            return ({actor: actor.done for actor in run.actors if actor.is_writer}
-                    | {dataset: dataset.generations[:] for dataset in run.datasets})
-
     expire(run)
-    before = progress()
+    before = progress(run)
     command(run, "snapshot", run.snapshot, "--node", run.fleet.next_node().url)
-    run.snapshot_bounds = {each: (before[each], after) for each, after in progress().items()}
+    run.snapshot_bounds = {each: (before[each], after) for each, after in progress(run).items()}
     run.totals["snapshot bytes"] = run.snapshot.stat().st_size
 
 
@@ -226,14 +247,43 @@ def check(run):
 
 
 def new_cluster(run):
-    for node in run.fleet.nodes:
-        run.fleet.kill(node)
+    run.fleet.kill(*run.fleet.nodes)
+    run.fleet.erase_data()
+    run.fleet.options = ["--snapshot-every", f"{5 + run.keys // 250_000}s"]
     run.fleet.found(4)
     run.start_actors(background_actors(run, "-2"))
 
 
 def restore(run):
     command(run, "restore", run.snapshot, "--to", run.fleet.next_node().url)
+
+
+def full_crash(run):
+    """Kills all nodes under load. Whatever was confirmed before the newest snapshot began must come back."""
+    def newest_snapshot():
+        return max(fleet.metrics(node).get("kvd_snapshot_timestamp_seconds", 0) for node in fleet.nodes)
+
+    fleet, hosts = run.fleet, [node.host for node in run.fleet.nodes]
+    run.start_actors(background_actors(run, "-3"))
+    run.wait_for_writers()
+    before, since = progress(run), time.time()
+    run.start_actors([Churner(fleet, run.default), Churner(fleet, run.atomic)])
+    fleet.wait(lambda: newest_snapshot() > since + 1, "a periodic snapshot")
+    run.wait_for_writers()
+    saved = newest_snapshot()
+    fleet.kill(*fleet.nodes)
+    for actor in run.abandon_actors():
+        # The step that was under way may count.
+        if actor in before:
+            run.snapshot_bounds[actor] = (before[actor], actor.done + 1)
+    for dataset in run.datasets:
+        run.snapshot_bounds[dataset] = (run.snapshot_bounds[dataset][0], dataset.generations[:])
+    # Retries through the outage: none of these writes may land before the data is back.
+    run.start_actors(background_actors(run, "-4"))
+    fleet.options = []
+    restored = start_again(run, hosts)
+    is_right = not restored["final"] and restored["complete"] and restored["time"] >= 1000 * saved
+    run.expect("the newest snapshot is restored, and reported", [] if is_right else [f"{restored}, saved {saved}"])
 
 
 def check_restored(run):
@@ -256,9 +306,12 @@ PHASES = [
     ("pause", pause, True),
     ("cut", cut, True),
     ("rolling restart", rolling_restart, True),
+    ("full stop", full_stop, True),
     ("snapshot", snapshot, False),
     ("check", check, False),
     ("new cluster of 4", new_cluster, False),
     ("restore", restore, False),
     ("check restored", check_restored, False),
+    ("full crash", full_crash, False),
+    ("check after crash", check_restored, False),
 ]

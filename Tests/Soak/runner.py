@@ -76,6 +76,18 @@ class Run:
         self.retired += stopped
         return stopped
 
+    def abandon_actors(self):
+        """Ends all actors while no node is running, so that none repeats its last request. Returns them."""
+        abandoned, self.actors = self.actors, []
+        self.fleet.is_stopped = True
+        for actor in abandoned:
+            actor.join()
+        self.fleet.is_stopped = False
+        for actor in abandoned:
+            assert not actor.error, f"{actor.name}: {describe(actor.error)}"
+        self.retired += abandoned
+        return abandoned
+
     def wait_for_writers(self):
         """Waits until every writer has begun and finished another step."""
         for actor, done in [(actor, actor.done) for actor in self.actors if actor.is_writer]:

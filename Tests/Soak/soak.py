@@ -15,7 +15,7 @@ from node import BINARY, ROOT
 from phases import PHASES
 from runner import FULL_SIZE, Run
 
-TIME_LIMIT = 20 * 60
+TIME_LIMIT = 30 * 60
 CHECKED_KEYS = 300_000
 MOST_NODES = 5
 
@@ -26,7 +26,7 @@ def soak(binary, keys, atomic_keys, seed, deadline):
     parent.mkdir(parents=True, exist_ok=True)
     folder = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=parent))
     with Network(MOST_NODES + 1) as network:
-        run = Run(Fleet(network, binary), folder, keys, atomic_keys, seed, deadline)
+        run = Run(Fleet(network, binary, folder), folder, keys, atomic_keys, seed, deadline)
         try:
             run.execute(PHASES)
         finally:

@@ -18,8 +18,8 @@ LONG = 11
 
 
 @pytest.fixture(scope="module")
-def fleet(network):
-    fleet = Fleet(network, BINARY)
+def fleet(network, tmp_path_factory):
+    fleet = Fleet(network, BINARY, tmp_path_factory.mktemp("fleet"))
     try:
         fleet.found(3)
         yield fleet
