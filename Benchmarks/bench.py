@@ -37,7 +37,7 @@ class Options:
 
     def has(self, name):
         """Whether a server takes part: the test that all of this runs does without peers that aren't installed."""
-        return self.size != "smoke" or not name.startswith(("redis", "nginx", "etcd", "nats"))
+        return self.size != "smoke" or not name.startswith(("redis", "valkey", "nginx", "etcd", "nats"))
 
     @property
     def profiles(self):

@@ -1,10 +1,10 @@
 """Every case, in the order in which they run. Each has a name, a title, and a `run` that returns a Result."""
 
 from . import (
-    check, cores, crowd, joining, large, latency, library, logs, memory, micro, records, replicated, snapshot,
-    throughput, watching)
+    check, cores, crowd, joining, large, latency, library, logs, memory, micro, records, replicated, restart,
+    snapshot, throughput, watching)
 
 MODULES = (
-    throughput, replicated, large, latency, joining, snapshot, memory, logs, watching, crowd, records, library, cores,
-    micro, check)
+    throughput, replicated, large, latency, joining, snapshot, restart, memory, logs, watching, crowd, records, library,
+    cores, micro, check)
 CASES = [case for module in MODULES for case in module.CASES]

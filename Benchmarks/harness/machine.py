@@ -5,6 +5,7 @@ import datetime
 import os
 import platform
 import re
+import shutil
 import socket
 import subprocess
 import time
@@ -13,6 +14,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = Path(os.environ.get("KVD_BINARY", ROOT / ".build/release/kvd"))
 MICRO = BINARY.with_name("micro")
+# `.ci/install bench` puts it into .build if the machine has none.
+VALKEY = shutil.which("valkey-server") or shutil.which(ROOT / ".build/valkey/bin/valkey-server")
 WORK = ROOT / ".build/bench"
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 PAGE = os.sysconf("SC_PAGE_SIZE")
@@ -112,6 +115,7 @@ def description():
     model = re.search(r"^(?:model name|Model)\s*: (.*)$", info, re.M)
     memory = re.search(r"^MemTotal:\s+(\d+)", Path("/proc/meminfo").read_text(), re.M)
     redis = re.search(r"v=(\S+)", first_line(["redis-server", "--version"]))
+    valkey = re.search(r"v=(\S+)", first_line([VALKEY or "valkey-server", "--version"]))
     etcd = first_line(["etcd", "--version"]).rpartition(" ")[2]
     nginx = first_line(["nginx", "-v"]).rpartition("/")[2]
     commit = first_line(["git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"])
@@ -122,5 +126,6 @@ def description():
         ("Memory", f"{int(memory[1]) / 2**20:.0f} GiB"),
         ("Kernel", f"Linux {platform.release()}"),
         ("kvd", (commit or "unknown commit") + (" with local changes" if changed else "")),
-        ("Compared with", f"redis {redis[1] if redis else '?'}, nginx {nginx or '?'}, etcd {etcd or '?'}"),
+        ("Compared with", f"Valkey {valkey[1] if valkey else '?'}, redis {redis[1] if redis else '?'}, "
+                          f"nginx {nginx or '?'}, etcd {etcd or '?'}"),
     ]

@@ -14,7 +14,9 @@ class Server:
     """A started process that takes load at `url`; it is ended with the `with` block."""
 
     def __init__(self, name, command, port, scheme="http", cores=machine.SERVER_CORE, peer_port=None, folder=None,
-                 ready=None):
+                 ready=None, seconds=20):
+        """`seconds` is how long it may take to start, and to stop."""
+        self._seconds = seconds
         self.name, self.port, self.peer_port, self._folder, self._ready = name, port, peer_port, folder, ready
         self.url = f"{scheme}://127.0.0.1:{port}"
         machine.WORK.mkdir(parents=True, exist_ok=True)
@@ -36,8 +38,8 @@ class Server:
         """Of all processes whose time counts as the server's."""
         return [self.pid]
 
-    def _wait_until_it_listens(self, seconds=20):
-        deadline = time.monotonic() + seconds
+    def _wait_until_it_listens(self):
+        deadline = time.monotonic() + self._seconds
         while True:
             if self.process.poll() is not None or time.monotonic() > deadline:
                 raise RuntimeError(f"{self.name} doesn't listen on port {self.port}: see {self._log.name}")
@@ -70,7 +72,7 @@ class Server:
     def stop(self):
         self.process.terminate()
         try:
-            self.process.wait(20)
+            self.process.wait(self._seconds)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
@@ -85,14 +87,15 @@ class Server:
         self.stop()
 
 
-def kvd(name="kvd", io="auto", cores="1", on=machine.SERVER_CORE, memory="4GiB", binary=None):
+def kvd(name="kvd", io="auto", cores="1", on=machine.SERVER_CORE, memory="4GiB", binary=None, options=(),
+        seconds=20):
     """The shipped binary with nothing set but its ports, cores and memory (and `io`, to measure the other backend)."""
     port, peer_port = machine.free_port(), machine.free_port()
     command = [binary or machine.BINARY, "serve", "--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peer_port}",
-               "--cores", cores, "--memory", memory, "--cluster", f"bench-{os.getpid()}-{port}"]
+               "--cores", cores, "--memory", memory, "--cluster", f"bench-{os.getpid()}-{port}", *options]
     if io != "auto":
         command += ["--io", io]
-    return Server(name, command, port, cores=on, peer_port=peer_port, ready="/readyz")
+    return Server(name, command, port, cores=on, peer_port=peer_port, ready="/readyz", seconds=seconds)
 
 
 def null(ring="uring", value=100, body=0, keeps=False):
@@ -107,6 +110,15 @@ def redis():
     port = machine.free_port()
     return Server("redis", ["redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
                             "--maxclients", "11000"], port, scheme="redis")
+
+
+def valkey(name="Valkey", on=machine.SERVER_CORE, options=()):
+    """Without persistence, unless `options` say otherwise."""
+    if not machine.VALKEY:
+        raise RuntimeError("valkey-server is missing: see Benchmarks/README.md")
+    port = machine.free_port()
+    command = [machine.VALKEY, "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", *options]
+    return Server(name, command, port, scheme="redis", cores=on)
 
 
 def nginx(value=100):

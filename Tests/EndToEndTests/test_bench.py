@@ -451,5 +451,5 @@ def test_the_benchmarks_run(tmp_path):
     text = results.read_text()
     assert "## Bars" in text and "nan" not in text and "None" not in text
     for title in ("HTTP GET", "Binary protocol", "Replicated PUT", "Large values", "Round trip", "Pauses", "Memory",
-                  "A million records", "Two cores", "Hot leaves", "Cross-check"):
+                  "A million records", "Restart", "Data directory", "Two cores", "Hot leaves", "Cross-check"):
         assert f"\n## {title}" in text, title
