@@ -32,6 +32,8 @@ struct Host {
   var clientsCutUntil: UInt64 = 0
   /// It doesn't come back by itself.
   var isRetired = false
+  /// What its nodes find in their data directory, if they have one.
+  var saved: SavedState?
 
   /// What its clock reads at a time of the world.
   func clock(_ time: UInt64) -> UInt64 { World.clock(offset, drift, time) }
@@ -255,6 +257,7 @@ package struct World {
     hosts[number].control = ControlPlane(
       identity, settings: options.settings, key: key, now: hosts[number].clock(now), wall: wall(number))
     hosts[number].isUp = true
+    if let saved = hosts[number].saved { hosts[number].control!.offer(saved, now: hosts[number].clock(now)) }
     if options.namesAll { hideNames(number) }
     if options.cores > 0 {
       hosts[number].machine = Machine(

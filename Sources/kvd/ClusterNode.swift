@@ -118,6 +118,7 @@ final class ClusterNode {
     control.setWall(Clock.realtime() / 1_000_000, now: now)
     control.storedBytes = shared.storedBytes.load(ordering: .relaxed)
     if shared.settings.dataDirectory != nil { control.saving = shared.saving.withLock { $0 } }
+    control.restoreObstacle = shared.restoreObstacle.withLock { $0 }
     if shared.wantsWrites.exchange(false, ordering: .acquiringAndReleasing) {
       control.markWritten()
       control.tick(now, &chance)

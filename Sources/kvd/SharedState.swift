@@ -50,6 +50,8 @@ final class SharedState: @unchecked Sendable {
   let keysAtEnd = Atomic<Int>(0)
   /// How the node's snapshots fare, if it has a data directory.
   let saving = Mutex<SavingStatus?>(nil)
+  /// See `ControlPlane.restoreObstacle`.
+  let restoreObstacle = Mutex<String?>(nil)
   /// Once stopped, the process starts again as a new node.
   let beginsAnew = Atomic<Bool>(false)
   /// The node stops since it was cut off for too long.

@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import re
 import resource
 import signal
 import socket
@@ -20,9 +21,9 @@ class Site:
     def __init__(self, io, folder):
         self.io, self.folder, self.cluster, self.started = io, folder, own_cluster(), []
 
-    def start(self, *numbers, every="1h", is_ready=True, **options):
+    def start(self, *numbers, every="1h", is_ready=True, memory="128MiB", **options):
         nodes = [Node("--cluster", self.cluster, "--cores", "2", "--name", f"n{number}", "--snapshot-every", every,
-                      "--data-dir", str(self.folder / str(number)), io=self.io, memory="128MiB", is_ready=False,
+                      "--data-dir", str(self.folder / str(number)), io=self.io, memory=memory, is_ready=False,
                       **options) for number in numbers]
         self.started += nodes
         for node in nodes if is_ready else []:
@@ -136,6 +137,92 @@ def test_a_stop_of_all_nodes_under_load_loses_nothing(site, before, after):
     assert len(get(node, "/v1/maps/bank/a")) == 2 << 20
     assert node.call("POST", "/v1/logs/l", b"three").json()["position"] == 3
     assert restored(node)["final"] and restored(node)["complete"]
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_retry_through_a_stop_of_all_nodes_is_not_applied_again(site, count):
+    def send_all(nodes):
+        answers = [nodes[number % len(nodes)].call(method, target, body, {"Idempotency-Key": f"key-{number}"})
+                   for number, (method, target, body) in enumerate(writes)]
+        return [(answer.status, re.sub(rb'"revision":"[-0-9]+"', b"", answer.body)) for answer in answers]
+
+    nodes = site.start(*range(count))
+    assert nodes[0].call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
+    until(lambda: all(node.call("GET", "/v1/maps/bank").json()["settings"]["mode"] == "atomic" for node in nodes),
+          "all know the mode")
+    put(nodes[0], "/old", b"old")
+    # The log's positions begin again, while those inside the node go on.
+    assert nodes[0].call("POST", "/v1/logs/l", b"removed").status == 201
+    assert nodes[0].call("DELETE", "/v1/logs/l").status == 204
+    writes = [("POST", "/v1/logs/l", b"one"), ("POST", "/v1/logs/l?split=lines", b"two\nthree"),
+              ("DELETE", "/old?return=old", None), ("DELETE", "/missing", None), ("PUT", "/new", b"v"),
+              # More than one page of results in one partition.
+              *[("POST", "/v1/maps/bank/n?op=incr", b"")] * 700, *[("POST", f"/c{n}?op=incr", b"") for n in range(20)]]
+    first = send_all(nodes)
+    site.until_keepers(*range(count))
+    stop(nodes)
+    nodes = site.start(*range(count))
+    assert send_all(nodes) == first
+    assert nodes[0].call("PUT", "/new", b"other", {"Idempotency-Key": "key-4"}).status == 422
+    if count > 1:
+        kill(nodes[:1])
+        until(lambda: all(each["state"] == "active" and each["owner"] != "n0"
+                          for each in nodes[1].call("GET", "/v1/ring").json()["partitions"]), "a failover", 30)
+        assert send_all(nodes[1:]) == first
+    assert get(nodes[-1], "/v1/maps/bank/n") == b"700"
+    assert nodes[-1].call("POST", "/v1/logs/l", b"four").json()["position"] == 4
+
+
+def test_a_snapshot_that_exceeds_the_memory_waits_for_more(site):
+    node, = site.start(0, memory="256MiB")
+    for number in range(80):
+        put(node, f"/k{number}", bytes(1 << 20))
+    stop([node])
+    node, = site.start(0, memory="64MiB", is_ready=False)
+    until(lambda: "at least 81 MiB on n0, whose --memory is 64 MiB" in awaited(node), "it names the sizes")
+    assert key_count(node) == 0
+    stop([node])
+    node, = site.start(0, memory="256MiB")
+    assert len(get(node, "/k79")) == 1 << 20 and restored(node)["final"]
+
+
+def fill_until_full(node, size):
+    """Returns the number of keys."""
+    count, written = 1 + 50_000 // (size + 40), 0
+    while True:
+        batch = [{"op": "put", "key": f"k{written + number}", "value": "v" * size} for number in range(count)]
+        stored = sum(result["status"] == 201 for result in node.call("POST", "/v1/batch", json.dumps(batch)).json())
+        written += stored
+        if stored < count:
+            return written
+
+
+def key_count(node):
+    return int(re.search(rb"^kvd_keys (\d+)", node.call("GET", "/metrics").body, re.MULTILINE)[1])
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("size", [10, 100, 1000, 100_000])
+def test_a_full_node_comes_back_with_the_same_memory(site, size):
+    node, = site.start(0, memory="64MiB")
+    written = fill_until_full(node, size)
+    stop([node])
+    node, = site.start(0, memory="64MiB")
+    assert key_count(node) == written
+
+
+def test_a_restore_that_runs_out_of_memory_leaves_the_snapshot_as_it_is(site):
+    node, = site.start(0, memory="256MiB")
+    assert node.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
+    # They fit the node, but not the one core that has the map.
+    for number in range(1000):
+        put(node, f"/v1/maps/bank/k{number}", bytes(40_000))
+    stop([node])
+    node, = site.start(0, memory="64MiB", is_ready=False)
+    until(lambda: any(event["message"].startswith("the restore waits") for event in node.events), "it says so", 30)
+    stop([node])
+    node, = site.start(0, memory="256MiB")
+    assert key_count(node) == 1000 and restored(node)["final"]
 
 
 def test_nodes_that_left_early_wait_for_the_last_one(site):

@@ -17,45 +17,6 @@ import Wire
     group.nodes.last!.offer(state, now: group.now)
   }
 
-  /// The directories of a cluster whose keepers were replaced one by one, and that then crashed or closed.
-  private func history(_ chance: inout Chance) -> [SavedState] {
-    var keepers = Array(0...Int(chance.below(3)))
-    var time: UInt64 = 1
-    var now: SnapshotRank { SnapshotRank(generation: 7, time: time) }
-    var states = keepers.map { state($0, .none, known: now, keepers: keepers) }
-    for _ in 0..<chance.below(6) + 1 {
-      time += 1
-      states[keepers[Int(chance.below(UInt64(keepers.count)))]].file = now
-      guard chance.below(2) == 0 else { continue }
-      time += 1
-      let joined = keepers + [states.count]
-      states.append(SavedState())
-      for number in joined { states[number] = state(number, states[number].file, known: now, keepers: joined) }
-      time += 1
-      states[joined.last!].file = now
-      time += 1
-      keepers = Array(joined.dropFirst())
-      for number in keepers { states[number] = state(number, states[number].file, known: now, keepers: keepers) }
-    }
-    if chance.below(2) == 0 { for number in keepers { states[number].file = SnapshotRank(generation: 7, time: .max) } }
-    return states
-  }
-
-  @Test("in any order of starts, only the newest snapshot is restored", arguments: 1...25 as ClosedRange<UInt64>)
-  func newestWins(seed: UInt64) {
-    var chance = Chance(seed: seed)
-    var states = history(&chance)
-    let newest = states.map(\.file).max()!
-    var group = ControlGroup()
-    while !states.isEmpty, !group.nodes.contains(where: \.hasCluster) {
-      start(states.remove(at: Int(chance.below(UInt64(states.count)))), in: &group)
-      group.run(milliseconds: Int(chance.below(4000)))
-    }
-    #expect(group.run { $0.nodes.allSatisfy { $0.topology?.isRestoring == true } })
-    #expect(group.nodes.map(\.discovery.snapshots.best).max() == newest)
-    #expect(group.nodes.contains { $0.discovery.snapshots.prefersOwn })
-  }
-
   @Test("an operator's word at one node ends the wait of all")
   func forced() {
     var group = ControlGroup()

@@ -35,6 +35,7 @@ private func look(_ block: SnapshotBlock, _ count: Int) {
       precondition(record.isPut && record.isIntact && record.room <= count, "a record isn't one")
     }
   case .log(let piece): precondition(piece.records.count <= count)
+  case .results(let partition, let bytes): precondition(partition.rawValue < partitionCount && bytes.count <= count)
   }
 }
 

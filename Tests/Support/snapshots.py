@@ -35,6 +35,7 @@ class Snapshot:
     places: dict = field(default_factory=dict)
     changes: int = 0
     is_partial: bool = False
+    results: int = 0
 
 
 def xxh3(data, seed=0):
@@ -102,7 +103,9 @@ def take(snapshot, kind, payload, counts, at):
         name, text = struct.unpack_from("<II", payload)
         snapshot.maps[payload[8:8 + name].decode()] = json.loads(payload[8 + name:8 + name + text])
     elif kind == 7:
-        snapshot.is_partial = struct.unpack("<QQ", payload)[1] == 1
+        snapshot.is_partial = struct.unpack("<QQ", payload)[1] & 1 == 1
+    elif kind == 8:
+        snapshot.results += sum(1 for _ in read_records(payload[8:]))
     elif kind in (2, 3, 6):
         for map_name, key, value, expiry, content_type, record in read_records(payload):
             counts[0] += 1

@@ -44,6 +44,8 @@ package final class ClusterView: Sendable {
   package let snapshots: SnapshotChoice
   /// How this node's snapshots fare, if it has a data directory.
   package let saving: SavingStatus?
+  /// See `ControlPlane.restoreObstacle`.
+  package let restoreObstacle: String?
   /// Seconds by which the machine's clock is ahead of the cluster's time; 0 where that hardly matters.
   package let clockError: Int64
   /// The node was told to stop: it has asked to leave its cluster, or will as soon as no clients are sent to it.
@@ -78,6 +80,7 @@ package final class ClusterView: Sendable {
     ignored = control.ignored
     snapshots = control.discovery.snapshots
     saving = control.saving
+    restoreObstacle = control.restoreObstacle
     isOutdated = !control.hasCluster && control.discovery.outdatedBy != nil
     let clockError = control.clock.error / 1000
     self.clockError = topology.map { $0.level > 0 } == true && clockError.magnitude >= 10 ? clockError : 0
@@ -108,7 +111,7 @@ package final class ClusterView: Sendable {
   /// Whether anything changed since `earlier`.
   package func differs(from earlier: ClusterView) -> Bool {
     isDecisive(since: earlier) || health != earlier.health || rivals != earlier.rivals || ignored != earlier.ignored
-      || departure != earlier.departure || saving != earlier.saving
+      || departure != earlier.departure || saving != earlier.saving || restoreObstacle != earlier.restoreObstacle
       || waiting != earlier.waiting || outsider != earlier.outsider || clockError != earlier.clockError
   }
 }

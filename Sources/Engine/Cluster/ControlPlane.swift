@@ -81,6 +81,8 @@ package final class ControlPlane {
   package var storedBytes = 0
   /// How this node's snapshots fare, if it has a data directory.
   package var saving: SavingStatus?
+  /// Why this node doesn't begin to restore its snapshot, although it is the chosen one.
+  package var restoreObstacle: String?
   /// Since when no leader was heard.
   var leaderlessSince: UInt64? {
     get { parts.news.leaderlessSince }
@@ -341,6 +343,7 @@ package final class ControlPlane {
     switch beacon.body {
     case .hello(let hello):
       let before = discovery.outdatedBy?.level
+      if beacon.cluster != .none { discovery.snapshots.note(choice: hello.notes.offer) }
       discovery.receive(hello: hello, from: beacon.source, address, cluster: beacon.cluster, now, &chance)
       if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster {
         follow(hello, from: beacon.source, now)

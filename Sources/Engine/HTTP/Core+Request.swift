@@ -320,7 +320,7 @@ extension OperationKind {
   @inline(__always) var route: Route {
     switch self {
     case .get, .pointerGet: .get
-    case .batch: .batch
+    case .batch, .restoreRecords: .batch
     case .put, .increment, .append, .pointerSet, .touch: .put
     case .send, .takeJob, .finishJob, .pullJob: .job
     case .delete, .pointerRemove: .delete

@@ -127,6 +127,12 @@ extension Core {
     {
       return discardStaged(operation, Outcome(problem))
     }
+    if operation.pointee.kind == .restoreRecords {
+      guard var run = RecordRun(operation) else { return Outcome(.badRecordRun) }
+      let problem = run.write(to: &store, results: &operations.dedup, now: wall, limits: limits)
+      if let first = run.firstResult, replication.parts != nil { replicateResult(first, in: partition) }
+      return problem.map { Outcome($0) } ?? run.outcome(basis(of: Outcome(status: 200), in: partition), &turn.scratch)
+    }
     let isRepeatable =
       operation.pointee.options.idempotencyKey.count > 0 && isWrite && operation.pointee.kind != .appendMessage
     if isRepeatable, let first = firstOutcome(of: operation) { return discardStaged(operation, first) }
@@ -159,6 +165,16 @@ extension Core {
       operation.pointee.options.idempotencyKey, partition, operation.pointee.options.fingerprint, outcome,
       basis: basis(of: outcome, in: partition), now: wall, limits: limits, hash: hash)
     if replication.parts != nil { replicateResult(number, in: partition) }
+  }
+
+  /// What the result of a write is based on: its record, or, if it was refused for what it found, the last one that
+  /// there was.
+  func basis(of outcome: Outcome, in partition: PartitionID) -> Revision {
+    if outcome.hasRevision { return outcome.revision }
+    let last = store.nextOffset(of: partition).previous
+    let epoch =
+      replication.parts.map { $0[part(partition)].replica.history.end(at: last).epoch } ?? store.epoch(of: partition)
+    return Revision(partition: partition, epoch: epoch, offset: last)
   }
 
   /// Preconditions (RFC 9110 section 13), then the operation.
@@ -268,6 +284,7 @@ extension Core {
     case .readChanges, .readRing: return Outcome(.badChanges)
     case .readPartition: return readPartition(operation)
     case .restoreLog: return restoreLog(operation)
+    case .restoreRecords: preconditionFailure("it has options, and is handled before conditions are")
     case .touch: return touch(operation, expiry: expiry)
     case .finishJob: return applyAnswer(operation, mapExpiry: mapExpiry(operation))
     case .send, .takeJob, .pullJob: return Outcome(.badJobAnswer)

@@ -5,6 +5,7 @@ extension Operation {
   /// frames all pass through here, so they agree.
   func validate() throws(Problem) {
     guard hasOptions else { return }
+    if kind == .restoreRecords { throw .badRecordRun }
     if options.timeToLive > 0, !kind.takesTimeToLive { throw .needlessTimeToLive }
     if options.ifMatch.count + options.ifNoneMatch.count > 0, !kind.takesConditions { throw .needlessCondition }
     if options.pointer.count > 0, !kind.takesPointer {

@@ -27,6 +27,8 @@ enum OperationKind: UInt8, CaseIterable {
   case readPartition, restoreLog
   /// Requests that workers serve, and what workers ask for: see `Core+Jobs`.
   case send, takeJob, finishJob, pullJob
+  /// Records of a snapshot that belong to one partition: see `RecordRun`.
+  case restoreRecords
 
   /// `operation` of a frame.
   @inline(__always) init(_ operation: FrameOperation) { self.init(rawValue: operation.rawValue)! }
@@ -57,13 +59,15 @@ enum OperationKind: UInt8, CaseIterable {
   /// Whether its key is a mark and a prefix, and its hash that of a partition.
   var isListing: Bool {
     switch self {
-    case .list, .lost, .readChanges, .listValues, .readPartition, .pullJob: true
+    case .list, .lost, .readChanges, .listValues, .readPartition, .pullJob, .restoreRecords: true
     default: false
     }
   }
 
   /// Whether it is about requests that workers serve.
-  @inline(__always) var concernsJobs: Bool { rawValue >= OperationKind.send.rawValue }
+  @inline(__always) var concernsJobs: Bool {
+    rawValue >= OperationKind.send.rawValue && rawValue <= OperationKind.pullJob.rawValue
+  }
 
   /// Whether it may change the key.
   @inline(__always) var isWrite: Bool {

@@ -113,6 +113,12 @@ extension Store {
     close(id)
   }
 
+  /// Returns the unused pages of all open segments. A restore fills one partition after the other, and none of its
+  /// writes comes back to use them.
+  mutating func sealAllOpen() {
+    for index in 0..<partitionTotal { sealOpen(partitions + index) }
+  }
+
   /// Ends writing into a segment.
   mutating func close(_ id: Segment.ID) {
     let segment = segments + Int(id)

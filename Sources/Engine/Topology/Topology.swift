@@ -56,7 +56,7 @@ package struct Member: Equatable, Sendable {
   }
 
   /// What it is called: its name, or while that isn't known the first digits of its id.
-  var label: String { name.isEmpty ? id.short : name }
+  package var label: String { name.isEmpty ? id.short : name }
 }
 
 /// One partition's entry: who holds it, who orders its writes, and how far that is settled. Of

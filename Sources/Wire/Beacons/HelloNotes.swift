@@ -11,7 +11,7 @@ package struct HelloNotes: Equatable, Sendable {
   /// The time of the sender's cluster, in milliseconds since 1970; nil if it has no time of its own.
   package var time: UInt64?
 
-  /// The files of a seeker that has any, or has a data directory.
+  /// The files of a seeker that has any, or has a data directory. Of a member: the one that its cluster awaits.
   package var offer: SnapshotOffer?
   /// The sender's cluster has nothing but what it restored from a file.
   package var hasOnlyRestoredData = false

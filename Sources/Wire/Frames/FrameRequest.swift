@@ -48,6 +48,8 @@
   case finishJob = 25
   /// Asks the owner of a partition for a job, or whether it has any, for a node's workers. The key is the type.
   case pullJob = 26
+  /// Writes records of a snapshot that belong to one partition. Only nodes send it.
+  case restoreRecords = 27
 
   /// Whether it is an increment, whose value is a number.
   @inlinable package var isIncrement: Bool { if case .increment = self { true } else { false } }
@@ -354,7 +356,7 @@ public enum FrameRevision {
   private func isRareSound(_ operation: FrameOperation) -> Bool {
     if operation.hasPointer && conditions & OperationLayout.pointerCondition == 0 { return false }
     switch operation {
-    case .list, .lost, .readChanges, .listValues, .readPartition:
+    case .list, .lost, .readChanges, .listValues, .readPartition, .restoreRecords:
       return conditions & OperationLayout.listingCondition != 0
     case .readMessages, .readRing, .takeJob: return conditions & OperationLayout.rangeCondition != 0
     case .pullJob:

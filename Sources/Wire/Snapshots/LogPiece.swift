@@ -30,6 +30,13 @@ package struct LogPiece: Sendable {
   /// The most bytes that a piece of one message has more than that message: its head, the record's, and names.
   package static var maximumExtra: Int { 1_024 }
 
+  /// The partition that holds the log.
+  package var partition: PartitionID {
+    ([RecordLayout.logMark] + name).withUnsafeBytes {
+      PartitionID(hash: keyHash($0.baseAddress!, count: $0.count, mapCount: 1))
+    }
+  }
+
   package init(name: [UInt8]) { self.name = name }
 
   /// Reads what `bytes` makes; nil if it isn't that, or has anything but sound messages. Their checksums aren't looked

@@ -39,6 +39,8 @@ package enum SnapshotLayout {
     case changes = 6
     /// The first block of version 2: see `SnapshotOrigin`.
     case origin = 7
+    /// The results of a partition's writes that had an idempotency key. Only in final snapshots.
+    case results = 8
   }
 }
 

@@ -6,15 +6,24 @@ package struct SnapshotOrigin: Equatable, Sendable {
   package var machineTime: UInt64
   /// It was taken from the copies that were left, and may lack partitions or recent writes.
   package var isPartial = false
+  /// It may have the results of writes with an idempotency key.
+  package var hasResults = false
 
-  package init(time: UInt64, machineTime: UInt64? = nil, isPartial: Bool = false) {
+  package init(time: UInt64, machineTime: UInt64? = nil, isPartial: Bool = false, hasResults: Bool = false) {
     self.time = time
     self.machineTime = machineTime ?? time
     self.isPartial = isPartial
+    self.hasResults = hasResults
+  }
+
+  /// The second word of the origin block.
+  var flags: UInt64 {
+    get { (isPartial ? 1 : 0) | (hasResults ? 2 : 0) }
+    set { (isPartial, hasResults) = (newValue & 1 != 0, newValue & 2 != 0) }
   }
 
   /// Whether format 1 can express it. That format is written where it can, since release 0.2.0 reads no other.
-  var fitsFirstFormat: Bool { time == machineTime && !isPartial }
+  var fitsFirstFormat: Bool { time == machineTime && flags == 0 }
 
   /// What the clock of the snapshot's cluster would show when a machine's clock shows `now`. It never runs backwards.
   package func clusterTime(atMachineTime now: UInt64) -> UInt64 {

@@ -6,6 +6,8 @@ package enum SnapshotBlock {
   case records(SnapshotRecords)
   /// Messages of a log.
   case log(LogPiece)
+  /// Records that hold the results of a partition's writes with an idempotency key.
+  case results(PartitionID, UnsafeRawBufferPointer)
 }
 
 /// Reads a snapshot that lies in memory as a whole, be that a file's. Everything is checked before it is shown.
@@ -50,8 +52,8 @@ package struct SnapshotReader {
     guard word(8) > 1 else { return }
     let start = offset
     let (kind, payload) = try nextPayload()
-    guard kind == .origin, payload.count == 16, word(offset - 8) < 2 else { throw .damaged(start) }
-    (origin.machineTime, origin.isPartial) = (word(offset - 16), word(offset - 8) == 1)
+    guard kind == .origin, payload.count == 16, word(offset - 8) < 4 else { throw .damaged(start) }
+    (origin.machineTime, origin.flags) = (word(offset - 16), word(offset - 8))
   }
 
   /// The next block; nil behind the last one, which must end the bytes.
@@ -142,6 +144,12 @@ package struct SnapshotReader {
       guard let piece = LogPiece(payload), !piece.replaces else { return nil }
       messages += UInt64(piece.count)
       return .log(piece)
+    case .results:
+      guard origin.hasResults, payload.count >= 8 else { return nil }
+      let partition = UInt64(littleEndian: payload.loadUnaligned(as: UInt64.self))
+      let results = UnsafeRawBufferPointer(rebasing: payload[8...])
+      guard partition < partitionCount, SnapshotReader.count(results) != nil else { return nil }
+      return .results(PartitionID(UInt16(partition)), results)
     case .changes, .end, .origin: return nil
     }
   }

@@ -23,7 +23,7 @@ package struct SnapshotWriter: Sendable {
     target += head
     guard version > 1 else { return }
     var payload: [UInt8] = []
-    for word in [origin.machineTime, origin.isPartial ? 1 : 0] { SnapshotWriter.add(word, to: &payload) }
+    for word in [origin.machineTime, origin.flags] { SnapshotWriter.add(word, to: &payload) }
     append(.origin, payload, records: 0, to: &target)
   }
 
@@ -47,7 +47,24 @@ package struct SnapshotWriter: Sendable {
 
   /// Adds a block of records that lie one behind the other, each padded.
   package mutating func append(records payload: UnsafeRawBufferPointer, count: Int, to target: inout [UInt8]) {
-    append(.records, [UInt8](payload), records: count, to: &target)
+    append(.records, payload, records: count, to: &target)
+  }
+
+  /// Adds a block of such records that lie anywhere.
+  package mutating func append(records: ArraySlice<RecordView>, to target: inout [UInt8]) {
+    append(.records, records: records.count, to: &target) { target in
+      for record in records { target += UnsafeRawBufferPointer(start: record.base, count: record.room) }
+    }
+  }
+
+  /// Adds a block of records that hold the results of a partition's writes.
+  package mutating func append(
+    results payload: UnsafeRawBufferPointer, of partition: PartitionID, to target: inout [UInt8]
+  ) {
+    append(.results, records: 0, to: &target) { target in
+      SnapshotWriter.add(UInt64(partition.rawValue), to: &target)
+      target += payload
+    }
   }
 
   /// Adds a block that says anew what keys have, or that they have nothing: a record of another kind than `put`.
@@ -101,11 +118,17 @@ package struct SnapshotWriter: Sendable {
   }
 
   private mutating func append(
-    _ kind: SnapshotLayout.Kind, _ payload: [UInt8], records: Int, to target: inout [UInt8]
+    _ kind: SnapshotLayout.Kind, _ payload: some Collection<UInt8>, records: Int, to target: inout [UInt8]
+  ) {
+    append(kind, records: records, to: &target) { $0 += payload }
+  }
+
+  private mutating func append(
+    _ kind: SnapshotLayout.Kind, records: Int, to target: inout [UInt8], payload: (inout [UInt8]) -> Void
   ) {
     let start = target.count
     target += [UInt8](repeating: 0, count: SnapshotLayout.blockHeadCount)
-    target += payload
+    payload(&target)
     while (target.count - start) % RecordLayout.alignment != 0 { target.append(0) }
     let length = target.count - start
     target.withUnsafeMutableBytes { seal($0.baseAddress! + start, length: length, kind, records: records) }

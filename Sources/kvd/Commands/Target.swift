@@ -83,7 +83,11 @@ struct Target {
     request.fields += fields + ["Connection: close"]
     let connection = try BlockingSocket(connectingTo: SocketAddress.parse(address), patience: patience)
     do {
-      try connection.write(request.bytes(body: ["PUT", "POST"].contains(method) ? body : nil))
+      let hasBody = ["PUT", "POST"].contains(method)
+      // A long body is not worth a copy.
+      let isLong = hasBody && body.count > 64 << 10
+      try connection.write(isLong ? request.head(bodyCount: body.count) : request.bytes(body: hasBody ? body : nil))
+      if isLong { try connection.write(body) }
     } catch {
       // A node that refuses a value says why before it has all of it, and takes no more.
       if let refusal = try? response(from: connection, receive) { return refusal }

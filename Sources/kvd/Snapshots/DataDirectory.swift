@@ -128,7 +128,8 @@ final class DataDirectory {
   ) throws -> SnapshotFile {
     let draft = try DraftFile(path + "/snapshot")
     try download { try draft.write($0) }
-    let snapshot = try SnapshotFile(checking: draft.path)
+    // The node's cores may be waiting for this processor.
+    let snapshot = try SnapshotFile(checking: draft.path) { _ in if !isFinal { sched_yield() } }
     let entry = Entry(generation: generation, time: snapshot.origin.time, isFinal: isFinal)
     try draft.finish(as: path(of: entry))
     entries.removeAll { $0 == entry }

@@ -43,12 +43,9 @@ struct FoundingRestore {
       }
     } else if topology.mayRestore(rank) {
       isComplete = nil
-      guard isChosen(view, topology), topology.isWritten || FoundingRestore.hasAllCopies(topology) else {
-        return .waiting
+      if let claim = view.claim(rank, time: snapshot.origin.machineTime), fits(snapshot, topology) {
+        node.ask(for: claim)
       }
-      let source = Restoration.Source(
-        rank: rank, time: snapshot.origin.machineTime, isLossless: view.snapshots.isLossless)
-      node.ask(for: .restore(.claim(node.id, source)))
     } else if !topology.isRestoring {
       conclude(topology)
       self.snapshot = nil
@@ -56,14 +53,16 @@ struct FoundingRestore {
     return .waiting
   }
 
-  /// Once the cluster counts as written, a partition with a single copy would wait for that node if it failed.
-  private static func hasAllCopies(_ topology: Topology) -> Bool {
-    topology.partitions.allSatisfy { entry in entry.isActive && entry.replicas.allSatisfy(entry.synced.contains) }
-  }
-
-  private func isChosen(_ view: ClusterView, _ topology: Topology) -> Bool {
-    guard let restoration = topology.restoration else { return view.snapshots.prefersOwn }
-    return restoration.source != nil || view.snapshots.best == rank
+  /// Whether the members may have enough memory. If they surely don't, operators are told.
+  private func fits(_ snapshot: SnapshotFile, _ topology: Topology) -> Bool {
+    let obstacle = topology.memberTooSmall(for: snapshot.partitionSizes).map { member, share in
+      "The snapshot needs at least \((share >> 20) + 1) MiB on \(member.label), whose --memory is \(member.memory) MiB: "
+        + "restart with more memory, start more than \(max(Int(topology.copies), topology.memberCount)) nodes, "
+        + "or run kvd recover to go on without the data."
+    }
+    let earlier = node.shared.restoreObstacle.withLock { exchange(&$0, with: obstacle) }
+    if let obstacle, obstacle != earlier { log(.error, obstacle) }
+    return obstacle == nil
   }
 
   private mutating func write(_ snapshot: SnapshotFile) {
@@ -73,7 +72,7 @@ struct FoundingRestore {
     let losses = node.view.topology.map(FoundingRestore.losses)
     let restorer = Restorer(snapshot, address: node.address, replaces: false)
     restorer.fields = [node.field]
-    restorer.isPersistent = true
+    restorer.isFounding = true
     restorer.onWarning = { node.log(.error, $0, type: "RESTORE", [("file", name)]) }
     var nextReport = Clock.monotonic() + FoundingRestore.reportInterval
     var nextLog = Clock.monotonic() + FoundingRestore.logInterval

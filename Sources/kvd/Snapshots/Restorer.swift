@@ -12,8 +12,9 @@ final class Restorer {
   private let replaces: Bool
   /// Header fields of every request.
   var fields: [String] = []
-  /// Whether it waits for as long as it takes when the cluster is unavailable or full.
-  var isPersistent = false
+  /// Whether the cluster was founded with the snapshot. Then it waits for as long as it takes when the cluster is
+  /// unavailable or full, and restores the results of idempotency keys too.
+  var isFounding = false
   /// Called now and then with the share of the file that is done; may end the restore.
   var onProgress: (_ percent: Int) throws(ClientFailure) -> Void = { _ in }
   var onWarning: (String) -> Void = { _ in }
@@ -27,6 +28,11 @@ final class Restorer {
   /// Records that go with the next request, and their bytes.
   private var pending: [RecordView] = []
   private var pendingBytes = 0
+  /// The same of the results of idempotency keys.
+  private var results: [(partition: PartitionID, bytes: UnsafeRawBufferPointer)] = []
+  private var resultBytes = 0
+  /// The body of the last request; its memory is reused.
+  private var body: [UInt8] = []
   /// The log that came last, and whether the rest of it is left out.
   private var log: [UInt8] = []
   private var logOutcome = LogOutcome.written
@@ -80,6 +86,7 @@ final class Restorer {
       try onProgress(percent)
     }
     try flush()
+    try flushResults()
   }
 
   private func raiseRevisions(above epoch: Epoch) throws(ClientFailure) {
@@ -108,6 +115,11 @@ final class Restorer {
     case .records(var records):
       while let record = records.next() { try write(record) }
     case .log(let piece): try write(piece)
+    case .results(let partition, let bytes):
+      guard isFounding else { return }
+      results.append((partition, bytes))
+      resultBytes += bytes.count
+      if resultBytes >= Restorer.mostBytes / 2 { try flushResults() }
     }
   }
 
@@ -125,16 +137,19 @@ final class Restorer {
     pendingBytes = 0
   }
 
+  private func flushResults() throws(ClientFailure) {
+    guard !results.isEmpty else { return }
+    let reason = try send(hasResults: true) { writer, text in
+      for (partition, bytes) in results { writer.append(results: bytes, of: partition, to: &text) }
+    }
+    if let reason { report("results of idempotency keys", count: 0, reason) }
+    (results, resultBytes) = ([], 0)
+  }
+
   /// Finds the records that are refused by bisection.
   private func write(_ records: ArraySlice<RecordView>) throws(ClientFailure) {
     guard let first = records.first else { return }
-    var bytes: [UInt8] = []
-    bytes.reserveCapacity(pendingBytes)
-    for record in records { bytes += UnsafeRawBufferPointer(start: record.base, count: record.room) }
-    let reason = try send { writer, text in
-      bytes.withUnsafeBytes { writer.append(records: $0, count: records.count, to: &text) }
-    }
-    guard let reason else { return }
+    guard let reason = try send({ $0.append(records: records, to: &$1) }) else { return }
     guard records.count > 1 else { return report(Restorer.describe(first), count: 1, reason) }
     try write(records.prefix(records.count / 2))
     try write(records.dropFirst(records.count / 2))
@@ -176,9 +191,9 @@ final class Restorer {
 
   /// Sends a snapshot that has only this. Returns the reason if the cluster refuses its contents.
   private func send(
-    replaces: Bool? = nil, _ fill: (inout SnapshotWriter, inout [UInt8]) -> Void
+    replaces: Bool? = nil, hasResults: Bool = false, _ fill: (inout SnapshotWriter, inout [UInt8]) -> Void
   ) throws(ClientFailure) -> String? {
-    let answer = try post(replaces ?? self.replaces ? "?replace=true" : "", fill)
+    let answer = try post(replaces ?? self.replaces ? "?replace=true" : "", hasResults: hasResults, fill)
     if Restorer.itemRefusals.contains(Int(answer.status)) { return problemDetail(answer.body) }
     guard answer.status == 200, let counts = Restorer.counts(answer.body) else { throw refusal(answer) }
     written += counts.written
@@ -188,10 +203,13 @@ final class Restorer {
   }
 
   private func post(
-    _ query: String, _ fill: (inout SnapshotWriter, inout [UInt8]) -> Void
+    _ query: String, hasResults: Bool = false, _ fill: (inout SnapshotWriter, inout [UInt8]) -> Void
   ) throws(ClientFailure) -> HTTPResponse {
-    var text: [UInt8] = []
-    let origin = SnapshotOrigin(time: snapshot.origin.time, machineTime: snapshot.origin.machineTime)
+    var text = exchange(&body, with: [])
+    defer { body = text }
+    text.removeAll(keepingCapacity: true)
+    let origin = SnapshotOrigin(
+      time: snapshot.origin.time, machineTime: snapshot.origin.machineTime, hasResults: hasResults)
     var writer = SnapshotWriter(origin, to: &text)
     fill(&writer, &text)
     writer.end(to: &text)
@@ -242,7 +260,7 @@ final class Restorer {
         throw ClientFailure(description: "\(error)")
       }
       wasReached = true
-      guard isPersistent, answer.status >= 500 else { return answer }
+      guard isFounding, answer.status >= 500 else { return answer }
       if !hasWarned { onWarning("the restore waits: \(problemDetail(answer.body))") }
       hasWarned = true
       usleep(1_000_000)

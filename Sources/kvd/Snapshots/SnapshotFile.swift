@@ -1,4 +1,5 @@
 import Glibc
+import Reactor
 import Wire
 
 /// A snapshot in a file, which is read where it lies: it may be longer than memory. Nobody writes to the mapping.
@@ -15,6 +16,8 @@ final class SnapshotFile: @unchecked Sendable {
   private(set) var modes: [[UInt8]: String] = [:]
   /// The highest epoch in the revisions of its keys.
   private(set) var highestEpoch = Epoch(0)
+  /// The bytes of each partition's records that hadn't expired when the file was checked.
+  private(set) var partitionSizes: [Int] = []
   /// What changed while it was made.
   private var changes: SnapshotChanges?
 
@@ -37,8 +40,9 @@ final class SnapshotFile: @unchecked Sendable {
   init(checking path: String, progress: (_ percent: Int) -> Void = { _ in }) throws(ClientFailure) {
     name = path == "-" ? "standard input" : path
     bytes = try SnapshotFile.map(path)
+    if let reader = try? SnapshotReader(bytes) { origin = reader.origin }
     let reader = try count(progress)
-    (origin, changes) = (reader.origin, reader.changes)
+    changes = reader.changes
     if !reader.changes.isEmpty { _ = try count(progress) }
   }
 
@@ -46,6 +50,8 @@ final class SnapshotFile: @unchecked Sendable {
 
   private func count(_ progress: (Int) -> Void) throws(ClientFailure) -> SnapshotReader {
     var (records, highest, lastLog) = (UInt64(0), Epoch(0), [UInt8]())
+    var sizes = [Int](repeating: 0, count: partitionCount)
+    let now = origin.clusterTime(atMachineTime: Clock.realtime() / 1_000_000)
     (messages, logCount) = (0, 0)
     let reader = try forEachBlock { block, percent in
       progress(percent)
@@ -53,13 +59,19 @@ final class SnapshotFile: @unchecked Sendable {
       case .map(let name, let settings):
         modes[[UInt8](name)] = JSONValue.string("mode", in: settings) ?? "replicated"
       case .records(var values):
-        while let record = values.next() { (records, highest) = (records + 1, max(highest, record.epoch)) }
+        while let record = values.next() {
+          (records, highest) = (records + 1, max(highest, record.epoch))
+          if !record.isExpired(at: now) { sizes[Int(PartitionID(hash: record.hash).rawValue)] += record.room }
+        }
       case .log(let piece):
         messages += UInt64(piece.count)
         if piece.name != lastLog { (logCount, lastLog) = (logCount + 1, piece.name) }
+        // A log with a retention by age may be gone by now.
+        if piece.limits.age == 0 { sizes[Int(piece.partition.rawValue)] += piece.records.count }
+      case .results: break
       }
     }
-    (self.records, highestEpoch) = (records, highest)
+    (self.records, highestEpoch, partitionSizes) = (records, highest, sizes)
     return reader
   }
 

@@ -31,6 +31,7 @@ package struct SavedState: Equatable, Sendable {
 ///
 /// Each seeker announces its newest file, and the highest rank wins. A seeker makes all wait until it has heard the
 /// keepers that it knows of, unless some file is newer than that knowledge: then the node with that file knows better.
+/// Until the restore begins, the members go on announcing their choice, since a node that joins has heard no seeker.
 package struct SnapshotChoice: Sendable {
   private struct Heard {
     let id: NodeID
@@ -42,6 +43,8 @@ package struct SnapshotChoice: Sendable {
   private var own: SavedState?
   private var started: UInt64 = 0
   private var heard: [Heard] = []
+  /// The newest snapshot that a cluster was heard to wait for.
+  private var awaited = SnapshotOffer()
   private var isForced = false
 
   /// Nanoseconds for which an offer counts, and for which a node with a final snapshot waits for the other keepers.
@@ -55,12 +58,19 @@ package struct SnapshotChoice: Sendable {
     started = now
   }
 
-  /// The newest snapshot that any seeker has.
-  package var best: SnapshotRank { heard.reduce(own?.file ?? .none) { max($0, $1.offer.file) } }
+  /// The newest snapshot that any node is known to have.
+  package var best: SnapshotRank { heard.reduce(max(own?.file ?? .none, awaited.file)) { max($0, $1.offer.file) } }
+
+  /// What a member announces until the restore begins.
+  var choice: SnapshotOffer {
+    var choice = SnapshotOffer()
+    (choice.file, choice.isOutdated) = (best, !isLossless)
+    return choice
+  }
 
   /// Whether that snapshot has all writes: it is final, and nobody knows of a cluster that came after it.
   package var isLossless: Bool {
-    let offers = heard.map(\.offer) + (offer(.max).map { [$0] } ?? [])
+    let offers = heard.map(\.offer) + [awaited] + (offer(.max).map { [$0] } ?? [])
     return best.isFinal && !offers.contains { $0.isOutdated && $0.file == best }
   }
 
@@ -74,10 +84,13 @@ package struct SnapshotChoice: Sendable {
     if offer.isForced { isForced = true }
   }
 
+  /// Notes the `choice` of a member.
+  mutating func note(choice: SnapshotOffer?) { if let choice, choice.file > awaited.file { awaited = choice } }
+
   mutating func forget(_ now: UInt64) { heard.removeAll { $0.time + Self.memory < now } }
 
   /// An operator wants to go on with the files that are there.
-  mutating func force() { isForced = true }
+  mutating func force() { (isForced, awaited) = (true, SnapshotOffer()) }
 
   /// What this node announces.
   func offer(_ now: UInt64) -> SnapshotOffer? {

@@ -287,16 +287,6 @@ extension Core {
       .confirmed, section.partition, section.epoch, section.round)
   }
 
-  /// What the result of a write is based on: its record, or, if it was refused for what it found, the last one that
-  /// there was.
-  func basis(of outcome: Outcome, in partition: PartitionID) -> Revision {
-    if outcome.hasRevision { return outcome.revision }
-    let last = store.nextOffset(of: partition).previous
-    let epoch =
-      replication.parts.map { $0[part(partition)].replica.history.end(at: last).epoch } ?? store.epoch(of: partition)
-    return Revision(partition: partition, epoch: epoch, offset: last)
-  }
-
   /// Whether this node's log still has what a remembered result is based on: a write that came here, or that one was
   /// refused for, may have been taken back.
   func stillHas(_ revision: Revision) -> Bool {
@@ -319,7 +309,8 @@ extension Core {
     // It may be older than the stream's epoch; the history tells, which came when the stream was started.
     let epoch = replication.parts![part].replica.history.end(at: section.offset).epoch
     let basis = Revision(partition: section.partition, epoch: epoch, offset: section.offset)
-    if outcome.status < 400 {
+    // A result from a snapshot is based on no record.
+    if section.offset != .none, outcome.status < 400 {
       outcome.hasRevision = true
       outcome.revision = basis
     }

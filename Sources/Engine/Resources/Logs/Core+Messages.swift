@@ -100,7 +100,7 @@ extension Core {
       last >= messages.pointee.first
     {
       // A failover may have taken the messages back; others of a later epoch have their positions then.
-      guard let message = store.message(at: last, of: messages), message.epoch == record.epoch else { return nil }
+      guard let message = store.message(at: last, of: messages), message.epoch <= record.epoch else { return nil }
       revision = message.revision(in: log.partition)
     }
     let isSplit = operation.pointee.options.range?.count == 1
@@ -263,9 +263,9 @@ extension KeyRef {
 }
 
 /// What is remembered of an append with an idempotency key.
-private struct AppendResult {
+struct AppendResult {
   let fingerprint: UInt64
-  let first: UInt64
+  var first: UInt64
   let count: UInt64
 
   init(_ fingerprint: UInt64, _ first: UInt64, _ count: Int) {

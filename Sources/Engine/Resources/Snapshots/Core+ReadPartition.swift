@@ -10,6 +10,9 @@ struct PartitionPage {
   /// In place of `Core.keysMark`: the keys are wanted only from an owner that refuses writes, since the cluster closes.
   static var finalKeysMark: UInt8 { UInt8(ascii: "!") }
 
+  /// In the same place: the results of writes with an idempotency key are wanted, from the number that follows.
+  static var resultsMark: UInt8 { UInt8(ascii: "#") }
+
   /// Bytes of it.
   static var count: Int { FrameListing.count + 8 }
 
@@ -73,13 +76,17 @@ extension Core {
     guard key[0] != PartitionPage.finalKeysMark || cluster.isClosing else { return Outcome(.noOwnerRead) }
     switch key[0] {
     case Core.logsMark: readLog(behind: rest, &page, into: &bytes)
-    case Core.changesMark:
+    case Core.changesMark, PartitionPage.resultsMark:
       let text = rest.bindMemory(to: UInt8.self)
       guard let known = text.baseAddress.flatMap({ Text.parseDecimal($0, text.count) }) else {
         return Outcome(.badChanges)
       }
-      readChanged(behind: known, &page, into: &bytes)
-    default: readKeys(from: question.tag, &page, into: &bytes)
+      if key[0] == Core.changesMark {
+        readChanged(behind: known, &page, into: &bytes)
+      } else {
+        SavedResult.read(operations.dedup, from: known, &page, into: &bytes, now: wall) { stillHas($0) }
+      }
+    default: readKeys(from: question.tag, isFinal: key[0] == PartitionPage.finalKeysMark, &page, into: &bytes)
     }
     bytes.withUnsafeMutableBytes { page.write(to: $0.baseAddress!) }
     var outcome = Outcome(status: 200)
@@ -87,15 +94,22 @@ extension Core {
     return outcome
   }
 
-  private mutating func readKeys(from tag: UInt32, _ page: inout PartitionPage, into bytes: inout [UInt8]) {
+  private mutating func readKeys(
+    from tag: UInt32, isFinal: Bool, _ page: inout PartitionPage, into bytes: inout [UInt8]
+  ) {
     let id = PartitionID(page.listing.partition)
     var records = RecordList()
     records.showsValues = true
     var isWhole = tag == 0
     let next = store.listAll(
       id, from: tag, maximumSlots: Core.sliceSlots, maximumBytes: Core.snapshotPage, now: wall, into: &records)
+    bytes.reserveCapacity(2 * Core.snapshotPage)
     for index in 0..<records.count {
       let record = records[index]
+      if isFinal, record.isAppendResult {
+        SavedResult.append(record, base: logSettings(KeyRef.log(SavedResult.logName(of: record))).base, to: &bytes)
+        page.listing.keys += 1
+      }
       guard !record.isAppendResult, !record.isLogSettings, isListed(record, in: id) else { continue }
       let hasValue = append(record, withValue: true, to: &bytes)
       isWhole = isWhole && hasValue

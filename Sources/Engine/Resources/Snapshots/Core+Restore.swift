@@ -3,9 +3,6 @@ import Wire
 // `POST /v1/snapshot`: a whole snapshot that is short enough to be kept in memory. All of it is checked first. Then
 // maps get their settings, and when these are in force, the owners of the keys get the records.
 extension Core {
-  /// The longest time to live that a query may name, in milliseconds.
-  private static var longestLife: UInt64 { 1_000_000_000_000_000 }
-
   mutating func serveRestore(_ request: Endpoint.Request) throws(Problem) {
     let connection = request.entry.connection
     try connections.access.checkAllMaps(connection, .write)
@@ -27,9 +24,13 @@ extension Core {
       guard value.equals("true") || value.equals("false") else { throw Problem(400, "replace is true or false.") }
       replaces = value.equals("true")
     }
-    let restore = SnapshotRestore(request.body, replaces: replaces)
+    let restore: SnapshotRestore
+    do { restore = try SnapshotRestore(request.body, replaces: replaces) } catch {
+      turn.problemText = Array("Nothing was written: \(error.sentence).".utf8)
+      throw Problem(400, "")
+    }
     var count = 0
-    for block in try blocks(of: request.body) { count += try check(block, restore) }
+    for block in restore.blocks { count += try check(block, restore) }
     guard count <= limits.batchOperations else { throw .tooManyOperations }
     // What takes an admin elsewhere does so here, too.
     if restore.isForAdmins { try connections.access.checkAllMaps(connection, .admin) }
@@ -43,15 +44,6 @@ extension Core {
     let gather = Gather(request.entry, kind: .settings, expected: 0)
     gather.restore = restore
     finishIfDone(gather)
-  }
-
-  private mutating func blocks(of body: UnsafeRawBufferPointer) throws(Problem) -> [SnapshotBlock] {
-    do {
-      return try SnapshotReader.blocks(body)
-    } catch {
-      turn.problemText = Array("Nothing was written: \(error.sentence).".utf8)
-      throw Problem(400, "")
-    }
   }
 
   /// Checks what a snapshot says that anybody may have made, and notes settings of maps that aren't in force. Answers
@@ -85,6 +77,13 @@ extension Core {
       try checkMapName(turn.scratch.copy(piece.name))
       restore.hasLogs = true
       return piece.count
+    case .results(_, let bytes):
+      var (results, count) = (RecordCursor(bytes), 0)
+      while let record = results.next() {
+        guard SavedResult.isSound(record) else { throw .badRecordRun }
+        count += 1
+      }
+      return count
     }
   }
 
@@ -102,57 +101,12 @@ extension Core {
         return false
       }
     }
-    let bytes = restore.bytes
-    restore.bytes = []
-    if !bytes.isEmpty { bytes.withUnsafeBytes { write($0, restore, gather) } }
+    let time = restore.origin.clusterTime(atMachineTime: cluster.machineTime(wall))
+    let writes = restore.takeWrites(
+      at: time, maps: operations.maps, inRuns: cluster.permits(.restarts), withResults: cluster.isRestoring)
+    for var write in writes { submit(&write.operation, write.count, restore, gather) }
     gather.text = restore.text
     return gather.expected > 0
-  }
-
-  private mutating func write(_ bytes: UnsafeRawBufferPointer, _ restore: SnapshotRestore, _ gather: Gather) {
-    var last: [UInt8] = []
-    for block in (try? SnapshotReader.blocks(bytes)) ?? [] {
-      switch block {
-      case .map: break
-      case .records(var records):
-        while let record = records.next() { write(record, restore, gather) }
-      case .log(var piece):
-        // What the log had goes once.
-        piece.replaces = restore.replaces && piece.name != last
-        last = piece.name
-        let value = piece.bytes
-        piece.name.withUnsafeBytes { name in
-          value.withUnsafeBytes { value in
-            var operation = Operation(kind: .restoreLog, key: KeyRef.log(name))
-            operation.body = value
-            submit(&operation, piece.count, restore, gather)
-          }
-        }
-      }
-    }
-  }
-
-  /// Puts a value, with the time that it has left to live.
-  private mutating func write(_ record: RecordView, _ restore: SnapshotRestore, _ gather: Gather) {
-    let now = restore.origin.clusterTime(atMachineTime: cluster.machineTime(wall))
-    guard !record.isExpired(at: now) else {
-      restore.expired += 1
-      return
-    }
-    // The map may be in another mode than it was.
-    let name = KeyRef.unmarked(record.map)
-    let map = name.isEmpty ? name : operations.maps.marked(name)
-    var operation = Operation(kind: .put, key: KeyRef(map: map, key: record.key))
-    operation.body = record.value
-    operation.contentType = record.contentType
-    operation.hasOptions = true
-    operation.options.timeToLive = record.hasExpiry ? min(record.expiry - now, Core.longestLife) : 0
-    operation.options.bounds = .lasting
-    if !restore.replaces {
-      let any: StaticString = "*"
-      operation.options.ifNoneMatch = UnsafeRawBufferPointer(start: any.utf8Start, count: any.utf8CodeUnitCount)
-    }
-    submit(&operation, 1, restore, gather)
   }
 
   /// - Parameter count: records that it is about.
@@ -171,14 +125,5 @@ extension Core {
       restore.note(outcome, count, gather)
       gather.expected -= 1
     }
-  }
-}
-
-extension FrameBounds {
-  /// What was kept for ever is, whatever its map says of new values.
-  fileprivate static var lasting: FrameBounds {
-    var bounds = FrameBounds()
-    bounds.isLasting = true
-    return bounds
   }
 }

@@ -40,7 +40,8 @@ extension Core {
     startStream(gather)
     guard gather.stream else { return }
     var text: [UInt8] = []
-    let origin = SnapshotOrigin(time: wall, machineTime: cluster.machineTime(wall), isPartial: kind == .partial)
+    let origin = SnapshotOrigin(
+      time: wall, machineTime: cluster.machineTime(wall), isPartial: kind == .partial, hasResults: kind == .final)
     var writer = SnapshotWriter(origin, to: &text)
     for entry in operations.maps.entries {
       var settings: [UInt8] = []
@@ -92,10 +93,11 @@ extension Core {
   ) -> Outcome? {
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     switch question {
-    case .keys, .changes, .log:
+    case .keys, .changes, .results, .log:
       let key =
         switch question {
         case .changes: [Core.changesMark] + Array("\(snapshot.known!)".utf8)
+        case .results: [PartitionPage.resultsMark] + Array("\(snapshot.nextResult!)".utf8)
         case .log: [Core.logsMark] + snapshot.log.name
         default: [snapshot.kind == .final ? PartitionPage.finalKeysMark : Core.keysMark]
         }
@@ -164,12 +166,10 @@ extension Core {
     var text: [UInt8] = []
     switch question {
     case .keys:
-      guard let records = snapshot.take(keys: outcome.value, life: cluster.life, now: monotonic) else { return false }
-      guard records.count > 0 else { return true }
-      records.bytes.withUnsafeBytes { snapshot.writer.append(records: $0, count: records.count, to: &text) }
+      guard snapshot.take(keys: outcome.value, life: cluster.life, now: monotonic, to: &text) else { return false }
     case .changes:
       guard snapshot.take(changes: outcome.value, life: cluster.life, now: monotonic, to: &text) else { return false }
-      if text.isEmpty { return true }
+    case .results: guard snapshot.take(results: outcome.value, to: &text) else { return false }
     case .log: return snapshot.take(log: outcome.value)
     case .messages:
       guard snapshot.take(messages: outcome.value) else { return false }
@@ -179,7 +179,7 @@ extension Core {
       if isWritten { snapshot.removeBareRecord() }
       return isWritten
     }
-    send(text, snapshot, connection)
+    if !text.isEmpty { send(text, snapshot, connection) }
     return true
   }
 

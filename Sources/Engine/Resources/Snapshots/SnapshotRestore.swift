@@ -1,36 +1,109 @@
 import Wire
 
-/// What is known of a snapshot that a client sends back, and what became of it so far.
+/// A snapshot that a client sends back: the writes that it takes, and what became of them so far.
 final class SnapshotRestore {
-  /// The snapshot, until all of it was given to the owners of its keys.
-  var bytes: [UInt8]
+  /// An operation, and the number of records that it stands for. It is valid as long as the restore is.
+  typealias Write = (operation: Operation, count: Int)
+
+  /// The longest time to live that a query may name, in milliseconds.
+  static var longestLife: UInt64 { 1_000_000_000_000_000 }
+
+  /// The blocks, until `takeWrites`.
+  private(set) var blocks: [SnapshotBlock] = []
   /// Whether what exists is replaced.
   let replaces: Bool
   /// Which clock the expiries refer to.
-  let origin: SnapshotOrigin
+  private(set) var origin = SnapshotOrigin(time: 0)
   /// Settings of maps that are yet to be set.
   var maps: [(name: [UInt8], settings: MapSettings)] = []
   /// Whether it has messages of logs.
   var hasLogs = false
-  /// Records that were written, that were left out because there is something else, and that have expired since.
-  private(set) var written = 0
-  private(set) var kept = 0
-  var expired = 0
+  private var counts = RestoreCounts()
+  /// What blocks and writes point into.
+  private var memory = Scratch(capacity: 1 << 10)
 
   /// Whether it changes what takes an admin: settings of maps, and logs that give way.
   var isForAdmins: Bool { !maps.isEmpty || (replaces && hasLogs) }
 
-  init(_ bytes: UnsafeRawBufferPointer, replaces: Bool) {
-    self.bytes = [UInt8](bytes)
+  init(_ body: UnsafeRawBufferPointer, replaces: Bool) throws(SnapshotError) {
     self.replaces = replaces
-    origin = (try? SnapshotReader(bytes))?.origin ?? SnapshotOrigin(time: 0)
+    let bytes = memory.copy(body)
+    origin = try SnapshotReader(bytes).origin
+    blocks = try SnapshotReader.blocks(bytes)
   }
 
-  /// Notes what became of so many records.
+  // MARK: Writes
+
+  /// The writes of all blocks; none when it is called again.
+  ///
+  /// - Parameters:
+  ///   - time: now, by the snapshot's clock.
+  ///   - inRuns: whether all nodes know `RecordRun`.
+  ///   - withResults: whether the cluster has only this snapshot's data, so that the results of its writes hold.
+  func takeWrites(at time: UInt64, maps: borrowing MapTable, inRuns: Bool, withResults: Bool) -> [Write] {
+    var writes: [Write] = []
+    var runs = RecordRun.Builder(time: memory.copy(Array("\(time)".utf8)), ifNoneMatch: ifNoneMatch)
+    var lastLog: [UInt8] = []
+    for block in blocks {
+      switch block {
+      case .map: break
+      case .records(var records):
+        while let record = records.next() {
+          // The map may be in another mode than it was.
+          let name = KeyRef.unmarked(record.map)
+          let map = name.isEmpty ? name : maps.marked(name)
+          if record.isExpired(at: time) {
+            counts.expired += 1
+          } else if inRuns, RecordRun.takes(record), map.elementsEqual(record.map) {
+            runs.add(record, of: PartitionID(hash: record.hash))
+          } else {
+            writes.append((put(record, into: memory.copy(map), at: time), 1))
+          }
+        }
+      case .results(let partition, let bytes):
+        var results = RecordCursor(bytes)
+        while withResults, let record = results.next() { runs.add(record, of: partition) }
+      case .log(var piece):
+        // What the log had goes once.
+        piece.replaces = replaces && piece.name != lastLog
+        lastLog = piece.name
+        var operation = Operation(kind: .restoreLog, key: KeyRef.log(memory.copy(piece.name)))
+        operation.body = memory.copy(piece.bytes)
+        writes.append((operation, piece.count))
+      }
+    }
+    blocks = []
+    return writes + runs.operations.map { ($0, 0) }
+  }
+
+  private var ifNoneMatch: UnsafeRawBufferPointer {
+    let any: StaticString = "*"
+    return UnsafeRawBufferPointer(start: any.utf8Start, count: replaces ? 0 : any.utf8CodeUnitCount)
+  }
+
+  /// Puts a value, with the time that it has left to live.
+  private func put(_ record: RecordView, into map: UnsafeRawBufferPointer, at time: UInt64) -> Operation {
+    var operation = Operation(kind: .put, key: KeyRef(map: map, key: record.key))
+    operation.body = record.value
+    operation.contentType = record.contentType
+    operation.hasOptions = true
+    operation.options.timeToLive = record.hasExpiry ? min(record.expiry - time, SnapshotRestore.longestLife) : 0
+    // What was kept for ever is, whatever its map says of new values.
+    operation.options.bounds = FrameBounds()
+    operation.options.bounds?.isLasting = true
+    operation.options.ifNoneMatch = ifNoneMatch
+    return operation
+  }
+
+  // MARK: Outcomes
+
+  /// Notes what became of a write.
   func note(_ outcome: Outcome, _ count: Int, _ gather: Gather) {
     switch outcome.status {
-    case ..<300: written += count
-    case 409, 412: kept += count
+    case ..<300:
+      counts.written += count
+      if count == 0 { counts.add(outcome.value) }
+    case 409, 412: counts.kept += count
     default: gather.failure = gather.failure ?? (outcome.status, [UInt8](outcome.sentence), outcome.problem)
     }
   }
@@ -39,9 +112,9 @@ final class SnapshotRestore {
   var text: [UInt8] {
     var json = JSONWriter()
     json.object {
-      $0.add("written", written)
-      $0.add("kept", kept)
-      $0.add("expired", expired)
+      $0.add("written", counts.written)
+      $0.add("kept", counts.kept)
+      $0.add("expired", counts.expired)
     }
     return json.finish()
   }

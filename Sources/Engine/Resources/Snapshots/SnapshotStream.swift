@@ -10,6 +10,8 @@ final class SnapshotStream {
     case value
     /// What changed in the partition's atomic maps since its first page of keys.
     case changes
+    /// A page of the results of its writes with an idempotency key.
+    case results
     /// A partition's next log.
     case log
     /// A page of its messages.
@@ -41,6 +43,8 @@ final class SnapshotStream {
   /// Up to which offset of the partition's log the snapshot has its atomic maps; nil before the first page of keys.
   private(set) var known: UInt64?
   private var needsChanges = false
+  /// The number of the partition's next result; nil behind the last one.
+  private(set) var nextResult: UInt64? = 0
   /// Where in the snapshot the partition's keys begin, which data they are of (`ClusterState.life`), and how often they
   /// were begun anew.
   private var start = 0
@@ -75,7 +79,9 @@ final class SnapshotStream {
     if !bareRecords.isEmpty { return .value }
     if partition == partitionCount { return nil }
     if hasMessages { return .messages }
-    return !isBehindKeys ? .keys : needsChanges ? .changes : .log
+    if !isBehindKeys { return .keys }
+    if needsChanges { return .changes }
+    return kind == .final && nextResult != nil ? .results : .log
   }
 
   /// Where a partition's keys are to go on.
@@ -92,23 +98,38 @@ final class SnapshotStream {
     return now > followedSince + patience + 2 * (followedSince - beganAt)
   }
 
-  /// Takes a page of keys. Answers the records that have their values, and how many they are; nil if it isn't one.
-  func take(
-    keys bytes: UnsafeRawBufferPointer, life: UInt32, now: UInt64
-  ) -> (bytes: [UInt8], count: Int)? {
-    guard let page = PartitionPage(bytes) else { return nil }
-    var records: (bytes: [UInt8], count: Int) = ([], 0)
+  /// Takes a page of keys, and writes the records that have their values; false if it isn't one.
+  func take(keys bytes: UnsafeRawBufferPointer, life: UInt32, now: UInt64, to text: inout [UInt8]) -> Bool {
+    guard let page = PartitionPage(bytes) else { return false }
+    var (records, results) = ([RecordView](), [UInt8]())
     let isTaken = takeRecords(bytes) { record in
-      guard record.isPut else { return }
-      records.bytes += UnsafeRawBufferPointer(start: record.base, count: record.room)
-      records.count += 1
+      if record.isAppendResult {
+        results += UnsafeRawBufferPointer(start: record.base, count: record.room)
+      } else if record.isPut {
+        records.append(record)
+      }
     }
-    guard isTaken else { return nil }
+    guard isTaken else { return false }
     if known == nil { (known, start, self.life, beganAt) = (page.last, writer.bytes, life, now) }
     tag = page.listing.tag
     isBehindKeys = Int(page.listing.partition) != partition
     needsChanges = needsChanges || page.needsChanges
-    return records
+    text.reserveCapacity(bytes.count + SnapshotLayout.blockHeadCount)
+    if !records.isEmpty { writer.append(records: records[...], to: &text) }
+    results.withUnsafeBytes { write(results: $0, to: &text) }
+    return true
+  }
+
+  /// Takes a page of results, and writes it; false if it isn't one.
+  func take(results bytes: UnsafeRawBufferPointer, to text: inout [UInt8]) -> Bool {
+    guard let page = PartitionPage(bytes), takeRecords(bytes, { _ in }) else { return false }
+    write(results: UnsafeRawBufferPointer(rebasing: bytes[PartitionPage.count...]), to: &text)
+    nextResult = Int(page.listing.partition) == partition ? page.last : nil
+    return true
+  }
+
+  private func write(results: UnsafeRawBufferPointer, to text: inout [UInt8]) {
+    if !results.isEmpty { writer.append(results: results, of: PartitionID(UInt16(partition)), to: &text) }
   }
 
   /// Looks at all records of a page, and notes those that come without their values; false if it isn't a page.
@@ -155,7 +176,7 @@ final class SnapshotStream {
   func nextPartition() {
     partition += 1
     beginKeys()
-    (log, restarts, hasMessages, bareRecords) = (LogPiece(name: []), 0, false, [])
+    (log, restarts, hasMessages, bareRecords, nextResult) = (LogPiece(name: []), 0, false, [], 0)
   }
 
   /// Takes the answer to the question for the next log; false if it isn't one.

@@ -1,0 +1,36 @@
+import Wire
+
+// When a node that has a snapshot begins to restore it.
+extension ClusterView {
+  /// The command with which this node claims the restore; nil if its snapshot is not the one, or if it is too early.
+  ///
+  /// - Parameter time: see `Restoration.Source.time`.
+  package func claim(_ rank: SnapshotRank, time: UInt64) -> TopologyCommand? {
+    guard let topology, !isForming, topology.mayRestore(rank), isChosen(rank, topology) else { return nil }
+    // Once the cluster counts as written, a partition with a single copy would wait for that node if it failed.
+    let hasAllCopies = topology.partitions.allSatisfy { $0.isActive && $0.replicas.allSatisfy($0.synced.contains) }
+    guard topology.isWritten || hasAllCopies else { return nil }
+    return .restore(.claim(identity.id, Restoration.Source(rank: rank, time: time, isLossless: snapshots.isLossless)))
+  }
+
+  private func isChosen(_ rank: SnapshotRank, _ topology: Topology) -> Bool {
+    guard let restoration = topology.restoration else { return snapshots.prefersOwn }
+    return restoration.source != nil || snapshots.best == rank
+  }
+}
+
+extension Topology {
+  /// A member whose share of a snapshot exceeds its memory, and the bytes of that share; nil if there is none.
+  ///
+  /// - Parameter sizes: the bytes of each partition's records.
+  package func memberTooSmall(for sizes: [Int]) -> (member: Member, share: Int)? {
+    var shares = [Int](repeating: 0, count: members.count)
+    for (entry, size) in zip(partitions, sizes) {
+      for slot in entry.replicas { shares[Int(slot)] += size }
+    }
+    for case (let member?, let share) in zip(members, shares) where !member.evicts && member.memory > 0 {
+      if share > Int(member.memory) << 20 { return (member, share) }
+    }
+    return nil
+  }
+}

@@ -1,0 +1,110 @@
+import Wire
+
+/// The result of a write with an idempotency key as a record of a final snapshot, so that a client which retries
+/// through a restart of the cluster doesn't write twice. The article "Snapshots" of Wire has the bytes.
+///
+/// A restored result has no revision: the restore gives all keys new ones.
+enum SavedResult {
+  /// In place of the map's name. The result of an append has `KeyRef.appendMark` instead, as it has in the store.
+  private static var mark: StaticString { "\u{06}" }
+  /// Bytes in front of the outcome's value: u64 fingerprint, u16 status, u16 form.
+  private static var headCount: Int { 12 }
+  /// Replicas don't keep longer values either.
+  private static var longestValue: Int { 4 << 10 }
+
+  /// Whether the record is a result that can be restored.
+  static func isSound(_ record: RecordView) -> Bool {
+    guard record.mapCount == 1, record.hasExpiry, 1...8 << 10 ~= record.keyCount else { return false }
+    if record.isAppendResult {
+      guard record.value.count == MemoryLayout<AppendResult>.size, !logName(of: record).isEmpty else { return false }
+      let result = record.value.loadUnaligned(as: AppendResult.self)
+      return result.count > 0 && (result.first | result.count) >> 48 == 0
+    }
+    guard record.map.equals(mark), 0...longestValue ~= record.value.count - headCount else { return false }
+    // An old value is a whole record, which nothing checks again.
+    let value = UnsafeRawBufferPointer(rebasing: record.value[headCount...])
+    guard let form = form(of: record), !form.isRecord || (try? RecordView(checkingLayout: value)) != nil else {
+      return false
+    }
+    return 200..<500 ~= status(of: record)
+  }
+
+  private static func status(of record: RecordView) -> UInt16 {
+    UInt16(littleEndian: record.value.loadUnaligned(fromByteOffset: 8, as: UInt16.self))
+  }
+
+  private static func form(of record: RecordView) -> Outcome.Form? { Outcome.Form(rawValue: record.value[10]) }
+
+  // MARK: Appends
+
+  /// The name of the log that the result of an append belongs to.
+  static func logName(of record: RecordView) -> UnsafeRawBufferPointer {
+    UnsafeRawBufferPointer(rebasing: record.key.prefix { $0 != 0 })
+  }
+
+  /// The key under which the store keeps the result of an append.
+  static func key(ofAppend record: RecordView) -> KeyRef {
+    KeyRef.append(record.key, to: KeyRef.log(logName(of: record)))
+  }
+
+  /// Adds the result of an append, with the position that clients know.
+  ///
+  /// - Parameter base: see `LogSettings.base`.
+  static func append(_ record: RecordView, base: UInt64, to bytes: inout [UInt8]) {
+    guard record.value.count == MemoryLayout<AppendResult>.size else { return }
+    var result = record.value.loadUnaligned(as: AppendResult.self)
+    result.first -= min(base, result.first)
+    withUnsafeBytes(of: result) { value in
+      RecordHead.append(
+        name: record.map, key: record.key, value: value, RecordContentType(), expiry: record.expiry, to: &bytes)
+    }
+  }
+
+  // MARK: Other writes
+
+  /// Adds a page of a partition's results from a number on. `page.last` gets the number to go on with.
+  ///
+  /// - Parameter isValid: whether the log still has the record that a result is based on.
+  static func read(
+    _ results: borrowing Dedup, from first: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8],
+    now: UInt64, isValid: (Revision) -> Bool
+  ) {
+    var number = Int(min(first, 1 << 56))
+    while bytes.count < Core.snapshotPage {
+      guard let result = results.next(&number, of: PartitionID(page.listing.partition), now: now) else {
+        page.listing.partition += 1
+        break
+      }
+      let outcome = result.outcome
+      guard isValid(result.basis), outcome.value.count <= longestValue else { continue }
+      var value = withUnsafeBytes(of: result.fingerprint.value.littleEndian) { [UInt8]($0) }
+      withUnsafeBytes(of: outcome.status.littleEndian) { value += $0 }
+      value += [outcome.form.flags, 0]
+      value += outcome.value
+      value.withUnsafeBytes { value in
+        RecordHead.append(
+          name: UnsafeRawBufferPointer(start: mark.utf8Start, count: 1), key: result.key, value: value,
+          outcome.contentType, expiry: result.end, to: &bytes)
+      }
+      page.listing.keys += 1
+    }
+    page.last = UInt64(number)
+  }
+
+  /// Remembers a result that `isSound`. Returns its number.
+  static func remember(
+    _ record: RecordView, of partition: PartitionID, until end: UInt64, in results: inout Dedup, now: UInt64,
+    _ limits: Limits
+  ) -> Int {
+    var outcome = Outcome(status: status(of: record))
+    if outcome.status >= 400 { outcome.problem = Problem(outcome.status, "") }
+    outcome.form = form(of: record) ?? .value
+    outcome.contentType = record.contentType
+    outcome.value = UnsafeRawBufferPointer(rebasing: record.value[headCount...])
+    let fingerprint = Fingerprint(told: UInt64(littleEndian: record.value.loadUnaligned(as: UInt64.self)))
+    let written = min(now, end - min(end, UInt64(limits.idempotencyWindow)))
+    return results.remember(
+      record.key, partition, fingerprint, outcome,
+      basis: Revision(partition: partition, epoch: Epoch(0), offset: .none), now: written, limits: limits)
+  }
+}
