@@ -1,4 +1,5 @@
 import Engine
+import Glibc
 import Testing
 import Wire
 
@@ -66,7 +67,10 @@ import Wire
     return ranks
   }
 
-  @Test("only the newest snapshot is restored, whenever nodes start, crash or are cut off", arguments: 1...40)
+  /// `KVD_COLD_STARTS` asks for more.
+  private static let seeds = 1...(getenv("KVD_COLD_STARTS").flatMap { Int(String(cString: $0)) } ?? 40)
+
+  @Test("only the newest snapshot is restored, whenever nodes start, crash or are cut off", arguments: seeds)
   func newestWins(seed: Int) {
     var chance = Chance(seed: UInt64(seed))
     let states = directories(&chance)

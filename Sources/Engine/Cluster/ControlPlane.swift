@@ -343,7 +343,7 @@ package final class ControlPlane {
     switch beacon.body {
     case .hello(let hello):
       let before = discovery.outdatedBy?.level
-      if beacon.cluster != .none { discovery.snapshots.note(choice: hello.notes.offer) }
+      if beacon.cluster != .none, let choice = hello.notes.offer { discovery.snapshots.note(ranksOf: choice, address) }
       discovery.receive(hello: hello, from: beacon.source, address, cluster: beacon.cluster, now, &chance)
       if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster {
         follow(hello, from: beacon.source, now)

@@ -30,6 +30,8 @@ package struct HelloNotes: Equatable, Sendable {
   private static let offerHead: UInt64 = 3
   private static let offerTime: UInt64 = 4
   private static let offerDirectory: UInt64 = 5
+  private static let newestGeneration: UInt64 = 6
+  private static let newestTime: UInt64 = 7
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -42,6 +44,8 @@ package struct HelloNotes: Equatable, Sendable {
     return common + [
       HelloNotes.id(HelloNotes.offerHead, UInt64(offer.file.generation) | flags << 32),
       HelloNotes.id(HelloNotes.offerTime, offer.file.time), HelloNotes.id(HelloNotes.offerDirectory, offer.directory),
+      HelloNotes.id(HelloNotes.newestGeneration, UInt64(offer.newest.generation) | (offer.isConfirmed ? 1 << 32 : 0)),
+      HelloNotes.id(HelloNotes.newestTime, offer.newest.time),
     ]
   }
 
@@ -66,6 +70,10 @@ package struct HelloNotes: Equatable, Sendable {
       offer = head
     case HelloNotes.offerTime: offer?.file.time = id.low
     case HelloNotes.offerDirectory: offer?.directory = id.low
+    case HelloNotes.newestGeneration:
+      offer?.newest.generation = UInt32(truncatingIfNeeded: id.low)
+      offer?.isConfirmed = id.low >> 32 & 1 != 0
+    case HelloNotes.newestTime: offer?.newest.time = id.low
     default: break
     }
     return true

@@ -25,6 +25,10 @@ package struct SnapshotOffer: Equatable, Sendable {
   package var directory: UInt64 = 0
   /// Its newest intact snapshot.
   package var file = SnapshotRank.none
+  /// The newest snapshot that it has heard of, its own included.
+  package var newest = SnapshotRank.none
+  /// A node that has that one has heard all nodes that might have had a newer one.
+  package var isConfirmed = false
   /// It knows of nodes that may have newer data, and hasn't heard them.
   package var isWaiting = false
   /// It knows of a later generation than that of its file.

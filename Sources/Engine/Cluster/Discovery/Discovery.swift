@@ -148,7 +148,7 @@ package struct Discovery: Sendable {
       output.append(Message(to: nil, cluster: .none, body: .hello(hello(now))))
     }
     seekers.removeAll { $0.heard + settings.seekerSilence < now }
-    snapshots.forget(now)
+    snapshots.tick(now)
     if let outdatedBy, outdatedBy.heard + settings.joinTimeout < now { self.outdatedBy = nil }
     if let promise, promise.until <= now { self.promise = nil }
     if let current = target {

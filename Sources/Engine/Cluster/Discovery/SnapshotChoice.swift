@@ -30,8 +30,9 @@ package struct SavedState: Equatable, Sendable {
 /// Decides which snapshot a new cluster starts with, and whether it has to wait for nodes that may have a newer one.
 ///
 /// Each seeker announces its newest file, and the highest rank wins. A seeker makes all wait until it has heard the
-/// keepers that it knows of, unless some file is newer than that knowledge: then the node with that file knows better.
-/// Until the restore begins, the members go on announcing their choice, since a node that joins has heard no seeker.
+/// keepers that it knows of, unless some file is newer than that knowledge: then the node with that file knows better,
+/// and has to confirm that it waits for nobody. That node may crash, so all pass on the highest rank, and never
+/// forget it. Members do so until the restore begins, since a node that joins has heard no seeker.
 package struct SnapshotChoice: Sendable {
   private struct Heard {
     let id: NodeID
@@ -40,11 +41,20 @@ package struct SnapshotChoice: Sendable {
     let time: UInt64
   }
 
+  /// The newest snapshot that any node has spoken of.
+  private struct Newest {
+    var rank = SnapshotRank.none
+    /// See `SnapshotOffer`.
+    var isConfirmed = true
+    var isOutdated = false
+    /// Who spoke of it first.
+    var address = PeerAddress.none
+  }
+
   private var own: SavedState?
   private var started: UInt64 = 0
   private var heard: [Heard] = []
-  /// The newest snapshot that a cluster was heard to wait for.
-  private var awaited = SnapshotOffer()
+  private var newest = Newest()
   private var isForced = false
 
   /// Nanoseconds for which an offer counts, and for which a node with a final snapshot waits for the other keepers.
@@ -56,56 +66,77 @@ package struct SnapshotChoice: Sendable {
   init(_ own: SavedState, now: UInt64) {
     self.own = own
     started = now
+    note(Newest(rank: own.file, isConfirmed: false, isOutdated: own.known.generation > own.file.generation))
   }
 
-  /// The newest snapshot that any node is known to have.
-  package var best: SnapshotRank { heard.reduce(max(own?.file ?? .none, awaited.file)) { max($0, $1.offer.file) } }
-
-  /// What a member announces until the restore begins.
-  var choice: SnapshotOffer {
-    var choice = SnapshotOffer()
-    (choice.file, choice.isOutdated) = (best, !isLossless)
-    return choice
+  /// The snapshot to restore. Once an operator has ended the wait, only the nodes that are there count.
+  package var best: SnapshotRank {
+    isForced ? heard.reduce(own?.file ?? .none) { max($0, $1.offer.file) } : newest.rank
   }
 
   /// Whether that snapshot has all writes: it is final, and nobody knows of a cluster that came after it.
-  package var isLossless: Bool {
-    let offers = heard.map(\.offer) + [awaited] + (offer(.max).map { [$0] } ?? [])
-    return best.isFinal && !offers.contains { $0.isOutdated && $0.file == best }
-  }
+  package var isLossless: Bool { best.isFinal && best == newest.rank && !newest.isOutdated }
 
   /// Whether this node's snapshot is the one to restore.
   package var prefersOwn: Bool { own.map { $0.file > .none && $0.file == best } == true && ownObstacle(.max) == nil }
 
+  /// Notes what a seeker offers.
   mutating func note(_ offer: SnapshotOffer?, from id: NodeID, _ address: PeerAddress, _ now: UInt64) {
     guard let offer else { return }
     heard.removeAll { $0.id == id }
     if heard.count < ClusterLimits.seekers { heard.append(Heard(id: id, address: address, offer: offer, time: now)) }
     if offer.isForced { isForced = true }
+    note(ranksOf: offer, address)
   }
 
-  /// Notes the `choice` of a member.
-  mutating func note(choice: SnapshotOffer?) { if let choice, choice.file > awaited.file { awaited = choice } }
+  /// Notes the files that an offer speaks of, which may be a member's `choice`.
+  mutating func note(ranksOf offer: SnapshotOffer, _ address: PeerAddress) {
+    note(Newest(rank: offer.file, isConfirmed: false, isOutdated: offer.isOutdated, address: address))
+    note(Newest(rank: offer.newest, isConfirmed: offer.isConfirmed, address: address))
+  }
 
-  mutating func forget(_ now: UInt64) { heard.removeAll { $0.time + Self.memory < now } }
+  private mutating func note(_ other: Newest) {
+    if other.rank > newest.rank { newest = other }
+    guard other.rank == newest.rank else { return }
+    newest.isConfirmed = newest.isConfirmed || other.isConfirmed
+    newest.isOutdated = newest.isOutdated || other.isOutdated
+  }
+
+  /// Forgets seekers that have fallen silent, and confirms this node's snapshot if nobody may have a newer one.
+  mutating func tick(_ now: UInt64) {
+    heard.removeAll { $0.time + Self.memory < now }
+    if own?.file == newest.rank, currentObstacle(now) == nil { newest.isConfirmed = true }
+  }
 
   /// An operator wants to go on with the files that are there.
-  mutating func force() { (isForced, awaited) = (true, SnapshotOffer()) }
+  mutating func force() { isForced = true }
 
-  /// What this node announces.
+  /// What this node announces as a seeker.
   func offer(_ now: UInt64) -> SnapshotOffer? {
     guard let own else { return nil }
     var offer = SnapshotOffer()
     (offer.directory, offer.file, offer.isForced) = (own.directory, own.file, isForced)
+    (offer.newest, offer.isConfirmed) = (newest.rank, newest.isConfirmed)
     offer.isWaiting = ownObstacle(now) != nil
     offer.isOutdated = own.known.generation > own.file.generation
     return offer
   }
 
+  /// What it announces as a member, until the restore begins.
+  var choice: SnapshotOffer {
+    var choice = SnapshotOffer()
+    (choice.file, choice.newest, choice.isConfirmed, choice.isOutdated) = (best, best, true, !isLossless)
+    return choice
+  }
+
   /// What must change before a cluster is founded, if anything.
   func obstacle(_ now: UInt64) -> Waiting? {
     guard !isForced else { return nil }
-    return ownObstacle(now) ?? heard.first { $0.offer.isWaiting }.map { .snapshot($0.address) }
+    return currentObstacle(now) ?? (newest.isConfirmed || own?.file == newest.rank ? nil : .snapshot(newest.address))
+  }
+
+  private func currentObstacle(_ now: UInt64) -> Waiting? {
+    ownObstacle(now) ?? heard.first { $0.offer.isWaiting }.map { .snapshot($0.address) }
   }
 
   private func ownObstacle(_ now: UInt64) -> Waiting? {

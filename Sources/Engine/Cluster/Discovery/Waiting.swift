@@ -77,7 +77,8 @@ package enum Waiting: Equatable, Sendable {
       recover to go on with older data.
       """
     case .snapshot(let address):
-      "The node at \(address) waits for a newer snapshot: its /readyz?verbose says why."
+      "The node at \(address) knows of a newer snapshot, and its /readyz?verbose says where. If that node is down, "
+        + "start it, or run kvd recover to go on without it."
     }
   }
 
