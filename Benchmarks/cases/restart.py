@@ -103,7 +103,8 @@ class DataDirectory:
         load = Load(keys=options.pick(KEYS, KEYS // 10, 10_000), pipeline=16)
         result = Result(self.title, ["figure", "without", "with"])
         with tempfile.TemporaryDirectory(prefix="kvd-bench-") as folder:
-            with servers.kvd("kvd plain") as plain, servers.kvd(options=["--data-dir", folder], seconds=TIMEOUT) as saving:
+            with (servers.kvd("kvd plain") as plain,
+                  servers.kvd(options=["--data-dir", folder], seconds=TIMEOUT) as saving):
                 self.compare_requests(plain, saving, load, options, result)
             every = f"{options.pick(45, 8, 1)}s"
             with servers.kvd(options=["--data-dir", folder, "--snapshot-every", every], seconds=TIMEOUT) as server:

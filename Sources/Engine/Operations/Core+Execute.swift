@@ -127,12 +127,7 @@ extension Core {
     {
       return discardStaged(operation, Outcome(problem))
     }
-    if operation.pointee.kind == .restoreRecords {
-      guard var run = RecordRun(operation) else { return Outcome(.badRecordRun) }
-      let problem = run.write(to: &store, results: &operations.dedup, now: wall, limits: limits)
-      if let first = run.firstResult, replication.parts != nil { replicateResult(first, in: partition) }
-      return problem.map { Outcome($0) } ?? run.outcome(basis(of: Outcome(status: 200), in: partition), &turn.scratch)
-    }
+    if operation.pointee.kind == .restoreRecords { return restoreRecords(operation) }
     let isRepeatable =
       operation.pointee.options.idempotencyKey.count > 0 && isWrite && operation.pointee.kind != .appendMessage
     if isRepeatable, let first = firstOutcome(of: operation) { return discardStaged(operation, first) }

@@ -56,8 +56,9 @@ struct FoundingRestore {
   /// Whether the members may have enough memory. If they surely don't, operators are told.
   private func fits(_ snapshot: SnapshotFile, _ topology: Topology) -> Bool {
     let obstacle = topology.memberTooSmall(for: snapshot.partitionSizes).map { member, share in
-      "The snapshot needs at least \((share >> 20) + 1) MiB on \(member.label), whose --memory is \(member.memory) MiB: "
-        + "restart with more memory, start more than \(max(Int(topology.copies), topology.memberCount)) nodes, "
+      "The snapshot needs at least \((share >> 20) + 1) MiB on \(member.label), "
+        + "whose --memory is \(member.memory) MiB: restart with more memory, "
+        + "start more than \(max(Int(topology.copies), topology.memberCount)) nodes, "
         + "or run kvd recover to go on without the data."
     }
     let earlier = node.shared.restoreObstacle.withLock { exchange(&$0, with: obstacle) }

@@ -109,6 +109,15 @@ extension Core {
     return gather.expected > 0
   }
 
+  /// Writes a `RecordRun`, at the owner of its partition.
+  mutating func restoreRecords(_ operation: UnsafePointer<Operation>) -> Outcome {
+    guard var run = RecordRun(operation) else { return Outcome(.badRecordRun) }
+    let partition = operation.pointee.key.partition
+    let problem = run.write(to: &store, results: &operations.dedup, now: wall, limits: limits)
+    if let first = run.firstResult, replication.parts != nil { replicateResult(first, in: partition) }
+    return problem.map { Outcome($0) } ?? run.outcome(basis(of: Outcome(status: 200), in: partition), &turn.scratch)
+  }
+
   /// - Parameter count: records that it is about.
   private mutating func submit(
     _ operation: inout Operation, _ count: Int, _ restore: SnapshotRestore, _ gather: Gather
