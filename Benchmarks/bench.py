@@ -37,7 +37,7 @@ class Options:
 
     def has(self, name):
         """Whether a server takes part: the test that all of this runs does without peers that aren't installed."""
-        return self.size != "smoke" or not name.startswith(("redis", "valkey", "nginx", "etcd", "nats"))
+        return self.size != "smoke" or not name.lower().startswith(PEERS)
 
     @property
     def profiles(self):
@@ -48,6 +48,7 @@ class Options:
         return self.pick(count, count, min(count, 10_000))
 
 
+PEERS = ("redis", "valkey", "memcached", "nginx", "etcd", "nats")
 OPTIONS = {"full": Options(3, 3.0, "full"), "quick": Options(3, 1.0, "quick"), "smoke": Options(1, 0.05, "smoke")}
 
 

@@ -2,9 +2,9 @@
 
 from . import (
     check, cores, crowd, joining, large, latency, library, logs, memory, micro, records, replicated, restart,
-    snapshot, throughput, watching)
+    snapshot, threads, throughput, watching)
 
 MODULES = (
-    throughput, replicated, large, latency, joining, snapshot, restart, memory, logs, watching, crowd, records, library,
-    cores, micro, check)
+    throughput, threads, replicated, large, latency, joining, snapshot, restart, memory, logs, watching, crowd, records,
+    library, cores, micro, check)
 CASES = [case for module in MODULES for case in module.CASES]

@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from . import machine
-from .servers import Server
+from .servers import Server, valkey
 
 
 class Cluster:
@@ -102,7 +102,7 @@ class KVDCluster(Cluster):
         raise RuntimeError("no partition of that kind")
 
 
-def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=()):
+def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), threads=1):
     """Nodes of the shipped binary, or of another one, that find each other and hold each key `count` times. `before`
     are the words in front of the first one's command, for a tool that watches it; `options` are more of all."""
     ports = [(machine.free_port(), machine.free_port()) for _ in range(count)]
@@ -110,16 +110,16 @@ def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=()):
     join = ",".join(f"127.0.0.1:{peer}" for _, peer in ports)
     starts = []
     for number, (port, peer) in enumerate(ports):
-        command = [*(() if number else before), *kvd_command(port, peer, memory, name, join, binary),
+        command = [*(() if number else before), *kvd_command(port, peer, memory, name, join, binary, threads),
                    "--expect", str(count), "--name", f"n{number}", *options]
         starts.append(lambda number=number, command=command, port=port, peer=peer: Server(
             f"kvd node {number}", command, port, peer_port=peer))
     return started(f"kvd, {count} nodes", starts, KVDCluster.is_in_step, KVDCluster)
 
 
-def kvd_command(port, peer, memory, name, join, binary=None):
+def kvd_command(port, peer, memory, name, join, binary=None, threads=1):
     return [binary or machine.BINARY, "serve", "--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peer}",
-            "--cores", "1", "--memory", memory, "--cluster", name, "--join", join]
+            "--cores", threads, "--memory", memory, "--cluster", name, "--join", join]
 
 
 def cluster_name(ports):
@@ -171,6 +171,20 @@ def has_stream(cluster):
 # MARK: null
 
 
+def null_threads(count, value, on):
+    """As many null servers on one port, among which the kernel spreads the connections."""
+    port = machine.free_port()
+    command = [machine.ROOT / ".build/null/null_uring", port, value, 0]
+    starts = [lambda number=number: Server(f"null {number}", command, port, cores=on) for number in range(count)]
+    return started(f"null, {count} threads", starts, lambda _: listeners(port) == count)
+
+
+def listeners(port):
+    """How many sockets listen on a TCP port (proc(5), /proc/net/tcp)."""
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return sum(row[1].endswith(f":{port:04X}") and row[3] == "0A" for row in rows)
+
+
 def null_nodes(passes_on=False):
     """The C server with two followers that say that they have what it hands them: what a majority of three costs at
     least. The leader is asked, or a follower that passes on to it."""
@@ -207,6 +221,23 @@ def redis_with_replica():
     return started(
         "redis, 1 replica", starts, lambda _: resp(ports[0], "SET key-0 x", "WAIT 1 1000").endswith(":1\r\n"),
         folder=folder)
+
+
+def valkey_with_replicas(count=2):
+    """Valkey and its asynchronous replicas."""
+    folder = tempfile.mkdtemp(prefix="kvd-valkey-")
+    plain = ["--dir", folder, "--repl-diskless-sync-delay", "0"]
+    ports = []
+
+    def start():
+        follows = ["--replicaof", "127.0.0.1", ports[0], "--repl-diskless-load", "swapdb"] if ports else []
+        server = valkey(f"Valkey {len(ports)}", options=[*plain, *follows])
+        ports.append(server.port)
+        return server
+
+    return started(
+        f"Valkey, {count} replicas", [start] * (count + 1),
+        lambda _: resp(ports[0], "SET key-0 x", f"WAIT {count} 1000").endswith(f":{count}\r\n"), folder=folder)
 
 
 def resp(port, *commands):

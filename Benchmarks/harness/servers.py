@@ -121,6 +121,13 @@ def valkey(name="Valkey", on=machine.SERVER_CORE, options=()):
     return Server(name, command, port, scheme="redis", cores=on)
 
 
+def memcached(threads, on):
+    port = machine.free_port()
+    command = ["memcached", "--user", "nobody", "--listen", "127.0.0.1", "--port", port, "--threads", threads,
+               "--memory-limit", 4096]
+    return Server("memcached", command, port, scheme="memcached", cores=on)
+
+
 def nginx(value=100):
     """One worker that answers `return 200` with as many bytes."""
     port = machine.free_port()

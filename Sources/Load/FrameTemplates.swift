@@ -32,6 +32,7 @@ extension RequestEncoder.Template {
       self.init(String(decoding: head, as: UTF8.self), rest)
     case .resp:
       self.init("*5\r\n$4\r\nXADD\r\n$4\r\nload\r\n$1\r\n*\r\n$4\r\ndata\r\n$\(value.count)\r\n", rest + "\r\n")
+    case .memcached: preconditionFailure("memcached has no logs")
     case .nats:
       // Each connection has an inbox of its own, named by the digits: the acknowledgement goes there.
       self.init("PUB load _INBOX.", " \(value.count)\r\n" + String(decoding: value, as: UTF8.self) + "\r\n")

@@ -262,7 +262,7 @@ package struct LoadGenerator: ~Copyable {
       switch plan.wire {
       case .binary: greet(owner(event))
       case .nats: subscribe(owner(event))
-      case .http, .resp: ready(owner(event))
+      case .http, .resp, .memcached: ready(owner(event))
       }
     case .ended: broke(owner(event), 0)
     case .failed: broke(owner(event), event.pointee.code)

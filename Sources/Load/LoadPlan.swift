@@ -53,6 +53,7 @@ package struct LoadTarget: Equatable, Sendable {
 
   private static let schemes: [(name: String, wire: LoadProtocol, port: String)] = [
     ("http://", .http, "80"), ("redis://", .resp, "6379"), ("nats://", .nats, "4222"), ("kvd://", .binary, "3100"),
+    ("memcached://", .memcached, "11211"),
   ]
 
   /// Reads `http://host:port/path`, `redis://host:port`, `kvd://host:port` or `host:port`.
@@ -68,7 +69,8 @@ package struct LoadTarget: Equatable, Sendable {
       wire = scheme.wire
     }
     guard !rest.contains("://") else {
-      throw ReactorError(.badAddress, "\"\(url)\" is none of http://, kvd://, redis:// and nats://host:port")
+      throw ReactorError(
+        .badAddress, "\"\(url)\" is none of http://, kvd://, redis://, memcached:// and nats://host:port")
     }
     let slash = rest.firstIndex(of: "/") ?? rest.endIndex
     let authority = String(rest[..<slash])

@@ -10,6 +10,8 @@ package enum LoadProtocol: String, CaseIterable, Sendable {
   case resp
   /// NATS (https://docs.nats.io/reference/reference-protocols/nats-protocol): messages for a stream of JetStream.
   case nats
+  /// The text protocol of memcached (https://github.com/memcached/memcached/blob/master/doc/protocol.txt): get and set.
+  case memcached
   /// kvd's frames (Wire.docc, Frames): get and put, up to 65535 of them in one frame.
   case binary
 
@@ -24,7 +26,7 @@ package enum LoadProtocol: String, CaseIterable, Sendable {
     case .http: "\(status)"
     case .binary:
       status == LoadProtocol.sent ? "sent" : status == LoadProtocol.acknowledged ? "acknowledged" : "\(status)"
-    case .resp: status == 200 ? "OK" : status == 404 ? "nil" : "error"
+    case .resp, .memcached: status == 200 ? "OK" : status == 404 ? "nil" : "error"
     case .nats: status == 200 ? "stored" : "error"
     }
   }
@@ -113,6 +115,10 @@ struct RequestEncoder: ~Copyable {
       read = Template("*2\r\n$3\r\nGET\r\n$\(key.count)\r\n\(prefix)", "\r\n")
       write = Template("*3\r\n$3\r\nSET\r\n$\(key.count)\r\n\(prefix)", "\r\n$\(valueBytes)\r\n")
       trailer = [13, 10] + RequestEncoder.wait(plan.waits)
+    case .memcached:
+      read = Template("get \(prefix)", "\r\n")
+      write = Template("set \(prefix)", " 0 0 \(valueBytes)\r\n")
+      trailer = [13, 10]
     case .nats:
       read = Template("", "")
       write = Template("", "")

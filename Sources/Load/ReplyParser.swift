@@ -1,12 +1,12 @@
 import Glibc
 import Wire
 
-/// Counts the replies of redis and NATS in bytes that may be cut anywhere, and reads their status; values are skipped.
+/// Counts the replies of redis, memcached and NATS in bytes that may be cut anywhere, and reads their status.
 ///
-/// Both protocols have lines that say how many bytes follow. Of a line only its first `lineRoom` bytes matter, so that
-/// a line cut in two needs no more room than that.
+/// These protocols have lines that say how many bytes follow, which are skipped. Of a line only its first `lineRoom`
+/// bytes matter, so that a line cut in two needs no more room than that.
 struct ReplyParser {
-  private static let lineRoom = 64
+  private static let lineRoom = 320
 
   let wire: LoadProtocol
   /// RESP: replicas that each request waits for. The write's own reply isn't the request's then, but that of its WAIT.
@@ -96,9 +96,31 @@ struct ReplyParser {
     let trimmed = isEnded ? count &- 1 : count
     switch wire {
     case .resp: return takeRESP(bytes, trimmed)
+    case .memcached: return takeMemcached(bytes, trimmed)
     case .nats: return takeNATS(bytes, trimmed)
     case .http, .binary: preconditionFailure("KVClientCore reads what kvd answers")
     }
+  }
+
+  // MARK: memcached
+
+  /// `VALUE key flags bytes`, then so many and the line `END`; that line alone; `STORED`; or an error.
+  @inline(__always)
+  private mutating func takeMemcached(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Bool {
+    guard count > 6, Text.matches(bytes, 6, folded: "value ") else {
+      let isMissing = count == 3 && Text.matches(bytes, 3, folded: "end")
+      status = isMissing ? 404 : count == 6 && Text.matches(bytes, 6, folded: "stored") ? 200 : 500
+      return true
+    }
+    var start = count
+    while bytes[start &- 1] != 32 { start &-= 1 }
+    guard let length = Text.parseDecimal(bytes + start, count &- start, maximum: 1 << 40) else {
+      fail("a value of no valid length")
+      return false
+    }
+    status = 200
+    skip = Int(length) &+ "\r\nEND\r\n".utf8.count
+    return false
   }
 
   // MARK: NATS

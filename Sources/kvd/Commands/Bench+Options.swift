@@ -18,6 +18,9 @@ extension Bench {
     guard frame.wire != .nats || workloads == [.append] else {
       throw wrong("workload", "append where the protocol is nats", workload)
     }
+    guard frame.wire != .memcached || !workloads.contains(.append) else {
+      throw wrong("workload", "get, put or mixed where the protocol is memcached", workload)
+    }
     guard frame.wire == .binary || answers == [.reply] && (batches == [1] || servers != nil) else {
       throw wrong("protocol", "binary together with --answer and --batch", frame.wire.rawValue)
     }

@@ -26,7 +26,7 @@ struct Bench: ParsableCommand {
       redis://host:port. (default: http://127.0.0.1:3000, or kvd://127.0.0.1:3100)
       """)
   var url: String?
-  @Option(name: .customLong("protocol"), help: "http, binary, resp or nats. (default: by the URL)")
+  @Option(name: .customLong("protocol"), help: "http, binary, resp, memcached or nats. (default: by the URL)")
   var wire: LoadProtocol?
   @Option(
     help: """
