@@ -200,6 +200,9 @@ final class TestNode {
     Issue.record("the node does not come to rest")
   }
 
+  /// Moves the monotonic clock, without a turn.
+  func tick(nanoseconds: UInt64) { monotonic += nanoseconds }
+
   /// Lets time pass, waking each core no earlier than its deadline says.
   func advance(_ milliseconds: Int) {
     let end = monotonic + UInt64(milliseconds) * 1_000_000

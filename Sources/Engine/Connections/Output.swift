@@ -17,6 +17,8 @@ struct Chunk {
   var nameCount: UInt8 = 0
   /// For a gap: see `BatchEntry.isLongPoll`.
   var isLongPoll = false
+  /// For a gap: see `Output.imminent`.
+  var isImminent = false
   var count: Int32
   var tail: UnsafeRawPointer?
   var tailCount: Int
@@ -106,10 +108,34 @@ struct Output {
   var inFlight: UnsafeMutablePointer<Chunk>?
   /// Answers that are still being made.
   var gaps: Int32 = 0
+  /// Those of them that other cores fill in their next turn, and the turn that asked for them (monotonic nanoseconds).
+  /// A send costs as much as ten requests, so the answers before them wait. They don't for those of later turns, or a
+  /// client that never pauses would get nothing.
+  private var imminent: Int32 = 0
+  private var imminentSince: UInt64 = 0
   /// Bytes that wait, without those in flight.
   var unsent: Int = 0
 
   var isEmpty: Bool { first == nil && inFlight == nil }
+
+  /// Whether it is better to send nothing yet.
+  @inline(__always) var awaitsImminent: Bool { imminent > 0 && unsent < Chunk.capacity }
+
+  /// Notes that another core fills a gap without waiting for anything.
+  @inline(__always) mutating func expectSoon(_ gap: UnsafeMutablePointer<Chunk>, now: UInt64) {
+    guard imminent == 0 || imminentSince == now else { return }
+    gap.pointee.isImminent = true
+    imminent &+= 1
+    imminentSince = now
+  }
+
+  /// The answer of a gap has come, and is about to be written into it.
+  @inline(__always) mutating func close(_ gap: UnsafeMutablePointer<Chunk>) {
+    precondition(gap.pointee.isGap, "an answer for a place that is filled")
+    gap.pointee.isGap = false
+    gaps -= 1
+    if gap.pointee.isImminent { imminent -= 1 }
+  }
 
   /// Puts a chunk at the end.
   @inline(__always) mutating func append(_ chunk: UnsafeMutablePointer<Chunk>) {

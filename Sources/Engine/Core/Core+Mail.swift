@@ -42,7 +42,10 @@ extension Core {
       let header = message.load(as: MailHeader.self)
       let fetch = requests.fetches + count
       fetch.pointee.partition = nil
-      if header.kind == MailKind.request.rawValue {
+      if header.kind == MailKind.plainRequest.rawValue {
+        let request = (message + MailHeader.count).assumingMemoryBound(to: PlainRequest.self)
+        store.begin(fetch, request.pointee.hash, isWrite: request.pointee.isPut)
+      } else if header.kind == MailKind.request.rawValue {
         let request = (message + MailHeader.count).assumingMemoryBound(to: MailRequest.self)
         let hash = request.pointee.operation.key.hash
         if isHere(hash) { store.begin(fetch, hash, isWrite: request.pointee.operation.kind != .get) }
@@ -56,10 +59,17 @@ extension Core {
     return offset
   }
 
+  @inline(__always)
   private mutating func receive(mail kind: MailKind, _ payload: UnsafeRawPointer) {
     switch kind {
     case .request: receiveRequest(payload)
     case .reply: receiveReply(payload)
+    case .plainRequest: execute(plain: payload.assumingMemoryBound(to: PlainRequest.self))
+    case .plainReply:
+      let reply = payload.assumingMemoryBound(to: PlainReply.self)
+      guard let connection = connection(reply.pointee.connection) else { return }
+      PlainReply.fill(reply, connection, &connections, &requests.plainHead, &metrics, now: turn.monotonic)
+      unblock(connection)
     case .unpin: store.unpin(payload.load(as: UInt32.self))
     case .release:
       let range = payload.load(as: MailRange.self)
@@ -124,6 +134,33 @@ extension Core {
       let target = Requester(reply: request.pointee.target, core: Int(request.pointee.sender))
       withUnsafePointer(to: request.pointee.operation) { execute($0, for: target) }
       if request.pointee.isBoxed { request.pointee.operation.body.deallocate() }
+      turn.scratch.reset()
+    }
+  }
+
+  /// Executes a plain request of another core's client. What is not a plain success takes the general path.
+  @inline(__always)
+  private mutating func execute(plain request: UnsafePointer<PlainRequest>) {
+    withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
+      let operation = room.baseAddress.unsafelyUnwrapped
+      PlainRequest.read(request, into: operation)
+      let (key, sender) = (operation.pointee.key, Int(request.pointee.sender))
+      if !request.pointee.isPut {
+        if let record = store.find(key, now: wall), record.hasPlainAnswer(limits) {
+          let staleness = replication.isUsed ? staleness(of: key.partition) : .none
+          return PlainReply.post(record, staleness, for: request, to: &outboxes[sender])
+        }
+      } else if !replication.isUsed, cluster.mayWrite(key.partition) {
+        let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: key, now: wall)
+        do throws(StoreError) {
+          let stored = try putPlainly(operation, expiry: expiry, hint: nil)
+          return PlainReply.post(stored, for: request, to: &outboxes[sender])
+        } catch {
+          return reply(to: sender, request.pointee.requester.reply, Outcome(Problem(error)))
+        }
+      }
+      operation.pointee.options = OperationOptions()
+      execute(operation, for: request.pointee.requester)
       turn.scratch.reset()
     }
   }

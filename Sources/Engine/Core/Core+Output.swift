@@ -19,7 +19,7 @@ extension Core {
   mutating func flush(_ connection: UnsafeMutablePointer<Connection>) {
     guard connection.pointee.output.inFlight == nil else { return }
     guard let first = connection.pointee.output.first else { return finishIfLast(connection) }
-    guard !first.pointee.isGap else { return }
+    guard !first.pointee.isGap, !connection.pointee.output.awaitsImminent else { return }
     connections.mergeChunks(connection, first)
     let chunk = connection.pointee.output.removeFirst()
     connection.pointee.output.inFlight = chunk

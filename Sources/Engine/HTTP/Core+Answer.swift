@@ -69,9 +69,7 @@ extension Core {
   mutating func fillGap(_ target: ReplyTarget, _ given: Outcome, pin: Pin) {
     var outcome = given
     guard let connection = connection(target.connection), let gap = target.gap else { return letGo(pin, outcome) }
-    precondition(gap.pointee.isGap, "an answer for a place that is filled")
-    gap.pointee.isGap = false
-    connection.pointee.output.gaps -= 1
+    connection.pointee.output.close(gap)
     let style = AnswerStyle(
       isHead: gap.pointee.isHead, keepAlive: gap.pointee.keepAlive, isHTTP10: gap.pointee.isHTTP10)
     if gap.pointee.nameCount > 0, outcome.status == 201 {

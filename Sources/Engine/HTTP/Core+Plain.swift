@@ -7,7 +7,7 @@ import Wire
 extension Core {
   // MARK: In
 
-  /// Takes the request at the start of `bytes` into the batch if it is plain, all there, for a key of this core's, and
+  /// Takes the request at the start of `bytes` into the batch if it is plain, all there, for a key of this node's, and
   /// its head is one of the connection's templates. Answers its bytes; 0 if it has to go the long way.
   @inline(always)
   mutating func receivePlain(
@@ -31,15 +31,20 @@ extension Core {
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
-    guard isHere(hash), !(cluster.routes.isRouted || replication.isUsed) || mayTakePlain(hash, isPut, connection) else {
-      return 0
-    }
+    guard !cluster.routes.isRouted || mayTakePlain(hash, isPut, connection) else { return 0 }
     let operation = requests.operations + requests.count
     operation.pointee.setPlain(
       isPut ? .put : .get, KeyRef(map: key, mapCount: 0, key: key, keyCount: keyCount, hash: hash),
       UnsafeRawBufferPointer(start: bytes + headCount, count: template.pointee.bodyCount),
       contentType: template.pointee.contentType)
     let request = requests.entries + requests.count
+    guard isHere(hash) else {
+      request.initialize(to: BatchEntry(plain: operation.pointee.kind, connection, started: monotonic))
+      request.pointee.core = Int32(truncatingIfNeeded: core(of: PartitionID(hash: hash)))
+      (request.pointee.isPlain, request.pointee.isPlainElsewhere) = (false, true)
+      joinBatch(nil, isWrite: isPut)
+      return whole
+    }
     request.pointee.connection = connection
     request.pointee.isPlain = true
     joinBatch(hash, isWrite: isPut)
@@ -52,7 +57,6 @@ extension Core {
   private func mayTakePlain(
     _ hash: UInt64, _ isPut: Bool, _ connection: UnsafeMutablePointer<Connection>
   ) -> Bool {
-    guard cluster.routes.isRouted else { return true }
     let route = cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
     return isPut
       ? route.pointee.owner == Routes.own && cluster.gate == .open
@@ -139,34 +143,23 @@ extension Core {
   private mutating func respondPlainly(
     _ place: inout AnswerPlace, _ operation: UnsafePointer<Operation>, _ record: RecordView
   ) -> Bool {
+    guard record.hasPlainAnswer(limits) else { return false }
     let value = record.value
-    let contentType = record.contentTypeCode
-    guard value.count <= limits.copiedValue, !record.hasExpiry,
-      contentType == ContentType.absent || !ContentType.isActive(code: contentType)
-    else { return false }
     if place.end - place.at < PlainHead.maximumCount &+ value.count {
       let connection = place.connection.unsafelyUnwrapped
       finish(&place)
       start(&place, connection, PlainHead.maximumCount &+ value.count)
     }
     place.at += requests.plainHead.writeFound(
-      contentLength: value.count, contentType: contentType,
+      contentLength: value.count, contentType: record.contentTypeCode,
       revision: record.revision(in: operation.pointee.key.partition), to: place.at)
-    if replication.isUsed { writeStaleness(&place, operation.pointee.key.partition) }
+    if replication.isUsed {
+      place.at = staleness(of: operation.pointee.key.partition).addField(toHeadEndingAt: place.at)
+    }
     copyValue(place.at, value.baseAddress.unsafelyUnwrapped, value.count)
     place.at += value.count
     place.found &+= 1
     return true
-  }
-
-  /// One more field in front of the empty line that ends the head.
-  @inline(never)
-  private func writeStaleness(_ place: inout AnswerPlace, _ partition: PartitionID) {
-    guard let field = staleness(of: partition).field else { return }
-    let at = place.at - 2
-    at.copyMemory(from: field.utf8Start, byteCount: field.utf8CodeUnitCount)
-    (at + field.utf8CodeUnitCount).storeBytes(of: UInt16(0x0A0D).littleEndian, as: UInt16.self)
-    place.at = at + field.utf8CodeUnitCount + 2
   }
 
   @inline(__always)
@@ -260,9 +253,7 @@ extension Core {
   mutating func respondReplicated(_ token: WaitToken) {
     let (target, status, revision) = operations.postponed.removePlain(token)
     guard let connection = connection(target.connection), let gap = target.gap else { return }
-    precondition(gap.pointee.isGap, "an answer for a place that is filled")
-    gap.pointee.isGap = false
-    connection.pointee.output.gaps -= 1
+    connection.pointee.output.close(gap)
     let count = requests.plainHead.writeStored(
       isNew: status == 201, revision: revision, to: gap.bytes + Int(gap.pointee.count))
     metrics.answered(.put, status, nanoseconds: monotonic &- gap.pointee.started)

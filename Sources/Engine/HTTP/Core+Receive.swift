@@ -9,6 +9,8 @@ struct BatchEntry {
   var isHTTP10: Bool
   /// A GET or PUT of this core's with nothing unusual asked of operation or answer: see `Core.runPlain`.
   var isPlain = false
+  /// The same of another core's: see `PlainRequest`.
+  var isPlainElsewhere = false
   /// The client asked to wait for news, so the wait isn't counted as latency.
   var isLongPoll = false
   var method: HTTPMethod

@@ -67,11 +67,13 @@ extension Core {
     let core = place(of: operation)
     if core < 0 && operation.pointee.kind.isWrite { noteRelayed(connection, operation.pointee.key.hash) }
     request.pointee.core = Int32(truncatingIfNeeded: core)
+    let isPlain =
+      operation.pointee.isPlain && request.pointee.keepAlive && head.pointee.http11 && head.pointee.method != .head
+      && !logsRequests && !operation.pointee.key.isCached && !connection.pointee.isShared
     if core == index {
-      request.pointee.isPlain =
-        operation.pointee.isPlain && request.pointee.keepAlive && head.pointee.http11 && head.pointee.method != .head
-        && !logsRequests && !(replication.isUsed && operation.pointee.kind == .put) && !operation.pointee.key.isCached
-        && !connection.pointee.isShared
+      request.pointee.isPlain = isPlain && !(replication.isUsed && operation.pointee.kind == .put)
+    } else {
+      request.pointee.isPlainElsewhere = isPlain && core >= 0
     }
     joinBatch(core == index ? operation.pointee.key.hash : nil, isWrite: operation.pointee.kind != .get)
   }
@@ -166,6 +168,16 @@ extension Core {
       return
     }
     let place = Place(rawValue: Int(request.pointee.core))
+    if request.pointee.isPlainElsewhere, PlainRequest.fits(operation), !isOverloaded(place.rawValue),
+      operations.postponed.count == 0 || !hasItsShare(connection)
+    {
+      let gap = openGap(connection, request)
+      if !replication.isUsed || operation.pointee.kind == .get {
+        connection.pointee.output.expectSoon(gap, now: monotonic)
+      }
+      metrics.count(.forwarded)
+      return PlainRequest.post(operation, for: connection.pointee.id, gap, from: index, to: &outboxes[place.rawValue])
+    }
     if place.rawValue < 0, let outcome = redirection(operation, request, place) {
       return respond(connection, request, outcome)
     }

@@ -6,6 +6,8 @@ enum MailKind: UInt32 {
   case request = 1
   /// What became of it: `MailReply`, then the value's bytes unless it is pinned.
   case reply
+  /// The same two of a plain GET or PUT: `PlainRequest` and `PlainReply`.
+  case plainRequest, plainReply
   /// A segment that was sent from may be reused: its number.
   case unpin
   /// Pages lent for a staged value are free again: their range.
@@ -131,6 +133,7 @@ package struct Outbox {
   var count: Int { end - start }
 
   /// Room for a message with `count` bytes of payload; the payload starts behind the header.
+  @inline(__always)
   mutating func begin(_ kind: MailKind, _ count: Int) -> UnsafeMutableRawPointer {
     let length = (MailHeader.count + count + 7) & ~7
     if end + length > capacity { grow(length) }
@@ -145,6 +148,7 @@ package struct Outbox {
     begin(kind, MemoryLayout<Payload>.size).storeBytes(of: payload, as: Payload.self)
   }
 
+  @inline(never)
   private mutating func grow(_ length: Int) {
     let larger = max(capacity, (end - start + length) * 2)
     let fresh = UnsafeMutableRawPointer.allocate(byteCount: larger, alignment: 16)
