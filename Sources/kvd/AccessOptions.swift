@@ -30,12 +30,15 @@ struct AccessOptions {
   private(set) var warnings: [String] = []
   /// Makes codes of tokens; only this process can.
   private let hash: BeaconKey
+  /// The token with which the node saves and restores snapshots, whatever the file permits. Only this process knows it.
+  let ownToken: [UInt8]
 
   static let names = ["token-file", "allow-origin"]
 
   init(_ values: [String: String], keys: [[UInt8]?]) throws(SettingError) {
     var random = SystemRandomNumberGenerator()
     hash = BeaconKey(secret: (0..<32).map { _ in random.next() })
+    ownToken = (0..<48).map { _ in UInt8(ascii: "a") + UInt8.random(in: 0..<26, using: &random) }
     origins = try AccessOptions.origins(values["allow-origin"] ?? "")
     tokenFile = values["token-file"]
     guard let tokenFile else {
@@ -56,7 +59,8 @@ struct AccessOptions {
     }
     self.content = content
     do {
-      table = AccessTable(try TokenFile.parse(content), hash: hash, origins: origins)
+      table = AccessTable(
+        try TokenFile.parse(content) + [.init(text: ownToken, role: .admin)], hash: hash, origins: origins)
     } catch {
       throw SettingError(sentence: "--token-file: \"\(tokenFile)\": \(error.sentence).")
     }
@@ -72,7 +76,7 @@ struct AccessOptions {
 
   /// The same options with what the file has now.
   func table(_ content: [UInt8]) throws(SettingError) -> AccessTable {
-    AccessTable(try TokenFile.parse(content), hash: hash, origins: origins)
+    AccessTable(try TokenFile.parse(content) + [.init(text: ownToken, role: .admin)], hash: hash, origins: origins)
   }
 
   /// A code of a file's content, so that it needn't be kept.

@@ -21,10 +21,10 @@ class Site:
     def __init__(self, io, folder):
         self.io, self.folder, self.cluster, self.started = io, folder, own_cluster(), []
 
-    def start(self, *numbers, every="1h", is_ready=True, memory="128MiB", **options):
+    def start(self, *numbers, every="1h", is_ready=True, memory="128MiB", arguments=(), **options):
         nodes = [Node("--cluster", self.cluster, "--cores", "2", "--name", f"n{number}", "--snapshot-every", every,
-                      "--data-dir", str(self.folder / str(number)), io=self.io, memory=memory, is_ready=False,
-                      **options) for number in numbers]
+                      "--data-dir", str(self.folder / str(number)), *arguments, io=self.io, memory=memory,
+                      is_ready=False, **options) for number in numbers]
         self.started += nodes
         for node in nodes if is_ready else []:
             until(lambda node=node: is_serving(node), "it is ready", 40)
@@ -360,6 +360,21 @@ def test_a_kill_at_any_step_leaves_a_complete_snapshot(site, call):
         if is_orderly:
             break
     assert number > 1, "it was never killed"
+
+
+def test_snapshots_do_not_depend_on_the_tokens_of_clients(site):
+    tokens, key = site.folder / "tokens", site.folder / "key"
+    tokens.write_text("admin shop-token-0123456789 shop\n")
+    key.write_text("a-cluster-key-0123456789abcdefghij\n")
+    arguments = ("--token-file", str(tokens), "--cluster-key-file", str(key))
+    bearer = {"Authorization": "Bearer shop-token-0123456789"}
+    node, = site.start(0, arguments=arguments)
+    assert node.call("PUT", "/v1/maps/shop", b'{"ttl":"1h"}', bearer).status == 200
+    assert node.call("PUT", "/v1/maps/shop/k", b"v", bearer).status == 201
+    stop([node])
+    node, = site.start(0, arguments=arguments)
+    assert node.call("GET", "/v1/maps/shop/k", None, bearer).body == b"v"
+    assert node.call("GET", "/v1/snapshot", None, bearer).status == 403
 
 
 def test_systemd_is_notified_when_the_data_is_back(site):

@@ -16,11 +16,7 @@ final class DataThread: @unchecked Sendable {
   static func start(_ shared: SharedState, _ control: ControlPlane, http: SocketAddress) throws {
     let settings = shared.settings
     guard settings.restore != nil || settings.dataDirectory != nil else { return }
-    if let file = settings.access.tokenFile {
-      // See `TokenFlags`.
-      setenv(ClientToken.fileVariable, file, 1)
-      unsetenv(ClientToken.variable)
-    }
+    ClientToken.ofNode = settings.access.tokenFile == nil ? [] : settings.access.ownToken
     let node = OwnNode(shared: shared, address: "\(http)")
     func warn(_ message: String) { node.log(.error, message, type: "SNAPSHOT") }
     let named = try settings.restore.map { try SnapshotFile(checking: $0) }
