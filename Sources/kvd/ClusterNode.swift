@@ -173,6 +173,8 @@ final class ClusterNode {
   /// Whether no other member stays, and the cluster's data is in no final snapshot.
   private var isLastAndUnsaved: Bool {
     guard let topology = control.topology, topology.isWritten, !topology.isRestoring else { return false }
+    // Without a leader the topology can't learn of this node's own.
+    if control.leader == nil, control.saving?.hasFinal == true { return false }
     let others = topology.members.compactMap { $0 }.filter { $0.id != control.id }
     return others.allSatisfy { $0.state == .leaving || $0.state == .down } && !topology.hasFinalSnapshot
   }

@@ -12,7 +12,7 @@ import threading
 import pytest
 
 from http1 import Closed
-from node import BINARY, Node, own_cluster, run_kvd, until
+from node import BINARY, Node, lasts, own_cluster, run_kvd, until
 
 
 class Site:
@@ -375,6 +375,29 @@ def test_snapshots_do_not_depend_on_the_tokens_of_clients(site):
     node, = site.start(0, arguments=arguments)
     assert node.call("GET", "/v1/maps/shop/k", None, bearer).body == b"v"
     assert node.call("GET", "/v1/snapshot", None, bearer).status == 403
+
+
+def test_a_stop_does_not_wait_for_a_node_that_has_crashed(site):
+    nodes = site.start(0, 1, 2, limits={"evictAfter": 600_000})
+    put(nodes[0], "/k?w=all", b"v")
+    site.until_keepers(0, 1, 2)
+    kill(nodes[2:])
+    until(lambda: all(each["state"] == "active" and each["owner"] != "n2"
+                      for each in nodes[0].call("GET", "/v1/ring").json()["partitions"]), "a failover", 30)
+    stop(nodes[:2])
+    assert get(site.start(0, 1, 2)[0], "/k") == b"v"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("milliseconds", range(20, 200, 15))
+def test_signals_that_are_a_moment_apart_end_all_nodes(site, milliseconds):
+    nodes = site.start(0, 1, 2)
+    put(nodes[0], "/k", b"v")
+    for node in nodes:
+        node.send_signal(signal.SIGTERM)
+        lasts(milliseconds / 1000)
+    assert [node.wait(40) for node in nodes] == [0, 0, 0]
+    assert get(site.start(0, 1, 2)[0], "/k") == b"v"
 
 
 def test_systemd_is_notified_when_the_data_is_back(site):

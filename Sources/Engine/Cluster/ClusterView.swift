@@ -122,6 +122,8 @@ package struct SavingStatus: Equatable, Sendable {
   package var newest: UInt64?
   /// Why the last attempt failed, if it did.
   package var failure: String?
+  /// Whether it has saved the final snapshot of a cluster that is closing.
+  package var hasFinal = false
 
   package init() {}
 }

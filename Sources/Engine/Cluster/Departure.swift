@@ -142,7 +142,11 @@ package struct LeaveWatch: Sendable {
   /// follow when they hear it no longer.
   private mutating func isDeserted(_ control: ControlPlane, _ now: UInt64) -> Bool {
     guard control.parts.hasTopology else { return true }
-    let others = control.parts.topology.members.compactMap { $0 }.filter { $0.id != control.id }
+    // With the data in a file, a member that has crashed is not worth waiting for.
+    let isSaved = control.parts.topology.isClosing && control.parts.topology.hasFinalSnapshot
+    let others = control.parts.topology.members.compactMap { $0 }.filter {
+      $0.id != control.id && !(isSaved && $0.state == .down)
+    }
     // Once all were leaving, one that is down has ended by that.
     let wasDeserted = deserted != nil
     guard others.allSatisfy({ $0.state == .leaving || wasDeserted && $0.state == .down }) else {

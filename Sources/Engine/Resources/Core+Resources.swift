@@ -42,7 +42,12 @@ extension Core {
   ) throws(Problem) {
     let isRead = head.pointee.method == .get || head.pointee.method == .head
     if !head.pointee.unserved.isNone { throw Problem(head.pointee.unserved) }
-    if cluster.isClosed, resource.concernsKeys, !cluster.isOwnRequest(head, bytes) { throw seeking }
+    if cluster.isClosed, resource.concernsKeys, !cluster.isOwnRequest(head, bytes) {
+      // If the keepers can't save the final snapshot, an operator still can.
+      guard cluster.isClosing, isRead, case .endpoint(let place) = resource,
+        Endpoint.all[place].path.description == Endpoint.snapshot.path.description
+      else { throw seeking }
+    }
     switch resource {
     case .endpoint(let place):
       let endpoint = Endpoint.all[place]

@@ -158,6 +158,6 @@ private func sizeWarnings(_ view: ClusterView) -> [Warning] {
 
 /// While the node leaves: what others have yet to take.
 private func departureWarnings(_ view: ClusterView) -> [Warning] {
-  guard let departure = view.departure, !departure.isEmpty else { return [] }
+  guard let departure = view.departure, !departure.isEmpty, view.topology?.isClosing != true else { return [] }
   return [Warning(name: "leaving", text: departure.sentence(hasLeader: view.leader != nil))]
 }

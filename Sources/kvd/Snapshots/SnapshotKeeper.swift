@@ -7,7 +7,9 @@ import Wire
 final class SnapshotKeeper {
   private let node: OwnNode
   private let directory: DataDirectory
-  private var finalSnapshot = MemberStorage.FinalSnapshot.none
+  private var finalSnapshot = MemberStorage.FinalSnapshot.none {
+    didSet { if finalSnapshot != oldValue { status.hasFinal = finalSnapshot == .saved } }
+  }
   private var status = SavingStatus() { didSet { node.shared.saving.withLock { $0 = status } } }
   /// The last period of `--snapshot-every` that was dealt with; the keepers take the periods in turn.
   private var period: UInt64?
@@ -91,7 +93,11 @@ final class SnapshotKeeper {
       return true
     } catch {
       retryAt = Clock.monotonic() + (isFinal ? SnapshotKeeper.finalRetryInterval : SnapshotKeeper.retryInterval)
-      if !isOvertaken { fail("\(error)", advice: isFinal ? "; a second signal stops the node without it" : "") }
+      if !isOvertaken {
+        fail(
+          "\(error)",
+          advice: isFinal ? "; kvd snapshot can save it elsewhere, and a second signal stops the node without it" : "")
+      }
       return false
     }
   }

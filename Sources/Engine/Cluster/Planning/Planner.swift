@@ -227,6 +227,8 @@ extension ControlPlane {
   /// Removes a member that owns nothing, is in no synced set and doesn't vote.
   private func release(_ member: Member, _ topology: Topology, _ now: UInt64) {
     guard !topology.voters.contains(member.id), !holdsPartitions(member.id, topology) else { return }
+    // The leader may end before a member has heard of its removal, which would then wait for the final snapshot.
+    guard !topology.isClosing else { return }
     propose(.removeMember(member.id), now)
   }
 
