@@ -173,6 +173,33 @@ def test_a_retry_through_a_stop_of_all_nodes_is_not_applied_again(site, count):
     assert nodes[-1].call("POST", "/v1/logs/l", b"four").json()["position"] == 4
 
 
+@pytest.mark.parametrize("was_removed", [False, True])
+def test_the_cursors_of_a_log_outlast_stops_but_no_crash(site, was_removed):
+    def read(cursor):
+        page = node.call("GET", f"/v1/logs/l?from={cursor}").json()
+        return page.get("reset", False), [message["value"] for message in page["messages"]]
+
+    def append(message):
+        assert node.call("POST", "/v1/logs/l", message).status == 201
+        return node.call("GET", "/v1/logs/l?ids=cursor").json()["cursor"]
+
+    node, = site.start(0)
+    if was_removed:
+        outdated = append(b"removed")
+        assert node.call("DELETE", "/v1/logs/l").status == 204
+    cursor = append(b"a")
+    append(b"b")
+    for _ in range(2):
+        stop([node])
+        node, = site.start(0)
+        assert read(cursor) == (False, ["b"])
+        assert not was_removed or read(outdated) == (True, ["a", "b"])
+    append(b"lost")
+    kill([node])
+    node, = site.start(0)
+    assert read(cursor) == (True, ["a", "b"])
+
+
 def test_a_snapshot_that_exceeds_the_memory_waits_for_more(site):
     node, = site.start(0, memory="256MiB")
     for number in range(80):
@@ -329,6 +356,7 @@ def test_a_full_disk_keeps_the_node_up_and_the_old_file(site):
     assert get(node, "/k") == b"saved" and b"[!]snapshot:" in node.call("GET", "/readyz?verbose").body
     node.send_signal(signal.SIGTERM)
     until(lambda: sum("saving the final" in event["message"] for event in node.events) > 1, "it tries again", 20)
+    assert run_kvd("snapshot", str(site.folder / "elsewhere.kvd"), "--node", node.url).returncode == 0
     node.send_signal(signal.SIGTERM)
     assert node.wait() == 4
     node, = site.start(0)

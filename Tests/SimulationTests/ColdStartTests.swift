@@ -61,7 +61,7 @@ import Wire
         guard let control = host.control, control.hasCluster, let file = host.saved?.file, file > .none else {
           continue
         }
-        if ClusterView(control).claim(file, time: 0) != nil { ranks.append(file) }
+        if ClusterView(control).claim(file, SnapshotOrigin(time: 0)) != nil { ranks.append(file) }
       }
     }
     return ranks

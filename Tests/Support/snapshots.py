@@ -119,11 +119,12 @@ def take(snapshot, kind, payload, counts, at):
                 snapshot.values[name] = Value(value, expiry, content_type)
                 snapshot.places[name] = at
     else:
-        position, messages, age, size, name_count, zero, count = struct.unpack_from("<QQQQHHI", payload)
-        assert kind == 4 and zero == 0
+        position, messages, age, size, name_count, flags, count = struct.unpack_from("<QQQQHHI", payload)
+        assert kind == 4 and flags in (0, 2)
         name = payload[40:40 + name_count].decode()
         log = snapshot.logs.setdefault(name, Log((messages, age, size)))
-        for place, (_, _, value, _, _, record) in enumerate(read_records(payload[padded(40 + name_count):])):
+        start = padded(40 + name_count) + (8 if flags else 0)
+        for place, (_, _, value, _, _, record) in enumerate(read_records(payload[start:])):
             assert record == MESSAGE and position + place not in log.messages
             log.messages[position + place] = value
             counts[1] += 1

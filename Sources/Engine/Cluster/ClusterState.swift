@@ -66,10 +66,18 @@ struct ClusterState: ~Copyable {
     UInt32(truncatingIfNeeded: cluster.low) &+ UInt32(truncatingIfNeeded: losses) &* 0x9E37_79B1
   }
 
-  /// The same as `life`, but it changes only with the losses of one partition.
+  /// The life of logs whose partitions had no losses. It outlasts an orderly restart, since their positions do.
+  var logLife: UInt32 {
+    guard let restoration = view?.topology?.restoration, !restoration.mayHaveLostWrites,
+      let life = restoration.source?.logLife, life != 0
+    else { return ClusterState.life(of: id) }
+    return life
+  }
+
+  /// What tells the logs of a partition apart: it changes only with the losses of that one.
   func life(of partition: PartitionID) -> UInt32 {
     let losses = routes.entries.isEmpty ? 0 : Int(routes.entries[Int(partition.rawValue)].losses)
-    return ClusterState.life(of: id, losses: losses)
+    return logLife &+ ClusterState.life(of: id, losses: losses) &- ClusterState.life(of: id)
   }
 
   /// What is wrong with it; nil if nothing is.

@@ -19,8 +19,11 @@ package struct Restoration: Equatable, Sendable {
     package var time: UInt64
     /// Whether it has every write of the previous cluster.
     package var isLossless: Bool
+    /// See `SnapshotOrigin.logLife`.
+    package var logLife: UInt32
 
-    package init(rank: SnapshotRank, time: UInt64, isLossless: Bool) {
+    package init(rank: SnapshotRank, time: UInt64, isLossless: Bool, logLife: UInt32 = 0) {
+      self.logLife = logLife
       self.rank = rank
       self.time = time
       self.isLossless = isLossless
@@ -139,6 +142,7 @@ extension BeaconWriter {
     u64(source.rank.time)
     u64(source.time)
     u8(source.isLossless ? 1 : 0)
+    u32(source.logLife)
   }
 }
 
@@ -165,6 +169,6 @@ extension BeaconReader {
 
   private mutating func source() throws(BeaconError) -> Restoration.Source {
     let rank = SnapshotRank(generation: try u32(), time: try u64())
-    return Restoration.Source(rank: rank, time: try u64(), isLossless: try flag())
+    return Restoration.Source(rank: rank, time: try u64(), isLossless: try flag(), logLife: try u32())
   }
 }

@@ -7,9 +7,9 @@
 /// 16  u64  their age at most, in milliseconds
 /// 24  u64  their bytes at most
 /// 32  u16  bytes of the log's name
-/// 34  u16  1 to remove what the log has now, else 0; in a snapshot always 0
+/// 34  u16  flags: 1 to remove what the log has now, never in a snapshot; 2 if there is a base
 /// 36  u32  messages
-/// 40       the name, padded; then the records of the messages, each padded
+/// 40       the name, padded; a u64 base, if any; then the records of the messages, each padded
 /// ```
 package struct LogPiece: Sendable {
   /// The position of the first message, from 1 and below 2^48.
@@ -18,6 +18,8 @@ package struct LogPiece: Sendable {
   package var limits: (messages: UInt64, age: UInt64, bytes: UInt64) = (0, 0, 0)
   /// Whether the log is to have nothing else.
   package var replaces = false
+  /// What the log adds to positions internally, which is part of its readers' cursors. Only final snapshots keep it.
+  package var base: UInt64 = 0
   /// The log's name.
   package var name: [UInt8]
   /// How many messages there are.
@@ -46,8 +48,11 @@ package struct LogPiece: Sendable {
     func word(_ at: Int) -> UInt64 { UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: at, as: UInt64.self)) }
     let sizes = word(32)
     let nameCount = Int(sizes & 0xFFFF)
-    let start = RecordLayout.padded(LogPiece.headCount + nameCount)
-    guard word(0) > 0, word(0) >> 48 == 0, sizes >> 16 & 0xFFFF < 2, start <= bytes.count else { return nil }
+    let hasBase = sizes >> 16 & 2 != 0
+    let start = RecordLayout.padded(LogPiece.headCount + nameCount) + (hasBase ? 8 : 0)
+    guard word(0) > 0, word(0) >> 48 == 0, sizes >> 16 & 0xFFFF < 4, start <= bytes.count else { return nil }
+    base = hasBase ? word(start - 8) : 0
+    guard base >> 48 == 0, (base > 0) == hasBase else { return nil }
     position = word(0)
     limits = (word(8), word(16), word(24))
     replaces = sizes >> 16 & 1 == 1
@@ -66,12 +71,13 @@ package struct LogPiece: Sendable {
   /// As it is written.
   package var bytes: [UInt8] {
     var bytes: [UInt8] = []
-    let sizes = UInt64(name.count) | (replaces ? 1 << 16 : 0) | UInt64(count) << 32
+    let sizes = UInt64(name.count) | (replaces ? 1 << 16 : 0) | (base > 0 ? 2 << 16 : 0) | UInt64(count) << 32
     for word in [position, limits.messages, limits.age, limits.bytes, sizes] {
       withUnsafeBytes(of: word.littleEndian) { bytes += $0 }
     }
     bytes += name
     while bytes.count % RecordLayout.alignment != 0 { bytes.append(0) }
+    if base > 0 { withUnsafeBytes(of: base.littleEndian) { bytes += $0 } }
     return bytes + records
   }
 }

@@ -8,6 +8,8 @@ package struct SnapshotOrigin: Equatable, Sendable {
   package var isPartial = false
   /// It may have the results of writes with an idempotency key.
   package var hasResults = false
+  /// Of a final snapshot: the part that the cursors of all its logs have in common, or 0 if there is none.
+  package var logLife: UInt32 = 0
 
   package init(time: UInt64, machineTime: UInt64? = nil, isPartial: Bool = false, hasResults: Bool = false) {
     self.time = time
@@ -18,8 +20,8 @@ package struct SnapshotOrigin: Equatable, Sendable {
 
   /// The second word of the origin block.
   var flags: UInt64 {
-    get { (isPartial ? 1 : 0) | (hasResults ? 2 : 0) }
-    set { (isPartial, hasResults) = (newValue & 1 != 0, newValue & 2 != 0) }
+    get { (isPartial ? 1 : 0) | (hasResults ? 2 : 0) | UInt64(logLife) << 32 }
+    set { (isPartial, hasResults, logLife) = (newValue & 1 != 0, newValue & 2 != 0, UInt32(newValue >> 32)) }
   }
 
   /// Whether format 1 can express it. That format is written where it can, since release 0.2.0 reads no other.

@@ -52,7 +52,7 @@ package struct SnapshotReader {
     guard word(8) > 1 else { return }
     let start = offset
     let (kind, payload) = try nextPayload()
-    guard kind == .origin, payload.count == 16, word(offset - 8) < 4 else { throw .damaged(start) }
+    guard kind == .origin, payload.count == 16, word(offset - 8) & 0xFFFF_FFFF < 4 else { throw .damaged(start) }
     (origin.machineTime, origin.flags) = (word(offset - 16), word(offset - 8))
   }
 
@@ -141,7 +141,7 @@ package struct SnapshotReader {
       records += count
       return .records(SnapshotRecords(RecordCursor(payload), allChanges, modes))
     case .log:
-      guard let piece = LogPiece(payload), !piece.replaces else { return nil }
+      guard let piece = LogPiece(payload), !piece.replaces, piece.base == 0 || origin.hasResults else { return nil }
       messages += UInt64(piece.count)
       return .log(piece)
     case .results:

@@ -43,7 +43,7 @@ struct FoundingRestore {
       }
     } else if topology.mayRestore(rank) {
       isComplete = nil
-      if let claim = view.claim(rank, time: snapshot.origin.machineTime), fits(snapshot, topology) {
+      if let claim = view.claim(rank, snapshot.origin), fits(snapshot, topology) {
         node.ask(for: claim)
       }
     } else if !topology.isRestoring {

@@ -114,7 +114,9 @@ final class Restorer {
       if let reason { report("the settings of the map \(Restorer.quoted(name))", count: 1, reason) }
     case .records(var records):
       while let record = records.next() { try write(record) }
-    case .log(let piece): try write(piece)
+    case .log(var piece):
+      if !isFounding { piece.base = 0 }
+      try write(piece)
     case .results(let partition, let bytes):
       guard isFounding else { return }
       results.append((partition, bytes))
@@ -164,7 +166,9 @@ final class Restorer {
     case .failed: failed += piece.count
     case .written:
       let before = kept
-      if let reason = try send(replaces: replaces && isFirst, { $0.append(log: piece, to: &$1) }) {
+      if let reason = try send(
+        replaces: replaces && isFirst, hasResults: piece.base > 0, { $0.append(log: piece, to: &$1) })
+      {
         report("the log \(Restorer.quoted(log)) from position \(piece.position)", count: max(1, piece.count), reason)
         logOutcome = .failed
       } else if kept > before {

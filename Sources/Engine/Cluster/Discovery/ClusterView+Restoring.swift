@@ -3,14 +3,14 @@ import Wire
 // When a node that has a snapshot begins to restore it.
 extension ClusterView {
   /// The command with which this node claims the restore; nil if its snapshot is not the one, or if it is too early.
-  ///
-  /// - Parameter time: see `Restoration.Source.time`.
-  package func claim(_ rank: SnapshotRank, time: UInt64) -> TopologyCommand? {
+  package func claim(_ rank: SnapshotRank, _ origin: SnapshotOrigin) -> TopologyCommand? {
     guard let topology, !isForming, topology.mayRestore(rank), isChosen(rank, topology) else { return nil }
     // Once the cluster counts as written, a partition with a single copy would wait for that node if it failed.
     let hasAllCopies = topology.partitions.allSatisfy { $0.isActive && $0.replicas.allSatisfy($0.synced.contains) }
     guard topology.isWritten || hasAllCopies else { return nil }
-    return .restore(.claim(identity.id, Restoration.Source(rank: rank, time: time, isLossless: snapshots.isLossless)))
+    let source = Restoration.Source(
+      rank: rank, time: origin.machineTime, isLossless: snapshots.isLossless, logLife: origin.logLife)
+    return .restore(.claim(identity.id, source))
   }
 
   private func isChosen(_ rank: SnapshotRank, _ topology: Topology) -> Bool {

@@ -265,7 +265,7 @@ extension KeyRef {
 /// What is remembered of an append with an idempotency key.
 struct AppendResult {
   let fingerprint: UInt64
-  var first: UInt64
+  let first: UInt64
   let count: UInt64
 
   init(_ fingerprint: UInt64, _ first: UInt64, _ count: Int) {

@@ -107,7 +107,8 @@ extension Core {
     for index in 0..<records.count {
       let record = records[index]
       if isFinal, record.isAppendResult {
-        SavedResult.append(record, base: logSettings(KeyRef.log(SavedResult.logName(of: record))).base, to: &bytes)
+        RecordHead.append(
+          name: record.map, key: record.key, value: record.value, record.contentType, expiry: record.expiry, to: &bytes)
         page.listing.keys += 1
       }
       guard !record.isAppendResult, !record.isLogSettings, isListed(record, in: id) else { continue }

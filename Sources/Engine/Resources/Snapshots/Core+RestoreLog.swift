@@ -29,7 +29,7 @@ extension Core {
     let end = end(of: key, old)
     var settings = LogSettings()
     // Its positions in records go on behind those of what it had.
-    settings.base = end > piece.position ? end - piece.position : 0
+    settings.base = max(piece.base, end > piece.position ? end - piece.position : 0)
     settings.first = settings.base + piece.position
     (settings.messages, settings.age, settings.bytes) = piece.limits
     // This may be the second attempt, after what the log had is gone.

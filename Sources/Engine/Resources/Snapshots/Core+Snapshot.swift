@@ -40,8 +40,9 @@ extension Core {
     startStream(gather)
     guard gather.stream else { return }
     var text: [UInt8] = []
-    let origin = SnapshotOrigin(
+    var origin = SnapshotOrigin(
       time: wall, machineTime: cluster.machineTime(wall), isPartial: kind == .partial, hasResults: kind == .final)
+    if kind == .final, cluster.routes.entries.allSatisfy({ $0.losses == 0 }) { origin.logLife = cluster.logLife }
     var writer = SnapshotWriter(origin, to: &text)
     for entry in operations.maps.entries {
       var settings: [UInt8] = []

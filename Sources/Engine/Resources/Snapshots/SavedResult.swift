@@ -18,7 +18,7 @@ enum SavedResult {
     if record.isAppendResult {
       guard record.value.count == MemoryLayout<AppendResult>.size, !logName(of: record).isEmpty else { return false }
       let result = record.value.loadUnaligned(as: AppendResult.self)
-      return result.count > 0 && (result.first | result.count) >> 48 == 0
+      return result.count > 0 && (result.first | result.count) >> 49 == 0
     }
     guard record.map.equals(mark), 0...longestValue ~= record.value.count - headCount else { return false }
     // An old value is a whole record, which nothing checks again.
@@ -38,26 +38,13 @@ enum SavedResult {
   // MARK: Appends
 
   /// The name of the log that the result of an append belongs to.
-  static func logName(of record: RecordView) -> UnsafeRawBufferPointer {
+  private static func logName(of record: RecordView) -> UnsafeRawBufferPointer {
     UnsafeRawBufferPointer(rebasing: record.key.prefix { $0 != 0 })
   }
 
   /// The key under which the store keeps the result of an append.
   static func key(ofAppend record: RecordView) -> KeyRef {
     KeyRef.append(record.key, to: KeyRef.log(logName(of: record)))
-  }
-
-  /// Adds the result of an append, with the position that clients know.
-  ///
-  /// - Parameter base: see `LogSettings.base`.
-  static func append(_ record: RecordView, base: UInt64, to bytes: inout [UInt8]) {
-    guard record.value.count == MemoryLayout<AppendResult>.size else { return }
-    var result = record.value.loadUnaligned(as: AppendResult.self)
-    result.first -= min(base, result.first)
-    withUnsafeBytes(of: result) { value in
-      RecordHead.append(
-        name: record.map, key: record.key, value: value, RecordContentType(), expiry: record.expiry, to: &bytes)
-    }
   }
 
   // MARK: Other writes

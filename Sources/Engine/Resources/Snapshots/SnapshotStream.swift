@@ -201,6 +201,7 @@ final class SnapshotStream {
       return false
     }
     logBase = page.base
+    if kind == .final { log.base = page.base }
     var records: [UInt8] = []
     var rest = UnsafeRawBufferPointer(rebasing: value[MessagePage.headCount...])
     for _ in 0..<page.count {
