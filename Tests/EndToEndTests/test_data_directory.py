@@ -238,6 +238,16 @@ def test_a_full_node_comes_back_with_the_same_memory(site, size):
     assert key_count(node) == written
 
 
+@pytest.mark.extended
+def test_a_full_cluster_comes_back_with_the_same_memory(site):
+    nodes = site.start(0, 1, 2, memory="64MiB")
+    site.until_keepers(0, 1, 2)
+    written = fill_until_full(nodes[0], 30)
+    stop(nodes)
+    nodes = site.start(0, 1, 2, memory="64MiB")
+    until(lambda: all(key_count(node) == written for node in nodes), "all have every key")
+
+
 def test_a_restore_that_runs_out_of_memory_leaves_the_snapshot_as_it_is(site):
     node, = site.start(0, memory="256MiB")
     assert node.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
@@ -367,9 +377,10 @@ def test_a_full_disk_keeps_the_node_up_and_the_old_file(site):
 @pytest.mark.extended
 def test_a_kill_at_any_step_leaves_a_complete_snapshot(site, call):
     """Kills the node before each such system call of a whole life: restore, first write, stop."""
-    node, = site.start(0)
-    put(node, "/k", b"0")
-    stop([node])
+    for _ in range(2):  # Only a third snapshot makes it remove one.
+        node, = site.start(0)
+        put(node, "/k", b"0")
+        stop([node])
     for number in itertools.count(1):
         wrapper = site.folder / "traced"
         wrapper.write_text(f"#!/bin/sh\nexec strace -D -f -qq -o /dev/null -e trace={call} "

@@ -18,7 +18,10 @@ extension Store {
   @inline(__always) func fits(_ count: Int, for claim: Claim = .write) -> Bool {
     var limit = limitPages
     if claim != .removal { limit &-= reservePages }
-    if claim == .write && isReplicated && !isEvicting { limit &-= copyPages }
+    if claim == .write && !isEvicting {
+      if isReplicated { limit &-= copyPages }
+      if keepsRestoreMargin { limit &-= limitPages / 32 &+ partitionTotal }
+    }
     return countedPages &+ count <= limit
   }
 

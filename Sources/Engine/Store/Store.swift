@@ -97,6 +97,9 @@ package struct Store: ~Copyable {
   var copyWasShort: UInt64 = 0
   /// The cluster doesn't evict, whatever this node's own setting is: not all of its nodes are to.
   package var isEvictionVetoed = false
+  /// Whether writes leave a 32nd of the memory free. A restore fills the store in another order, and so may need a
+  /// little more for the same data.
+  var keepsRestoreMargin = false
   let geometry: StoreGeometry
   var tableBuilder: TableBuilder
   /// Keys that rebuilds of tables have copied since the start.

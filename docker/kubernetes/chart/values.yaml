@@ -13,6 +13,7 @@ cpu: "1"
 # The size of a volume for each node, such as 8Gi, so that data survives a stop of all pods. It needs room for three
 # snapshots of the whole cluster. Kubernetes can't add volumes to a StatefulSet that exists.
 storage: ""
+# The class of those volumes; empty for the default class.
 storageClass: ""
 
 # Further settings of kvd, by their environment variables (docs/options.md), such as KVD_REPLICAS: "5".
