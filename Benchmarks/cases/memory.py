@@ -1,11 +1,12 @@
 """Resident memory per million keys, of servers that have come to rest; and writes to a node that is nearly full."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 from harness import servers
-from harness.load import MILLION, Load, bench, fill
-from harness.machine import resident_parts, settled_bytes
+from harness.load import MILLION, Load, bench, fill, measure
+from harness.machine import resident_bytes, resident_parts, settled_bytes
 from harness.results import Result, Samples, at_least, at_most, format_number
 
 MIB = 1 << 20
@@ -34,6 +35,29 @@ class Memory:
                 result.bars = [at_most("resident memory to raw bytes, 1 M keys", Samples([full / raw]), 1.5)]
                 result.notes.append("Of kvd's, full: " + ", ".join(
                     f"{name} {size / 1e6:.1f} MB" for name, size in parts) + ".")
+        return result
+
+
+class Resting:
+    name = "memory-at-rest"
+    title = "Memory after overwriting a million keys five times, and 10 s of rest"
+
+    def run(self, options):
+        keys = options.keys(MILLION)
+        raw = keys * 116
+        starts = {"kvd, 1 thread": servers.kvd, "kvd, 2 threads": lambda: servers.kvd(cores="2"),
+                  "Valkey": servers.valkey}
+        result = Result(self.title, ["server", "resident, at once MB", "after the rest MB", "of raw bytes"])
+        for name in filter(options.has, starts):
+            with starts[name]() as server:
+                fill(server, Load(keys=keys))
+                measure(server, Load(workload="put", keys=keys, pipeline=16, records=5 * keys), 0)
+                loaded = resident_bytes(server.pid)
+                time.sleep(options.pick(10, 10, 0))
+                rested = resident_bytes(server.pid)
+            result.rows.append([name, format_number(loaded / 1e6), format_number(rested / 1e6), f"{rested / raw:.2f}x"])
+            if name != "Valkey":
+                result.bars.append(at_most(f"memory at rest to raw bytes, {name}", Samples([rested / raw]), 1.6))
         return result
 
 
@@ -105,4 +129,4 @@ class Overwriting:
                 sum(report["refused"] for report in reports))
 
 
-CASES = [Memory(), Overwriting()]
+CASES = [Memory(), Resting(), Overwriting()]

@@ -175,7 +175,7 @@ package struct Core: ~Copyable {
     if turn.hasMaintenance { return 0 }
     var next = min(connections.deadline, resources.deadline, operations.deadline(now: monotonic))
     next = min(next, replication.deadline, links.deadline, cluster.patience, shutdown.deadline)
-    let expiry = store.nextExpiry
+    let expiry = min(store.nextExpiry, store.nextIdleLook)
     if expiry != .max {
       // A time to live may outlast what nanoseconds can count (584 years): a day at a time is soon enough to look
       // again.

@@ -154,7 +154,7 @@ extension Store {
       settle(p)
       let gain = reclaimable(p, id)
       let isWorth = survival == .all ? gain * 3 > Int(segment.pointee.used) : segment.pointee.used > 0
-      guard isWorth else { return finishSweep(p, 0) }
+      guard isWorth || isEvacuated(id) else { return finishSweep(p, 0) }
       sealOpen(p)
       if p.pointee.sweepNext != id { return finishSweep(p, 64) }
     }
@@ -167,7 +167,7 @@ extension Store {
           closeOutput(p)
           return goOn(p, from: segment.pointee.next, 64)
         }
-        wanted = survivors
+        wanted = idle.evacuatesFrom == nil ? survivors : denseSegmentBytes(p, survivors)
       }
     } else if segment.pointee.flags.contains(.large) || p.pointee.committed != .max {
       // What others may have yet to hear of stays where it is until they have.
@@ -177,6 +177,13 @@ extension Store {
     let work = Int(isLarge ? segment.pointee.used - segment.pointee.dead : segment.pointee.used) + 512
     guard moveSurvivors(p, id, keeping: survival, wanted: wanted, time: time) else { return .stuck }
     return goOn(p, from: p.pointee.sweepNext, work)
+  }
+
+  private func isEvacuated(_ id: Segment.ID) -> Bool { segments[Int(id)].page >= idle.evacuatesFrom ?? .max }
+
+  /// A size of output that leaves no holes: the allocator aligns runs to powers of two. What isn't filled goes back.
+  private func denseSegmentBytes(_ p: UnsafeMutablePointer<Partition>, _ survivors: Int) -> Int {
+    1 << PageAllocator.order(max(survivors, segmentPages(p, room: 0) << PageAllocator.pageShift))
   }
 
   /// Whether the segment is one of those that the sweep's output was made for.
@@ -372,12 +379,12 @@ extension Store {
       let segment = segments + Int(id)
       let live = Int(segment.pointee.used) - reclaimable(p, id)
       let room = Int(segment.pointee.pages) << PageAllocator.pageShift
-      if (room - live) * share < room || (survivors > 0 && survivors + live > bound) { break }
+      if (room - live) * share < room && !isEvacuated(id) || (survivors > 0 && survivors + live > bound) { break }
       survivors += live
       pages += Int(segment.pointee.pages)
       id = segment.pointee.next
     }
-    if !isTight { return pages > 0 ? survivors : nil }
+    if !isTight || isEvacuated(first) { return pages > 0 ? survivors : nil }
     let gain = pages - PageAllocator.pages(survivors)
     return gain > 0 && gain << PageAllocator.pageShift * (thorough ? 32 : 16) >= survivors ? survivors : nil
   }

@@ -66,6 +66,7 @@ extension Store {
       pages.free(run.lowerBound, count: run.count)
       return false
     }
+    idle.writtenPages &+= run.count
     sealOpen(p)
     link(
       p, id, page: run.lowerBound, pages: run.count, lead: lead(p, room: room, pages: run.count),

@@ -126,6 +126,7 @@ package struct Store: ~Copyable {
   /// Pages that were asked for at once lately, at most.
   var requestedPages = 0
   var evictionHand = 0
+  var idle = IdleCompaction()
   /// A log is swept when this many times its dead bytes are more than it has: 2 while less than half of the memory
   /// limit is used, else 3.
   var cleaningFactor = 3

@@ -234,7 +234,7 @@ struct PageAllocator: ~Copyable {
     return true
   }
 
-  private mutating func flushRecent(keeping count: Int) {
+  mutating func flushRecent(keeping count: Int) {
     for order in 0..<Self.recentOrders { flush(order, keeping: count) }
   }
 

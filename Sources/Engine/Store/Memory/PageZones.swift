@@ -61,6 +61,15 @@ struct PageZones: ~Copyable {
   /// See `PageAllocator.takeDiscardable`.
   mutating func takeDiscardable() -> Range<Int>? { small.takeDiscardable() ?? large?.pointee.takeDiscardable() }
 
+  /// Calls of `takeDiscardable` that find all that there is.
+  var discardSteps: Int { dirtyAreas + 2 * (pageCount >> PageAllocator.areaShift / 64 + 2) }
+
+  /// The page before which the runs that are in use would end if they lay close together.
+  var compactEnd: Int { small.firstPage + small.usedPages + small.usedPages / 64 }
+
+  /// Makes the next run the lowest that is free, instead of the one that came back last.
+  mutating func forgetRecent() { small.flushRecent(keeping: 0) }
+
   /// See `PageAllocator.takeWanted`; for the zone that has huge pages.
   @inline(__always) mutating func takeWanted() -> Range<Int>? { small.takeWanted() }
 
