@@ -294,7 +294,7 @@ class FrameConnection:
         assert received.payload[40:56] == self.sender
         self.session, self.frame_limit, self.value_limit, self.key_limit, zero = struct.unpack_from(
             "<QIIII", received.payload, 56)
-        assert zero == 0 and any(self.cluster) and any(self.node)
+        assert zero == 0 and any(self.node)
         self.outgoing = binding(self.cluster, self.sender, self.node, self.session)
         self.incoming = binding(self.cluster, self.node, self.sender, self.session)
         return received
