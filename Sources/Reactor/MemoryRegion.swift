@@ -60,17 +60,17 @@ package struct MemoryRegion: ~Copyable, @unchecked Sendable {
   @discardableResult
   package func discard(_ range: Range<Int>) -> Bool {
     precondition(range.lowerBound >= 0 && range.upperBound <= count, "discarding outside of the region")
+    return Self.discard(base, range)
+  }
+
+  /// The same for whoever has only the region's start; the range must lie in the region.
+  @discardableResult
+  package static func discard(_ base: UnsafeMutableRawPointer, _ range: Range<Int>) -> Bool {
     let page = Self.pageSize
     let first = (range.lowerBound + page - 1) & ~(page - 1)
     let last = range.upperBound & ~(page - 1)
     guard first < last else { return true }
     return madvise(base + first, last - first, MADV_DONTNEED) == 0
-  }
-
-  /// The same for whoever has only the region's start; the range must lie in the region and in whole pages.
-  @discardableResult
-  package static func discard(_ base: UnsafeMutableRawPointer, _ range: Range<Int>) -> Bool {
-    madvise(base + range.lowerBound, range.count, MADV_DONTNEED) == 0
   }
 
   /// Has the kernel give whole pages of a region their memory, as a write would, but leaves their bytes alone; any

@@ -140,14 +140,16 @@ struct MemoryPlan {
     let area = MemoryRegion.alignment
     let share = memory / cores
     self.cores = cores
-    // Twice the share, since a run of pages takes an aligned hole of up to twice its size: else values of a size that
-    // fits its holes badly would find no room long before the limit, where even a removal that waits behind one that
-    // was written already would find none.
-    recordBytes = (2 * share + area) / area * area
+    // Twice what a core may use, since a run of pages takes an aligned hole of up to twice its size. Otherwise values
+    // of an unlucky size would find no room long before the limit. Positions address 512 GiB.
+    recordBytes = (max(2 * share, min(2 * memory, (512 << 30) / cores / 3)) + area) / area * area
     // A core may receive the large values of all others, and each may take twice its size in address space.
     let most = ((512 << 30) / cores - recordBytes) / area * area
     extentBytes = min(most, (2 * (share + memory) + area) / area * area)
   }
+
+  /// Bytes that one core may use at most.
+  var mostPerCore: Int { recordBytes / 2 }
 
   /// Where the zones for large values begin, and where all end.
   var extentsStart: Int { recordBytes * cores }

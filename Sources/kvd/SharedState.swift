@@ -93,12 +93,15 @@ final class SharedState: @unchecked Sendable {
     limits.connections = connectionLimit
     let page = BrowserPage.dashboard()
     let keys = KeyRing(settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) })
+    let budget = AtomicMemoryBudget(bytes: settings.memory)
+    let quota = MemoryQuota(budget, cores: count, share: settings.memory / count, ceiling: plan.mostPerCore)
     for core in 0..<count {
       var configuration = CoreConfiguration(
         index: core, count: count, limits: limits, name: settings.name, version: Kvd.version,
         logLevel: settings.logLevel, eviction: settings.eviction, memory: base, memoryCount: plan.count,
         memoryRange: plan.records(core), extents: plan.extents(core), memoryLimit: settings.memory / count,
         nodeID: nodeID)
+      configuration.memoryQuota = count > 1 ? quota : nil
       configuration.keys = keys
       configuration.page = page
       configuration.access = settings.access.table

@@ -241,8 +241,8 @@ def test_a_full_node_comes_back_with_the_same_memory(site, size):
 @pytest.mark.extended
 def test_a_full_cluster_comes_back_with_the_same_memory(site):
     nodes = site.start(0, 1, 2, memory="64MiB")
-    site.until_keepers(0, 1, 2)
     written = fill_until_full(nodes[0], 30)
+    site.until_keepers(0, 1, 2)
     stop(nodes)
     nodes = site.start(0, 1, 2, memory="64MiB")
     until(lambda: all(key_count(node) == written for node in nodes), "all have every key")
@@ -250,10 +250,9 @@ def test_a_full_cluster_comes_back_with_the_same_memory(site):
 
 def test_a_restore_that_runs_out_of_memory_leaves_the_snapshot_as_it_is(site):
     node, = site.start(0, memory="256MiB")
-    assert node.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
-    # They fit the node, but not the one core that has the map.
+    # Their bytes are fewer than 64 MiB, but leave no room for the store's reserve.
     for number in range(1000):
-        put(node, f"/v1/maps/bank/k{number}", bytes(40_000))
+        put(node, f"/k{number}", bytes(66_000))
     stop([node])
     node, = site.start(0, memory="64MiB", is_ready=False)
     until(lambda: any(event["message"].startswith("the restore waits") for event in node.events), "it says so", 30)

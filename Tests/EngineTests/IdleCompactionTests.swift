@@ -26,7 +26,7 @@ import Wire
   @discardableResult
   private func turn(_ harness: inout StoreHarness, now: UInt64) -> Bool {
     let hasWork = harness.store.maintain(now: now, budget: 256 << 10) || harness.store.compactIfIdle(now: now)
-    if harness.store.isReturningMemory { _ = harness.store.takeDiscardable() }
+    if harness.store.isReturningMemory { _ = harness.store.takeDiscardable() ?? harness.store.pages.takeHole() }
     return hasWork
   }
 

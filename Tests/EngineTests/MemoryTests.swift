@@ -82,6 +82,24 @@ import Testing
     #expect(next() == nil)
   }
 
+  @Test(
+    "free runs are all the free 4-KiB blocks that were in use, and nothing else",
+    arguments: 1...5 as ClosedRange<UInt64>)
+  func freeRuns(seed: UInt64) {
+    var allocator = PageAllocator(range: 2 << 20..<10 << 20)
+    var random = TestRandom(seed: seed)
+    let runs = (0..<100).map { _ in 1 + random.below(64) }.map { (page: allocator.allocate($0)!, count: $0) }
+    for run in runs where random.below(3) > 0 { allocator.free(run.page, count: run.count) }
+    allocator.flushRecent(keeping: 0)
+    var found: [Int] = []
+    while let run = allocator.freeRun(from: found.last.map { $0 + 1 } ?? 0) { found += run }
+    let blocks = stride(from: allocator.firstPage, to: runs.map { $0.page + $0.count }.max()!, by: 8).map {
+      $0..<$0 + 8
+    }
+    let free = Array(blocks.filter { !$0.contains { allocator.isUsed(page: $0) } }.joined())
+    #expect(!found.isEmpty && found == free)
+  }
+
   @Test("areas are looked at only while something came back since they were")
   func barren() {
     var allocator = PageAllocator(range: 0..<1 << 30)

@@ -89,6 +89,13 @@ struct ChunkPool: ~Copyable {
     used &-= 1
   }
 
+  /// Frees what a burst of requests has left, if no chunk is in use.
+  mutating func shrink() {
+    guard used == 0, slabs.count > 4 else { return }
+    for slab in slabs { slab.deallocate() }
+    (slabs, free) = ([], nil)
+  }
+
   private mutating func addSlab() {
     let slab = UnsafeMutableRawPointer.allocate(byteCount: Self.stride * Self.slabChunks, alignment: 64)
     slabs.append(slab)

@@ -15,6 +15,7 @@ extension Core {
     cluster.isRestoring = view.topology?.isRestoring == true
     cluster.isClosing = view.topology?.isClosing == true
     store.keepsRestoreMargin = view.topology?.keepers.isEmpty == false && !cluster.isRestoring
+    store.setRestoring(cluster.isRestoring)
     let takesWrites = view.topology.map { $0.takesWrites || ($0.isRestoring && $0.isWritten) } == true
     let isOpen = takesWrites && !view.isForming && !cluster.isClosing
     let own = isOpen ? view.topology!.slot(of: view.identity.id) : nil

@@ -44,7 +44,7 @@ package struct Core: ~Copyable {
       partitions: Core.partitions(of: configuration.index, count: configuration.count),
       settings: StoreSettings(
         memory: configuration.memoryLimit, eviction: configuration.eviction, maximumValue: configuration.limits.value,
-        extents: configuration.extents, geometry: configuration.storeGeometry))
+        extents: configuration.extents, geometry: configuration.storeGeometry, quota: configuration.memoryQuota))
     connections = ConnectionTable(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
     outboxes = (0..<configuration.count).map { _ in Outbox() }
@@ -135,6 +135,7 @@ package struct Core: ~Copyable {
     turn.streamBudget = StreamBuffer.turnBytes
     metrics.count(.turns)
     metrics.longestTurn = longestTurn
+    store.updateQuota()
     renewLease(until: lease)
   }
 

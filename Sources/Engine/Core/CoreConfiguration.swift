@@ -16,8 +16,9 @@ package struct CoreConfiguration {
   package var memoryCount: Int
   package var memoryRange: Range<Int>
   package var extents: Range<Int>?
-  /// Bytes of it that this core may use.
+  /// Bytes of it that are this core's share, and what lets it use the memory that others leave.
   package var memoryLimit: Int
+  package var memoryQuota: MemoryQuota?
   /// The sizes at which the store splits its structures.
   package var storeGeometry = StoreGeometry.standard
   /// A random number drawn at start: the node's identity.

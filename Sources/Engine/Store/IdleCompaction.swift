@@ -61,14 +61,19 @@ extension Store {
       idle.isQuiet = isTimely && idle.writtenPages << PageAllocator.pageShift <= 256 << 10 + liveBytes / 64
       (idle.nextLook, idle.writtenPages) = (now + IdleCompaction.interval, 0)
     }
+    // Once it has begun for the other cores' sake, it goes on until they have the memory.
+    if quota?.isHoarding(using: countedPages) == true { idle.isQuiet = true }
     guard idle.isQuiet else { return false }
     switch idle.phase {
     case .waiting: (idle.phase, idle.bound) = (.cleaning(partition: 0), .max)
     case .cleaning(partitionTotal):
       (idle.phase, idle.bound) = (.evacuating(partition: 0), pages.compactEnd)
     case .cleaning(let partition): idle.phase = .cleaning(partition: sweepSlice(from: partition, now))
-    case .evacuating(partitionTotal): idle.phase = .returning(steps: pages.discardSteps)
+    case .evacuating(partitionTotal):
+      idle.phase = .returning(steps: pages.discardSteps)
+      pages.beginHoles()
     case .evacuating(let partition): idle.phase = .evacuating(partition: sweepSlice(from: partition, now))
+    case .returning(0) where pages.nextHole != nil: break
     case .returning(0): (idle.phase, idle.settledWaste, idle.isQuiet) = (.waiting, waste, false)
     case .returning(let steps): idle.phase = .returning(steps: steps - 1)
     }

@@ -7,8 +7,10 @@ extension Store {
   /// is asked for. False if it did not suffice.
   mutating func makeRoom(_ count: Int, for claim: Claim = .write, time: UInt64) -> Bool {
     requestedPages = max(count, requestedPages - requestedPages >> 6)
+    if !fits(count, for: claim) { extendQuota(by: count, for: claim) }
     if fits(count, for: claim) { return true }
-    guard count <= limitPages - reservePages else { return false }
+    makeRoomForRestore(count, for: claim, time: time)
+    guard count <= max(limitPages, sharePages) - reservePages else { return fits(count, for: claim) }
     _ = expireDue(now: time, budget: 64 << 10)
     if evicts && !isReplicated {
       var work = 0
@@ -34,7 +36,7 @@ extension Store {
   func lacksSpare(_ time: UInt64) -> Bool {
     guard isReplicated || !evicts else { return false }
     let ahead = isEvicting ? copyPages : 0
-    return !fits(limitPages / 64 + min(requestedPages, limitPages / 32) + ahead) && mayReclaim(time)
+    return !fits(sharePages / 64 + min(requestedPages, sharePages / 32) + ahead) && mayReclaim(time)
   }
 
   /// Whether a search for something to clean may find anything: until some more has died, or some time went by, looking
@@ -48,7 +50,7 @@ extension Store {
     if reclaimed < 0 {
       reclaimed = mostWasteful()
       if reclaimed < 0 {
-        barrenUntil = deadBytes + limitPages << PageAllocator.pageShift / 1024
+        barrenUntil = deadBytes + sharePages << PageAllocator.pageShift / 1024
         vainSince = time
         return 64 * partitionTotal
       }

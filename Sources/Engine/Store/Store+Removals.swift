@@ -24,7 +24,7 @@ extension Store {
   /// 64th of the memory has room for those of all partitions. The segment that is begun with them counts as a whole.
   func latestRemovals(of id: PartitionID) -> Offset {
     let p = partition(id)
-    let bytes = min(4 << 10, (limitPages << PageAllocator.pageShift) / (64 * partitionTotal))
+    let bytes = min(4 << 10, (sharePages << PageAllocator.pageShift) / (64 * partitionTotal))
     guard p.pointee.tombstones > bytes else { return Offset(1) }
     let first = startOfLatestRemovals(p, bytes: bytes)
     let held = removalHolds.isEmpty ? nil : heldRemovals(of: id)
@@ -72,7 +72,7 @@ extension Store {
     }
     releaseRemovals(of: id)
     guard removalHolds.count < Store.maximumHolds else { return }
-    let bytes = min(Store.heldBytes, (limitPages << PageAllocator.pageShift) / 64)
+    let bytes = min(Store.heldBytes, (sharePages << PageAllocator.pageShift) / 64)
     removalHolds.append(
       RemovalHold(
         partition: id, first: nextOffset(of: id), maximumBytes: partition(id).pointee.tombstones + bytes,

@@ -13,16 +13,21 @@ extension Store {
     case removal
   }
 
-  /// Whether `count` more pages are within the limit; all but removals leave the reserve alone, and writes what copies
-  /// of other nodes' writes may need beside.
+  /// Whether `count` more pages are within the limit.
   @inline(__always) func fits(_ count: Int, for claim: Claim = .write) -> Bool {
-    var limit = limitPages
-    if claim != .removal { limit &-= reservePages }
+    countedPages &+ count &+ keptPages(from: claim) <= limitPages
+  }
+
+  /// Pages below the limit that are kept for others: the reserve for removals, and from writes also what copies of
+  /// other nodes' writes, a restore and the other cores may need.
+  @inline(__always) func keptPages(from claim: Claim) -> Int {
+    var kept = claim == .removal ? 0 : reservePages
     if claim == .write && !isEvicting {
-      if isReplicated { limit &-= copyPages }
-      if keepsRestoreMargin { limit &-= limitPages / 32 &+ partitionTotal }
+      kept &+= marginPages
+      if isReplicated { kept &+= copyPages }
+      if keepsRestoreMargin { kept &+= sharePages / 32 &+ partitionTotal }
     }
-    return countedPages &+ count <= limit
+    return kept
   }
 
   /// Between `minimum` and `preferred` pages within the limit, or nil.
@@ -113,6 +118,7 @@ extension Store {
 
   /// Whether so many pages are free, after cleaning if need be.
   private mutating func hasSpare(_ count: Int, time: UInt64) -> Bool {
+    makeRoomForRestore(count, for: .write, time: time)
     var left = 1 << 18
     while left > 0 && !fits(count) && mayReclaim(time) { left -= reclaim(time: time) }
     return fits(count)

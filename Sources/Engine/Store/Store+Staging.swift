@@ -89,6 +89,7 @@ extension Store {
   private mutating func takeExtent(_ count: Int, for claim: Claim, time: UInt64) throws(StoreError) -> Int {
     guard makeRoom(count, for: claim, time: time), let page = pages.allocateExtent(count) else { throw .full }
     stagedPages += count
+    idle.writtenPages &+= count
     return page
   }
 

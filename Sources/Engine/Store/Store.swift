@@ -28,11 +28,14 @@ package struct StoreSettings: Sendable {
   /// This core's bytes of the process-wide reservation for large values; nil to take them from its other range.
   package var extents: Range<Int>?
   package var geometry = StoreGeometry.standard
+  /// Lets the store use more or less than `memory`, by what the other cores use. A store that evicts ignores it.
+  package var quota: MemoryQuota?
 
   package init(
     memory: Int, eviction: Eviction = .none, maximumValue: Int = 64 << 20, extents: Range<Int>? = nil,
-    geometry: StoreGeometry = .standard
+    geometry: StoreGeometry = .standard, quota: MemoryQuota? = nil
   ) {
+    self.quota = quota
     self.geometry = geometry
     self.extents = extents
     self.memory = memory
@@ -79,8 +82,15 @@ package struct Store: ~Copyable {
   let largestShared: Int
   /// Pages this store may use, and of these the ones that only removals and cleaning may take. The reserve has a page
   /// for a tombstone in every partition and what a sweep has out at once; an eighth of a tiny store.
-  let limitPages: Int
+  var limitPages: Int
   let reservePages: Int
+  /// Pages of an equal share of the node's memory, and what moves the limit away from that.
+  let sharePages: Int
+  var quota: MemoryQuota?
+  /// During a restore, pages beyond which the store only grows if cleaning fails; see `setRestoring`.
+  var restoreLimit = Int.max
+  /// Pages that writes leave to the other cores; see `MemoryQuota.margin`.
+  var marginPages = 0
   /// Pages that, of a store that is replicated, only copies of other nodes' writes may take beside the reserve: what
   /// may be on its way here when the others hear that there is no more.
   let copyPages: Int
@@ -201,6 +211,8 @@ package struct Store: ~Copyable {
     evicts = settings.eviction == .lru
     maximumValue = settings.maximumValue
     limitPages = min(settings.memory, range.count + (settings.extents?.count ?? 0)) >> PageAllocator.pageShift
+    sharePages = limitPages
+    quota = evicts ? nil : settings.quota
     maximumSegment = min(max(floorPowerOfTwo(settings.memory / 256), 4 << 10), settings.geometry.maximumSegment)
     largestShared = max(maximumSegment / 8, 4 << 10)
     reservePages = min(limitPages / 8, owned.count + 2 * PageAllocator.pages(maximumSegment))
@@ -369,8 +381,8 @@ package struct Store: ~Copyable {
   /// may have the kernel give it its memory, so that this store's thread needn't wait for it.
   @inline(__always) package mutating func takeWanted() -> Range<Int>? { pages.takeWanted() }
 
-  /// Bytes that the kernel may have given beyond those in use: areas that went out of use and the rests of areas.
-  package var surplusBytes: Int { pages.dirtyAreas << 21 - pages.usedPages << PageAllocator.pageShift }
+  /// Bytes that are probably resident but not in use.
+  package var surplusBytes: Int { pages.surplusPages << PageAllocator.pageShift }
 
   mutating func addToCount(_ change: Int) { count &+= change }
 }

@@ -266,7 +266,7 @@ final class Restorer {
       wasReached = true
       guard isFounding, answer.status >= 500 else { return answer }
       let noMemory =
-        "a node's memory is full. Add nodes, or restart with a larger --memory, of which each core gets an equal share."
+        "a node's memory is full. Add nodes, or restart with a larger --memory."
       if !hasWarned { onWarning("the restore waits: \(answer.status == 507 ? noMemory : problemDetail(answer.body))") }
       hasWarned = true
       usleep(1_000_000)

@@ -77,7 +77,7 @@ extension Store {
   private static func leafPages(count: Int) -> Int { PageAllocator.pages(8 * (count + count / 4 + 1)) }
 
   /// Whether an index may take this many more pages. The last of the memory is for values, unless they are evicted.
-  private func indexMayTake(_ count: Int) -> Bool { fits(isEvicting ? count : count + limitPages / 16) }
+  private func indexMayTake(_ count: Int) -> Bool { fits(isEvicting ? count : count + sharePages / 16) }
 
   private mutating func newLeaf(bound: UInt64, pages count: Int) -> IndexLeaf? {
     guard indexMayTake(count), let run = takePages(atLeast: count, preferring: count, for: .write) else { return nil }

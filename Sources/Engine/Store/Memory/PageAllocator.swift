@@ -71,6 +71,9 @@ struct PageAllocator: ~Copyable {
     recent.deallocate()
   }
 
+  /// Pages that the kernel may have given beyond those in use: areas that went out of use, and the rests of areas.
+  var surplusPages: Int { dirtyAreas << Self.areaShift - usedPages }
+
   /// The smallest order whose block has at least `pages` pages.
   static func order(_ pages: Int) -> Int { pages <= 1 ? 0 : Int.bitWidth - (pages - 1).leadingZeroBitCount }
 
@@ -182,6 +185,24 @@ struct PageAllocator: ~Copyable {
       return start..<start + 1 << 21
     }
     return nil
+  }
+
+  /// The first free run of aligned 4-KiB blocks from a process-wide page on, as far as pages have ever been used.
+  func freeRun(from page: Int) -> Range<Int>? {
+    guard var run = freeBlock(node: 1, order: topOrder, from: max(0, page - firstPage)), run.lowerBound < frontier
+    else { return nil }
+    while let next = freeBlock(node: 1, order: topOrder, from: run.upperBound), next.lowerBound == run.upperBound {
+      run = run.lowerBound..<next.upperBound
+    }
+    return firstPage + run.lowerBound..<firstPage + min(run.upperBound, (frontier + 7) & ~7)
+  }
+
+  private func freeBlock(node: Int, order: Int, from: Int) -> Range<Int>? {
+    let start = (node << order) - (1 << topOrder)
+    guard start + (1 << order) > from, tree[node] >= Self.full(3) else { return nil }
+    if tree[node] == Self.full(order) { return max(start, from)..<start + (1 << order) }
+    return freeBlock(node: 2 * node, order: order - 1, from: from)
+      ?? freeBlock(node: 2 * node + 1, order: order - 1, from: from)
   }
 
   /// Whether the aligned block is wholly free.

@@ -9,6 +9,10 @@ struct PageZones: ~Copyable {
   private let base: UnsafeMutableRawPointer
   private var small: PageAllocator
   private let large: UnsafeMutablePointer<PageAllocator>?
+  /// Pages of large values that were freed and are probably still resident.
+  private var freedExtentPages = 0
+  /// The page from which `takeHole` goes on; nil when it has found all.
+  private(set) var nextHole: Int?
 
   /// - Parameter extents: bytes from the process-wide base for large values; nil to take them from `range` too.
   init(base: UnsafeMutableRawPointer, range: Range<Int>, extents: Range<Int>?) {
@@ -34,6 +38,9 @@ struct PageZones: ~Copyable {
   /// 2-MiB areas that were used since they were last given back to the kernel.
   var dirtyAreas: Int { small.dirtyAreas + (large?.pointee.dirtyAreas ?? 0) }
 
+  /// Pages that are probably resident but not in use.
+  var surplusPages: Int { small.surplusPages + min(freedExtentPages, large?.pointee.surplusPages ?? 0) }
+
   /// Whether this process-wide page is of one of the zones.
   func owns(page: Int) -> Bool { small.owns(page: page) || large?.pointee.owns(page: page) == true }
 
@@ -48,6 +55,7 @@ struct PageZones: ~Copyable {
   mutating func allocateExtent(_ count: Int) -> Int? {
     guard let page = large == nil ? small.allocate(count) : large!.pointee.allocate(count) else { return nil }
     Poison.unpoison(base + page << PageAllocator.pageShift, count: count << PageAllocator.pageShift)
+    freedExtentPages = max(0, freedExtentPages - count)
     return page
   }
 
@@ -56,10 +64,30 @@ struct PageZones: ~Copyable {
     Poison.poison(base + page << PageAllocator.pageShift, count: count << PageAllocator.pageShift)
     if small.owns(page: page) { return small.free(page, count: count) }
     large!.pointee.free(page, count: count)
+    freedExtentPages += count
   }
 
   /// See `PageAllocator.takeDiscardable`.
   mutating func takeDiscardable() -> Range<Int>? { small.takeDiscardable() ?? large?.pointee.takeDiscardable() }
+
+  /// Lets `takeHole` go through what lies beyond the compacted runs.
+  mutating func beginHoles() {
+    forgetRecent()
+    large?.pointee.flushRecent(keeping: 0)
+    nextHole = small.firstPage + small.usedPages
+  }
+
+  /// The next free bytes between tables or large values, from the process-wide base. These are never moved, so their
+  /// areas may never be empty.
+  mutating func takeHole() -> Range<Int>? {
+    guard let from = nextHole else { return nil }
+    guard let run = small.freeRun(from: from) ?? large?.pointee.freeRun(from: from) else {
+      (nextHole, freedExtentPages) = (nil, 0)
+      return nil
+    }
+    nextHole = run.upperBound
+    return run.lowerBound << PageAllocator.pageShift..<run.upperBound << PageAllocator.pageShift
+  }
 
   /// Calls of `takeDiscardable` that find all that there is.
   var discardSteps: Int { dirtyAreas + 2 * (pageCount >> PageAllocator.areaShift / 64 + 2) }
