@@ -59,6 +59,9 @@ package struct Listener: ~Copyable, Sendable {
     try open(first.address, sharedBeforeBind: true, sharedAfterBind: false, backlog: backlog)
   }
 
+  /// Makes the group of a `shared` listener follow `CoreSteering` instead.
+  package borrowing func steerBySourcePort(cores: Int) { CoreSteering.install(on: descriptor, cores: cores) }
+
   private static func open(
     _ address: SocketAddress, sharedBeforeBind: Bool, sharedAfterBind: Bool, backlog: Int32
   ) throws(ReactorError) -> Listener {

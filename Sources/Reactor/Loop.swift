@@ -170,11 +170,17 @@ package struct Loop: ~Copyable {
 
   /// Starts a TCP connection with TCP_NODELAY. `.connected` or `.failed` follows, even if it is refused at once.
   ///
-  /// - Parameter unsent: how many bytes the kernel accepts beyond those that are on their way (TCP_NOTSENT_LOWAT), so
-  ///   that later data waits for no more than that. 0 for as many as its buffer holds.
+  /// - Parameters:
+  ///   - unsent: how many bytes the kernel accepts beyond those that are on their way (TCP_NOTSENT_LOWAT), so that
+  ///     later data waits for no more than that. 0 for as many as its buffer holds.
+  ///   - steering: which core of the other side should accept it.
   /// - Throws: `ReactorError` of kind `outOfResources` if no descriptor or no slot is left.
-  package mutating func connect(_ address: SocketAddress, unsent: Int32 = 0) throws(ReactorError) -> SocketID {
-    let descriptor = Glibc.socket(address.family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+  package mutating func connect(
+    _ address: SocketAddress, unsent: Int32 = 0, steering: CoreSteering? = nil
+  ) throws(ReactorError) -> SocketID {
+    let descriptor =
+      steering?.socket(for: address)
+      ?? Glibc.socket(address.family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     guard descriptor >= 0 else { throw .system("no socket for connecting to \(address)", errno) }
     var on: Int32 = 1
     setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))

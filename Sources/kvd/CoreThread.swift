@@ -233,7 +233,8 @@ struct CoreThread: ~Copyable {
   private static var unsentOfLink: Int32 { 256 << 10 }
 
   private mutating func connect(_ link: Int, _ address: PeerAddress) {
-    guard let socket = try? loop.connect(SocketAddress(address), unsent: CoreThread.unsentOfLink) else {
+    let steering = CoreSteering(core: index, of: post.count)
+    guard let socket = try? loop.connect(SocketAddress(address), unsent: Self.unsentOfLink, steering: steering) else {
       return core.dialFailed(link)
     }
     shared.connections.add(1, ordering: .relaxed)

@@ -37,6 +37,7 @@ struct Server {
       let anotherPeer = try Listener.another(like: peers.listener)
       try shared.start(core: core, http: another, peer: anotherPeer)
     }
+    if settings.cores > 1 { peers.listener.steerBySourcePort(cores: settings.cores) }
     logger.info(
       "starting",
       metadata: [
