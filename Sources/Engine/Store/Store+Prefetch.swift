@@ -115,14 +115,31 @@ extension Store {
     prefetch(p + 192)
   }
 
-  /// Fetches the slot of the first record of a range that came, and what it gets on its way. Returns its hash.
+  /// Visits the hashes of the few records that follow the first one of a range.
+  @inline(__always)
+  func forLaterHashes(in records: UnsafeRawBufferPointer, _ body: (UInt64) -> Void) {
+    guard let start = records.baseAddress, records.count > 0 else { return }
+    var (offset, left) = (RecordView(start).room, 4)
+    while offset < records.count && left > 0 {
+      let record = RecordView(start + offset)
+      body(record.hash)
+      (offset, left) = (offset &+ record.room, left &- 1)
+    }
+  }
+
+  /// Fetches the slots of the first records of a range that came, and what they get on their way. Returns the hash of
+  /// the first one.
   func prefetchAppend(_ id: PartitionID, _ records: UnsafeRawBufferPointer) -> UInt64 {
     let p = partition(id)
     guard records.count > 0 else { return 0 }
+    func prefetchSlot(_ hash: UInt64) {
+      let slot = p.pointee.table.home(of: TableLayout.tag(hash))
+      prefetch(slot)
+      prefetch(slot + 8)
+    }
     let hash = RecordView(records.baseAddress!).hash
-    let slot = p.pointee.table.home(of: TableLayout.tag(hash))
-    prefetch(slot)
-    prefetch(slot + 8)
+    prefetchSlot(hash)
+    forLaterHashes(in: records, prefetchSlot)
     if p.pointee.committed != .max {
       p.pointee.victims.prefetch(RecordView(records.baseAddress!).offset.rawValue)
     }

@@ -71,6 +71,7 @@ extension Core {
       let replaces = section.isAppend && section.hasRecords
       replication.replaced![index] =
         replaces ? store.prefetchReplaced(section.partition, replication.hashes![index]) : 0
+      if replaces { store.forLaterHashes(in: section.payload) { _ = store.prefetchReplaced(section.partition, $0) } }
       store.prefetchVictimPage(section.partition)
     }
     for index in 0..<count {
