@@ -77,6 +77,9 @@ package struct MailboxWriter: ~Copyable, @unchecked Sendable {
   /// What of the reader's index was last seen.
   private var consumed: UInt64 = 0
   private var reserved = -1
+  /// Bytes that `rewind` leaves at least, and those that it left last. They double whenever they did not suffice.
+  private var window = 8 << 10
+  private var rewoundAt = 0
 
   init(_ storage: MailboxStorage) {
     self.storage = storage
@@ -98,7 +101,10 @@ package struct MailboxWriter: ~Copyable, @unchecked Sendable {
     var position = Int(truncatingIfNeeded: written) & (capacity &- 1)
     let toEnd = capacity &- position
     let skipped = room <= toEnd ? 0 : toEnd
-    guard hasRoom(skipped &+ room) else { return nil }
+    guard hasRoom(skipped &+ room) else {
+      window = max(window, 2 &* rewoundAt)
+      return nil
+    }
     if skipped > 0 {
       ring.storeBytes(of: Mailbox.skip, toByteOffset: position, as: UInt64.self)
       written &+= UInt64(skipped)
@@ -115,6 +121,18 @@ package struct MailboxWriter: ~Copyable, @unchecked Sendable {
     ring.storeBytes(of: UInt64(count), toByteOffset: position, as: UInt64.self)
     written &+= UInt64(truncatingIfNeeded: Mailbox.room(count))
     reserved = -1
+  }
+
+  /// Goes back to the start of the ring if it is empty, and the bytes passed suffice for the traffic: `expected` bytes
+  /// are about to be written. So only that much of the ring is ever resident. A message must follow before `publish`.
+  package mutating func rewind(expecting expected: Int) {
+    let position = Int(truncatingIfNeeded: written) & (capacity &- 1)
+    guard position >= max(window, 2 &* Mailbox.room(expected)) else { return }
+    consumed = kvd_load_acquire(head)
+    guard consumed == written else { return }
+    ring.storeBytes(of: Mailbox.skip, toByteOffset: position, as: UInt64.self)
+    written &+= UInt64(capacity &- position)
+    rewoundAt = position
   }
 
   /// Copies a whole message in; false while the ring is too full.

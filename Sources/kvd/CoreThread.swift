@@ -39,6 +39,7 @@ struct CoreThread: ~Copyable {
   /// When waiting for what is in flight ends (monotonic nanoseconds).
   private var stopDeadline = UInt64.max
   private var timer = TurnTimer()
+  private var mailPoll = MailPoll()
 
   init(
     shared: SharedState, post: CorePost, configuration: CoreConfiguration, options: LoopOptions, waker: Waker
@@ -73,11 +74,14 @@ struct CoreThread: ~Copyable {
     var deadline = min(core.deadline, min(stopDeadline, clusterDeadline))
     if cluster != nil && hasNews { deadline = 0 }
     if isAccepting && core.closesIdle { deadline = 0 }
+    let polls = mailPoll.begin() && deadline != 0
+    if polls { deadline = 0 }
     if deadline != 0 && post.count > 1 {
       loop.announceSleep()
       if core.hasMail || post.hasMail { deadline = 0 }
     }
     let count = loop.poll(deadline: deadline)
+    if polls && count == 0 && !post.hasMail { mailPoll.yield() }
     let now = Clock.monotonic()
     timer.beginTurn(now: now)
     let offset = UInt64(truncatingIfNeeded: shared.clockOffset.load(ordering: .relaxed))
@@ -246,12 +250,16 @@ struct CoreThread: ~Copyable {
 
   private mutating func sendMail() {
     for other in 0..<post.count where other != index {
+      guard let all = core.outbox(for: other, atMost: .max) else { continue }
       let writer = post.writer(to: other)
+      writer.pointee.rewind(expecting: all.count)
       while let mail = core.outbox(for: other, atMost: CoreThread.mailPiece) {
         guard writer.pointee.write(mail.baseAddress!, count: mail.count) else { break }
         core.posted(to: other, mail.count)
       }
-      if writer.pointee.publish() { shared.wakers[other].wakeIfAsleep() }
+      guard writer.pointee.publish() else { continue }
+      shared.wakers[other].wakeIfAsleep()
+      mailPoll.hasSent = true
     }
   }
 

@@ -101,10 +101,10 @@ struct CoreBoundTests {
     let keys = (0..<500).map { node.key(on: 1, $0) }
     node.settle()
     node.holdsMail = true
-    let clients = (0..<10).map { _ in node.connect(0) }
+    let clients = (0..<100).map { _ in node.connect(0) }
     for (n, client) in clients.enumerated() {
-      for key in keys[(n * 50)..<(n * 50 + 50)] {
-        client.send(request("PUT", "/" + key, [], [UInt8](repeating: 1, count: 1_000)))
+      for key in keys[(n * 5)..<(n * 5 + 5)] {
+        client.send(request("PUT", "/" + key, [], [UInt8](repeating: 1, count: 4_000)))
       }
     }
     node.settle()
@@ -120,6 +120,23 @@ struct CoreBoundTests {
     node.checkAtRest()
   }
 
+  @Test("pipelined operations for a core that is behind with its mail wait")
+  func mailboxAndPipeline() {
+    var limits = TestNode.limits
+    limits.mailbox = 1 << 16
+    let node = TestNode(cores: 2, limits: limits)
+    node.holdsMail = true
+    let clients = (0..<5).map { _ in node.connect(0) }
+    for n in 0..<500 {
+      clients[n % 5].send(request("PUT", "/" + node.key(on: 1, n), [], [UInt8](repeating: 1, count: 4_000)))
+      node.settle()
+    }
+    node.holdsMail = false
+    node.settle()
+    #expect(clients.flatMap { $0.takeAnswers().map(\.status) } == Array(repeating: 201, count: 500))
+    node.checkAtRest()
+  }
+
   @Test("a large value for a core that doesn't read its mail is refused and its pages come back")
   func mailboxAndStagedValue() {
     var limits = TestNode.limits
@@ -127,9 +144,11 @@ struct CoreBoundTests {
     let node = TestNode(cores: 2, limits: limits)
     let before = node.usedBytes
     node.holdsMail = true
-    let filler = node.connect(0)
-    for n in 0..<100 { filler.send(request("PUT", "/" + node.key(on: 1, n), body: String(repeating: "x", count: 900))) }
-    node.settle()
+    let fillers = (0..<100).map { _ in node.connect(0) }
+    for (n, filler) in fillers.enumerated() {
+      filler.send(request("PUT", "/" + node.key(on: 1, n), body: String(repeating: "x", count: 4_000)))
+      node.settle()
+    }
     let client = node.connect(0)
     client.send(request("PUT", "/" + node.key(on: 1, 200), [], [UInt8](repeating: 1, count: 500_000)).dropLast())
     node.settle()
@@ -141,7 +160,7 @@ struct CoreBoundTests {
     node.holdsMail = false
     node.settle()
     for n in 0..<100 { _ = node.ask("DELETE", "/" + node.key(on: 1, n)) }
-    #expect(node.usedBytes <= before + 300_000)
+    #expect(node.usedBytes <= before + 600_000)
     node.checkAtRest()
   }
 

@@ -67,6 +67,49 @@ import Testing
     }
   }
 
+  @Test("stays at its beginning while it is emptied in between, and keeps what is unread", arguments: [1, 1000])
+  func rewinds(readsEvery: Int) {
+    Mailbox.make(capacity: 1 << 20).split { writer, reader in
+      var writer = writer
+      var reader = reader
+      var (addresses, numbers) = (Set<Int>(), [Int]())
+      for number in 1...5000 {
+        writer.rewind(expecting: 504)
+        let isWritten = writer.write([Int](repeating: number, count: 63), count: 504)
+        #expect(isWritten)
+        _ = writer.publish()
+        guard number % readsEvery == 0 else { continue }
+        while let message = reader.next() {
+          addresses.insert(Int(bitPattern: message.baseAddress))
+          numbers.append(message.load(as: Int.self))
+        }
+        reader.release()
+      }
+      #expect(numbers == Array(1...5000))
+      #expect(addresses.count < readsEvery + 30)
+    }
+  }
+
+  @Test("uses more of its ring once the beginning did not suffice")
+  func widens() {
+    Mailbox.make(capacity: 1 << 20).split { writer, reader in
+      var writer = writer
+      var reader = reader
+      let message = [UInt8](repeating: 1, count: 504)
+      var refusedRounds: Set<Int> = []
+      for round in 0..<200 {
+        for _ in 0..<(round % 2 == 0 ? 20 : 200) {
+          writer.rewind(expecting: message.count)
+          if !writer.write(message, count: message.count) { refusedRounds.insert(round) }
+        }
+        _ = writer.publish()
+        while reader.next() != nil {}
+        reader.release()
+      }
+      #expect(!refusedRounds.isEmpty && refusedRounds.allSatisfy { $0 < 20 })
+    }
+  }
+
   @Test("carries a million bytes of random messages between two threads unharmed")
   func threads() throws {
     let ends = Ends()

@@ -20,28 +20,32 @@ extension Core {
   /// Whole messages from another core's mailbox; they stay unchanged until this returns.
   package mutating func receiveMail(_ bytes: UnsafeRawBufferPointer) {
     runBatch()  // mail uses the scratch memory that decoded keys of the batch lie in
-    var offset = 0
-    var fetched = 0
+    // Prefetching runs some messages ahead of the execution, so that its TLB misses overlap with useful work.
+    let fetches = requests.fetches
+    var (offset, ahead, position) = (0, 0, 0)
+    for index in 0..<Fetch.distance { fetch(bytes, at: &ahead, fetches + index) }
     while offset < bytes.count {
-      if offset == fetched { fetched = fetch(bytes, from: offset) }
+      if position == RequestBatch.capacity {
+        fetches.update(from: fetches + position, count: Fetch.distance)
+        position = 0
+      }
+      fetch(bytes, at: &ahead, fetches + position + Fetch.distance)
       let message = bytes.baseAddress! + offset
       let header = message.load(as: MailHeader.self)
-      receive(mail: MailKind(rawValue: header.kind)!, message + MailHeader.count)
+      receive(mail: MailKind(rawValue: header.kind)!, message + MailHeader.count, fetches + position)
       offset += Int(header.length)
+      position &+= 1
     }
     precondition(offset == bytes.count, "mail is not whole messages")
   }
 
-  /// Fetches ahead what the next messages' operations need, those of a batch; answers where the first one begins that
-  /// it didn't look at.
-  private func fetch(_ bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
-    var offset = start
-    var count = 0
-    while offset < bytes.count && count < RequestBatch.capacity {
-      let message = bytes.baseAddress! + offset
+  /// Begins to fetch what the message at an offset needs, if there is one, and moves the earlier fetches one stage on.
+  @inline(always)
+  private func fetch(_ bytes: UnsafeRawBufferPointer, at offset: inout Int, _ fetch: UnsafeMutablePointer<Fetch>) {
+    fetch.pointee.partition = nil
+    if offset < bytes.count {
+      let message = bytes.baseAddress.unsafelyUnwrapped + offset
       let header = message.load(as: MailHeader.self)
-      let fetch = requests.fetches + count
-      fetch.pointee.partition = nil
       if header.kind == MailKind.plainRequest.rawValue {
         let request = (message + MailHeader.count).assumingMemoryBound(to: PlainRequest.self)
         store.begin(fetch, request.pointee.hash, isWrite: request.pointee.isPut)
@@ -50,21 +54,20 @@ extension Core {
         let hash = request.pointee.operation.key.hash
         if isHere(hash) { store.begin(fetch, hash, isWrite: request.pointee.operation.kind != .get) }
       }
-      count += 1
-      store.goOn(behind: fetch)
-      offset += Int(header.length)
+      if let partition = fetch.pointee.partition, fetch.pointee.isWrite, replication.parts != nil {
+        replication.fetchOwner(partition - store.partitions)
+      }
+      offset &+= Int(header.length)
     }
-    endFetches(requests.fetches + count)
-    for ahead in count..<count + Fetch.distance { store.goOn(behind: requests.fetches + ahead) }
-    return offset
+    store.goOn(behind: fetch)
   }
 
   @inline(__always)
-  private mutating func receive(mail kind: MailKind, _ payload: UnsafeRawPointer) {
+  private mutating func receive(mail kind: MailKind, _ payload: UnsafeRawPointer, _ fetch: UnsafePointer<Fetch>) {
     switch kind {
     case .request: receiveRequest(payload)
     case .reply: receiveReply(payload)
-    case .plainRequest: execute(plain: payload.assumingMemoryBound(to: PlainRequest.self))
+    case .plainRequest: execute(plain: payload.assumingMemoryBound(to: PlainRequest.self), hint: fetch.pointee.slot)
     case .plainReply:
       let reply = payload.assumingMemoryBound(to: PlainReply.self)
       guard let connection = connection(reply.pointee.connection) else { return }
@@ -93,9 +96,10 @@ extension Core {
 
   // MARK: Requests
 
-  /// Whether so much waits for a core that it takes no more operations for now.
+  /// Whether so much waits for a core that it takes no more operations for now. A single turn may receive many times
+  /// what a mailbox holds.
   @inline(__always)
-  func isOverloaded(_ core: Int) -> Bool { outboxes[core].count > limits.mailbox }
+  func isOverloaded(_ core: Int) -> Bool { outboxes[core].count > 16 &* limits.mailbox }
 
   /// Sends an operation to the core that owns its key.
   mutating func forward(_ operation: UnsafePointer<Operation>, to core: Int, _ target: ReplyTarget) {
@@ -140,20 +144,20 @@ extension Core {
 
   /// Executes a plain request of another core's client. What is not a plain success takes the general path.
   @inline(__always)
-  private mutating func execute(plain request: UnsafePointer<PlainRequest>) {
+  private mutating func execute(plain request: UnsafePointer<PlainRequest>, hint: UnsafeMutablePointer<Slot>?) {
     withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
       let operation = room.baseAddress.unsafelyUnwrapped
       PlainRequest.read(request, into: operation)
       let (key, sender) = (operation.pointee.key, Int(request.pointee.sender))
       if !request.pointee.isPut {
-        if let record = store.find(key, now: wall), record.hasPlainAnswer(limits) {
+        if let record = store.find(key, now: wall, hint: hint), record.hasPlainAnswer(limits) {
           let staleness = replication.isUsed ? staleness(of: key.partition) : .none
           return PlainReply.post(record, staleness, for: request, to: &outboxes[sender])
         }
       } else if !replication.isUsed, cluster.mayWrite(key.partition) {
         let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: key, now: wall)
         do throws(StoreError) {
-          let stored = try putPlainly(operation, expiry: expiry, hint: nil)
+          let stored = try putPlainly(operation, expiry: expiry, hint: hint)
           return PlainReply.post(stored, for: request, to: &outboxes[sender])
         } catch {
           return reply(to: sender, request.pointee.requester.reply, Outcome(Problem(error)))

@@ -141,12 +141,13 @@ extension Core {
     return used
   }
 
-  /// Whether this connection has as many answers waiting as it may.
+  /// Whether this connection has as many answers waiting as it may: few while another core doesn't keep up.
   @inline(__always)
   func mustWait(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
     if connection.pointee.peer != nil { return mustWaitForCores(connection) }
-    return Int(connection.pointee.output.gaps) >= limits.pipelinedRequests
-      || connection.pointee.output.unsent >= limits.unsentBytes
+    let gaps = Int(connection.pointee.output.gaps)
+    return gaps >= limits.pipelinedRequests || connection.pointee.output.unsent >= limits.unsentBytes
+      || gaps >= 16 && outboxes.contains { $0.count > limits.mailbox }
   }
 
   /// Leaves the rest of the input for later, when answers have gone out.

@@ -91,7 +91,7 @@ struct MailRange {
 }
 
 /// The messages that one core has written for another in this turn: a growable buffer that the turn's owner moves into
-/// the mailbox between the two. What doesn't fit there stays; `isFull` then refuses new operations.
+/// the mailbox between the two. What doesn't fit there stays, up to `Core.isOverloaded`.
 package struct Outbox {
   private var base: UnsafeMutableRawPointer
   private var capacity: Int
@@ -126,7 +126,15 @@ package struct Outbox {
     if start == end {
       start = 0
       end = 0
+      if capacity > 4 << 20 { shrink() }
     }
+  }
+
+  /// Returns the memory that a burst has taken.
+  @inline(never)
+  private mutating func shrink() {
+    deallocate()
+    self = Outbox()
   }
 
   /// Bytes that wait.
