@@ -13,7 +13,7 @@ SECONDS ?= 60
 SEED ?=
 # Mebibytes that the first node of `make joins` holds: 5 GiB need 18 GiB of memory.
 MIB ?= 5120
-# What `make bench` measures, as in CASE=get-p1,idle (everything if empty), and QUICK=1 for short runs.
+# What `make bench` measures, as in CASE=get-p1,idle (everything if empty), and QUICK=1 for short runs of the headlines.
 CASE ?=
 QUICK ?=
 # Where `make install` puts kvd, and the folder that stands for / while a package is made.
@@ -23,11 +23,10 @@ DESTDIR ?=
 DIST ?= .build/dist
 
 RELEASE := -c release --static-swift-stdlib
-OPTIMIZED := .build-optimized/release/kvd
 PYTEST := cd Tests && ../.build/venv/bin/python -m pytest
 export SWIFT FUZZ_SECONDS
 
-.PHONY: help build install deb optimized release publish-image publish run test test-all test-rest unit lint \
+.PHONY: help build install deb release publish-image publish run test test-all test-rest unit lint \
   documentation format sanitize fuzz e2e conformance contract simulate soak histories joins acceptance null bench micro clean
 .DEFAULT_GOAL := help
 
@@ -58,13 +57,6 @@ publish-image: ## build the image for this architecture and push it: TAG=v0.3.0 
 
 publish: ## publish the images of both architectures, the chart and .build/dist: TAG=v0.3.0 REGISTRY=HOST/PATH
 	@.ci/publish release
-
-# Made anew only when something changed that it is made of: it takes a while.
-optimized: $(OPTIMIZED) ## build .build-optimized/release/kvd with the compiler's profile of a load: a tenth faster; five minutes
-
-$(OPTIMIZED): Package.swift $(shell find Sources Benchmarks/Micro Benchmarks/Replica -type f -not -path '*.docc/*') .ci/optimize Benchmarks/train.py
-	@.ci/install optimized
-	@.ci/optimize
 
 run: build ## build, start one node on port 3000 and print three commands to try
 	@.ci/start $(ARGS)
@@ -149,9 +141,10 @@ null: ## build the C servers that benchmarks are compared with
 	@.ci/install build
 	@$(MAKE) --no-print-directory -C Benchmarks/null
 
-bench: optimized null ## compare with C servers, redis, nginx and etcd; CASE=get-p1 for one case, QUICK=1 for short runs
+bench: build null ## compare with C servers, Valkey, memcached, etcd and NATS; CASE=get-p1 for one case, QUICK=1 for the headlines
 	@.ci/install bench
-	@KVD_BINARY=$(CURDIR)/$(OPTIMIZED) python3 Benchmarks/bench.py $(if $(CASE),--case $(CASE)) $(if $(QUICK),--quick) $(ARGS)
+	@for product in micro replica; do $(SWIFT) build $(RELEASE) --product $$product || exit; done
+	@python3 Benchmarks/bench.py $(if $(CASE),--case $(CASE)) $(if $(QUICK),--quick) $(ARGS)
 
 micro: ## the hot leaves alone; fails if one costs more than 1.5 times its budget
 	@.ci/install build
@@ -159,5 +152,5 @@ micro: ## the hot leaves alone; fails if one costs more than 1.5 times its budge
 	@.build/release/micro --check 1.5 $(ARGS)
 
 clean: ## remove everything that was built
-	@rm -rf .build .build-address .build-counting .build-optimized .build-thread
+	@rm -rf .build .build-address .build-thread
 	@$(MAKE) --no-print-directory -C Benchmarks/null clean

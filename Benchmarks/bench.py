@@ -3,7 +3,8 @@
 
 The server runs on core 0 and the load, `kvd bench`, on core 1; servers take turns, round after round. What counts are
 ratios of requests per second of the server's processor, medians over the rounds. `make bench` measures every case and
-writes .build/benchmarks.md; `make bench CASE=get-p1,idle` measures these alone and prints them.
+writes .build/benchmarks.md; `make bench CASE=get-p1,idle` measures these alone and prints them. `QUICK=1`
+makes the runs short, and without `CASE` measures only the headline figures.
 """
 
 import argparse
@@ -18,7 +19,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
 
-from cases import CASES  # noqa: E402
+from cases import CASES, HEADLINE  # noqa: E402
 from harness import machine  # noqa: E402
 from harness.load import LoadFailed, waits  # noqa: E402
 from harness.results import bars_table, render, table  # noqa: E402
@@ -97,9 +98,10 @@ def main():
         parser.error("a core for the server and one for the load are needed")
     # Servers are ended however this ends.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    chosen = names or (HEADLINE if arguments.size == "quick" else [case.name for case in CASES])
     results, failed, began = [], [], time.monotonic()
     for case in CASES:
-        if names and case.name not in names:
+        if case.name not in chosen:
             continue
         started = time.monotonic()
         try:

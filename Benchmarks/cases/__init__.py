@@ -1,10 +1,12 @@
 """Every case, in the order in which they run. Each has a name, a title, and a `run` that returns a Result."""
 
 from . import (
-    check, cores, crowd, joining, large, latency, library, logs, memory, micro, records, replicated, restart,
-    snapshot, threads, throughput, watching)
+    check, crowd, joining, large, latency, library, logs, memory, micro, records, replicated, restart, scaling,
+    snapshot, tail, threads, throughput, watching)
 
 MODULES = (
-    throughput, threads, replicated, large, latency, joining, snapshot, restart, memory, logs, watching, crowd, records,
-    library, cores, micro, check)
+    threads, tail, throughput, replicated, large, latency, joining, snapshot, restart, memory, logs, watching, crowd,
+    records, library, scaling, micro, check)
 CASES = [case for module in MODULES for case in module.CASES]
+# What `make bench QUICK=1` runs.
+HEADLINE = [case.name for case in threads.CASES + tail.CASES] + ["memory-at-rest"]

@@ -47,6 +47,8 @@ def three_nodes(name: str, title: str, load: Load, targets: dict[int, float]) ->
 
 
 PUT = Load(workload="put")
+# Values average 2.3 KB.
+MIX = Load(workload="mixed", keys=200_000, distribution="zipf", largest_value=10_000, pipeline=16)
 
 CASES = [
     single_node("threads-get-p1", "GET, P=1", Load(), [(2, label("null", 2), 0.9), (8, label("null", 8), 0.8)]),
@@ -54,6 +56,7 @@ CASES = [
         (2, label("null", 2), 0.7), (8, label("null", 8), 0.55), (1, VALKEY, 2.5), (2, VALKEY, 1.7)]),
     single_node("threads-put-p16", "PUT, P=16", PUT.but(pipeline=16), [
         (2, label("kvd", 1), 0.75), (8, label("kvd", 1), 0.55), (1, VALKEY, 2.0), (2, VALKEY, 1.5)]),
+    single_node("threads-mix", "90 % reads, Zipf, 100 B to 10 KB, P=16", MIX, []),
     three_nodes("threads-replicated-p1", "replicated PUT, P=1", PUT, {1: 1.0, 2: 0.85}),
     three_nodes("threads-replicated-p16", "replicated PUT, P=16", PUT.but(pipeline=16), {1: 2.0, 2: 1.5}),
 ]

@@ -16,6 +16,7 @@ class Load:
     workload: str = "get"
     keys: int = MILLION
     value: int = 100
+    largest_value: int | None = None
     connections: int = 50
     pipeline: int = 1
     protocol: str | None = None
@@ -48,6 +49,7 @@ class Load:
             "connections": self.connections, "pipeline": self.pipeline, "distribution": self.distribution,
             "key-prefix": self.prefix, "rate": self.rate, "records": self.records, "answer": self.answer,
             "batch": self.batch, "wait": self.wait, "client": self.client, "seed": self.seed,
+            "largest-value": self.largest_value,
         }
         texts = [text for name, value in options.items() if value is not None for text in (f"--{name}", str(value))]
         flags = {"sliding": self.sliding, "to-owners": self.to_owners, "idempotent": self.idempotent}

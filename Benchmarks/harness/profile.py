@@ -45,9 +45,10 @@ def profile_command(command, without=(), lines=16):
 def summary(lines, without=()):
     """What was recorded."""
     report = subprocess.run(
-        ["perf", "report", "-i", str(DATA), "--no-children", "--stdio", "-w", "0,0,200", "--percent-limit", "0.01"],
+        ["perf", "report", "-i", str(DATA), "--no-children", "--stdio", "-w", "0,200", "--sort", "dso,symbol",
+         "--percent-limit", "0.01"],
         capture_output=True, text=True).stdout
-    found = re.findall(r"^ +([\d.]+)% +\S+ +(\S+) +\[(.)\] (\S+)", report, re.M)
+    found = re.findall(r"^ +([\d.]+)% +(\S+) +\[(.)\] (\S+)", report, re.M)
     kept = [entry for entry in found if not entry[3].startswith(tuple(without))] if without else found
     if not kept:
         return None

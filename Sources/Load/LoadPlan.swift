@@ -112,6 +112,10 @@ package struct LoadPlan: Sendable {
   package var keys: Int = 1
   package var prefix: String = ""
   package var valueBytes: Int = 0
+  /// If set, values have sizes from `valueBytes` up to this, at most `mostMixedBytes`; see `MixedWrites`.
+  package var largestValue: Int?
+  /// The largest value of a run with mixed sizes.
+  package static var mostMixedBytes: Int { RequestEncoder.largeBody / 2 }
   package var connections: Int = 1
   /// Requests under way on one connection at most.
   package var pipeline: Int = 1
@@ -162,7 +166,8 @@ package struct LoadPlan: Sendable {
   var title: String {
     var text = "\(wire.rawValue) \(workload.name)"
     if case .mixed(let reads) = workload { text += " (\(reads) % reads)" }
-    text += ", \(keys) keys \(distribution.name), \(valueBytes) B values, \(connections) connections"
+    let sizes = "\(valueBytes)" + (largestValue.map { " to \($0)" } ?? "")
+    text += ", \(keys) keys \(distribution.name), \(sizes) B values, \(connections) connections"
     text += ", pipeline \(pipeline)" + (slides ? " sliding" : "")
     if owners != nil { text += " to the keys' owners" }
     if waits > 0 { text += ", each waits for \(waits) replicas" }

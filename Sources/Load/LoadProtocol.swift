@@ -33,7 +33,7 @@ package enum LoadProtocol: String, CaseIterable, Sendable {
 }
 
 /// The bytes of requests, made once: what differs between two reads of a run are the 12 digits of the key, and between
-/// two writes as well, since all values of a run are the same.
+/// two writes as well, unless the run has `MixedWrites`.
 struct RequestEncoder: ~Copyable {
   /// Digits of a key, after its prefix.
   static var keyDigits: Int { 12 }
@@ -67,6 +67,7 @@ struct RequestEncoder: ~Copyable {
 
   private let read: Template
   private var write: Template
+  private let mixed: MixedWrites?
   /// A key alone.
   private let key: Template
   /// Whether the template of a write has its value in it, unless that is large.
@@ -108,16 +109,15 @@ struct RequestEncoder: ~Copyable {
     var trailer: [UInt8] = []
     switch plan.wire {
     case .http:
-      let name = RequestEncoder.key(0, prefix: prefix)
-      read = Template(plan.request("GET", name), bodyCount: nil)
-      write = Template(plan.request("PUT", name), bodyCount: valueBytes)
+      read = Template(plan.request("GET", RequestEncoder.key(0, prefix: prefix)), bodyCount: nil)
+      write = RequestEncoder.textHead(plan, valueBytes)
     case .resp:
       read = Template("*2\r\n$3\r\nGET\r\n$\(key.count)\r\n\(prefix)", "\r\n")
-      write = Template("*3\r\n$3\r\nSET\r\n$\(key.count)\r\n\(prefix)", "\r\n$\(valueBytes)\r\n")
+      write = RequestEncoder.textHead(plan, valueBytes)
       trailer = [13, 10] + RequestEncoder.wait(plan.waits)
     case .memcached:
       read = Template("get \(prefix)", "\r\n")
-      write = Template("set \(prefix)", " 0 0 \(valueBytes)\r\n")
+      write = RequestEncoder.textHead(plan, valueBytes)
       trailer = [13, 10]
     case .nats:
       read = Template("", "")
@@ -134,6 +134,9 @@ struct RequestEncoder: ~Copyable {
       write.bytes.deallocate()
       write = Template(append: plan, value, once: once)
     }
+    mixed = plan.largestValue.map { [trailer] largest in
+      MixedWrites(sizes: valueBytes...largest, trailer: trailer) { RequestEncoder.textHead(plan, $0) }
+    }
     isFrame = plan.wire == .binary
     isWhole = isFrame || plan.workload == .append
     bodyCount = valueBytes + trailer.count
@@ -142,7 +145,18 @@ struct RequestEncoder: ~Copyable {
     valueHash = xxh3(body, count: valueBytes, seed: 0)
   }
 
+  /// What a write of HTTP, RESP or memcached has before a value of so many bytes.
+  private static func textHead(_ plan: LoadPlan, _ bytes: Int) -> Template {
+    let name = key(0, prefix: plan.prefix)
+    return switch plan.wire {
+    case .resp: Template("*3\r\n$3\r\nSET\r\n$\(name.utf8.count)\r\n\(plan.prefix)", "\r\n$\(bytes)\r\n")
+    case .memcached: Template("set \(plan.prefix)", " 0 0 \(bytes)\r\n")
+    default: Template(plan.request("PUT", name), bodyCount: bytes)
+    }
+  }
+
   deinit {
+    mixed?.deallocate()
     read.bytes.deallocate()
     write.bytes.deallocate()
     key.bytes.deallocate()
@@ -153,7 +167,9 @@ struct RequestEncoder: ~Copyable {
   var hasLargeBody: Bool { bodyCount >= RequestEncoder.largeBody }
 
   /// Bytes of the largest request that `encode` writes.
-  var largestCount: Int { max(read.count, hasLargeBody || isWhole ? write.count : write.count + bodyCount) }
+  var largestCount: Int {
+    max(read.count, mixed?.largestCount ?? (hasLargeBody || isWhole ? write.count : write.count + bodyCount))
+  }
 
   /// Changes what writes of the binary protocol ask for.
   func setAnswer(_ level: AnswerLevel) {
@@ -167,14 +183,14 @@ struct RequestEncoder: ~Copyable {
   /// that is an operation, without the head of its frame.
   @inline(__always)
   mutating func encode(isWrite: Bool, key: UInt64, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
-    let template = isWrite ? write : read
+    let template = isWrite ? mixed?.template(for: key) ?? write : read
     UnsafeMutableRawPointer(bytes).copyMemory(from: template.bytes, byteCount: template.count)
     RequestEncoder.writeDigits(key, to: bytes + template.digits)
     if isWrite && countsOnce {
       number &+= 1
       UnsafeMutableRawPointer(bytes + RequestEncoder.numberStart).storeBytes(of: number.littleEndian, as: UInt64.self)
     }
-    guard isWrite && !hasLargeBody && !isWhole else { return template.count }
+    guard isWrite && !hasLargeBody && !isWhole && mixed == nil else { return template.count }
     UnsafeMutableRawPointer(bytes + template.count).copyMemory(from: body, byteCount: bodyCount)
     return template.count &+ bodyCount
   }

@@ -106,6 +106,7 @@ package struct LoadReport {
     object.add("distribution", plan.distribution.name)
     object.add("keys", UInt64(plan.keys))
     object.add("valueBytes", UInt64(plan.valueBytes))
+    if let largest = plan.largestValue { object.add("largestValueBytes", UInt64(largest)) }
     object.add("connections", UInt64(plan.connections))
     object.add("pipeline", UInt64(plan.pipeline))
     if plan.wire == .binary {

@@ -51,6 +51,30 @@ class TestAgainstANode:
         written = (report["writeLatency"] or {"count": 0})["count"]
         assert {"get": written == 0, "put": written == 10_000, "mixed": 700 < written < 1300}[workload]
 
+    def test_each_key_keeps_one_of_many_sizes(self, start):
+        node = start()
+
+        def sizes():
+            return [len(node.call("GET", f"/key-{number:012}").body) for number in range(300)]
+
+        options = ("--keys", "300", "--value-size", "100", "--largest-value", "10000")
+        bench(node.url, *options, "--fill", "--duration", "0s")
+        filled = sizes()
+        assert (min(filled), max(filled), len(set(filled))) == (100, 10_000, 16)
+        report, = bench(node.url, *options, "--workload", "mixed", "--pipeline", "16", "--records", "10k")
+        assert is_clean(report) and report["largestValueBytes"] == 10_000 and sizes() == filled
+
+    @pytest.mark.parametrize(("connections", "pipeline"), [(600, 1), (50, 64)])
+    def test_many_writes_at_once_do_not_overload_the_other_core(self, start, connections, pipeline):
+        report, = bench(start("--cores", "2").url, "--workload", "put", "--value-size", "15k", "--records", "10k",
+                        "--connections", str(connections), "--pipeline", str(pipeline))
+        assert is_clean(report), report["statuses"]
+
+    @pytest.mark.parametrize("options", [("99",), ("17KiB",), ("many",), ("1k", "--protocol", "binary")])
+    def test_a_largest_value_that_makes_no_sense_is_refused(self, node, options):
+        result = run_kvd("bench", "--url", node.url, "--largest-value", *options)
+        assert result.returncode != 0 and "--largest-value takes" in result.stderr
+
     def test_a_node_that_is_alone_owns_all_keys(self, node):
         report, = bench(node.url, "--workload", "put", "--records", "1000", "--to-owners")
         assert report["requests"] == 1000 and is_clean(report)
@@ -451,5 +475,6 @@ def test_the_benchmarks_run(tmp_path):
     text = results.read_text()
     assert "## Bars" in text and "nan" not in text and "None" not in text
     for title in ("HTTP GET", "Binary protocol", "Replicated PUT", "Large values", "Round trip", "Pauses", "Memory",
-                  "A million records", "Restart", "Data directory", "Two cores", "Hot leaves", "Cross-check"):
+                  "A million records", "Restart", "Data directory", "Scaling", "Threads", "Latency at half",
+                  "Hot leaves", "Cross-check"):
         assert f"\n## {title}" in text, title

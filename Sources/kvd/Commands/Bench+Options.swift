@@ -31,6 +31,14 @@ extension Bench {
       throw wrong("answer", "nothing together with --servers", answer)
     }
     var plan = frame
+    if let largestValue {
+      guard let largest = Bench.size(largestValue), largest >= max(1, sizes.max()!), largest <= LoadPlan.mostMixedBytes
+      else { throw wrong("largest-value", "a size from --value-size to 16KiB", largestValue) }
+      guard frame.wire != .binary, !workloads.contains(.append) else {
+        throw ReactorError(.badAddress, "--largest-value takes a text protocol, and a workload other than append.")
+      }
+      plan.largestValue = largest
+    }
     var plans: [LoadPlan] = []
     for size in sizes {
       plan.valueBytes = size

@@ -49,6 +49,9 @@ struct Bench: ParsableCommand {
   @Option(name: .customLong("key-prefix"), help: "What keys begin with; 12 digits follow.") var keyPrefix = "key-"
   @Option(name: [.customShort("m"), .customLong("value-size")], help: "A list of value sizes: 100, 4k, 1MiB.")
   var valueSize = "100"
+
+  @Option(help: "Give keys values of different sizes, from --value-size up to this, at most 16KiB. Not binary.")
+  var largestValue: String?
   @Option(
     name: [.customShort("l"), .long], help: "A list of counts of connections. (default: 50; with --servers 1)")
   var connections: String?
