@@ -143,9 +143,10 @@ struct MemoryPlan {
     self.cores = cores
     // Twice what a core may use, since a run of pages takes an aligned hole of up to twice its size. Otherwise values
     // of an unlucky size would find no room long before the limit. Positions address 512 GiB.
-    recordBytes = (max(2 * share, min(2 * memory, (512 << 30) / cores / 3)) + area) / area * area
+    let space = (512 << 30) / cores
+    recordBytes = (min(max(2 * share, min(2 * memory, space / 3)), space / 8 * 5) + area) / area * area
     // A core may receive the large values of all others, and each may take twice its size in address space.
-    let most = ((512 << 30) / cores - recordBytes) / area * area
+    let most = (space - recordBytes) / area * area
     extentBytes = min(most, (2 * (share + memory) + area) / area * area)
   }
 

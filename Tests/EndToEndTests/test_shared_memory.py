@@ -54,6 +54,28 @@ def test_the_other_cores_keep_some_room_when_one_has_filled_the_node(node):
     assert sum(node.call("PUT", f"/k{number}", b"v").status == 201 for number in range(400)) > 250
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("is_busy", [False, True], ids=["at rest", "under load"])
+def test_one_core_gets_the_memory_that_the_others_have_freed(node, is_busy):
+    count = fill(node, "PUT", "/k{}", 4000)
+    for number in range(count):
+        if number % 50:
+            assert node.call("DELETE", f"/k{number}").status < 300
+
+    def append():
+        for number in range(0, 500, 50) if is_busy else ():
+            node.call("PUT", f"/k{number}", bytes(4000))
+        return node.call("POST", "/v1/logs/events", bytes(200_000)).status == 201
+
+    for _ in range(int(0.85 * MEMORY) // 200_000):
+        until(append, "there is room", 30)
+
+
+def test_the_largest_memory_can_be_reserved(start):
+    node = start("--cores", "8", memory="256GiB")
+    assert node.call("PUT", "/large", bytes(MIB)).status == 201
+
+
 def test_memory_that_one_core_frees_goes_to_the_others_through_the_kernel(node):
     assert node.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
     count = fill(node, "PUT", "/v1/maps/bank/k{}", 20_000)

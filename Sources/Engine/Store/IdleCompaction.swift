@@ -34,10 +34,13 @@ struct IdleCompaction {
 extension Store {
   private var waste: Int { surplusBytes &+ deadBytes }
 
+  /// Bytes that aren't worth a compaction: fewer where the other cores of a small node may need them.
+  private var leastWaste: Int { quota == nil ? 4 << 20 : min(4 << 20, sharePages << PageAllocator.pageShift / 16) }
+
   /// Whether a compaction is under way, or would gain enough.
   @inline(__always)
   private var wantsCompaction: Bool {
-    idle.phase != .waiting || waste > idle.settledWaste &+ 4 << 20 &+ liveBytes / 8
+    idle.phase != .waiting || waste > idle.settledWaste &+ leastWaste &+ liveBytes / 8
   }
 
   /// When `compactIfIdle` has to be called even if nothing happens, in milliseconds since 1970.

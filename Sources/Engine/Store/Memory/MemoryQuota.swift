@@ -42,9 +42,9 @@ package struct MemoryQuota: Sendable {
   /// Pages that the writes of a core that uses so many leave to the cores below their share.
   func margin(using used: Int) -> Int { min(max(0, used - share), share / 16) }
 
-  /// Whether the core holds much freed memory beyond its share while the node runs short.
+  /// Whether the core holds much freed memory while the node runs short.
   func isHoarding(using used: Int) -> Bool {
-    claimed > share && claimed - used > share / 8 && unclaimed < share * cores / 8
+    claimed - used > share / 8 && unclaimed < share * cores / 4
   }
 
   /// Adjusts the claim to the pages that are in use and those that are resident, and reads what is left.

@@ -9,7 +9,8 @@ struct PageZones: ~Copyable {
   private let base: UnsafeMutableRawPointer
   private var small: PageAllocator
   private let large: UnsafeMutablePointer<PageAllocator>?
-  /// Pages of large values that were freed and are probably still resident.
+  /// Pages of each zone that were freed since `takeHole` went through, and probably not used again.
+  private var freedSmallPages = 0
   private var freedExtentPages = 0
   /// The page from which `takeHole` goes on; nil when it has found all.
   private(set) var nextHole: Int?
@@ -39,7 +40,9 @@ struct PageZones: ~Copyable {
   var dirtyAreas: Int { small.dirtyAreas + (large?.pointee.dirtyAreas ?? 0) }
 
   /// Pages that are probably resident but not in use.
-  var surplusPages: Int { small.surplusPages + min(freedExtentPages, large?.pointee.surplusPages ?? 0) }
+  var surplusPages: Int {
+    min(freedSmallPages, small.surplusPages) + min(freedExtentPages, large?.pointee.surplusPages ?? 0)
+  }
 
   /// Whether this process-wide page is of one of the zones.
   func owns(page: Int) -> Bool { small.owns(page: page) || large?.pointee.owns(page: page) == true }
@@ -48,6 +51,7 @@ struct PageZones: ~Copyable {
   mutating func allocate(atLeast minimum: Int, preferring preferred: Int) -> Range<Int>? {
     guard let run = small.allocate(atLeast: minimum, preferring: preferred) else { return nil }
     Poison.unpoison(base + run.lowerBound << PageAllocator.pageShift, count: run.count << PageAllocator.pageShift)
+    freedSmallPages = max(0, freedSmallPages &- run.count)
     return run
   }
 
@@ -62,9 +66,13 @@ struct PageZones: ~Copyable {
   /// Takes back any run of pages that are handed out.
   mutating func free(_ page: Int, count: Int) {
     Poison.poison(base + page << PageAllocator.pageShift, count: count << PageAllocator.pageShift)
-    if small.owns(page: page) { return small.free(page, count: count) }
-    large!.pointee.free(page, count: count)
-    freedExtentPages += count
+    if small.owns(page: page) {
+      small.free(page, count: count)
+      freedSmallPages &+= count
+    } else {
+      large!.pointee.free(page, count: count)
+      freedExtentPages &+= count
+    }
   }
 
   /// See `PageAllocator.takeDiscardable`.
@@ -82,7 +90,7 @@ struct PageZones: ~Copyable {
   mutating func takeHole() -> Range<Int>? {
     guard let from = nextHole else { return nil }
     guard let run = small.freeRun(from: from) ?? large?.pointee.freeRun(from: from) else {
-      (nextHole, freedExtentPages) = (nil, 0)
+      (nextHole, freedSmallPages, freedExtentPages) = (nil, 0, 0)
       return nil
     }
     nextHole = run.upperBound
