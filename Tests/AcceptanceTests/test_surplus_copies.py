@@ -1,11 +1,7 @@
-"""Partitions move among nodes of the last release and of this version, which drops the copies that it gives up."""
-
-import os
-from pathlib import Path
+"""Partitions move among nodes of a release and of this version, which drops the copies that it gives up."""
 
 from node import BINARY, Node, own_cluster, until
 
-RELEASED = Path(os.environ.get("KVD_RELEASED", "KVD_RELEASED (see .ci/released)"))
 KEYS = 1000
 
 
@@ -13,7 +9,7 @@ def keys_of(node):
     return node.call("GET", "/v1/cluster").json()["keys"]
 
 
-def test_moves_in_a_mixed_cluster_lose_nothing_and_leave_no_surplus():
+def test_moves_in_a_mixed_cluster_lose_nothing_and_leave_no_surplus(released):
     name = own_cluster()
     nodes = []
 
@@ -26,14 +22,14 @@ def test_moves_in_a_mixed_cluster_lose_nothing_and_leave_no_surplus():
         return started
 
     try:
-        released = start(RELEASED, 3)
+        old = start(released, 3)
         for number in range(KEYS):
-            until(lambda number=number: released[0].call("PUT", f"/k{number}", str(number)).status < 300, "a write")
+            until(lambda number=number: old[0].call("PUT", f"/k{number}", str(number)).status < 300, "a write")
         first, = start(BINARY, 1)
         before = keys_of(first)
         others = start(BINARY, 3)
         until(lambda: keys_of(first) < before, "the first new node drops what new owners release", 60)
-        for node in released:
+        for node in old:
             node.stop()
         new = [first, *others]
         until(lambda: sum(map(keys_of, new)) == 3 * KEYS, "exactly three copies are left", 60)
