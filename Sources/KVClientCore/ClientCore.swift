@@ -85,7 +85,7 @@ package struct ClientCore: ~Copyable {
   /// No deadline or delay ends before these.
   var firstDeadline = UInt64.max
   private var firstDelay = UInt64.max
-  var random: ClientRandom
+  var random: SplitMix64
   var lastFailure: String?
   #if DEBUG
     /// A planted bug, for tests of the simulator.
@@ -107,7 +107,7 @@ package struct ClientCore: ~Copyable {
     self.sender = sender
     self.token = token
     places = addresses.map { ClientPlace(address: $0, isGiven: true) }
-    random = ClientRandom(state: seed)
+    random = SplitMix64(seed: seed)
     next = Int(random.next() % UInt64(addresses.count))
   }
 
@@ -403,21 +403,5 @@ package struct ClientCore: ~Copyable {
     guard job.refusedBy == links[first].number else { return first }
     let others = links.indices.filter { $0 != first && links[$0].connection.isOpen }
     return others.isEmpty ? first : others[job.attempts % others.count]
-  }
-}
-
-/// SplitMix64: enough to spread delays.
-package struct ClientRandom: RandomNumberGenerator, Sendable {
-  /// Any number.
-  var state: UInt64
-
-  package init(state: UInt64) { self.state = state }
-
-  package mutating func next() -> UInt64 {
-    state &+= 0x9E37_79B9_7F4A_7C15
-    var word = state
-    word = (word ^ (word >> 30)) &* 0xBF58_476D_1CE4_E5B9
-    word = (word ^ (word >> 27)) &* 0x94D0_49BB_1331_11EB
-    return word ^ (word >> 31)
   }
 }

@@ -115,7 +115,7 @@ private struct LibraryTask {
   private let workload: LoadWorkload
   private let prefix: String
   private let keys: [String]
-  private var random: LoadRandom
+  private var random: SplitMix64
   private var chooser: KeyChooser
 
   /// - Parameters:
@@ -125,7 +125,7 @@ private struct LibraryTask {
     map = client.map("default")
     log = client.log("load")
     (workload, prefix, self.keys) = (plan.workload, plan.prefix, keys)
-    random = LoadRandom(seed: plan.seed &+ UInt64(number))
+    random = SplitMix64(seed: plan.seed &+ UInt64(number))
     chooser = KeyChooser(count: plan.keys, plan.distribution)
   }
 

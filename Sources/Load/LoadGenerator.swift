@@ -40,7 +40,7 @@ package struct LoadGenerator: ~Copyable {
   let loop: UnsafeMutablePointer<Loop>
   var encoder: RequestEncoder
   var chooser: KeyChooser
-  var random: LoadRandom
+  var random: SplitMix64
   private var progress: LoadProgress
   let clients: UnsafeMutablePointer<LoadClient>
   /// The client of a socket, by `SocketID.index`.
@@ -88,7 +88,7 @@ package struct LoadGenerator: ~Copyable {
     encoder = RequestEncoder(plan)
     answer = plan.answer
     chooser = KeyChooser(count: plan.keys, plan.distribution)
-    random = LoadRandom(seed: plan.seed)
+    random = SplitMix64(seed: plan.seed)
     progress = LoadProgress()
     reads = UInt64(plan.workload.reads)
     targetCount = plan.target.addresses.count

@@ -95,7 +95,7 @@ struct RequestEncoder: ~Copyable {
 
   /// The value of a run: letters in an order that neither repeats soon nor compresses well.
   static func value(_ count: Int) -> [UInt8] {
-    var random = LoadRandom(seed: 1)
+    var random = SplitMix64(seed: 1)
     return (0..<count).map { _ in UInt8(ascii: "a") + UInt8(random.below(26)) }
   }
 

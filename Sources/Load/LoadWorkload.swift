@@ -1,28 +1,5 @@
 import Glibc
-
-/// SplitMix64 (Steele, Lea, Flood 2014): small, fast, and the same numbers for the same seed everywhere.
-struct LoadRandom {
-  private var state: UInt64
-
-  init(seed: UInt64) { state = seed }
-
-  @inline(__always)
-  mutating func next() -> UInt64 {
-    state &+= 0x9E37_79B9_7F4A_7C15
-    var z = state
-    z = (z ^ z >> 30) &* 0xBF58_476D_1CE4_E5B9
-    z = (z ^ z >> 27) &* 0x94D0_49BB_1331_11EB
-    return z ^ z >> 31
-  }
-
-  /// A number below `bound`, by multiplication (Lemire 2019, without the rejection: its bias is below 2^-24 here).
-  @inline(__always)
-  mutating func below(_ bound: UInt64) -> UInt64 { next().multipliedFullWidth(by: bound).high }
-
-  /// A number from 0 to 1, 1 excluded.
-  @inline(__always)
-  mutating func unit() -> Double { Double(next() >> 11) * 0x1p-53 }
-}
+import Wire
 
 /// How often the keys of a key space are asked for.
 package enum KeyDistribution: Equatable, Sendable {
@@ -81,7 +58,7 @@ struct KeyChooser {
   mutating func resume(after draws: Int) { following = UInt64(draws) % count }
 
   @inline(__always)
-  mutating func next(_ random: inout LoadRandom) -> UInt64 {
+  mutating func next(_ random: inout SplitMix64) -> UInt64 {
     switch kind {
     case .uniform: return random.below(count)
     case .sequential:
@@ -91,7 +68,7 @@ struct KeyChooser {
     }
   }
 
-  private func nextZipf(_ random: inout LoadRandom) -> UInt64 {
+  private func nextZipf(_ random: inout SplitMix64) -> UInt64 {
     while true {
       let u = highest + random.unit() * (lowest - highest)
       let x = KeyChooser.inverse(u, exponent)

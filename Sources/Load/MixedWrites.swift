@@ -1,4 +1,5 @@
 import Glibc
+import Wire
 
 /// Whole write requests with values of several sizes, for the text protocols.
 ///
@@ -28,7 +29,7 @@ struct MixedWrites {
 
   @inline(__always)
   func template(for key: UInt64) -> RequestEncoder.Template {
-    var random = LoadRandom(seed: key)
+    var random = SplitMix64(seed: key)
     return templates[Int(random.below(UInt64(Self.sizeCount)))]
   }
 

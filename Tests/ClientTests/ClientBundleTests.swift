@@ -75,7 +75,7 @@ import Wire
 
   @Test("connections break at any moment, and every operation of a bundle counts once", arguments: 1...100)
   func countsOnce(seed: UInt64) {
-    var random = ClientRandom(state: seed)
+    var random = SplitMix64(seed: seed)
     var network = TestNetwork(seed: seed)
     var count = 0
     for number in 1...20 {
@@ -192,7 +192,7 @@ import Wire
 
   @Test("bundles wait for slow connections that break, and every operation counts once", arguments: 1...5)
   func slowConnections(seed: UInt64) {
-    var random = ClientRandom(state: seed)
+    var random = SplitMix64(seed: seed)
     var network = TestNetwork(["10.0.0.1:3100"], seed: seed)
     network.store.ring = testRing(1...3)
     network.bandwidth = 100_000

@@ -198,7 +198,7 @@ import Wire
   @Test(
     "owners change, nodes end and fall silent: each increment counts as its caller was told", arguments: 1...100)
   func faults(seed: UInt64) {
-    var random = ClientRandom(state: seed)
+    var random = SplitMix64(seed: seed)
     var network = TestNetwork(["10.0.0.1:3100", "10.0.0.2:3100"], seed: seed)
     network.store.ring = testRing(1...4)
     let count = 400
@@ -237,7 +237,7 @@ import Wire
   }
 
   /// Lets one thing go wrong, or get well again, at times.
-  private func fault(_ network: inout TestNetwork, _ random: inout ClientRandom) {
+  private func fault(_ network: inout TestNetwork, _ random: inout SplitMix64) {
     let numbers = network.links.keys.sorted()
     let number = numbers.randomElement(using: &random)
     let address = "10.0.0.\(Int.random(in: 1...4, using: &random)):3100"

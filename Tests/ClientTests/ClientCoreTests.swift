@@ -5,7 +5,7 @@ import Wire
 @Suite struct ClientCoreTests {
   @Test("connections break at any moment, and every increment counts once", arguments: 1...100)
   func countsOnce(seed: UInt64) {
-    var random = ClientRandom(state: seed)
+    var random = SplitMix64(seed: seed)
     var network = TestNetwork(seed: seed)
     let count = 300
     for number in 1...count {

@@ -1,4 +1,5 @@
 import Testing
+import Wire
 
 @testable import KVClientCore
 
@@ -6,7 +7,7 @@ struct KeyTableTests {
   @Test("it has the same values as a dictionary, and removed keys take bounded memory", arguments: [UInt64(5), 500])
   func values(keys: UInt64) {
     var (table, wanted) = (KeyTable<Int>(), [String: Int]())
-    var random = ClientRandom(state: 7)
+    var random = SplitMix64(seed: 7)
     for step in 0..<20_000 {
       let number = random.next() % keys
       let key = String(repeating: "\(number)", count: Int(number % 9))

@@ -1,11 +1,12 @@
 import KVClientCore
 import Testing
+import Wire
 
 @Suite struct TagTableTests {
   @Test("it has the same values as a dictionary, whatever comes and goes", arguments: [UInt64(0), 16])
   func values(shift: UInt64) {
     var (table, wanted) = (TagTable<Int>(), [UInt64: Int]())
-    var random = ClientRandom(state: 7)
+    var random = SplitMix64(seed: 7)
     for step in 0..<20_000 {
       // Many at first, and then fewer and fewer.
       let tag = (random.next() % 300) << shift

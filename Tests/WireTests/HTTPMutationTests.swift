@@ -15,7 +15,7 @@ struct HTTPMutationTests {
   static let spice: [UInt8] =
     Array("\r\n \t:;,/?#%*\"GETHhttp/1.0Content-Length: 5chunked".utf8) + [0, 1, 0x7F, 0x80, 0xFF]
 
-  static func damage(_ bytes: [UInt8], _ random: inout SplitMix) -> [UInt8] {
+  static func damage(_ bytes: [UInt8], _ random: inout SplitMix64) -> [UInt8] {
     var bytes = bytes
     for _ in 0..<Int.random(in: 1...4, using: &random) {
       let at = Int.random(in: 0..<bytes.count, using: &random)
@@ -35,7 +35,7 @@ struct HTTPMutationTests {
 
   @Test("damaged heads have one verdict, however they arrive, and sane slices", arguments: [1, 2, 3] as [UInt64])
   func heads(seed: UInt64) {
-    var random = SplitMix(seed: seed)
+    var random = SplitMix64(seed: seed)
     var complete = 0
     for _ in 0..<400 {
       let bytes = HTTPMutationTests.damage(HTTPMutationTests.seeds.randomElement(using: &random)!, &random)
@@ -48,7 +48,7 @@ struct HTTPMutationTests {
 
   @Test("damaged chunked bodies have one outcome, however they arrive", arguments: [1, 2, 3] as [UInt64])
   func chunks(seed: UInt64) {
-    var random = SplitMix(seed: seed)
+    var random = SplitMix64(seed: seed)
     let seed = Array("5\r\nhello\r\n10;a=b\r\n0123456789abcdef\r\n0\r\nX: y\r\n\r\n".utf8)
     for _ in 0..<400 {
       let bytes = HTTPMutationTests.damage(seed, &random)

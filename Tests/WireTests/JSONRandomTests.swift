@@ -50,7 +50,7 @@ import Testing
 
   @Test("by pointer agree with the twin and change no other byte")
   func byPointer() throws {
-    var random = SplitMix(seed: 3)
+    var random = SplitMix64(seed: 3)
     var succeeded = 0
     for _ in 0..<5_000 {
       let document = randomDocument(&random, size: 8)
@@ -86,7 +86,7 @@ import Testing
 
   @Test("by merge patch agree with the twin")
   func byMergePatch() throws {
-    var random = SplitMix(seed: 4)
+    var random = SplitMix64(seed: 4)
     for _ in 0..<5_000 {
       let document = randomDocument(&random, size: 8)
       let change = randomDocument(&random, size: 8)
@@ -100,7 +100,7 @@ import Testing
 
   @Test("by JSON Patch agree with the twin")
   func byPatch() throws {
-    var random = SplitMix(seed: 5)
+    var random = SplitMix64(seed: 5)
     var succeeded = 0
     for _ in 0..<10_000 {
       let document = randomDocument(&random, size: 8)
@@ -125,7 +125,7 @@ import Testing
 
   @Test("test equality as the twin does")
   func equality() throws {
-    var random = SplitMix(seed: 6)
+    var random = SplitMix64(seed: 6)
     var equal = 0
     for _ in 0..<10_000 {
       let a = randomDocument(&random, size: 3)

@@ -77,7 +77,7 @@ import Testing
 
   @Test("writes any bytes as a valid string that reads back")
   func writing() throws {
-    var random = SplitMix(seed: 2)
+    var random = SplitMix64(seed: 2)
     let bytes: [UInt8] =
       Array(0...255) + utf8("\"\\\u{8}\n😀€é\u{FFFF}") + [
         0xF0, 0x9F, 0x98, 0x41, 0xED, 0xA0, 0x80, 0xF4, 0x90, 0xE2, 0x82,

@@ -159,7 +159,7 @@ import Testing
 
   @Test("random snapshots are read back", arguments: 0..<20 as Range<UInt64>)
   func random(seed: UInt64) throws {
-    var random = SplitMix(seed: seed)
+    var random = SplitMix64(seed: seed)
     var bytes: [UInt8] = []
     var writer = SnapshotWriter(time: random.next() >> 16, to: &bytes)
     var written: [[UInt8]] = []
@@ -190,7 +190,7 @@ import Testing
   @Test(
     "what changed while a snapshot was made counts, and not what was there before", arguments: 0..<40 as Range<UInt64>)
   func changes(seed: UInt64) throws {
-    var random = SplitMix(seed: seed)
+    var random = SplitMix64(seed: seed)
     var bytes: [UInt8] = []
     var writer = SnapshotWriter(time: 1, to: &bytes)
     var (starts, places): ([Int], [UInt8: Int]) = ([], [:])

@@ -81,7 +81,7 @@ struct TextEncodingTests {
     "random bytes are UTF-8 and become JSON strings exactly as the standard library has it",
     arguments: [1, 2] as [UInt64])
   func randomBytes(seed: UInt64) {
-    var random = SplitMix(seed: seed)
+    var random = SplitMix64(seed: seed)
     let pool: [UInt8] = [
       0x41, 0x22, 0x5C, 0x0A, 0x1F, 0x7F, 0x80, 0xBF, 0x9F, 0xA0, 0xC2, 0xE0, 0xED, 0xE2, 0xF0, 0xF4, 0x90, 0xFF,
     ]
@@ -121,7 +121,7 @@ struct TextEncodingTests {
 
   @Test("the vector scans agree with their scalar twins at every index, count and byte")
   func scans() {
-    var random = SplitMix(seed: 11)
+    var random = SplitMix64(seed: 11)
     for byte in UInt8.min...UInt8.max {
       for count in [1, 7, 15, 16, 17, 31, 32, 33, 50] {
         // One byte among ordinary ones, at any place.

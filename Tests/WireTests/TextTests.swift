@@ -18,7 +18,7 @@ struct TextTests {
       values += [power, power &- 1, power &+ 1]
       power = power &* 10
     }
-    var random = SplitMix(seed: 7)
+    var random = SplitMix64(seed: 7)
     for _ in 0..<2_000 { values.append(random.next() >> UInt64.random(in: 0..<64, using: &random)) }
     for value in values {
       let text = written(Text.maximumDecimal) { Text.writeDecimal(value, to: $0) }
