@@ -178,19 +178,19 @@ struct CoreConcernTests {
         let deadline = now + UInt64(random.below(random.chance(4) ? 10_000 : 300))
         let token = waiting.add(
           Requester(reply: nobody, core: 0), .concern, .put, PartitionID(0), deadline: deadline, now: now,
-          outcome: Outcome(status: 200))
+          result: OperationResult(status: 200))
         open[token] = deadline
       case 2:
         guard let token = open.keys.min(by: { $0.rawValue < $1.rawValue }), random.chance(3) else { continue }
         open[token] = nil
-        waiting.remove(token)?.outcome.value.deallocate()
+        waiting.remove(token)?.result.value.deallocate()
         let found = waiting.find(token) != nil
         #expect(!found)
       default:
         now += UInt64(random.below(random.chance(10) ? 5_000 : 20))
         for token in waiting.expired(now: now) {
           #expect(open.removeValue(forKey: token).map { $0 <= now } == true)
-          waiting.remove(token)?.outcome.value.deallocate()
+          waiting.remove(token)?.result.value.deallocate()
         }
         // None waits for more than a tick beyond its deadline.
         for deadline in open.values where deadline + 16 < now { Issue.record("late: \(deadline) at \(now)") }

@@ -53,21 +53,21 @@ struct Metrics: ~Copyable {
   func value(_ counter: Counter) -> UInt64 { values[Route.allCasesCount * Self.stride + counter.rawValue] }
 
   /// Counts an answer that is given within the turn its request came in.
-  @inline(__always) mutating func answered(_ route: Route, _ status: UInt16) {
+  @inline(__always) mutating func answered(_ route: Route, _ status: Status) {
     values[Int(route.rawValue) &* Self.stride &+ Self.statusClass(status)] &+= 1
     turn[Int(route.rawValue)] &+= 1
     turnTotal &+= 1
   }
 
   /// Counts so many of them.
-  @inline(__always) mutating func answered(_ route: Route, _ status: UInt16, times: UInt32) {
+  @inline(__always) mutating func answered(_ route: Route, _ status: Status, times: UInt32) {
     values[Int(route.rawValue) &* Self.stride &+ Self.statusClass(status)] &+= UInt64(times)
     turn[Int(route.rawValue)] &+= times
     turnTotal &+= times
   }
 
   /// Counts an answer that took longer than a turn.
-  mutating func answered(_ route: Route, _ status: UInt16, nanoseconds: UInt64) {
+  mutating func answered(_ route: Route, _ status: Status, nanoseconds: UInt64) {
     values[Int(route.rawValue) * Self.stride + Self.statusClass(status)] += 1
     observe(Int(route.rawValue), nanoseconds, times: 1)
   }
@@ -97,8 +97,8 @@ struct Metrics: ~Copyable {
     values[base + Self.bucketCount] &+= nanoseconds &* times
   }
 
-  @inline(__always) private static func statusClass(_ status: UInt16) -> Int {
-    status < 200 ? 1 : status < 300 ? 2 : status < 400 ? 3 : status < 500 ? 4 : 5
+  @inline(__always) private static func statusClass(_ status: Status) -> Int {
+    status.isSuccess ? 2 : !status.isError ? 3 : !status.isServerError ? 4 : 5
   }
 
   // Constants of the hot path, folded by the compiler where the computed forms above aren't.

@@ -11,14 +11,12 @@ struct Turn: ~Copyable {
   let date: UnsafeMutableRawPointer
   var dateSecond = UInt64.max
   var scratch = Scratch(capacity: 1 << 20)
-  /// Log lines of this turn; valid until the next turn begins.
-  var logScratch = Scratch(capacity: 1 << 14)
+  /// Log lines, commands and error messages of this turn. Unlike `scratch`, it is valid until the next turn begins.
+  var messages = Scratch(capacity: 1 << 14)
   /// Bytes of large values that streams may still encode in this turn.
   var streamBudget = 0
   /// The store has more to do than fits into one turn.
   var hasMaintenance = false
-  /// The sentence of the refusal made last, where it isn't a fixed one.
-  var problemText: [UInt8] = []
   /// Draws pauses, and numbers that tell one attempt from another.
   var chance: Chance
 
@@ -28,4 +26,15 @@ struct Turn: ~Copyable {
   }
 
   deinit { date.deallocate() }
+
+  /// A problem whose message is not a literal. It is valid until the next turn begins.
+  mutating func problem(_ status: Status, _ message: String) -> Problem {
+    Problem(status, borrowing: messages.copy(Array(message.utf8)))
+  }
+
+  /// The problem of a batch that fails because of one of its operations.
+  mutating func problem(_ cause: Problem, inOperation index: Int) -> Problem {
+    let text = Array("Nothing was changed. operations[\(index)]: ".utf8) + cause.message
+    return Problem(cause.status, borrowing: messages.copy(text))
+  }
 }

@@ -2,15 +2,15 @@ import Wire
 
 /// Where an operation is executed: on a core of this node, over a link, or nowhere for now. One integer, so that the
 /// batch keeps it where it keeps the core.
-struct Place: Equatable {
+struct Destination: Equatable {
   /// A core from 0 on; -1 - n for link n; `nowhere` for a partition that has no owner that takes operations.
   let rawValue: Int
 
   init(rawValue: Int) { self.rawValue = rawValue }
   init(owner: Int16) { self = owner == Routes.nobody ? .nowhere : .link(Int(owner)) }
 
-  static func link(_ link: Int) -> Place { Place(rawValue: -1 - link) }
-  static var nowhere: Place { Place(rawValue: Int(Int32.min)) }
+  static func link(_ link: Int) -> Destination { Destination(rawValue: -1 - link) }
+  static var nowhere: Destination { Destination(rawValue: Int(Int32.min)) }
 
   /// The link, if it is one.
   var link: Int? { rawValue < 0 && self != .nowhere ? -1 - rawValue : nil }

@@ -28,7 +28,7 @@ extension Core {
     }
     connection.pointee.wasLent = true
     connection.pointee.lent = room
-    effects.append(.receive(connection.pointee.id, into: room, count: remaining))
+    shard.effects.append(.receive(connection.pointee.id, into: room, count: remaining))
   }
 
   /// Where the next bytes of the value being received go, and how many bytes it lacks; nil if that isn't known.
@@ -55,13 +55,13 @@ extension Core {
   private mutating func discardOrphan(_ connection: UnsafeMutablePointer<Connection>) {
     guard let orphan = connection.pointee.orphan else { return }
     connection.pointee.orphan = nil
-    discard(orphan.pointee)
+    shard.discard(orphan.pointee)
     orphan.deallocate()
   }
 
   /// Gives up a staged value whose memory may be lent.
   mutating func discard(_ staged: StagedValue, of connection: UnsafeMutablePointer<Connection>) {
-    guard connection.pointee.lent != nil else { return discard(staged) }
+    guard connection.pointee.lent != nil else { return shard.discard(staged) }
     precondition(connection.pointee.orphan == nil, "a loan is of one value")
     let orphan = UnsafeMutablePointer<StagedValue>.allocate(capacity: 1)
     orphan.initialize(to: staged)

@@ -13,7 +13,7 @@ extension Core {
       {
         // Repeated, since pipelined requests may begin to wait later. A paused connection reports no end by itself.
         let id = connection.pointee.id
-        if connection.pointee.hasHungUp { core.connections.hangUps.append(id) } else { core.effects.append(.probe(id)) }
+        if connection.pointee.hasHungUp { core.connections.hangUps.append(id) } else { core.shard.effects.append(.probe(id)) }
         next = min(next, now + HangUps.interval)
       }
       guard let deadline = core.deadline(connection) else { return }
@@ -44,7 +44,7 @@ extension Core {
 
   /// The client had its time: an unfinished request is answered with 408, anything else is closed.
   private mutating func timeOut(_ connection: UnsafeMutablePointer<Connection>) {
-    metrics.count(.timeouts)
+    shard.metrics.count(.timeouts)
     if connection.pointee.output.inFlight != nil { return abort(connection) }
     guard connection.pointee.state == .open, connection.pointee.output.isEmpty, !connection.pointee.isLast else {
       return close(connection)

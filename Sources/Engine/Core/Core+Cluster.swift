@@ -5,123 +5,110 @@ extension Core {
   /// Takes the cluster's newest view; between `beginTurn` and `endTurn`, or before the first turn.
   package mutating func adopt(_ view: ClusterView) {
     runBatch()
-    let wasForming = cluster.view?.isForming ?? true
-    cluster.view = view
-    cluster.hasExactFingerprints = cluster.permits(.exactFingerprints)
-    store.isEvictionVetoed = !view.withoutEviction.isEmpty
-    cluster.isLeaving = view.isLeaving
+    let wasForming = shard.cluster.view?.isForming ?? true
+    shard.cluster.view = view
+    shard.cluster.hasExactFingerprints = shard.cluster.permits(.exactFingerprints)
+    shard.store.isEvictionVetoed = !view.withoutEviction.isEmpty
+    shard.cluster.isLeaving = view.isLeaving
     // Its first lease is about to come.
-    if wasForming, !view.isForming { cluster.leaseLost = monotonic }
-    cluster.isRestoring = view.topology?.isRestoring == true
-    cluster.isClosing = view.topology?.isClosing == true
-    store.keepsRestoreMargin = view.topology?.keepers.isEmpty == false && !cluster.isRestoring
-    store.setRestoring(cluster.isRestoring)
+    if wasForming, !view.isForming { shard.cluster.leaseLost = monotonic }
+    shard.cluster.isRestoring = view.topology?.isRestoring == true
+    shard.cluster.isClosing = view.topology?.isClosing == true
+    shard.store.keepsRestoreMargin = view.topology?.keepers.isEmpty == false && !shard.cluster.isRestoring
+    shard.store.setRestoring(shard.cluster.isRestoring)
     let takesWrites = view.topology.map { $0.takesWrites || ($0.isRestoring && $0.isWritten) } == true
-    let isOpen = takesWrites && !view.isForming && !cluster.isClosing
+    let isOpen = takesWrites && !view.isForming && !shard.cluster.isClosing
     let own = isOpen ? view.topology!.slot(of: view.identity.id) : nil
     if let own {
       view.topology!.partitions.withUnsafeBufferPointer { entries in
         for partition in 0..<partitionCount {
-          cluster.owned[partition] = entries[partition].isActive && entries[partition].owner == own ? 1 : 0
+          shard.cluster.owned[partition] = entries[partition].isActive && entries[partition].owner == own ? 1 : 0
         }
       }
     } else {
-      cluster.owned.update(repeating: 0, count: partitionCount)
+      shard.cluster.owned.update(repeating: 0, count: partitionCount)
     }
     if let topology = view.topology {
       adopt(topology: topology, me: view.identity.id)
     } else {
-      cluster.id = view.cluster
-      cluster.life = ClusterState.life(of: view.cluster)
+      shard.cluster.id = view.cluster
+      shard.cluster.life = ClusterState.life(of: view.cluster)
     }
     if view.isForming {
-      if !wasForming || cluster.gate == .open { hold(.holdsAll) }
-    } else if cluster.isClosing {
+      if !wasForming || shard.cluster.gate == .open { hold(.holdsAll) }
+    } else if shard.cluster.isClosing {
       releaseHeld()
-      cluster.gate = .refusesAll
-    } else if cluster.isRestoring {
-      if cluster.gate == .open || cluster.gate == .holdsWrites { hold(.holdsAll) }
+      shard.cluster.gate = .refusesAll
+    } else if shard.cluster.isRestoring {
+      if shard.cluster.gate == .open || shard.cluster.gate == .holdsWrites { hold(.holdsAll) }
     } else if takesWrites {
       releaseHeld()
-    } else if cluster.gate != .holdsWrites {
+    } else if shard.cluster.gate != .holdsWrites {
       releaseHeld()
-      cluster.gate = .holdsWrites
+      shard.cluster.gate = .holdsWrites
     }
   }
 
   /// Whether the node may act as an owner in this turn.
-  package var hasLease: Bool { cluster.hasLease }
+  package var hasLease: Bool { shard.cluster.hasLease }
 
   /// Takes how long the lease lasts, at the start of a turn, or within one that began without.
   @inline(__always)
   package mutating func renewLease(until end: UInt64) {
     var hasLease = monotonic < end
     #if DEBUG
-      if configuration.mutation == .ignoresLease { hasLease = true }
+      if shard.configuration.mutation == .ignoresLease { hasLease = true }
     #endif
-    if hasLease != cluster.hasLease { changeLease(hasLease) }
+    if hasLease != shard.cluster.hasLease { changeLease(hasLease) }
     // What the store removes by itself is a write like any other.
-    store.isPassive = !hasLease
-    cluster.writable = UnsafePointer(hasLease ? cluster.owned : cluster.none)
-    if monotonic >= cluster.patience { endPatience() }
+    shard.store.isPassive = !hasLease
+    shard.cluster.writable = UnsafePointer(hasLease ? shard.cluster.owned : shard.cluster.none)
+    if monotonic >= shard.cluster.patience { endPatience() }
   }
 
   @inline(never)
   private mutating func changeLease(_ hasLease: Bool) {
-    cluster.hasLease = hasLease
-    if !hasLease { cluster.leaseLost = monotonic }
+    shard.cluster.hasLease = hasLease
+    if !hasLease { shard.cluster.leaseLost = monotonic }
     // Those who wait for news would hear none from now on.
     if !hasLease, operations.held.hasReaders {
-      for partition in partitions { operations.held.wake(PartitionID(UInt16(partition))) }
+      for partition in shard.partitions { operations.held.wake(PartitionID(UInt16(partition))) }
     }
     // What waited for the lease goes on.
     if hasLease, !operations.held.isEmpty { operations.held.nextTry = 0 }
   }
 
-  /// How long an owner without a lease keeps what another node sent on to it, before it says that it isn't the owner:
-  /// by then others have taken its place, and the sender knows them sooner than a node that is cut off.
-  private static var ownersPatience: UInt64 { 2_000_000_000 }
-
-  /// Whether the node has no lease, but lost it so lately that it may be because the cluster has no leader for a
-  /// moment: operations wait for the next one instead of being refused. A cluster that has a majority has a leader long
-  /// before `limits.clusterWait` is over.
-  func awaitsLease(isRelayed: Bool = false) -> Bool {
-    guard !cluster.hasLease, !isShuttingDown else { return false }
-    let patience = UInt64(limits.clusterWait) * 1_000_000
-    return monotonic < cluster.leaseLost + (isRelayed ? min(patience, Core.ownersPatience) : patience)
-  }
-
   // MARK: Waiting for the cluster
 
   private mutating func hold(_ gate: ClusterGate) {
-    cluster.gate = gate
-    cluster.patience = monotonic + UInt64(limits.clusterWait) * 1_000_000
+    shard.cluster.gate = gate
+    shard.cluster.patience = monotonic + UInt64(limits.clusterWait) * 1_000_000
   }
 
   /// Whoever waited has waited long enough, or in vain since the node goes down: it is told so.
   @inline(never)
   mutating func endPatience() {
-    guard cluster.gate == .holdsAll || cluster.gate == .holdsWrites else { return }
-    let wasHoldingAll = cluster.gate == .holdsAll
+    guard shard.cluster.gate == .holdsAll || shard.cluster.gate == .holdsWrites else { return }
+    let wasHoldingAll = shard.cluster.gate == .holdsAll
     releaseHeld()
-    if wasHoldingAll { cluster.gate = .refusesAll }
+    if wasHoldingAll { shard.cluster.gate = .refusesAll }
   }
 
   /// Lets what waits go on.
   private mutating func releaseHeld() {
-    cluster.gate = .open
-    cluster.patience = .max
-    cluster.hasAskedForWrites = false
+    shard.cluster.gate = .open
+    shard.cluster.patience = .max
+    shard.cluster.hasAskedForWrites = false
     forEachConnection { core, connection in core.unblock(connection) }
   }
 
   /// Whether a request has to wait for the cluster.
   @inline(never)
   mutating func mustWaitForCluster(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
-    guard cluster.gate == .holdsAll || cluster.gate == .holdsWrites else { return false }
+    guard shard.cluster.gate == .holdsAll || shard.cluster.gate == .holdsWrites else { return false }
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
     guard Resource.route(path).concernsKeys else { return false }
-    if cluster.gate == .holdsAll { return !cluster.isOwnRequest(head, bytes) }
+    if shard.cluster.gate == .holdsAll { return !shard.cluster.isOwnRequest(head, bytes) }
     switch head.pointee.method {
     case .get, .head, .options: return false
     default: return mustWaitForWrites()
@@ -131,7 +118,7 @@ extension Core {
   /// The same for frames, which may hold reads and writes.
   @inline(never)
   mutating func mustFramesWaitForCluster() -> Bool {
-    switch cluster.gate {
+    switch shard.cluster.gate {
     case .open, .refusesAll: return false
     case .holdsAll: return true
     case .holdsWrites: return mustWaitForWrites()
@@ -140,11 +127,11 @@ extension Core {
 
   private mutating func mustWaitForWrites() -> Bool {
     // Without a lease it wouldn't be answered, and who goes down asks the cluster for nothing any more.
-    guard cluster.hasLease || awaitsLease(), !isShuttingDown else { return false }
-    if !cluster.hasAskedForWrites {
-      cluster.hasAskedForWrites = true
-      cluster.patience = monotonic + UInt64(limits.clusterWait) * 1_000_000
-      effects.append(.askForWrites)
+    guard shard.cluster.hasLease || shard.awaitsLease(), !isShuttingDown else { return false }
+    if !shard.cluster.hasAskedForWrites {
+      shard.cluster.hasAskedForWrites = true
+      shard.cluster.patience = monotonic + UInt64(limits.clusterWait) * 1_000_000
+      shard.effects.append(.askForWrites)
     }
     return true
   }
@@ -153,84 +140,29 @@ extension Core {
 
   /// Why a write of a partition doesn't happen here.
   @inline(never)
-  mutating func refuseWrite(_ operation: UnsafePointer<Operation>) -> Outcome {
-    let outcome = refusalOfWrite(operation)
-    if let staged = operation.pointee.staged, !replication.isUsed || !mayHold(outcome, operation) { discard(staged) }
-    return outcome
+  mutating func refuseWrite(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    let result = refusalOfWrite(operation)
+    if let staged = operation.pointee.staged, !shard.isReplicated || !mayHold(result, operation) { shard.discard(staged) }
+    return result
   }
 
-  private mutating func refusalOfWrite(_ operation: UnsafePointer<Operation>) -> Outcome {
-    if cluster.isClosing { return Outcome(.closing) }
+  private mutating func refusalOfWrite(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    if shard.cluster.isClosing { return OperationResult(.closing) }
     let partition = operation.pointee.key.partition
-    let mayKnowMore = cluster.gate != .open || cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
+    let mayKnowMore = shard.cluster.gate != .open || shard.cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
     if operation.pointee.isRelayed && mayKnowMore { return wrongOwner(partition) }
-    guard let view = cluster.view, let topology = view.topology, !view.isForming else { return Outcome(seeking) }
-    guard cluster.hasLease else { return Outcome(cutOff) }
+    guard let view = shard.cluster.view, let topology = view.topology, !view.isForming else { return OperationResult(shard.noCluster) }
+    guard shard.cluster.hasLease else { return OperationResult(shard.noLease) }
     let entry = topology.partitions[Int(partition.rawValue)]
     guard topology.takesWrites || topology.isRestoring else {
-      return Outcome(isShuttingDown ? .goingDown : .notYetWritable(passes: false))
+      return OperationResult(isShuttingDown ? .goingDown : .notYetWritable(isTransient: false))
     }
     guard entry.isActive, let owner = entry.owner, let member = topology.members[Int(owner)] else {
-      return Outcome(topology.isStalled(entry) ? .stalled : .fenced)
+      return OperationResult(topology.isStalled(entry) ? .stalled : .fenced)
     }
-    let sentence =
+    let message =
       "Not applied: partition \(partition.rawValue) of this key is owned by \(member.name) at "
       + "\(member.http). Send the write there."
-    var outcome = Outcome(Problem(503, ""))
-    outcome.value = turn.scratch.copy(Array(sentence.utf8))
-    return outcome
-  }
-}
-
-extension Core {
-  /// What a write is told that this node must not take. One that leaves still has work: if it led, it hands that over
-  /// first, and has no lease until it hears the next leader.
-  var cutOff: Problem { isShuttingDown ? .goingDown : cluster.isLeaving ? .leaving : .readOnly }
-  /// What a request is told that needs a cluster where there is none.
-  var seeking: Problem {
-    isShuttingDown ? .goingDown : cluster.isRestoring ? .restoring : cluster.isClosing ? .closing : .seeking
-  }
-}
-
-extension Problem {
-  static var seeking: Problem {
-    Problem(503, "This node is still looking for its cluster (see /readyz?verbose). Try again shortly.")
-  }
-  static var restoring: Problem {
-    Problem(503, "The cluster is restoring a snapshot (see /readyz?verbose). Try again shortly.")
-  }
-  static var closing: Problem { Problem(503, "Not applied: the cluster is saving its data and stops then.") }
-  static var readOnly: Problem {
-    Problem(
-      503,
-      """
-      Not applied: this node is read-only, since it can't reach a majority of its cluster. Reads still work, and may \
-      be stale.
-      """,
-      passes: true)
-  }
-  static func notYetWritable(passes: Bool) -> Problem {
-    Problem(503, "Not applied: the cluster has not yet agreed to take writes. Try again shortly.", passes: passes)
-  }
-  static var stalled: Problem {
-    Problem(
-      503,
-      """
-      Not applied: too many of the nodes that hold this key's partition are down to tell what was written last. It \
-      waits for them: see partitions in /v1/cluster.
-      """
-    )
-  }
-  static var stalledRead: Problem {
-    Problem(
-      503,
-      """
-      Too many of the nodes that hold this key's partition are down to tell its value. It waits for them: see \
-      partitions in /v1/cluster.
-      """
-    )
-  }
-  static var fenced: Problem {
-    Problem(503, "Not applied: this key's partition is changing its owner. Try again shortly.", passes: true)
+    return OperationResult(shard.turn.problem(.unavailable, message))
   }
 }

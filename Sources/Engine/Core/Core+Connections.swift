@@ -15,7 +15,7 @@ extension Core {
 
   /// Takes the slot of a new connection.
   mutating func occupy(_ id: ConnectionID) -> UnsafeMutablePointer<Connection> {
-    metrics.count(.connectionsOpened)
+    shard.metrics.count(.connectionsOpened)
     return connections.occupy(id, now: monotonicMilliseconds)
   }
 
@@ -60,13 +60,13 @@ extension Core {
     }
     freePeer(connection)
     connections.release(connection)
-    metrics.count(.connectionsClosed)
+    shard.metrics.count(.connectionsClosed)
   }
 
   /// Asks the reactor to reset a connection whose client takes nothing; `closed` follows.
   mutating func abort(_ connection: UnsafeMutablePointer<Connection>) {
     guard connection.pointee.state != .closing else { return }
-    effects.append(.abort(connection.pointee.id))
+    shard.effects.append(.abort(connection.pointee.id))
     close(connection)
   }
 
@@ -82,7 +82,7 @@ extension Core {
     if connection.pointee.stream != 0 { leaveStream(connection.pointee.stream) }
     abandonBody(connection)
     connection.pointee.input.removeAll()
-    effects.append(.close(connection.pointee.id))
+    shard.effects.append(.close(connection.pointee.id))
   }
 
   /// Visits every connection that isn't free.
@@ -102,6 +102,6 @@ extension Core {
     if !connections.blocked.isEmpty { resumeBlocked() }
     if monotonicMilliseconds >= connections.nextSweep { sweepConnections() }
     guard connections.hangUps.isDue else { return }
-    operations.shortenWaits(of: connections.hangUps.broadcast(from: index, to: &outboxes), on: index, limits)
+    operations.shortenWaits(of: connections.hangUps.broadcast(from: index, to: &shard.outboxes), on: index, limits)
   }
 }

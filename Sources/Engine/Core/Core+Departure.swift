@@ -7,11 +7,11 @@ extension Core {
 
   /// What this core has at stake while its node leaves; nil if it was asked a moment ago.
   package mutating func takeDeparture() -> Departure? {
-    guard cluster.isLeaving, monotonic >= shutdown.nextReport else { return nil }
+    guard shard.cluster.isLeaving, monotonic >= shutdown.nextReport else { return nil }
     shutdown.nextReport = monotonic + Core.departureInterval
     var sum = Departure()
     sum.askedAt = shutdown.askedAt
-    guard let view = cluster.view, let topology = view.topology, let own = topology.slot(of: view.identity.id) else {
+    guard let view = shard.cluster.view, let topology = view.topology, let own = topology.slot(of: view.identity.id) else {
       return sum
     }
     let unhealthy = view.health.filter { $0.state == .unhealthy }.map(\.id)
@@ -19,14 +19,14 @@ extension Core {
       member.map { $0.state == .active && $0.id != view.identity.id && !unhealthy.contains($0.id) } ?? false
     }
     topology.partitions.withUnsafeBufferPointer { entries in
-      for partition in partitions where entries[partition].synced.contains(own) {
+      for partition in shard.partitions where entries[partition].synced.contains(own) {
         let id = PartitionID(UInt16(partition))
-        let keys = store.count(of: id)
+        let keys = shard.store.count(of: id)
         guard keys > 0, entries[partition].synced.count(where: { stays[Int($0)] }) < entries[partition].promisesNeeded
         else { continue }
         sum.partitions += 1
         sum.keys += keys
-        sum.bytes += untaken(store.liveBytes(of: id), partition - partitions.lowerBound, stays, &sum.isRoomShort)
+        sum.bytes += untaken(shard.store.liveBytes(of: id), partition - shard.partitions.lowerBound, stays, &sum.isRoomShort)
       }
     }
     return sum
@@ -35,7 +35,7 @@ extension Core {
   /// Of a partition's bytes those that the member which has most of them lacks. Records are counted for that, whatever
   /// their sizes; a node that isn't the owner doesn't know how far others are.
   private func untaken(_ bytes: Int, _ part: Int, _ stays: [Bool], _ isRoomShort: inout Bool) -> Int {
-    guard replication.parts != nil, let owner = replication.parts![part].owner else { return bytes }
+    guard shard.isReplicated, let owner = replication.parts![part].owner else { return bytes }
     let last = replication.parts![part].replica.last.rawValue
     var taken: UInt64 = 0
     for follower in owner.followers where Int(follower.slot) < stays.count && stays[Int(follower.slot)] {

@@ -5,15 +5,15 @@ extension Core {
   /// The next messages for another core, as many whole ones as `limit` bytes hold but one at least, or nil; the turn's
   /// owner moves them into its mailbox.
   package func outbox(for core: Int, atMost limit: Int) -> UnsafeRawBufferPointer? {
-    outboxes[core].first(atMost: limit)
+    shard.outboxes[core].first(atMost: limit)
   }
 
   /// The next `count` bytes for `core` are in its mailbox.
-  package mutating func posted(to core: Int, _ count: Int) { outboxes[core].removeFirst(count) }
+  package mutating func posted(to core: Int, _ count: Int) { shard.outboxes[core].removeFirst(count) }
 
   /// Whether mail waits for any core.
   package var hasMail: Bool {
-    for outbox in outboxes where !outbox.isEmpty { return true }
+    for outbox in shard.outboxes where !outbox.isEmpty { return true }
     return false
   }
 
@@ -48,18 +48,18 @@ extension Core {
       let header = message.load(as: MailHeader.self)
       if header.kind == MailKind.plainRequest.rawValue {
         let request = (message + MailHeader.count).assumingMemoryBound(to: PlainRequest.self)
-        store.begin(fetch, request.pointee.hash, isWrite: request.pointee.isPut)
+        shard.store.begin(fetch, request.pointee.hash, isWrite: request.pointee.isPut)
       } else if header.kind == MailKind.request.rawValue {
         let request = (message + MailHeader.count).assumingMemoryBound(to: MailRequest.self)
         let hash = request.pointee.operation.key.hash
-        if isHere(hash) { store.begin(fetch, hash, isWrite: request.pointee.operation.kind != .get) }
+        if shard.isHere(hash) { shard.store.begin(fetch, hash, isWrite: request.pointee.operation.kind != .get) }
       }
-      if let partition = fetch.pointee.partition, fetch.pointee.isWrite, replication.parts != nil {
-        replication.fetchOwner(partition - store.partitions)
+      if let partition = fetch.pointee.partition, fetch.pointee.isWrite, shard.isReplicated {
+        replication.fetchOwner(partition - shard.store.partitions)
       }
       offset &+= Int(header.length)
     }
-    store.goOn(behind: fetch)
+    shard.store.goOn(behind: fetch)
   }
 
   @inline(__always)
@@ -71,22 +71,22 @@ extension Core {
     case .plainReply:
       let reply = payload.assumingMemoryBound(to: PlainReply.self)
       guard let connection = connection(reply.pointee.connection) else { return }
-      PlainReply.fill(reply, connection, &connections, &requests.plainHead, &metrics, now: turn.monotonic)
+      PlainReply.fill(reply, connection, &connections, &requests.plainHead, &shard.metrics, now: shard.turn.monotonic)
       unblock(connection)
-    case .unpin: store.unpin(payload.load(as: UInt32.self))
+    case .unpin: shard.store.unpin(payload.load(as: UInt32.self))
     case .release:
       let range = payload.load(as: MailRange.self)
-      store.release(range.offset..<(range.offset + range.count))
+      shard.store.release(range.offset..<(range.offset + range.count))
     case .awaitCopy: receiveCopyRequest(payload)
     case .copied: receiveCopied(payload)
-    case .full: noteFull(payload.load(as: NodeID.self), isMail: true)
+    case .full: shard.noteFull(payload.load(as: NodeID.self), isMail: true)
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)
       operations.shortenWaits(of: hungUp, on: core, limits)
     case .stalledCopies: resources.stalledCopies.note(payload.loadUnaligned(as: StallCounts.self))
     case .copyFailed:
       let failure = payload.load(as: CopyFailure.self)
-      replication.noteFailure(failure.reason, part(PartitionID(failure.partition)))
+      replication.noteFailure(failure.reason, shard.part(PartitionID(failure.partition)))
     case .replicate: receiveReplication(payload)
     case .replicateLong: receiveLongRecord(mail: payload)
     case .gather: receiveGather(payload)
@@ -96,15 +96,10 @@ extension Core {
 
   // MARK: Requests
 
-  /// Whether so much waits for a core that it takes no more operations for now. A single turn may receive many times
-  /// what a mailbox holds.
-  @inline(__always)
-  func isOverloaded(_ core: Int) -> Bool { outboxes[core].count > 16 &* limits.mailbox }
-
   /// Sends an operation to the core that owns its key.
   mutating func forward(_ operation: UnsafePointer<Operation>, to core: Int, _ target: ReplyTarget) {
-    metrics.count(.forwarded)
-    if let staged = operation.pointee.staged { store.lend(staged) }
+    shard.metrics.count(.forwarded)
+    if let staged = operation.pointee.staged { shard.store.lend(staged) }
     var request = MailRequest(
       target: target, sender: UInt32(index), isBoxed: false, operation: operation.pointee)
     if request.operation.body.count > limits.copiedValue * 4 {
@@ -116,7 +111,7 @@ extension Core {
     let count = request.operation.isPlain ? MailRequest.plainCount : MemoryLayout<MailRequest>.stride
     var size = count
     request.forEachBuffer { size += $0.count }
-    let payload = outboxes[core].begin(.request, size)
+    let payload = shard.outboxes[core].begin(.request, size)
     withUnsafeBytes(of: request) { payload.copyMemory(from: $0.baseAddress!, byteCount: count) }
     var at = payload + count
     request.forEachBuffer { buffer in
@@ -138,7 +133,7 @@ extension Core {
       let target = Requester(reply: request.pointee.target, core: Int(request.pointee.sender))
       withUnsafePointer(to: request.pointee.operation) { execute($0, for: target) }
       if request.pointee.isBoxed { request.pointee.operation.body.deallocate() }
-      turn.scratch.reset()
+      shard.turn.scratch.reset()
     }
   }
 
@@ -150,94 +145,76 @@ extension Core {
       PlainRequest.read(request, into: operation)
       let (key, sender) = (operation.pointee.key, Int(request.pointee.sender))
       if !request.pointee.isPut {
-        if let record = store.find(key, now: wall, hint: hint), record.hasPlainAnswer(limits) {
-          let staleness = replication.isUsed ? staleness(of: key.partition) : .none
-          return PlainReply.post(record, staleness, for: request, to: &outboxes[sender])
+        if let record = shard.store.find(key, now: wall, hint: hint), record.hasPlainAnswer(limits) {
+          let staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none
+          return PlainReply.post(record, staleness, for: request, to: &shard.outboxes[sender])
         }
-      } else if !replication.isUsed, cluster.mayWrite(key.partition) {
+      } else if !shard.isReplicated, shard.cluster.mayWrite(key.partition) {
         let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: key, now: wall)
         do throws(StoreError) {
           let stored = try putPlainly(operation, expiry: expiry, hint: hint)
-          return PlainReply.post(stored, for: request, to: &outboxes[sender])
+          return PlainReply.post(stored, for: request, to: &shard.outboxes[sender])
         } catch {
-          return reply(to: sender, request.pointee.requester.reply, Outcome(Problem(error)))
+          return reply(to: sender, request.pointee.requester.reply, OperationResult(Problem(error)))
         }
       }
       operation.pointee.options = OperationOptions()
       execute(operation, for: request.pointee.requester)
-      turn.scratch.reset()
+      shard.turn.scratch.reset()
     }
   }
 
-  mutating func reply(to core: Int, _ target: ReplyTarget, _ outcome: Outcome) {
-    var reply = MailReply(target: target, pin: .none, outcome: outcome)
-    if outcome.value.count > limits.copiedValue && outcome.isInLog {
-      let segment = store.pin(outcome.value)
+  mutating func reply(to core: Int, _ target: ReplyTarget, _ result: OperationResult) {
+    var reply = MailReply(target: target, pin: .none, result: result)
+    if result.value.count > limits.copiedValue && result.isInLog {
+      let segment = shard.store.pin(result.value)
       reply.pin = Pin(kind: .segment, core: UInt16(index), segment: segment)
     }
-    if outcome.isInPlace {
-      reply.pin = Pin(kind: .segment, core: UInt16(index), segment: store.pin(InPlaceChange(outcome).record))
-    } else if outcome.value.count > limits.copiedValue * 4 && !outcome.isInLog {
+    if result.isInPlace {
+      reply.pin = Pin(kind: .segment, core: UInt16(index), segment: shard.store.pin(InPlaceChange(result).record))
+    } else if result.value.count > limits.copiedValue * 4 && !result.isInLog {
       // What isn't in the log is too large for a mailbox: a block that the reader frees.
-      let block = UnsafeMutableRawBufferPointer.allocate(byteCount: outcome.value.count, alignment: 16)
-      block.copyMemory(from: outcome.value)
-      reply.outcome.value = UnsafeRawBufferPointer(block)
+      let block = UnsafeMutableRawBufferPointer.allocate(byteCount: result.value.count, alignment: 16)
+      block.copyMemory(from: result.value)
+      reply.result.value = UnsafeRawBufferPointer(block)
       reply.pin = .heap
     }
-    let value = reply.pin.kind == .none || outcome.isInPlace ? outcome.value.count : 0
-    let literal = Int(outcome.contentType.literalCount)
-    let payload = outboxes[core].begin(.reply, MemoryLayout<MailReply>.stride + value + literal)
+    let value = reply.pin.kind == .none || result.isInPlace ? result.value.count : 0
+    let literal = Int(result.contentType.literalCount)
+    let payload = shard.outboxes[core].begin(.reply, MemoryLayout<MailReply>.stride + value + literal)
     payload.storeBytes(of: reply, as: MailReply.self)
     let at = payload + MemoryLayout<MailReply>.stride
-    if literal > 0 { at.copyMemory(from: outcome.contentType.literal!, byteCount: literal) }
-    if value > 0 { (at + literal).copyMemory(from: outcome.value.baseAddress!, byteCount: value) }
+    if literal > 0 { at.copyMemory(from: result.contentType.literal!, byteCount: literal) }
+    if value > 0 { (at + literal).copyMemory(from: result.value.baseAddress!, byteCount: value) }
   }
 
   private mutating func receiveReply(_ payload: UnsafeRawPointer) {
     let reply = payload.load(as: MailReply.self)
-    var outcome = reply.outcome
+    var result = reply.result
     let at = payload + MemoryLayout<MailReply>.stride
-    let literal = Int(outcome.contentType.literalCount)
+    let literal = Int(result.contentType.literalCount)
     if literal > 0 {
-      outcome.contentType = RecordContentType(literal: UnsafeRawBufferPointer(start: at, count: literal))
+      result.contentType = RecordContentType(literal: UnsafeRawBufferPointer(start: at, count: literal))
     }
-    if reply.pin.kind == .none || outcome.isInPlace {
+    if reply.pin.kind == .none || result.isInPlace {
       let value = at + literal
-      outcome.value = UnsafeRawBufferPointer(start: value, count: outcome.value.count)
+      result.value = UnsafeRawBufferPointer(start: value, count: result.value.count)
     }
-    finish(reply.target, outcome, pin: reply.pin)
+    finish(reply.target, result, pin: reply.pin)
   }
 
-  /// Gives an outcome to whoever waits for it on this core.
-  mutating func finish(_ target: ReplyTarget, _ outcome: Outcome, pin: Pin) {
+  /// Gives a result to whoever waits for it on this core.
+  mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin) {
     if target.gather != 0 {
       if resources.watches.values.isFetching(target.gather) {
-        return LargeValues.finishFetch(target.gather, outcome, pin: pin, core: &self)
+        return LargeValues.finishFetch(target.gather, result, pin: pin, core: &self)
       }
-      gathered(target, outcome)
-      letGo(pin, outcome)
+      gathered(target, result)
+      letGo(pin, result)
     } else if target.frame != 0 {
-      finishFrame(target, outcome, pin: pin)
+      finishFrame(target, result, pin: pin)
     } else {
-      fillGap(target, outcome, pin: pin)
-    }
-  }
-
-  // MARK: Staged values
-
-  /// Gives a staged value's pages back to the core they came from.
-  mutating func discard(_ staged: StagedValue) {
-    store.abandon(staged)
-    releaseForeign()
-  }
-
-  /// Returns pages of other cores that this core's store no longer needs.
-  mutating func releaseForeign() {
-    for range in store.takeForeignFrees() {
-      // Extents lie core by core in the reservation; see `CoreConfiguration.extents`.
-      let extents = configuration.extents ?? configuration.memoryRange
-      let owner = (range.lowerBound - (extents.lowerBound - index * extents.count)) / extents.count
-      outboxes[owner].post(.release, MailRange(offset: range.lowerBound, count: range.count))
+      fillGap(target, result, pin: pin)
     }
   }
 }

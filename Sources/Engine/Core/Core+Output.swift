@@ -25,7 +25,7 @@ extension Core {
     connection.pointee.output.inFlight = chunk
     let count = Int(chunk.pointee.count)
     connection.pointee.output.unsent &-= count &+ chunk.pointee.tailCount
-    metrics.count(.sentBytes, count &+ chunk.pointee.tailCount)
+    shard.metrics.count(.sentBytes, count &+ chunk.pointee.tailCount)
     connections.schedule(monotonicMilliseconds + UInt64(limits.sendTimeout))
     connection.pointee.sendStart = monotonicMilliseconds
     let isAwaited = isAwaited(connection, chunk)
@@ -33,15 +33,15 @@ extension Core {
     if let tail = chunk.pointee.tail {
       let piece = min(chunk.pointee.tailCount, Chunk.tailPiece)
       chunk.pointee.tailSent = piece
-      effects.append(
+      shard.effects.append(
         .sendPair(
           connection.pointee.id, UnsafeRawPointer(chunk.bytes), count: count, tail, tailCount: piece,
           isAwaited: isAwaited))
     } else {
-      effects.append(
+      shard.effects.append(
         .send(connection.pointee.id, UnsafeRawPointer(chunk.bytes), count: count, isAwaited: isAwaited))
       #if DEBUG
-        if configuration.mutation == .sendsTwice { effects.append(effects[effects.count - 1]) }
+        if shard.configuration.mutation == .sendsTwice { shard.effects.append(shard.effects[shard.effects.count - 1]) }
       #endif
     }
   }
@@ -92,7 +92,7 @@ extension Core {
     let piece = min(chunk.pointee.tailCount - chunk.pointee.tailSent, Chunk.tailPiece)
     connection.pointee.sendStart = monotonicMilliseconds
     connections.schedule(monotonicMilliseconds + UInt64(limits.sendTimeout))
-    effects.append(
+    shard.effects.append(
       .send(connection.pointee.id, chunk.pointee.tail! + chunk.pointee.tailSent, count: piece, isAwaited: true))
     chunk.pointee.tailSent += piece
   }
@@ -101,10 +101,10 @@ extension Core {
   mutating func release(_ chunk: UnsafeMutablePointer<Chunk>) {
     switch chunk.pointee.pin.kind {
     case .none: break
-    case .segment: unpin(chunk.pointee.pin)
+    case .segment: shard.unpin(chunk.pointee.pin)
     case .heap: chunk.pointee.tail?.deallocate()
-    case .page: frames.reusePage(chunk.pointee.tail)
-    case .frameRest: frames.reusePage(chunk.pointee.tail.map { $0 - FrameLayout.headCount })
+    case .page: shard.pages.give(chunk.pointee.tail)
+    case .frameRest: shard.pages.give(chunk.pointee.tail.map { $0 - FrameLayout.headCount })
     case .counted:
       connections.collectedBytes -= chunk.pointee.tailCount
       chunk.pointee.tail?.deallocate()
@@ -114,27 +114,18 @@ extension Core {
     connections.chunks.give(chunk)
   }
 
-  /// Lets go of a slice of a log, here or on the core that owns it.
-  mutating func unpin(_ pin: Pin) {
-    if Int(pin.core) == index {
-      store.unpin(pin.segment)
-    } else {
-      outboxes[Int(pin.core)].post(.unpin, pin.segment)
-    }
-  }
-
   /// Lets go of a value that isn't sent.
   @inline(__always)
-  mutating func letGo(_ pin: Pin, _ outcome: Outcome) {
+  mutating func letGo(_ pin: Pin, _ result: OperationResult) {
     switch pin.kind {
     case .none: break
-    case .segment: unpin(pin)
-    case .heap: outcome.value.baseAddress?.deallocate()
+    case .segment: shard.unpin(pin)
+    case .heap: result.value.baseAddress?.deallocate()
     case .counted:
-      connections.collectedBytes -= outcome.value.count
-      outcome.value.baseAddress?.deallocate()
+      connections.collectedBytes -= result.value.count
+      result.value.baseAddress?.deallocate()
     case .shared: connections.release(shared: pin)
-    case .page, .frame, .frameRest: preconditionFailure("pages and frames are no outcome's value")
+    case .page, .frame, .frameRest: preconditionFailure("pages and frames are no result's value")
     }
   }
 
@@ -168,9 +159,9 @@ extension Core {
     connection.pointee.input.removeAll()
     if connection.pointee.isPaused {
       connection.pointee.isPaused = false
-      effects.append(.resume(connection.pointee.id))
+      shard.effects.append(.resume(connection.pointee.id))
     }
-    effects.append(.shutdownWrite(connection.pointee.id))
+    shard.effects.append(.shutdownWrite(connection.pointee.id))
     connections.schedule(monotonicMilliseconds + UInt64(limits.lingerTimeout))
   }
 }

@@ -40,18 +40,18 @@ extension Core {
   private func isDue(_ wait: HeldOperation.Wait) -> Bool {
     switch wait {
     case .owner, .message: return true
-    case .revision(let revision): return hasReached(revision)
+    case .revision(let revision): return shard.hasReached(revision)
     case .news(let version, let known, let since):
       let age = monotonicMilliseconds - since
-      if cluster.routes.version < version { return age >= UInt64(limits.linkRefresh) }
-      return cluster.routes.version > known || age >= UInt64(limits.linkRetry)
+      if shard.cluster.routes.version < version { return age >= UInt64(limits.linkRefresh) }
+      return shard.cluster.routes.version > known || age >= UInt64(limits.linkRetry)
     }
   }
 
   /// Tries one; whether it is kept.
   private mutating func retry(_ waiter: HeldOperation) -> Bool {
     // Its time was over, or its client is gone.
-    guard let reason = operations.postponed.find(waiter.token)?.pointee.outcome else { return drop(waiter) }
+    guard let reason = operations.postponed.find(waiter.token)?.pointee.result else { return drop(waiter) }
     guard isDue(waiter.wait) else {
       if case .revision = waiter.wait {
         operations.held.append(waiter)
@@ -60,15 +60,15 @@ extension Core {
       return settle(reason, waiter)
     }
     let operation = frames.operations
-    defer { turn.scratch.reset() }
+    defer { shard.turn.scratch.reset() }
     do {
       try read(waiter.bytes, value: waiter.value, into: operation)
     } catch {
-      complete(waiter.token, Outcome(error))
+      complete(waiter.token, OperationResult(error))
       return drop(waiter)
     }
     operation.pointee.isRelayed = waiter.isRelayed
-    let place = Place(rawValue: place(of: operation))
+    let place = Destination(rawValue: destination(of: operation))
     if place.rawValue < 0 {
       guard let refusal = refusal(place, operation) else {
         relay(held: operation, waiter.token, over: place.link!)
@@ -77,24 +77,24 @@ extension Core {
       return settle(refusal, waiter)
     }
     // A reader of a log that has started again is told so, as soon as that can't be taken back.
-    if operation.pointee.kind == .readMessages, case .message = waiter.wait, reason.status == 200,
-      let known = MessagePage(reason.value), let record = store.peek(operation.pointee.key),
+    if operation.pointee.kind == .readMessages, case .message = waiter.wait, reason.status == .ok,
+      let known = MessagePage(reason.value), let record = shard.store.peek(operation.pointee.key),
       LogSettings(record.value).base != known.base
     {
-      guard store.isCommitted(record, in: waiter.partition) || !cluster.hasLease else {
+      guard shard.store.isCommitted(record, in: waiter.partition) || !shard.cluster.hasLease else {
         operations.held.append(waiter)
         return true
       }
-      guard cluster.hasLease else { return settle(Outcome(.readOnlyRead), waiter) }
-      complete(waiter.token, LogSettings(record.value).startPage(&turn.scratch))
+      guard shard.cluster.hasLease else { return settle(OperationResult(.readOnlyRead), waiter) }
+      complete(waiter.token, LogSettings(record.value).startPage(&shard.turn.scratch))
       return false
     }
     let isPaced = operation.pointee.kind == .readMessages && !operations.pacer.admitsMessages
-    if place.rawValue == index, replication.isUsed, mayWait(operation), !isPaced {
+    if place.rawValue == index, shard.isReplicated, mayWait(operation), !isPaced {
       // A read changes nothing: whether it can be answered is seen by trying.
-      let refusal: Outcome? =
-        operation.pointee.kind.isWrite ? problem(of: operation).map { Outcome($0) } : executeReplicated(operation)
-      if let refusal, refusal.status == 503, refusal.problem.passes { return settle(refusal, waiter) }
+      let refusal: OperationResult? =
+        operation.pointee.kind.isWrite ? problem(of: operation).map { OperationResult($0) } : executeReplicated(operation)
+      if let refusal, refusal.isTransientFailure { return settle(refusal, waiter) }
     }
     runHere(operation, waiter.token, core: place.rawValue)
     return false
@@ -102,17 +102,17 @@ extension Core {
 
   /// Lets go of the value of one that isn't executed.
   private mutating func drop(_ waiter: HeldOperation) -> Bool {
-    if case .staged(let staged) = waiter.value { discard(staged) }
+    if case .staged(let staged) = waiter.value { shard.discard(staged) }
     return false
   }
 
   /// Keeps an operation that still can't be executed, unless it never can.
-  private mutating func settle(_ refusal: Outcome, _ waiter: HeldOperation) -> Bool {
+  private mutating func settle(_ refusal: OperationResult, _ waiter: HeldOperation) -> Bool {
     var waiter = waiter
     var hasCapacity = true
     if case .message = waiter.wait {
       #if DEBUG
-        if configuration.mutation == .forgetsWakeUp { return drop(waiter) }
+        if shard.configuration.mutation == .forgetsWakeUp { return drop(waiter) }
       #endif
       // A reader that was woken now waits for an owner: no commit may come to wake it again, and its timeout must not
       // say that nothing has changed. Readers leave half of the capacity to writes.
@@ -120,10 +120,10 @@ extension Core {
       operations.postponed.change(waiter.token, .owner, refusal)
       hasCapacity = operations.held.count < limits.heldOperations / 2
     }
-    guard hasCapacity, refusal.problem.passes, !isShuttingDown,
-      cluster.hasLease || awaitsLease(isRelayed: waiter.isRelayed)
+    guard hasCapacity, refusal.problem.isTransient, !isShuttingDown,
+      shard.cluster.hasLease || shard.awaitsLease(isRelayed: waiter.isRelayed)
     else {
-      let isDeposed = waiter.isRelayed && !cluster.hasLease && !isShuttingDown
+      let isDeposed = waiter.isRelayed && !shard.cluster.hasLease && !isShuttingDown
       complete(waiter.token, isDeposed ? wrongOwner(waiter.partition) : refusal)
       return drop(waiter)
     }

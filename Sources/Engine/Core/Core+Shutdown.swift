@@ -6,8 +6,6 @@ import Wire
 
 /// How far a node that goes down has come.
 struct Shutdown {
-  /// No new connections, and each answer is its connection's last one.
-  var hasBegun = false
   /// Idle connections are closed as well.
   var closesIdle = false
   /// Until when clients of idle connections have time to ask once more (monotonic nanoseconds).
@@ -26,7 +24,7 @@ struct Shutdown {
 
 extension Core {
   /// No new requests: the node is going down.
-  package var isShuttingDown: Bool { shutdown.hasBegun }
+  package var isShuttingDown: Bool { shard.isShuttingDown }
   /// Whether idle connections are closed as well, since what came before the end has been read.
   package var closesIdle: Bool { shutdown.closesIdle }
 
@@ -49,8 +47,8 @@ extension Core {
   package mutating func beginShutdown() {
     guard !isShuttingDown else { return }
     runBatch()
-    shutdown.hasBegun = true
-    shutdown.graceEnd = cluster.isLeaving ? monotonic + UInt64(limits.leaveGrace) * 1_000_000 : 0
+    shard.isShuttingDown = true
+    shutdown.graceEnd = shard.cluster.isLeaving ? monotonic + UInt64(limits.leaveGrace) * 1_000_000 : 0
     if !closesIdle { shutdown.deadline = 0 }  // else everything was closed at once
     endPatience()
     forEachConnection { core, connection in
@@ -64,7 +62,7 @@ extension Core {
   /// An idle connection may have a request in its socket that nobody would answer any more. So idle ones are closed
   /// behind a turn that began after the shutdown and brought nothing; once per turn.
   mutating func lookForLast() {
-    let received = metrics.value(.receivedBytes)
+    let received = shard.metrics.value(.receivedBytes)
     defer { shutdown.received = received }
     if monotonic < shutdown.graceEnd {
       guard monotonic >= shutdown.deadline else { return }

@@ -3,29 +3,29 @@ extension Core {
   mutating func turnStore() {
     // Watchers hear of removals before these are cleaned away, and of what expires.
     if operations.feed.isUsed { advanceFeed() }
-    turn.hasMaintenance = store.maintain(now: wall, budget: 256 << 10) || store.compactIfIdle(now: wall)
+    shard.turn.hasMaintenance = shard.store.maintain(now: wall, budget: 256 << 10) || shard.store.compactIfIdle(now: wall)
     if operations.feed.isUsed { advanceFeed() }
-    if coreCount > 1 { releaseForeign() }
+    if shard.coreCount > 1 { shard.releaseForeign() }
   }
 
   /// Gives memory that went out of use back to the kernel, a few areas per turn, when it is much; and asks for some.
   mutating func balanceMemory() {
-    let limit = store.isReturningMemory ? 0 : configuration.surplusLimit
-    if store.isReturningMemory || store.surplusBytes > limit { discardSurplus(beyond: limit) }
-    store.updateQuota()
-    if let range = store.takeWanted() { effects.append(.populate(range)) }
+    let limit = shard.store.isReturningMemory ? 0 : shard.configuration.surplusLimit
+    if shard.store.isReturningMemory || shard.store.surplusBytes > limit { discardSurplus(beyond: limit) }
+    shard.store.updateQuota()
+    if let range = shard.store.takeWanted() { shard.effects.append(.populate(range)) }
   }
 
   @inline(never)
   private mutating func discardSurplus(beyond limit: Int) {
-    if store.isReturningMemory { connections.chunks.shrink() }
+    if shard.store.isReturningMemory { connections.chunks.shrink() }
     var left = 4
-    while left > 0, store.surplusBytes > limit, let range = store.takeDiscardable() {
-      effects.append(.discard(range))
+    while left > 0, shard.store.surplusBytes > limit, let range = shard.store.takeDiscardable() {
+      shard.effects.append(.discard(range))
       left -= 1
     }
-    while left > 0, store.isReturningMemory, let range = store.pages.takeHole() {
-      effects.append(.discard(range))
+    while left > 0, shard.store.isReturningMemory, let range = shard.store.pages.takeHole() {
+      shard.effects.append(.discard(range))
       left -= 1
     }
   }

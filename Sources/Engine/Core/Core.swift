@@ -8,16 +8,7 @@ import Wire
 /// parsed and its key hashed and its table slot prefetched as it comes; when the batch runs, all records are prefetched
 /// and then each is answered, so that cache and TLB misses of independent requests overlap.
 package struct Core: ~Copyable {
-  let configuration: CoreConfiguration
-  /// What the turn asks of the world, in order; its owner carries it out and empties it.
-  package var effects = EffectBuffer()
-  /// Messages for the other cores.
-  var outboxes: [Outbox]
-  /// Time, chance, and memory for as long as the turn lasts.
-  var turn: Turn
-  var store: Store
-  /// What this core knows of the cluster.
-  var cluster: ClusterState
+  var shard: Shard
   /// The partitions' replication.
   var replication = ReplicationState()
   /// Operations that wait, and the results of those that may be repeated.
@@ -31,51 +22,34 @@ package struct Core: ~Copyable {
   var links = LinkTable()
   /// What resources other than keys keep between turns.
   var resources = ResourceState()
-  var metrics = Metrics()
   /// How the node goes down; see `Core+Shutdown`.
   var shutdown = Shutdown()
 
   /// Makes a core; `wall` is the time of its first turn, as that of `beginTurn`.
   package init(_ configuration: CoreConfiguration, wall: UInt64) {
-    Metrics.checkInvariants()
-    self.configuration = configuration
-    store = Store(
-      processBase: configuration.memory, processBytes: configuration.memoryCount, range: configuration.memoryRange,
-      partitions: Core.partitions(of: configuration.index, count: configuration.count),
-      settings: StoreSettings(
-        memory: configuration.memoryLimit, eviction: configuration.eviction, maximumValue: configuration.limits.value,
-        extents: configuration.extents, geometry: configuration.storeGeometry, quota: configuration.memoryQuota))
+    shard = Shard(configuration)
     connections = ConnectionTable(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
-    outboxes = (0..<configuration.count).map { _ in Outbox() }
     frames = FrameBatch(frame: configuration.limits.frame)
-    cluster = ClusterState(node: UniqueID(high: configuration.nodeID.0, low: configuration.nodeID.1))
-    turn = Turn(Chance(seed: configuration.nodeID.0 &+ UInt64(configuration.index)))
   }
 
-  deinit {
-    for outbox in outboxes { outbox.deallocate() }
+  /// What the turn asks of the world, in order. The core's owner carries it out and empties it.
+  package var effects: EffectBuffer {
+    @inline(__always) _read { yield shard.effects }
+    @inline(__always) _modify { yield &shard.effects }
   }
 
   /// This core's number, and how many share the node.
-  @inline(__always) var index: Int { configuration.index }
-  @inline(__always) var coreCount: Int { configuration.count }
-  @inline(__always) var limits: Limits { configuration.limits }
-  /// Whether each request makes a log line.
-  @inline(__always) var logsRequests: Bool { configuration.logLevel <= .debug }
-  /// The partitions this core owns; a contiguous block.
-  @inline(__always) var partitions: Range<Int> {
-    store.firstPartition..<(store.firstPartition &+ store.partitionTotal)
-  }
-
+  @inline(__always) var index: Int { shard.configuration.index }
+  @inline(__always) var limits: Limits { shard.configuration.limits }
   /// As of this turn: the time by which values expire, in milliseconds since 1970 (see `ClusterClock`), and the
   /// monotonic clock in nanoseconds and milliseconds.
-  @inline(__always) var wall: UInt64 { turn.wall }
-  @inline(__always) var monotonic: UInt64 { turn.monotonic }
-  @inline(__always) var monotonicMilliseconds: UInt64 { turn.monotonic / 1_000_000 }
+  @inline(__always) var wall: UInt64 { shard.turn.wall }
+  @inline(__always) var monotonic: UInt64 { shard.turn.monotonic }
+  @inline(__always) var monotonicMilliseconds: UInt64 { shard.turn.monotonic / 1_000_000 }
 
   /// Whether each answer tells its client to go on elsewhere, so that no request is under way to a node that stops.
-  @inline(__always) var isWindingDown: Bool { isShuttingDown || cluster.isLeaving }
+  @inline(__always) var isWindingDown: Bool { isShuttingDown || shard.cluster.isLeaving }
   /// Connections that were opened and not yet closed.
   package var openConnections: Int { connections.open }
   /// What the control plane sent and received, on the core that runs it.
@@ -86,29 +60,19 @@ package struct Core: ~Copyable {
 
   /// What is wrong with the state of any module; nil if nothing is.
   package func checkInvariants() -> String? {
-    store.checkInvariants() ?? cluster.checkInvariants()
-      ?? replication.checkInvariants { store.nextOffset(of: PartitionID(UInt16($0 + partitions.lowerBound))).previous }
+    shard.store.checkInvariants() ?? shard.cluster.checkInvariants()
+      ?? replication.checkInvariants { shard.store.nextOffset(of: PartitionID(UInt16($0 + shard.partitions.lowerBound))).previous }
       ?? operations.checkInvariants() ?? connections.checkInvariants() ?? links.checkInvariants()
       ?? resources.checkInvariants()
   }
 
   /// The block of partitions that belongs to a core: contiguous, as equal as can be.
   package static func partitions(of core: Int, count: Int) -> Range<Int> {
-    (core * partitionCount / count)..<((core + 1) * partitionCount / count)
-  }
-
-  /// The core that owns a partition; the inverse of `partitions(of:count:)`.
-  @inline(__always) func core(of partition: PartitionID) -> Int {
-    coreCount == 1 ? 0 : ((Int(partition.rawValue) + 1) * coreCount - 1) / partitionCount
-  }
-
-  /// Whether this core executes what is asked of a key of this hash.
-  @inline(__always) func isHere(_ hash: UInt64) -> Bool {
-    coreCount == 1 || core(of: PartitionID(hash: hash)) == index
+    Shard.partitions(of: core, count: count)
   }
 
   /// Seconds since its first turn.
-  var uptime: UInt64 { (monotonic - (turn.startedAt ?? monotonic)) / 1_000_000_000 }
+  var uptime: UInt64 { (monotonic - (shard.turn.startedAt ?? monotonic)) / 1_000_000_000 }
 
   // MARK: The turn
 
@@ -122,20 +86,20 @@ package struct Core: ~Copyable {
   package mutating func beginTurn(
     wall: UInt64, monotonic: UInt64, lease: UInt64 = .max, date now: UInt64? = nil, longestTurn: UInt64 = 0
   ) {
-    turn.wall = wall
-    turn.monotonic = monotonic
-    if turn.startedAt == nil { turn.startedAt = monotonic }
+    shard.turn.wall = wall
+    shard.turn.monotonic = monotonic
+    if shard.turn.startedAt == nil { shard.turn.startedAt = monotonic }
     let second = (now ?? wall) / 1000
-    if second != turn.dateSecond {
-      turn.dateSecond = second
-      Text.writeHTTPDate(unixSeconds: Int64(second), to: turn.date.assumingMemoryBound(to: UInt8.self))
-      requests.plainHead.setDate(turn.date)
+    if second != shard.turn.dateSecond {
+      shard.turn.dateSecond = second
+      Text.writeHTTPDate(unixSeconds: Int64(second), to: shard.turn.date.assumingMemoryBound(to: UInt8.self))
+      requests.plainHead.setDate(shard.turn.date)
     }
-    turn.logScratch.reset()
-    turn.streamBudget = StreamBuffer.turnBytes
-    metrics.count(.turns)
-    metrics.longestTurn = longestTurn
-    store.updateQuota()
+    shard.turn.messages.reset()
+    shard.turn.streamBudget = StreamBuffer.turnBytes
+    shard.metrics.count(.turns)
+    shard.metrics.longestTurn = longestTurn
+    shard.store.updateQuota()
     renewLease(until: lease)
   }
 
@@ -145,7 +109,7 @@ package struct Core: ~Copyable {
     turnResources()
     turnConnections()
     turnOperations()
-    if replication.parts != nil { turnReplication() }
+    if shard.isReplicated { turnReplication() }
     if !links.all.isEmpty { turnLinks() }
     if isShuttingDown && !closesIdle { lookForLast() }
     turnStore()
@@ -164,19 +128,19 @@ package struct Core: ~Copyable {
   }
 
   /// Whether the turn answered requests, so that their latency wants the time at its end.
-  package var wantsTurnEnd: Bool { metrics.hasTurn }
+  package var wantsTurnEnd: Bool { shard.metrics.hasTurn }
 
   /// Notes the latency of this turn's answers: monotonic nanoseconds after its sends were handed over.
   package mutating func turnEnded(monotonic end: UInt64) {
-    metrics.endTurn(nanoseconds: end &- monotonic)
+    shard.metrics.endTurn(nanoseconds: end &- monotonic)
   }
 
   /// When the core wants a turn even if nothing happens: monotonic nanoseconds, `.max` for never.
   package var deadline: UInt64 {
-    if turn.hasMaintenance { return 0 }
+    if shard.turn.hasMaintenance { return 0 }
     var next = min(connections.deadline, resources.deadline, operations.deadline(now: monotonic))
-    next = min(next, replication.deadline, links.deadline, cluster.patience, shutdown.deadline)
-    let expiry = min(store.nextExpiry, store.nextIdleLook)
+    next = min(next, replication.deadline, links.deadline, shard.cluster.patience, shutdown.deadline)
+    let expiry = min(shard.store.nextExpiry, shard.store.nextIdleLook)
     if expiry != .max {
       // A time to live may outlast what nanoseconds can count (584 years): a day at a time is soon enough to look
       // again.

@@ -81,16 +81,16 @@ extension Core {
     } catch {
       return refuse(operation: operation, entry.pointee, error)
     }
-    let owner = place(of: operation)
+    let owner = destination(of: operation)
     entry.pointee.core = Int32(truncatingIfNeeded: owner)
     let fetch = frames.fetches + frames.count
     if owner == index {
-      store.begin(fetch, operation.pointee.key.hash, isWrite: operation.pointee.kind != .get)
+      shard.store.begin(fetch, operation.pointee.key.hash, isWrite: operation.pointee.kind != .get)
     } else {
       fetch.pointee.partition = nil
     }
     frames.count &+= 1
-    store.goOn(behind: fetch)
+    shard.store.goOn(behind: fetch)
     if isRare, !operation.pointee.options.isRepeatablePut { runBatch() }
   }
 
@@ -130,7 +130,7 @@ extension Core {
   @inline(never)
   private func checkLog(map: UnsafeRawBufferPointer, name: UnsafeRawBufferPointer) throws(Problem) -> KeyRef {
     guard map.isEmpty, !name.isEmpty else { throw .badLogName }
-    try checkMapName(name)
+    try shard.checkMapName(name)
     return KeyRef.log(name)
   }
 
@@ -142,7 +142,7 @@ extension Core {
     guard key.count > 0 else { throw .frameKeyEmpty }
     guard key.count <= limits.key else { throw .keyTooLong }
     // Nodes write the mark of a map's mode, too; nobody else may.
-    try checkMapName(keepsKey ? KeyRef.unmarked(map) : map)
+    try shard.checkMapName(keepsKey ? KeyRef.unmarked(map) : map)
     if map.isEmpty || map.equals("default") { return KeyRef(key) }
     guard operations.maps.hasModes else { return KeyRef(map: map, key: key) }
     noteCheck(map, operation)
@@ -221,7 +221,7 @@ extension Core {
     if let tags = view.match { operation.pointee.options.ifMatch = tags }
     if let tags = view.noneMatch { operation.pointee.options.ifNoneMatch = tags }
     if let pointer = view.pointer {
-      guard operation.pointee.kind != .increment || cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard operation.pointee.kind != .increment || shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       operation.pointee.options.pointer = pointer
     }
     if let concern = view.concern {
@@ -235,7 +235,7 @@ extension Core {
       operation.pointee.options.readLevel = .committed
     }
     if let bounds = view.bounds {
-      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       operation.pointee.options.bounds = bounds
     }
     guard operation.pointee.kind.isListing, let listing = view.listing else { return }
@@ -254,7 +254,7 @@ extension Core {
     case .finishJob:
       operation.pointee.key = Core.listingKey(record.map, record.key, operation.pointee.options.minRevision.partition)
     case .takeJob:
-      operation.pointee.key = Core.listingKey(record.map, record.key, PartitionID(UInt16(partitions.lowerBound)))
+      operation.pointee.key = Core.listingKey(record.map, record.key, PartitionID(UInt16(shard.partitions.lowerBound)))
     case .send where operation.pointee.options.timeout == 0: operation.pointee.options.timeout = Core.senderPatience
     default: break
     }
@@ -271,14 +271,14 @@ extension Core {
       hash: UInt64(partition.rawValue) << 54)
   }
 
-  private mutating func anyTag() -> UnsafeRawBufferPointer { turn.scratch.copy([UInt8(ascii: "*")]) }
+  private mutating func anyTag() -> UnsafeRawBufferPointer { shard.turn.scratch.copy([UInt8(ascii: "*")]) }
 
   /// The revision as an ETag.
   private mutating func tag(_ revision: Revision) -> UnsafeRawBufferPointer {
     var text: [UInt8] = [UInt8(ascii: "\"")]
     appendRevision(revision, to: &text)
     text.append(UInt8(ascii: "\""))
-    return turn.scratch.copy(text)
+    return shard.turn.scratch.copy(text)
   }
 
   // MARK: The batch
@@ -289,20 +289,20 @@ extension Core {
     let count = frames.count
     frames.count = 0
     endFetches(frames.fetches + count)
-    if replication.isUsed { fetchParts(frames.operations, frames.fetches, count) }
+    if shard.isReplicated { fetchParts(frames.operations, frames.fetches, count) }
     var ahead = count
     if count < Fetch.distance {
       while ahead < count &+ Fetch.distance {
-        store.goOn(behind: frames.fetches + ahead)
+        shard.store.goOn(behind: frames.fetches + ahead)
         ahead &+= 1
       }
     }
-    let logs = configuration.logLevel <= .debug
+    let logs = shard.configuration.logLevel <= .debug
     var gets: UInt32 = 0
     var position = 0
     while position < count {
       if ahead < count &+ Fetch.distance {
-        store.goOn(behind: frames.fetches + ahead)
+        shard.store.goOn(behind: frames.fetches + ahead)
         ahead &+= 1
       }
       let operation = frames.operations + position
@@ -318,9 +318,9 @@ extension Core {
       }
       position &+= 1
     }
-    metrics.answered(.get, 200, times: gets)
+    shard.metrics.answered(.get, .ok, times: gets)
     sealReply()
-    turn.scratch.reset()
+    shard.turn.scratch.reset()
   }
 
   /// The short way of a plain get or put, from the store to the result's bytes, as `Core.runPlain`.
@@ -331,7 +331,7 @@ extension Core {
   ) {
     let partition = operation.pointee.key.partition
     if operation.pointee.kind == .get {
-      guard !operation.pointee.key.isCached, let record = store.find(operation.pointee.key, now: wall, hint: hint),
+      guard !operation.pointee.key.isCached, let record = shard.store.find(operation.pointee.key, now: wall, hint: hint),
         writeFound(record, partition, entry)
       else {
         return run(operation, entry)
@@ -339,17 +339,17 @@ extension Core {
       gets &+= 1
       return
     }
-    if replication.isUsed { return putReplicated(operation, entry, hint: hint) }
-    guard cluster.mayWrite(partition) else { return run(operation, entry) }
+    if shard.isReplicated { return putReplicated(operation, entry, hint: hint) }
+    guard shard.cluster.mayWrite(partition) else { return run(operation, entry) }
     do {
       let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
       let stored = try putPlainly(operation, expiry: expiry, hint: hint)
-      metrics.answered(.put, stored.existed ? 200 : 201)
-      if entry.pointee.answer.wantsResult(200) { writeStored(stored, partition, entry) }
+      shard.metrics.answered(.put, stored.status)
+      if entry.pointee.answer.wantsResult(Status.ok.rawValue) { writeStored(stored, partition, entry) }
     } catch {
-      let outcome = Outcome(Problem(error))
-      metrics.answered(.put, outcome.status)
-      respond(entry.pointee.connection, entry, operation, outcome)
+      let result = OperationResult(Problem(error))
+      shard.metrics.answered(.put, result.status)
+      respond(entry.pointee.connection, entry, operation, result)
     }
   }
 
@@ -363,13 +363,13 @@ extension Core {
     guard Int(entry.pointee.core) == index, !hasItsShare(connection), let stored = putReplicated(operation, hint: hint)
     else { return run(operation, entry) }
     expectRecord(of: operation)
-    let outcome = Outcome(
-      stored: stored.existed ? 200 : 201, stored.revision(in: operation.pointee.key.partition))
-    if !isHeld(outcome.revision, .majority) {
-      return park(outcome, operation, Requester(reply: wait(operation, entry, connection), core: index))
+    let result = OperationResult(
+      stored: stored.status, stored.revision(in: operation.pointee.key.partition))
+    if !isHeld(result.revision, .majority) {
+      return park(result, operation, Requester(reply: wait(operation, entry, connection), core: index))
     }
-    metrics.answered(.put, outcome.status)
-    respond(connection, entry, operation, outcome)
+    shard.metrics.answered(.put, result.status)
+    respond(connection, entry, operation, result)
   }
 
   /// The long way, of any operation.
@@ -379,19 +379,19 @@ extension Core {
   ) {
     let connection = entry.pointee.connection
     guard connection.pointee.state == .open else {
-      if let staged = operation.pointee.staged { discard(staged) }
+      if let staged = operation.pointee.staged { shard.discard(staged) }
       return
     }
-    let place = Place(rawValue: Int(entry.pointee.core))
-    guard var outcome = submit(operation, at: place, over: connection, { $0.wait(operation, entry, connection) }) else {
+    let place = Destination(rawValue: Int(entry.pointee.core))
+    guard var result = submit(operation, at: place, over: connection, { $0.wait(operation, entry, connection) }) else {
       return
     }
-    if operation.pointee.kind == .get { showRecord(&outcome, operation.pointee.key) }
-    if outcome.isCopiedRead(operation.pointee.kind, pin: .none), connections.collectedBytes >= limits.collectedBytes {
-      outcome = Outcome(.overloaded)
+    if operation.pointee.kind == .get { showRecord(&result, operation.pointee.key) }
+    if result.isCopiedRead(operation.pointee.kind, pin: .none), connections.collectedBytes >= limits.collectedBytes {
+      result = OperationResult(.overloaded)
     }
-    metrics.answered(operation.pointee.kind.route, outcome.status)
-    respond(connection, entry, operation, outcome)
+    shard.metrics.answered(operation.pointee.kind.route, result.status)
+    respond(connection, entry, operation, result)
   }
 
   /// Notes that an operation is answered later, and names it.
@@ -415,16 +415,16 @@ extension Core {
   @inline(__always)
   private mutating func respond(
     _ connection: UnsafeMutablePointer<Connection>, _ entry: UnsafePointer<FrameEntry>,
-    _ operation: UnsafePointer<Operation>, _ outcome: Outcome
+    _ operation: UnsafePointer<Operation>, _ result: OperationResult
   ) {
-    if entry.pointee.answer.wantsResult(outcome.status) {
+    if entry.pointee.answer.wantsResult(result.status.rawValue) {
       write(
-        outcome, isRecord: operation.pointee.kind == .get, pin: .none, connection, id: entry.pointee.id,
+        result, isRecord: operation.pointee.kind == .get, pin: .none, connection, id: entry.pointee.id,
         index: Int(entry.pointee.index))
     }
-    if configuration.logLevel <= .debug {
+    if shard.configuration.logLevel <= .debug {
       let (id, place) = (entry.pointee.id, Int(entry.pointee.index))
-      log(operation.pointee.kind, operation.pointee.key, outcome, id, place, connection)
+      log(operation.pointee.kind, operation.pointee.key, result, id, place, connection)
     }
   }
 
@@ -432,11 +432,11 @@ extension Core {
   @inline(never)
   mutating func refuse(operation: UnsafeMutablePointer<Operation>, _ entry: FrameEntry, _ problem: Problem) {
     runBatch()
-    metrics.count(.badRequests)
-    metrics.answered(operation.pointee.kind.route, problem.status)
+    shard.metrics.count(.badRequests)
+    shard.metrics.answered(operation.pointee.kind.route, problem.status)
     if entry.answer != .none {
       write(
-        refused(problem), isRecord: false, pin: .none, entry.connection, id: entry.id, index: Int(entry.index))
+        OperationResult(problem), isRecord: false, pin: .none, entry.connection, id: entry.id, index: Int(entry.index))
     }
   }
 
@@ -453,37 +453,37 @@ extension Core {
     let output = connection.pointee.output
     if output.unsent >= limits.unsentBytes || Int(output.gaps) >= limits.pendingOperations { return true }
     guard output.gaps > 0 else { return false }
-    for outbox in outboxes where outbox.count > limits.mailbox / 2 { return true }
+    for outbox in shard.outboxes where outbox.count > limits.mailbox / 2 { return true }
     return false
   }
 
   /// Another core has executed an operation of a frame.
-  mutating func finishFrame(_ target: ReplyTarget, _ outcome: Outcome, pin: Pin) {
+  mutating func finishFrame(_ target: ReplyTarget, _ result: OperationResult, pin: Pin) {
     guard let connection = connection(target.connection), let peer = connection.pointee.peer else {
-      return letGo(pin, outcome)
+      return letGo(pin, result)
     }
     let element = FrameTarget(packed: target.element)
-    if outcome.isCopiedRead(element.kind, pin: pin), connections.collectedBytes >= limits.collectedBytes {
-      letGo(pin, outcome)
-      return finishFrame(target, Outcome(.overloaded), pin: .none)
+    if result.isCopiedRead(element.kind, pin: pin), connections.collectedBytes >= limits.collectedBytes {
+      letGo(pin, result)
+      return finishFrame(target, OperationResult(.overloaded), pin: .none)
     }
     let request = peer.pointee.pending[target.frame]
-    if outcome.isGrant {
+    if result.isGrant {
       if connection.pointee.state == .open {
-        write(outcome, isRecord: false, pin: pin, connection, id: request.id, index: Int(element.index))
+        write(result, isRecord: false, pin: pin, connection, id: request.id, index: Int(element.index))
       }
       return
     }
     let duration = element.isLongPoll ? 0 : monotonic &- request.started
-    metrics.answered(element.kind.route, outcome.status, nanoseconds: duration)
-    if element.answer.wantsResult(outcome.status) && connection.pointee.state == .open {
+    shard.metrics.answered(element.kind.route, result.status, nanoseconds: duration)
+    if element.answer.wantsResult(result.status.rawValue) && connection.pointee.state == .open {
       write(
-        outcome, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index))
+        result, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index))
     } else {
-      letGo(pin, outcome)
+      letGo(pin, result)
     }
-    if configuration.logLevel <= .debug {
-      log(element.kind, nil, outcome, request.id, Int(element.index), connection)
+    if shard.configuration.logLevel <= .debug {
+      log(element.kind, nil, result, request.id, Int(element.index), connection)
     }
     connection.pointee.output.gaps -= 1
     if peer.pointee.pending.finish(target.frame) { frames.scheduleAck(connection, peer) }

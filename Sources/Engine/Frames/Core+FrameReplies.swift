@@ -1,24 +1,24 @@
 import Wire
 
-// From outcomes to REPLY, ACK and other frames.
+// From results to REPLY, ACK and other frames.
 extension Core {
   /// Makes the value of a get that found something its whole record.
   @inline(__always)
-  mutating func showRecord(_ outcome: inout Outcome, _ key: KeyRef) {
-    guard outcome.status == 200, let value = outcome.value.baseAddress else { return }
-    if outcome.form == .touchedValue { return showTouched(&outcome, key) }
-    let extras = (outcome.timeToLive > 0 ? 8 : 0) &+ outcome.contentType.count
+  mutating func showRecord(_ result: inout OperationResult, _ key: KeyRef) {
+    guard result.status == .ok, let value = result.value.baseAddress else { return }
+    if result.form == .touchedValue { return showTouched(&result, key) }
+    let extras = (result.timeToLive > 0 ? 8 : 0) &+ result.contentType.count
     let start = RecordLayout.headerCount &+ extras &+ key.mapCount &+ key.keyCount
-    outcome.value = RecordView(value - start).bytes
+    result.value = RecordView(value - start).bytes
   }
 
   /// The same of a touched record: clients get it as it was written.
   @inline(never)
-  private mutating func showTouched(_ outcome: inout Outcome, _ key: KeyRef) {
-    let start = RecordView.touchedPrefix(outcome.contentType) + key.mapCount + key.keyCount
-    outcome.value = copyAsWritten(RecordView(outcome.value.baseAddress! - start))
-    outcome.isInLog = false
-    outcome.form = .value
+  private mutating func showTouched(_ result: inout OperationResult, _ key: KeyRef) {
+    let start = RecordView.touchedPrefix(result.contentType) + key.mapCount + key.keyCount
+    result.value = copyAsWritten(RecordView(result.value.baseAddress! - start))
+    result.isInLog = false
+    result.form = .value
   }
 
   /// `count` bytes of a whole frame were written at the chunk's end.
@@ -26,7 +26,7 @@ extension Core {
   mutating func didWriteFrame(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int
   ) {
-    metrics.count(.framesSent)
+    shard.metrics.count(.framesSent)
     connections.advance(connection, chunk, count)
   }
 
@@ -37,55 +37,55 @@ extension Core {
   /// - Parameter pin: of a value that another core pinned for this answer.
   @inline(__always)
   mutating func write(
-    _ outcome: Outcome, isRecord: Bool, pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64,
+    _ result: OperationResult, isRecord: Bool, pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64,
     index position: Int
   ) {
-    if outcome.isInPlace { return InPlaceChange(outcome).send(pin, connection, id: id, index: position, core: &self) }
-    var body = outcome.value
+    if result.isInPlace { return InPlaceChange(result).send(pin, connection, id: id, index: position, core: &self) }
+    var body = result.value
     var kind = ResultBody.nothing
-    if outcome.status >= 400 {
+    if result.status.isError {
       kind = .sentence
-      body = outcome.sentence
-    } else if outcome.status == 200 && isRecord || outcome.form.isRecord {
+      body = result.message
+    } else if result.status == .ok && isRecord || result.form.isRecord {
       kind = .record
     } else if body.count > 0 {
       kind = .value
     }
-    if outcome.timeToLive > 0 && (kind == .value || kind == .nothing) {
+    if result.timeToLive > 0 && (kind == .value || kind == .nothing) {
       kind = .mortalValue
-      body = mortal(outcome)
+      body = mortal(result)
     }
-    var revision = outcome.hasRevision ? outcome.revision : FrameRevision.absent
-    if outcome.form == .currentRecord, !connection.pointee.peer.unsafelyUnwrapped.pointee.isNode {
+    var revision = result.hasRevision ? result.revision : FrameRevision.absent
+    if result.form == .currentRecord, !connection.pointee.peer.unsafelyUnwrapped.pointee.isNode {
       revision = RecordView(body.baseAddress.unsafelyUnwrapped).revision(in: revision.partition)
     }
     let room = ResultLayout.headCount &+ FrameLayout.padded(body.count)
     if FrameLayout.headCount &+ room > Chunk.capacity || (kind == .record && isLong(body)) {
-      let result = LargeResult(
-        id: id, index: position, status: outcome.status, kind: kind, revision: revision, body: body,
-        isInLog: outcome.isInLog, pin: pin, staleness: outcome.staleness.rawValue)
-      return writeLarge(result, connection)
+      let large = LargeResult(
+        id: id, index: position, status: result.status, kind: kind, revision: revision, body: body,
+        isInLog: result.isInLog, pin: pin, staleness: result.staleness.rawValue)
+      return writeLarge(large, connection)
     }
     let at = reserveResult(connection, id, room)
-    let isReplayed = outcome.isReplayed && connection.pointee.peer.unsafelyUnwrapped.pointee.isNode
+    let isReplayed = result.isReplayed && connection.pointee.peer.unsafelyUnwrapped.pointee.isNode
     ResultLayout.write(
-      to: at, index: position, status: outcome.status, kind, length: body.count, revision: revision,
-      staleness: outcome.isGrant
-        ? ResultLayout.granted : isReplayed ? ResultLayout.replayed : outcome.staleness.rawValue)
+      to: at, index: position, status: result.status.rawValue, kind, length: body.count, revision: revision,
+      staleness: result.isGrant
+        ? ResultLayout.granted : isReplayed ? ResultLayout.replayed : result.staleness.rawValue)
     if body.count > 0 {
       at.storeBytes(of: 0, toByteOffset: room &- 8, as: UInt64.self)
       (at + ResultLayout.headCount).copyMemory(from: body.baseAddress.unsafelyUnwrapped, byteCount: body.count)
     }
-    if pin.kind != .none { letGo(pin, outcome) }
+    if pin.kind != .none { letGo(pin, result) }
   }
 
   /// The value behind the time it has left.
   @inline(never)
-  private mutating func mortal(_ outcome: Outcome) -> UnsafeRawBufferPointer {
-    let piece = turn.scratch.take(8 + outcome.value.count)
-    piece.storeBytes(of: outcome.timeToLive.littleEndian, as: UInt64.self)
-    if let value = outcome.value.baseAddress { (piece + 8).copyMemory(from: value, byteCount: outcome.value.count) }
-    return UnsafeRawBufferPointer(start: piece, count: 8 + outcome.value.count)
+  private mutating func mortal(_ result: OperationResult) -> UnsafeRawBufferPointer {
+    let piece = shard.turn.scratch.take(8 + result.value.count)
+    piece.storeBytes(of: result.timeToLive.littleEndian, as: UInt64.self)
+    if let value = result.value.baseAddress { (piece + 8).copyMemory(from: value, byteCount: result.value.count) }
+    return UnsafeRawBufferPointer(start: piece, count: 8 + result.value.count)
   }
 
   /// Whether a record's value is sent from the log instead of being copied.
@@ -108,8 +108,8 @@ extension Core {
     }
     let at = reserveResult(entry.pointee.connection, entry.pointee.id, room)
     ResultLayout.write(
-      to: at, index: Int(entry.pointee.index), status: 200, .record, length: count,
-      revision: record.revision(in: partition), staleness: replication.isUsed ? staleness(of: partition).rawValue : 0)
+      to: at, index: Int(entry.pointee.index), status: Status.ok.rawValue, .record, length: count,
+      revision: record.revision(in: partition), staleness: shard.isReplicated ? shard.staleness(of: partition).rawValue : 0)
     at.storeBytes(of: 0, toByteOffset: room &- 8, as: UInt64.self)
     (at + ResultLayout.headCount).copyMemory(from: record.base, byteCount: count)
     return true
@@ -120,7 +120,7 @@ extension Core {
   mutating func writeStored(_ stored: PutResult, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>) {
     let at = reserveResult(entry.pointee.connection, entry.pointee.id, ResultLayout.headCount)
     ResultLayout.write(
-      to: at, index: Int(entry.pointee.index), status: stored.existed ? 200 : 201, .nothing, length: 0,
+      to: at, index: Int(entry.pointee.index), status: stored.status.rawValue, .nothing, length: 0,
       revision: stored.revision(in: partition))
   }
 
@@ -166,7 +166,7 @@ extension Core {
     let peer = connection.pointee.peer.unsafelyUnwrapped
     frames.replyChunk = last
     if last.pointee.tail == nil {
-      let page = frames.givePage()
+      let page = shard.pages.take()
       last.pointee.tail = UnsafeRawPointer(page)
       last.pointee.pin = .page
       peer.pointee.pageChunk = last
@@ -194,7 +194,7 @@ extension Core {
     FrameLayout.seal(
       frames.replyBase.unsafelyUnwrapped, length: length, .reply, count: frames.replyCount, id: frames.replyID, binding)
     if chunk.pointee.tail == nil { return didWriteFrame(connection, chunk, length) }
-    metrics.count(.framesSent)
+    shard.metrics.count(.framesSent)
     chunk.pointee.tailCount &+= length
     connection.pointee.output.unsent &+= length
     connections.markDirty(connection)
@@ -204,7 +204,7 @@ extension Core {
   private struct LargeResult {
     var id: UInt64
     var index: Int
-    var status: UInt16
+    var status: Status
     var kind: ResultBody
     var revision: Revision
     var body: UnsafeRawBufferPointer
@@ -215,11 +215,11 @@ extension Core {
 
   /// Writes a frame with one result. A long value is sent from the log, behind a copy of what precedes it.
   @inline(never)
-  private mutating func writeLarge(_ result: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
-    if result.kind == .value, result.body.count > FrameLayout.maximumBody { return writeWrapped(result, connection) }
+  private mutating func writeLarge(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
+    if large.kind == .value, large.body.count > FrameLayout.maximumBody { return writeWrapped(large, connection) }
     sealReply()
-    let body = result.body
-    let valueStart = result.kind == .record ? RecordView(body.baseAddress!).valueStart : body.count
+    let body = large.body
+    let valueStart = large.kind == .record ? RecordView(body.baseAddress!).valueStart : body.count
     let isLong = body.count - valueStart > limits.copiedValue  // else it is a whole frame too long for a page
     let copied = isLong ? valueStart : FrameLayout.padded(body.count)
     let count = FrameLayout.headCount + ResultLayout.headCount + copied
@@ -227,20 +227,20 @@ extension Core {
     let at = frame + FrameLayout.headCount
     if !isLong { frame.storeBytes(of: 0, toByteOffset: count - 8, as: UInt64.self) }
     ResultLayout.write(
-      to: at, index: result.index, status: result.status, result.kind, length: body.count, revision: result.revision,
-      staleness: result.staleness)
+      to: at, index: large.index, status: large.status.rawValue, large.kind, length: body.count, revision: large.revision,
+      staleness: large.staleness)
     if let start = body.baseAddress {
       (at + ResultLayout.headCount).copyMemory(from: start, byteCount: min(copied, body.count))
     }
     let binding = connection.pointee.peer!.pointee.outgoing
-    FrameLayout.seal(frame, length: count, .reply, isLong: isLong, count: 1, id: result.id, binding)
-    metrics.count(.framesSent)
+    FrameLayout.seal(frame, length: count, .reply, isLong: isLong, count: 1, id: large.id, binding)
+    shard.metrics.count(.framesSent)
     defer { frame.deallocate() }
     guard isLong else {
       send(frame, count, connection)
-      var kept = Outcome(status: result.status)
+      var kept = OperationResult(status: large.status)
       kept.value = body
-      return letGo(result.pin, kept)
+      return letGo(large.pin, kept)
     }
     // The frame's end goes into the page in front of the value, since a send starts with bytes of a page.
     let head = min(count, Chunk.capacity)
@@ -249,29 +249,29 @@ extension Core {
     chunk.end.copyMemory(from: frame + (count - head), byteCount: head)
     connections.advance(connection, chunk, head)
     let value = UnsafeRawBufferPointer(rebasing: body[valueStart...])
-    var pin = result.pin
-    if pin.kind != .segment && result.isInLog {
-      pin = Pin(kind: .segment, core: UInt16(index), segment: store.pin(value))
+    var pin = large.pin
+    if pin.kind != .segment && large.isInLog {
+      pin = shard.pin(value)
     }
     if pin.kind == .segment || pin.kind == .shared { return attachTail(connection, chunk, value, pin) }
     // The record is in scratch memory, or in a block that isn't the value's own.
     let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: value.count, alignment: 16)
     copy.copyMemory(from: value)
     attachTail(connection, chunk, UnsafeRawBufferPointer(copy), .counted)
-    var kept = Outcome(status: result.status)
+    var kept = OperationResult(status: large.status)
     kept.value = body
     letGo(pin, kept)
   }
 
   /// Sends a page that no frame has room for as the long value of a record without a key.
-  private mutating func writeWrapped(_ result: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
+  private mutating func writeWrapped(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
     var bytes: [UInt8] = []
-    RecordHead.append(value: result.body, RecordContentType(), to: &bytes)
-    var page = Outcome(status: result.status)
-    page.value = result.body
-    letGo(result.pin, page)
+    RecordHead.append(value: large.body, RecordContentType(), to: &bytes)
+    var page = OperationResult(status: large.status)
+    page.value = large.body
+    letGo(large.pin, page)
     bytes.withUnsafeBytes {
-      var wrapped = result
+      var wrapped = large
       (wrapped.kind, wrapped.body) = (.record, RecordView($0.baseAddress!).bytes)
       (wrapped.isInLog, wrapped.pin) = (false, .none)
       writeLarge(wrapped, connection)
@@ -336,7 +336,7 @@ extension Core {
   /// One line per operation at level debug; the key of one that another core executed is gone by then.
   @inline(never)
   mutating func log(
-    _ kind: OperationKind, _ key: KeyRef?, _ outcome: Outcome, _ id: UInt64, _ position: Int,
+    _ kind: OperationKind, _ key: KeyRef?, _ result: OperationResult, _ id: UInt64, _ position: Int,
     _ connection: UnsafeMutablePointer<Connection>
   ) {
     var line: [UInt8] = []
@@ -350,6 +350,6 @@ extension Core {
     appendJSONInteger(id, to: &line)
     appendJSON(",\"index\":", to: &line)
     appendJSONInteger(Int64(position), to: &line)
-    logAnswer(kind.route, outcome, connection.pointee.id, &line)
+    logAnswer(kind.route, result, connection.pointee.id, &line)
   }
 }

@@ -133,7 +133,7 @@ extension Core {
         refuse(connection, .goingDown)
         return count
       }
-      if mustWait(connection) || (cluster.gate != .open && mustWaitForCluster(peer, bytes + used, count &- used)) {
+      if mustWait(connection) || (shard.cluster.gate != .open && mustWaitForCluster(peer, bytes + used, count &- used)) {
         block(connection)
         break
       }
@@ -149,8 +149,8 @@ extension Core {
       case .whole: break
       }
       let frame = FrameView(bytes + used)
-      if cluster.gate == .refusesAll && frame.kind == .request && peer.pointee.isGreeted
-        && !(cluster.isClosed && peer.pointee.isNode)
+      if shard.cluster.gate == .refusesAll && frame.kind == .request && peer.pointee.isGreeted
+        && !(shard.cluster.isClosed && peer.pointee.isNode)
       {
         refuse(connection, .overloaded)
         return count
@@ -188,7 +188,7 @@ extension Core {
     _ frame: FrameView, _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
   ) -> Bool {
     if peer.pointee.resumeOffset > 0 { return receiveRequest(frame, connection, peer) }
-    metrics.count(.framesReceived)
+    shard.metrics.count(.framesReceived)
     guard peer.pointee.isGreeted else {
       peer.pointee.isAccepted ? greet(frame, connection, peer) : receiveWelcome(frame, connection, peer)
       return true
@@ -272,16 +272,16 @@ extension Core {
     } catch {
       return refuse(connection, error)
     }
-    guard hello.sender != .none, hello.sender != cluster.node else { return refuse(connection, .role) }
+    guard hello.sender != .none, hello.sender != shard.cluster.node else { return refuse(connection, .role) }
     let isNode = hello.role == .peer
-    guard hello.cluster == cluster.id || (hello.cluster == .none && !isNode) else {
+    guard hello.cluster == shard.cluster.id || (hello.cluster == .none && !isNode) else {
       return refuse(connection, .cluster)
     }
-    guard hello.receiver == cluster.node || (hello.receiver == .none && !isNode) else {
+    guard hello.receiver == shard.cluster.node || (hello.receiver == .none && !isNode) else {
       return refuse(connection, .destination)
     }
     // A node proves that it knows the key, if there is one.
-    let keys = configuration.keys
+    let keys = shard.configuration.keys
     guard !isNode || (hello.nonce == nil ? keys.acceptsNone : keys.firstKey != nil) else {
       return refuse(connection, .unauthenticated)
     }
@@ -294,7 +294,7 @@ extension Core {
     let version = min(hello.version, isNode ? Greeting.version(level: FeatureLevel.current) : Greeting.ringVersion)
     peer.pointee.version = version
     var welcome = Greeting(
-      version: version, role: .peer, cluster: cluster.id, sender: cluster.node, receiver: hello.sender,
+      version: version, role: .peer, cluster: shard.cluster.id, sender: shard.cluster.node, receiver: hello.sender,
       session: peer.pointee.ownSession,
       frameLimit: UInt32(limits.frame), valueLimit: UInt32(limits.value), keyLimit: UInt32(limits.key))
     let chunk = connections.reserve(connection, Greeting.keyedWelcomeCount)
@@ -322,7 +322,7 @@ extension Core {
   private mutating func receiveProof(
     _ frame: FrameView, _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
   ) {
-    guard let key = configuration.keys.firstKey, let handshake = peer.pointee.handshake, frame.kind == .proof,
+    guard let key = shard.configuration.keys.firstKey, let handshake = peer.pointee.handshake, frame.kind == .proof,
       frame.isIntact(peer.pointee.incoming), let code = ProofFrame.code(frame),
       code.isEqual(to: handshake.code(.proof, key))
     else { return refuse(connection, .unauthenticated) }
@@ -340,7 +340,7 @@ extension Core {
   mutating func refuse(_ connection: UnsafeMutablePointer<Connection>, _ reason: CloseReason) {
     runBatch()
     guard isTaking(connection), let peer = connection.pointee.peer else { return }
-    if reason.rawValue <= CloseReason.role.rawValue || reason == .unauthenticated { metrics.count(.badFrames) }
+    if reason.rawValue <= CloseReason.role.rawValue || reason == .unauthenticated { shard.metrics.count(.badFrames) }
     abandonLongValue(connection, peer)
     abandonLongRecord(connection, peer)
     connection.pointee.isLast = true
@@ -373,7 +373,7 @@ extension Core {
 
   @inline(never)
   private mutating func logClose(_ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ reason: CloseReason) {
-    guard configuration.logLevel <= .debug else { return }
+    guard shard.configuration.logLevel <= .debug else { return }
     var line: [UInt8] = []
     appendJSON("\"message\":\"connection refused\",\"type\":\"FRAME\",\"reason\":", to: &line)
     appendJSONString("\(reason)", to: &line)
@@ -383,14 +383,14 @@ extension Core {
     appendJSONInteger(id, to: &line)
     appendJSON(",\"connection\":", to: &line)
     appendJSONInteger(Int64(connection.pointee.id.index), to: &line)
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.debug, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.debug, text.baseAddress!, count: text.count))
   }
 }
 
 extension CloseReason {
   /// What a connection that ends for an HTTP reason is told.
-  init(_ problem: Problem) { self = problem.status == 408 ? .timeout : .overloaded }
+  init(_ problem: Problem) { self = problem.status == .timedOut ? .timeout : .overloaded }
 }
 
 extension UnsafeMutablePointer where Pointee == Chunk {

@@ -44,8 +44,8 @@ extension Core {
     guard welcome.version <= Greeting.version(level: FeatureLevel.current) else { return refuse(connection, .version) }
     peer.pointee.version = welcome.version
     guard welcome.role == .peer else { return refuse(connection, .role) }
-    guard welcome.cluster == cluster.id else { return refuse(connection, .cluster) }
-    guard welcome.sender == node, welcome.receiver == cluster.node else { return refuse(connection, .destination) }
+    guard welcome.cluster == shard.cluster.id else { return refuse(connection, .cluster) }
+    guard welcome.sender == node, welcome.receiver == shard.cluster.node else { return refuse(connection, .destination) }
     guard welcome.frameLimit >= UInt32(Link.leastFrameLimit) else { return refuse(connection, .malformed) }
     peer.pointee.incoming = welcome.outgoing
     peer.pointee.outgoing = welcome.incoming
@@ -72,7 +72,7 @@ extension Core {
     peer.pointee.handshake = nil
     handshake.add(welcome: frame.base)
     // The other side has chosen which of its keys.
-    let keys = configuration.keys.keys.lazy.compactMap { $0 }
+    let keys = shard.configuration.keys.keys.lazy.compactMap { $0 }
     guard let key = keys.first(where: { handshake.code(.welcome, $0).isEqual(to: Greeting.code(frame)) }) else {
       return false
     }
@@ -98,23 +98,23 @@ extension Core {
   ) {
     guard let request = link.pointee.frame(frame.id) else { return refuse(connection, .malformed) }
     var cursor = ResultCursor(frame)
-    while let result = cursor.next() {
-      guard result.index < request.pointee.count, !request.pointee.entries[result.index].isDone else {
+    while let reply = cursor.next() {
+      guard reply.index < request.pointee.count, !request.pointee.entries[reply.index].isDone else {
         return refuse(connection, .malformed)
       }
       if frame.isLong {
-        guard result.length - result.record.valueStart <= limits.value + Core.pageMargin else {
+        guard reply.length - reply.record.valueStart <= limits.value + Core.pageMargin else {
           return refuse(connection, .tooLong)
         }
-        let entry = request.pointee.entries[result.index]
+        let entry = request.pointee.entries[reply.index]
         let isOvertaken = isBehindHeld(entry, request)
         if isOvertaken { tryAgain(entry, of: request, version: 0) }
-        beginValue(result, isOvertaken ? .none : entry.token, link)
+        beginValue(reply, isOvertaken ? .none : entry.token, link)
       } else {
-        guard receive(result, request, link) else { return refuse(connection, .malformed) }
-        if result.staleness == ResultLayout.granted { continue }
+        guard receive(reply, request, link) else { return refuse(connection, .malformed) }
+        if reply.staleness == ResultLayout.granted { continue }
       }
-      request.pointee.entries[result.index].isDone = true
+      request.pointee.entries[reply.index].isDone = true
       request.pointee.remaining -= 1
       link.pointee.operations -= 1
     }
@@ -127,13 +127,13 @@ extension Core {
 
   /// Gives a result to whoever waits for it; false if it contradicts itself.
   private mutating func receive(
-    _ result: ResultView, _ request: UnsafeMutablePointer<LinkFrame>, _ link: UnsafeMutablePointer<Link>
+    _ reply: ResultView, _ request: UnsafeMutablePointer<LinkFrame>, _ link: UnsafeMutablePointer<Link>
   ) -> Bool {
-    let entry = request.pointee.entries[result.index]
-    guard let body = result.bodyKind, result.status >= 200, HTTPStatus(rawValue: UInt16(result.status)) != nil
+    let entry = request.pointee.entries[reply.index]
+    guard let body = reply.bodyKind, reply.status >= 200, HTTPStatus(rawValue: UInt16(reply.status)) != nil
     else { return false }
-    if result.status == 421 {
-      tryAgain(entry, of: request, version: result.revision.offset.rawValue)
+    if reply.status == Status.wrongOwner.rawValue {
+      tryAgain(entry, of: request, version: reply.revision.offset.rawValue)
       return true
     }
     guard let answer = operations.postponed.find(entry.token) else { return true }
@@ -141,50 +141,50 @@ extension Core {
       tryAgain(entry, of: request, version: 0)
       return true
     }
-    var outcome = Outcome(status: UInt16(result.status))
-    if result.status >= 400 { outcome.problem = Problem(outcome.status, "") }
-    if result.revision != FrameRevision.absent {
-      outcome.hasRevision = true
-      outcome.revision = result.revision
+    var result = OperationResult(status: Status(rawValue: UInt16(reply.status)))
+    if result.status.isError { result.problem = Problem(result.status) }
+    if reply.revision != FrameRevision.absent {
+      result.hasRevision = true
+      result.revision = reply.revision
     }
-    outcome.value = result.body
+    result.value = reply.body
     if answer.pointee.kind.isWrite {
-      outcome.isReplayed = result.staleness == ResultLayout.replayed
+      result.isReplayed = reply.staleness == ResultLayout.replayed
     } else {
-      outcome.staleness = Staleness(rawValue: result.staleness) ?? .replica
+      result.staleness = Staleness(rawValue: reply.staleness) ?? .replica
     }
     switch body {
     case .nothing, .sentence: break
     case .record:
-      guard let record = try? RecordView(checking: result.body), record.length == result.length else { return false }
+      guard let record = try? RecordView(checking: reply.body), record.length == reply.length else { return false }
       if answer.pointee.kind.isWrite {
-        outcome.form = answer.pointee.kind == .touch ? .currentRecord : .oldRecord
+        result.form = answer.pointee.kind == .touch ? .currentRecord : .oldRecord
         break
       }
-      show(record, &outcome)
+      show(record, &result)
       if operations.maps.hasCaches {
         keepCopy(record.bytes, UnsafeRawBufferPointer(start: nil, count: 0), answer)
       }
-      outcome.value = answer.pointee.target.reply.frame != 0 ? record.bytes : record.value
+      result.value = answer.pointee.target.reply.frame != 0 ? record.bytes : record.value
     case .mortalValue:
-      guard result.length >= 8 else { return false }
-      outcome.timeToLive = UInt64(littleEndian: result.body.baseAddress!.loadUnaligned(as: UInt64.self))
-      outcome.value = UnsafeRawBufferPointer(rebasing: result.body[8...])
+      guard reply.length >= 8 else { return false }
+      result.timeToLive = UInt64(littleEndian: reply.body.baseAddress!.loadUnaligned(as: UInt64.self))
+      result.value = UnsafeRawBufferPointer(rebasing: reply.body[8...])
       fallthrough
     case .value:
       let isNumber = answer.pointee.kind == .increment
-      outcome.contentType = RecordContentType(code: isNumber ? ContentType.plainText : ContentType.json)
+      result.contentType = RecordContentType(code: isNumber ? ContentType.plainText : ContentType.json)
     }
-    if result.staleness == ResultLayout.granted {
-      guard answer.pointee.kind.isWrite, outcome.status < 300, outcome.hasRevision,
-        outcome.revision.partition == answer.pointee.partition
+    if reply.staleness == ResultLayout.granted {
+      guard answer.pointee.kind.isWrite, result.status.isSuccess, result.hasRevision,
+        result.revision.partition == answer.pointee.partition
       else { return false }
-      answerWhenHeld(entry.token, outcome)
-    } else if answer.pointee.kind.isWrite && outcome.status < 400 && outcome.hasRevision {
-      guard outcome.revision.partition == answer.pointee.partition else { return false }
-      answerWhenCopied(entry.token, outcome)
-    } else if entry.renewal == 0 || !RelayedPoll.renew(entry, of: request, after: outcome, core: &self) {
-      complete(entry.token, outcome)
+      answerWhenHeld(entry.token, result)
+    } else if answer.pointee.kind.isWrite && !result.status.isError && result.hasRevision {
+      guard result.revision.partition == answer.pointee.partition else { return false }
+      answerWhenCopied(entry.token, result)
+    } else if entry.renewal == 0 || !RelayedPoll.renew(entry, of: request, after: result, core: &self) {
+      complete(entry.token, result)
     }
     return true
   }
@@ -200,9 +200,9 @@ extension Core {
   }
 
   /// What an HTTP answer says of a record beside its value.
-  private func show(_ record: RecordView, _ outcome: inout Outcome) {
-    outcome.contentType = record.contentType
-    if record.expiry != 0 { outcome.timeToLive = max(1, record.expiry &- min(record.expiry, wall)) }
+  private func show(_ record: RecordView, _ result: inout OperationResult) {
+    result.contentType = record.contentType
+    if record.expiry != 0 { result.timeToLive = max(1, record.expiry &- min(record.expiry, wall)) }
   }
 
   // MARK: Long values
@@ -212,14 +212,14 @@ extension Core {
 
   /// Starts to receive the value behind a REPLY. It is kept whole before it is passed on, so that a node that breaks
   /// off leaves no half answer behind; where memory for that is short it is skipped, and whoever waits is told.
-  private mutating func beginValue(_ result: ResultView, _ token: WaitToken, _ link: UnsafeMutablePointer<Link>) {
-    let record = result.record
+  private mutating func beginValue(_ reply: ResultView, _ token: WaitToken, _ link: UnsafeMutablePointer<Link>) {
+    let record = reply.record
     let start = record.valueStart
     let count = record.length - start
     let prefix = [UInt8](UnsafeRawBufferPointer(start: record.base, count: start))
     var value = LinkValue(
-      token: token, status: UInt16(result.status), staleness: Staleness(rawValue: result.staleness) ?? .replica,
-      revision: result.revision, prefix: prefix, block: nil, lead: 0, count: count)
+      token: token, status: Status(rawValue: UInt16(reply.status)), staleness: Staleness(rawValue: reply.staleness) ?? .replica,
+      revision: reply.revision, prefix: prefix, block: nil, lead: 0, count: count)
     if let answer = operations.postponed.find(token),
       connections.collectedBytes + start + count <= limits.collectedBytes
     {
@@ -261,7 +261,7 @@ extension Core {
   ) {
     link.pointee.value = nil
     let hash = value.hash.finish()
-    guard let block = value.block else { return complete(value.token, Outcome(.overloaded)) }
+    guard let block = value.block else { return complete(value.token, OperationResult(.overloaded)) }
     let total = value.lead + value.count
     value.prefix.withUnsafeBytes { prefix in
       let record = RecordView(prefix.baseAddress!)
@@ -270,30 +270,30 @@ extension Core {
         block.deallocate()
         return refuse(connection, .badChecksum)
       }
-      var outcome = Outcome(status: value.status)
-      outcome.hasRevision = value.revision != FrameRevision.absent
-      outcome.revision = value.revision
-      outcome.value = UnsafeRawBufferPointer(start: block, count: total)
+      var result = OperationResult(status: value.status)
+      result.hasRevision = value.revision != FrameRevision.absent
+      result.revision = value.revision
+      result.value = UnsafeRawBufferPointer(start: block, count: total)
       let pin = Pin(kind: .counted, core: 0, segment: 0)
-      guard let answer = operations.postponed.find(value.token) else { return letGo(pin, outcome) }
+      guard let answer = operations.postponed.find(value.token) else { return letGo(pin, result) }
       if answer.pointee.kind.isWrite {
-        outcome.form = answer.pointee.kind == .touch ? .currentRecord : .oldRecord
-        guard outcome.hasRevision, outcome.revision.partition == answer.pointee.partition else {
-          return complete(value.token, outcome, pin: pin)
+        result.form = answer.pointee.kind == .touch ? .currentRecord : .oldRecord
+        guard result.hasRevision, result.revision.partition == answer.pointee.partition else {
+          return complete(value.token, result, pin: pin)
         }
-        answerWhenCopied(value.token, outcome)
-        return letGo(pin, outcome)
+        answerWhenCopied(value.token, result)
+        return letGo(pin, result)
       }
-      outcome.staleness = value.staleness
-      show(record, &outcome)
+      result.staleness = value.staleness
+      show(record, &result)
       let whole = UnsafeRawBufferPointer(start: block + value.lead, count: value.count)
       if operations.maps.hasCaches { keepCopy(prefix, whole, answer) }
       // Many clients may ask for the same value at once, as long polls do.
       let key = SharedBuffers.Key(revision: value.revision, variant: [hash, UInt64(record.checksum), UInt64(total)])
       connections.collectedBytes -= total
-      let shared = connections.share(outcome.value, as: key)
-      outcome.value = shared.bytes
-      complete(value.token, outcome, pin: shared.pin)
+      let shared = connections.share(result.value, as: key)
+      result.value = shared.bytes
+      complete(value.token, result, pin: shared.pin)
     }
   }
 
@@ -310,7 +310,7 @@ extension Core {
 
   @inline(never)
   private mutating func logClosed(_ frame: FrameView, _ link: UnsafeMutablePointer<Link>) {
-    guard configuration.logLevel <= .info, let close = CloseFrame.read(frame) else { return }
+    guard shard.configuration.logLevel <= .info, let close = CloseFrame.read(frame) else { return }
     var line: [UInt8] = []
     appendJSON("\"message\":\"link closed by its node\",\"type\":\"LINK\",\"node\":", to: &line)
     appendJSONString("\(link.pointee.node)", to: &line)
@@ -318,7 +318,7 @@ extension Core {
     appendJSONInteger(Int64(close.reason), to: &line)
     appendJSON(",\"detail\":", to: &line)
     Wire.appendJSONString(close.sentence, to: &line)
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.info, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.info, text.baseAddress!, count: text.count))
   }
 }

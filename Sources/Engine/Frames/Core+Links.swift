@@ -33,12 +33,12 @@ extension Core {
     links[link].pointee.session = newSession()
     let node = links[link].pointee.node
     var hello = Greeting(
-      version: Greeting.version(level: FeatureLevel.current), role: .peer, cluster: cluster.id, sender: cluster.node,
+      version: Greeting.version(level: FeatureLevel.current), role: .peer, cluster: shard.cluster.id, sender: shard.cluster.node,
       receiver: node,
       session: links[link].pointee.session,
       frameLimit: UInt32(limits.frame), valueLimit: UInt32(limits.value), keyLimit: UInt32(limits.key))
     let chunk = connections.reserve(connection, Greeting.keyedHelloCount)
-    if let key = configuration.keys.first {
+    if let key = shard.configuration.keys.first {
       hello.nonce = nonce(id, key)
       connection.pointee.peer!.pointee.handshake = hello.writeKeyedHello(to: chunk.end)
       return didWriteFrame(connection, chunk, Greeting.keyedHelloCount)
@@ -50,7 +50,7 @@ extension Core {
   /// A number that this node gives to no other connection, and that tells the core.
   mutating func newSession() -> UInt64 {
     frames.greeted += 1
-    return frames.greeted * UInt64(coreCount) + UInt64(index)
+    return frames.greeted * UInt64(shard.coreCount) + UInt64(index)
   }
 
   /// A number that was never used before and that nobody without the key could have foreseen: the key's code of what
@@ -58,9 +58,9 @@ extension Core {
   mutating func nonce(_ id: ConnectionID, _ key: BeaconKey) -> UniqueID {
     frames.nonces += 1
     let words = [
-      cluster.node.high, cluster.node.low, UInt64(index), UInt64(id.index) << 32 | UInt64(id.generation), monotonic,
+      shard.cluster.node.high, shard.cluster.node.low, UInt64(index), UInt64(id.index) << 32 | UInt64(id.generation), monotonic,
       wall,
-      frames.nonces, turn.chance.next(),
+      frames.nonces, shard.turn.chance.next(),
     ]
     let code = words.withUnsafeBytes { key.code($0) }
     return UniqueID(high: code.first, low: code.last)
@@ -79,7 +79,7 @@ extension Core {
     link.pointee.pinged = 0
     replication.hasLinkNews = true
     if !operations.held.isEmpty { operations.held.nextTry = 0 }
-    metrics.count(.linksOpened)
+    shard.metrics.count(.linksOpened)
     links.nextTick = min(links.nextTick, monotonicMilliseconds + UInt64(limits.linkPing))
   }
 
@@ -120,7 +120,7 @@ extension Core {
 
   /// When a waiting link dials. Of two nodes the lesser is the first, so that both don't at once.
   private func dialTime(_ link: UnsafeMutablePointer<Link>) -> UInt64 {
-    let isSecond = link.pointee.node < cluster.node
+    let isSecond = link.pointee.node < shard.cluster.node
     return link.pointee.retryAt + (isSecond ? UInt64(limits.linkRetry) : 0)
   }
 
@@ -171,7 +171,7 @@ extension Core {
       guard now >= dialTime(link), !isShuttingDown, link.pointee.address != .none else { return }
       link.pointee.state = .dialing
       link.pointee.since = now
-      effects.append(.connect(link: link.pointee.index, link.pointee.address))
+      shard.effects.append(.connect(link: link.pointee.index, link.pointee.address))
     case .dialing, .greeting:
       if now >= link.pointee.since + UInt64(limits.linkGreeting) { lose(link.pointee.index, .silent) }
     case .up:
@@ -225,10 +225,10 @@ extension Core {
     let id = link.pointee.connection
     if !link.pointee.isAnswered && executed == nil { logLost(link, loss) }
     if link.pointee.state == .up {
-      metrics.count(.linksLost)
+      shard.metrics.count(.linksLost)
       link.pointee.failures = 0
     } else {
-      if link.pointee.state != .waiting { metrics.count(.linksFailed) }
+      if link.pointee.state != .waiting { shard.metrics.count(.linksFailed) }
       link.pointee.failures += 1
     }
     link.pointee.connection = nil
@@ -276,7 +276,7 @@ extension Core {
   /// Some that wait will be told that the outcome of what they asked is unknown: the log says why.
   @inline(never)
   private mutating func logLost(_ link: UnsafeMutablePointer<Link>, _ loss: LinkLoss) {
-    guard configuration.logLevel <= .notice else { return }
+    guard shard.configuration.logLevel <= .notice else { return }
     var line: [UInt8] = []
     appendJSON("\"message\":\"link lost with operations under way\",\"type\":\"LINK\",\"node\":", to: &line)
     appendJSONString("\(link.pointee.node)", to: &line)
@@ -286,15 +286,15 @@ extension Core {
     appendJSONInteger(Int64(link.pointee.operations), to: &line)
     appendJSON(",\"silent\":", to: &line)
     appendJSONInteger(Int64(monotonicMilliseconds - min(link.pointee.heard, monotonicMilliseconds)), to: &line)
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.notice, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.notice, text.baseAddress!, count: text.count))
   }
 
   /// Milliseconds before the next attempt: exponential with a cap, half of it by chance, so that nodes that lost each
   /// other together don't dial together.
   private mutating func backoff(_ failures: Int) -> UInt64 {
     let most = min(UInt64(limits.linkRetry) << UInt64(min(failures, 20)), UInt64(limits.linkRetryMost))
-    return most / 2 + turn.chance.below(most / 2 + 1)
+    return most / 2 + shard.turn.chance.below(most / 2 + 1)
   }
 
   /// One that holds a frame doesn't any more.
@@ -302,7 +302,7 @@ extension Core {
     frame.pointee.holds -= 1
     guard frame.pointee.holds == 0 else { return }
     _ = hold(frame)
-    if let staged = frame.pointee.staged { discard(staged) }
+    if let staged = frame.pointee.staged { shard.discard(staged) }
     frame.pointee.deallocate()
     frame.deinitialize(count: 1)
     frame.deallocate()

@@ -40,7 +40,7 @@ extension Core {
   ) throws(Problem) -> StagedValue {
     guard view.idempotencyKey.count <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     do {
-      return try store.stage(
+      return try shard.store.stage(
         operation.pointee.key, valueCapacity: count, contentType: operation.pointee.contentType, time: wall)
     } catch {
       throw Problem(error)
@@ -125,11 +125,11 @@ extension Core {
       if view.conditions != 0 || view.record.hasExpiry { try prepareTerms(view, view.record, operation) }
       if !isRelayed { try operation.pointee.validate() }
     } catch {
-      if let staged { discard(staged) }
+      if let staged { shard.discard(staged) }
       return refuse(operation: operation, entry, error)
     }
     frames.entries.initialize(to: entry)
-    frames.entries.pointee.core = Int32(truncatingIfNeeded: place(of: operation))
+    frames.entries.pointee.core = Int32(truncatingIfNeeded: destination(of: operation))
     frames.count = 1
   }
 

@@ -5,30 +5,30 @@ import Wire
 // An operation is relayed by the node that a client asked, again if whoever got it didn't execute it, and by nobody
 // else: a node never relays what another one relayed to it.
 extension Core {
-  /// Why an operation can't be relayed now, as its outcome; nil if it can. It is surely not executed then.
-  mutating func refusal(_ place: Place, _ operation: UnsafePointer<Operation>) -> Outcome? {
+  /// Why an operation can't be relayed now, as its result; nil if it can. It is surely not executed then.
+  mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult? {
     if operation.pointee.isRelayed, !relaysOn { return wrongOwner(operation.pointee.key.partition) }
-    let isCutOff = operation.pointee.kind.isWrite && !cluster.hasLease
+    let isCutOff = operation.pointee.kind.isWrite && !shard.cluster.hasLease
     let isRead = !operation.pointee.kind.isWrite
     // Behind one of its partition that waits, since it came later.
     let isLater = !operations.held.isEmpty && operations.held.has(operation.pointee.key.partition)
     guard let index = place.link, !isLater else {
-      if cluster.isStalled(operation.pointee.key.partition) {
-        return Outcome(isRead ? .stalledRead : isCutOff ? cutOff : .stalled)
+      if shard.cluster.isStalled(operation.pointee.key.partition) {
+        return OperationResult(isRead ? .stalledRead : isCutOff ? shard.noLease : .stalled)
       }
-      return Outcome(isRead ? .noOwnerRead : isCutOff ? cutOff : .noOwner)
+      return OperationResult(isRead ? .noOwnerRead : isCutOff ? shard.noLease : .noOwner)
     }
     let link = links[index]
     guard isRead ? canAsk(index) : link.isUsable else {
-      return Outcome(isRead ? .ownerUnreachableRead : isCutOff ? cutOff : .ownerUnreachable)
+      return OperationResult(isRead ? .ownerUnreachableRead : isCutOff ? shard.noLease : .ownerUnreachable)
     }
     let size = operation.pointee.body.count + (operation.pointee.staged?.filled ?? 0)
     // A value beyond the limit goes when little else waits. Questions of watchers and workers always do.
     guard link.pointee.bytes <= limits.linkBytes / 16 || link.pointee.bytes + size <= limits.linkBytes,
       operations.postponed.count < limits.waitingAnswers
     else {
-      metrics.count(.overloaded)
-      return Outcome(.ownerBusy)
+      shard.metrics.count(.overloaded)
+      return OperationResult(.ownerBusy)
     }
     return nil
   }
@@ -36,7 +36,7 @@ extension Core {
   /// A planted bug.
   private var relaysOn: Bool {
     #if DEBUG
-      return configuration.mutation == .relaysOn
+      return shard.configuration.mutation == .relaysOn
     #else
       return false
     #endif
@@ -46,20 +46,20 @@ extension Core {
   /// that is about to be given up carries would be answered late, and with nothing.
   func canAsk(_ link: Int) -> Bool {
     guard links[link].isUsable else { return false }
-    if cluster.hasLease { return true }
+    if shard.cluster.hasLease { return true }
     return links[link].pointee.state == .up
       && monotonicMilliseconds < links[link].pointee.heard + 2 * UInt64(limits.linkPing)
   }
 
   /// What a node says of an operation that another one relayed to it by mistake: the epoch of the partition and the
   /// version of the topology that it knows.
-  mutating func wrongOwner(_ partition: PartitionID) -> Outcome {
-    metrics.count(.wrongOwner)
-    var outcome = Outcome(.wrongOwner)
-    outcome.hasRevision = true
-    let epoch = cluster.routes.entries.isEmpty ? Epoch(0) : cluster.routes.entries[Int(partition.rawValue)].epoch
-    outcome.revision = Revision(partition: partition, epoch: epoch, offset: Offset(cluster.routes.version))
-    return outcome
+  mutating func wrongOwner(_ partition: PartitionID) -> OperationResult {
+    shard.metrics.count(.wrongOwner)
+    var result = OperationResult(.wrongOwner)
+    result.hasRevision = true
+    let epoch = shard.cluster.routes.entries.isEmpty ? Epoch(0) : shard.cluster.routes.entries[Int(partition.rawValue)].epoch
+    result.revision = Revision(partition: partition, epoch: epoch, offset: Offset(shard.cluster.routes.version))
+    return result
   }
 
   /// Sends an operation over a link; `refusal` has let it through.
@@ -69,18 +69,18 @@ extension Core {
 
   /// The same for whoever asked, on this core or another one.
   mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, for target: Requester) {
-    metrics.count(.relayed)
+    shard.metrics.count(.relayed)
     // The owner keeps the time; this node only makes sure that somebody answers.
     let token = operations.postponed.add(
       target, .relay, operation.pointee.kind, operation.pointee.key.partition,
       deadline: deadline(of: operation) + UInt64(limits.linkGrace), now: monotonicMilliseconds,
-      outcome: Outcome(status: 504))
+      result: OperationResult(status: .unknownResult))
     write(operation, token, to: links[link])
   }
 
   /// Sends an operation that waited; `refusal` has let it through. The owner has the time that is left.
   mutating func relay(held operation: UnsafeMutablePointer<Operation>, _ token: WaitToken, over link: Int) {
-    metrics.count(.relayed)
+    shard.metrics.count(.relayed)
     if let deadline = operations.postponed.find(token)?.pointee.deadline {
       if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
       operation.pointee.hasOptions = true
@@ -88,7 +88,7 @@ extension Core {
       operation.pointee.options.timeout = UInt32(clamping: max(deadline, now + 1) - now)
       operations.postponed.postpone(token, to: deadline + UInt64(limits.linkGrace))
     }
-    operations.postponed.change(token, .relay, Outcome(status: 504))
+    operations.postponed.change(token, .relay, OperationResult(status: .unknownResult))
     write(operation, token, to: links[link])
   }
 
@@ -190,7 +190,7 @@ extension Core {
     FrameLayout.seal(
       base, length: length, .request, isLong: frame.pointee.isLong, isForwarded: true, count: frame.pointee.count,
       id: frame.pointee.id, connection.pointee.peer!.pointee.outgoing)
-    metrics.count(.framesSent)
+    shard.metrics.count(.framesSent)
     // Small frames are copied behind each other; of a larger one only the head is, and the rest is sent from its place.
     let copied = length <= limits.copiedValue ? length : FrameLayout.headCount
     let chunk = connections.reserve(connection, copied)
@@ -229,7 +229,7 @@ extension Core {
     _ frame: UnsafeMutablePointer<LinkFrame>, _ link: UnsafeMutablePointer<Link>
   ) {
     for position in 0..<frame.pointee.count {
-      complete(frame.pointee.entries[position].token, Outcome(.tooLongForOwner))
+      complete(frame.pointee.entries[position].token, OperationResult(.tooLongForOwner))
     }
     link.pointee.bytes -= frame.pointee.end + frame.pointee.valueCount - FrameLayout.headCount
     link.pointee.operations -= frame.pointee.count
@@ -239,14 +239,14 @@ extension Core {
   // MARK: Not executed
 
   /// What whoever waits is told when a link breaks: a read can simply be repeated.
-  func linkLost(_ token: WaitToken) -> Outcome {
-    Outcome(operations.postponed.find(token)?.pointee.kind.isWrite == false ? .ownerUnreachableRead : .linkLost)
+  func linkLost(_ token: WaitToken) -> OperationResult {
+    OperationResult(operations.postponed.find(token)?.pointee.kind.isWrite == false ? .ownerUnreachableRead : .linkLost)
   }
 
   /// Gives an answer that waits for another node, if anybody still waits for it.
-  mutating func complete(_ token: WaitToken, _ outcome: Outcome, pin: Pin = .none) {
-    guard let answer = operations.postponed.remove(token) else { return letGo(pin, outcome) }
-    give(answer, outcome, pin: pin)
+  mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin = .none) {
+    guard let answer = operations.postponed.remove(token) else { return letGo(pin, result) }
+    give(answer, result, pin: pin)
   }
 
   /// An operation that was surely not executed waits until it can be sent again, in front of those of its partition
@@ -259,8 +259,8 @@ extension Core {
     let moved: Problem =
       version == 0
       ? isWrite ? .ownerUnreachable : .ownerUnreachableRead : isWrite ? .ownerMoved : .ownerMovedRead
-    guard operations.held.count < limits.waitingAnswers else { return complete(entry.token, Outcome(moved)) }
-    metrics.count(.relayRetries)
+    guard operations.held.count < limits.waitingAnswers else { return complete(entry.token, OperationResult(moved)) }
+    shard.metrics.count(.relayRetries)
     // Here it waits for as long as its client says.
     operations.postponed.postpone(entry.token, to: answer.pointee.deadline - UInt64(limits.linkGrace))
     if frame.pointee.isLong {
@@ -272,13 +272,13 @@ extension Core {
     let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: FrameLayout.padded(view.length), alignment: 16)
     bytes.copyMemory(from: UnsafeRawBufferPointer(start: view.base, count: bytes.count))
     let partition = answer.pointee.partition
-    operations.postponed.change(entry.token, .owner, Outcome(moved))
+    operations.postponed.change(entry.token, .owner, OperationResult(moved))
     keep(HeldOperation(token: entry.token, partition: partition, bytes: bytes, wait: news(version)))
   }
 
   /// What an operation that comes back waits for.
   func news(_ version: UInt64) -> HeldOperation.Wait {
-    .news(after: version, known: cluster.routes.version, since: monotonicMilliseconds)
+    .news(after: version, known: shard.cluster.routes.version, since: monotonicMilliseconds)
   }
 
   /// Reads an operation that was kept as in a REQUEST; what it points to is in those bytes and in scratch memory.
@@ -320,30 +320,30 @@ extension Core {
 
 extension Problem {
   static var wrongOwner: Problem {
-    Problem(421, "Not applied: this node does not own the key's partition, and the request has been sent on before.")
+    Problem(.wrongOwner, "Not applied: this node does not own the key's partition, and the request has been sent on before.")
   }
   static var noOwner: Problem {
-    Problem(503, "Not applied: the key's partition has no owner at the moment. Try again shortly.", passes: true)
+    Problem(.unavailable, "Not applied: the key's partition has no owner at the moment. Try again shortly.", isTransient: true)
   }
   static var ownerUnreachable: Problem {
     Problem(
-      503, "Not applied: the node that owns the key can't be reached from here. Try again shortly.", passes: true)
+      .unavailable, "Not applied: the node that owns the key can't be reached from here. Try again shortly.", isTransient: true)
   }
   static var ownerBusy: Problem {
-    Problem(503, "Not applied: too much waits for the node that owns the key. Try again shortly.")
+    Problem(.unavailable, "Not applied: too much waits for the node that owns the key. Try again shortly.")
   }
   static var ownerMoved: Problem {
-    Problem(503, "Not applied: the key's partition is moving to another node. Try again shortly.", passes: true)
+    Problem(.unavailable, "Not applied: the key's partition is moving to another node. Try again shortly.", isTransient: true)
   }
   static var ownerMovedRead: Problem {
-    Problem(503, "The key's partition is moving to another node. Try again shortly.", passes: true)
+    Problem(.unavailable, "The key's partition is moving to another node. Try again shortly.", isTransient: true)
   }
   static var tooLongForOwner: Problem {
-    Problem(413, "Not applied: the operation is longer than the node that owns the key takes (limits.frame).")
+    Problem(.tooLarge, "Not applied: the operation is longer than the node that owns the key takes (limits.frame).")
   }
   static var linkLost: Problem {
     Problem(
-      504,
+      .unknownResult,
       "Unknown: the connection to the node that owns the key broke. Read the key, or retry with an Idempotency-Key.")
   }
 }

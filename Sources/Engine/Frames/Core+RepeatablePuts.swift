@@ -40,7 +40,7 @@ extension Core {
     let hash = operation.pointee.options.idempotencyHash
     let isUsual =
       !isLogged && fetch.pointee.partition != nil && entry.pointee.connection.pointee.state == .open
-      && cluster.hasExactFingerprints
+      && shard.cluster.hasExactFingerprints
       && !operations.dedup.has(operation.pointee.options.idempotencyKey, hash, partition)
     let body = operation.pointee.body
     let bodyHash = isUsual ? xxh3(body.baseAddress, count: body.count, seed: 0) : 0
@@ -49,17 +49,17 @@ extension Core {
       return run(operation, entry)
     }
     operation.pointee.options.fingerprint = Fingerprint(told: fingerprint(ofPlainPut: operation, bodyHash: bodyHash))
-    let outcome = Outcome(stored: stored.existed ? 200 : 201, stored.revision(in: partition))
-    remember(outcome, of: operation, hash: hash)
-    if replication.isUsed {
+    let result = OperationResult(stored: stored.status, stored.revision(in: partition))
+    remember(result, of: operation, hash: hash)
+    if shard.isReplicated {
       expectRecord(of: operation)
-      if !isHeld(outcome.revision, .majority) {
+      if !isHeld(result.revision, .majority) {
         let target = wait(operation, entry, entry.pointee.connection)
-        return park(outcome, operation, Requester(reply: target, core: index))
+        return park(result, operation, Requester(reply: target, core: index))
       }
     }
-    metrics.answered(.put, outcome.status)
-    if entry.pointee.answer.wantsResult(outcome.status) { writeStored(stored, partition, entry) }
+    shard.metrics.answered(.put, result.status)
+    if entry.pointee.answer.wantsResult(result.status.rawValue) { writeStored(stored, partition, entry) }
   }
 
   /// Fetches what a later one of the batch needs to be remembered.
@@ -75,10 +75,10 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ entry: UnsafePointer<FrameEntry>, hint: UnsafeMutablePointer<Slot>?,
     bodyHash: UInt64
   ) -> PutResult? {
-    if replication.isUsed {
+    if shard.isReplicated {
       return hasItsShare(entry.pointee.connection) ? nil : putReplicated(operation, hint: hint)
     }
-    guard cluster.mayWrite(operation.pointee.key.partition) else { return nil }
+    guard shard.cluster.mayWrite(operation.pointee.key.partition) else { return nil }
     let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
     return try? putPlainly(operation, expiry: expiry, hint: hint, valueHash: bodyHash)
   }

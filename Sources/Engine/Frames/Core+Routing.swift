@@ -1,10 +1,10 @@
 import Wire
 
 extension Core {
-  /// Where an operation is executed, as `Place.rawValue`.
+  /// Where an operation is executed, as `Destination.rawValue`.
   @inline(__always)
-  func place(of operation: UnsafePointer<Operation>) -> Int {
-    cluster.routes.isRouted ? routedPlace(operation) : core(of: operation.pointee.key.partition)
+  func destination(of operation: UnsafePointer<Operation>) -> Int {
+    shard.cluster.routes.isRouted ? routedPlace(operation) : shard.core(of: operation.pointee.key.partition)
   }
 
   @inline(never)
@@ -12,14 +12,14 @@ extension Core {
     let partition = operation.pointee.key.partition
     // A node's ledgers and workers are its own, whoever owns the partitions, and it knows the ring by itself.
     switch operation.pointee.kind {
-    case .lost, .readRing, .takeJob: return core(of: partition)
+    case .lost, .readRing, .takeJob: return shard.core(of: partition)
     default: break
     }
-    let route = cluster.routes.table[Int(partition.rawValue)]
-    if route.owner == Routes.own { return core(of: partition) }
+    let route = shard.cluster.routes.table[Int(partition.rawValue)]
+    if route.owner == Routes.own { return shard.core(of: partition) }
     if operation.pointee.kind.isWrite {
       // A node without a majority refuses writes at once instead of waiting for an owner that it can't reach either.
-      return cluster.hasLease ? Place(owner: route.owner).rawValue : core(of: partition)
+      return shard.cluster.hasLease ? Destination(owner: route.owner).rawValue : shard.core(of: partition)
     }
     if operation.pointee.key.isCached && operation.pointee.kind != .list {
       return cachedPlace(operation, owner: route.owner)
@@ -28,22 +28,22 @@ extension Core {
     let isPatient = operation.pointee.hasOptions && operation.pointee.options.hasMinRevision
     // The owner has every revision there is; a copy may not have it yet.
     let ownerAnswers = route.owner >= 0 && canAsk(Int(route.owner))
-    if isLocal && route.isReadable && !(isPatient && ownerAnswers) { return core(of: partition) }
-    if ownerAnswers { return Place(owner: route.owner).rawValue }
+    if isLocal && route.isReadable && !(isPatient && ownerAnswers) { return shard.core(of: partition) }
+    if ownerAnswers { return Destination(owner: route.owner).rawValue }
     if isLocal { return anyCopy(partition) }
     // A copy may know enough of what a majority has.
     let isCommitted = operation.pointee.options.readLevel == .committed
-    return isCommitted && route.isReadable ? core(of: partition) : Place(owner: route.owner).rawValue
+    return isCommitted && route.isReadable ? shard.core(of: partition) : Destination(owner: route.owner).rawValue
   }
 
   /// Another node that has all of the partition, for a read while its owner can't be asked.
   private func anyCopy(_ partition: PartitionID) -> Int {
-    for slot in cluster.routes.entries[Int(partition.rawValue)].synced where Int(slot) < cluster.routes.linkOfSlot.count
+    for slot in shard.cluster.routes.entries[Int(partition.rawValue)].synced where Int(slot) < shard.cluster.routes.linkOfSlot.count
     {
-      let link = cluster.routes.linkOfSlot[Int(slot)]
-      if link >= 0 && canAsk(link) { return Place.link(link).rawValue }
+      let link = shard.cluster.routes.linkOfSlot[Int(slot)]
+      if link >= 0 && canAsk(link) { return Destination.link(link).rawValue }
     }
-    return Place.nowhere.rawValue
+    return Destination.nowhere.rawValue
   }
 
   // MARK: Topology
@@ -52,20 +52,20 @@ extension Core {
   /// operations by it from now on. Within a turn, or before the first.
   package mutating func adopt(topology: Topology, me: NodeID) {
     let id = topology.cluster
-    let isSameNode = id == cluster.id && cluster.node == me
-    guard topology.version != cluster.routes.version || !isSameNode else { return }
+    let isSameNode = id == shard.cluster.id && shard.cluster.node == me
+    guard topology.version != shard.cluster.routes.version || !isSameNode else { return }
     runBatch()
     // Whoever waits for an owner may have one now.
     if !operations.held.isEmpty { operations.held.nextTry = 0 }
-    let isSame = !cluster.routes.entries.isEmpty && isSameNode && topology.members == cluster.routes.members
-    cluster.node = me
-    cluster.id = id
+    let isSame = !shard.cluster.routes.entries.isEmpty && isSameNode && topology.members == shard.cluster.routes.members
+    shard.cluster.node = me
+    shard.cluster.id = id
     let losses = topology.partitions.withUnsafeBufferPointer { $0.reduce(0) { $0 + Int($1.losses) } }
-    cluster.life = ClusterState.life(of: id, losses: losses)
+    shard.cluster.life = ClusterState.life(of: id, losses: losses)
     linkMembers(topology, me)
     if operations.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
-    let changed = cluster.routes.adopt(topology, own: own, all: !isSame)
+    let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
     tellRing()
     replicate(by: topology, as: own, changed)
   }
@@ -80,6 +80,6 @@ extension Core {
       links.readdress(linkOfSlot[slot], member.peer, now: monotonicMilliseconds)
     }
     for link in links.all.indices where links[link].pointee.isWanted && !linkOfSlot.contains(link) { removeLink(link) }
-    cluster.routes.linkOfSlot = linkOfSlot
+    shard.cluster.routes.linkOfSlot = linkOfSlot
   }
 }

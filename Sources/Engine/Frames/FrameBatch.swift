@@ -68,10 +68,6 @@ struct FrameBatch: ~Copyable {
   private var blocks: [UnsafeMutableRawPointer] = []
   let blockCount: Int
   private static var keptBlocks: Int { 16 }
-  /// Pages for results that are kept for the same reason, 4 MiB of them.
-  private var pages: [UnsafeMutableRawPointer] = []
-  private static var keptPages: Int { 64 }
-
   /// - Parameter frame: bytes of the longest frame.
   init(frame: Int) {
     // What is kept when a connection stops in the middle of a frame may be that and one receive more.
@@ -89,7 +85,6 @@ struct FrameBatch: ~Copyable {
     Fetch.deallocate(fetches)
     noOptions.deallocate()
     for block in blocks { block.deallocate() }
-    for page in pages { page.deallocate() }
   }
 
   /// Gives an empty queue a buffer for a whole frame.
@@ -102,17 +97,6 @@ struct FrameBatch: ~Copyable {
   mutating func reuseBlock(_ input: inout ByteQueue) {
     guard let block = input.release(capacity: blockCount) else { return }
     if blocks.count < Self.keptBlocks { blocks.append(block) } else { block.deallocate() }
-  }
-
-  /// A page for results.
-  mutating func givePage() -> UnsafeMutableRawPointer {
-    pages.popLast() ?? UnsafeMutableRawPointer.allocate(byteCount: PeerState.pageCount, alignment: 64)
-  }
-
-  /// Takes a page back.
-  mutating func reusePage(_ page: UnsafeRawPointer?) {
-    guard let page = UnsafeMutableRawPointer(mutating: page) else { return }
-    if pages.count < Self.keptPages { pages.append(page) } else { page.deallocate() }
   }
 
   /// Whether there is something to run or to seal.

@@ -102,7 +102,7 @@ extension UnsafeMutablePointer where Pointee == Link {
 /// The value behind a REPLY while it is received.
 struct LinkValue {
   var token: WaitToken
-  var status: UInt16
+  var status: Status
   var staleness: Staleness
   var revision: Revision
   /// The record up to its value.

@@ -20,7 +20,7 @@ enum RelayedPoll {
   /// Sends a poll again if the owner's result only says that the interval has passed. Returns false if the result is
   /// for the client.
   static func renew(
-    _ entry: LinkFrame.Entry, of frame: UnsafeMutablePointer<LinkFrame>, after outcome: Outcome, core: inout Core
+    _ entry: LinkFrame.Entry, of frame: UnsafeMutablePointer<LinkFrame>, after result: OperationResult, core: inout Core
   ) -> Bool {
     guard let pending = core.operations.postponed.find(entry.token)?.pointee, !core.isShuttingDown else { return false }
     let (now, deadline) = (core.monotonicMilliseconds, pending.deadline - UInt64(core.limits.linkGrace))
@@ -31,9 +31,9 @@ enum RelayedPoll {
       start: UnsafeMutableRawPointer(mutating: view.base), count: FrameLayout.padded(view.length))
     var operation = Operation(kind: pending.kind, key: KeyRef(view.record.key))
     return withUnsafeMutablePointer(to: &operation) { operation in
-      guard (try? core.read(sent, into: operation)) != nil, advance(operation, after: outcome) else { return false }
+      guard (try? core.read(sent, into: operation)) != nil, advance(operation, after: result) else { return false }
       core.operations.postponed.postpone(entry.token, to: deadline)
-      core.operations.postponed.change(entry.token, .owner, outcome)
+      core.operations.postponed.change(entry.token, .owner, result)
       core.operations.held.wake(
         HeldOperation(token: entry.token, partition: pending.partition, bytes: RequestForm(operation).copy()))
       return true
@@ -41,22 +41,22 @@ enum RelayedPoll {
   }
 
   /// Makes the operation continue where an empty result ends. Returns false if the result isn't empty.
-  private static func advance(_ operation: UnsafeMutablePointer<Operation>, after outcome: Outcome) -> Bool {
+  private static func advance(_ operation: UnsafeMutablePointer<Operation>, after result: OperationResult) -> Bool {
     switch operation.pointee.kind {
     case .readMessages:
-      guard outcome.status == 200, let page = MessagePage(outcome.value), page.count == 0 else { return false }
+      guard result.status == .ok, let page = MessagePage(result.value), page.count == 0 else { return false }
       // A page that ends before the position says that the log has started again.
       if let from = operation.pointee.options.range?.from, from != .max, page.next < from { return false }
       // `from=now` must not skip what is appended between two intervals.
       if operation.pointee.options.range?.from == .max { operation.pointee.options.range?.from = page.next }
       return true
     case .readChanges:
-      guard outcome.status == 200, let page = ChangePage(outcome.value), page.feed != 0, page.isWhole,
+      guard result.status == .ok, let page = ChangePage(result.value), page.feed != 0, page.isWhole,
         page.count == 0, page.places.isEmpty
       else { return false }
-      operation.pointee.body = outcome.value
+      operation.pointee.body = result.value
       return true
-    default: return outcome.status == 304 || outcome.status == 404 && operation.pointee.options.ifNoneMatch.isEmpty
+    default: return result.status == .notModified || result.status == .notFound && operation.pointee.options.ifNoneMatch.isEmpty
     }
   }
 }

@@ -66,6 +66,6 @@ extension AccessState {
 extension Problem {
   static var foreignOrigin: Problem {
     Problem(
-      403, "A page of another origin may not write here. Start the node with --allow-origin and the page's origin.")
+      .forbidden, "A page of another origin may not write here. Start the node with --allow-origin and the page's origin.")
   }
 }

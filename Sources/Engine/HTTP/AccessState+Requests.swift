@@ -158,7 +158,7 @@ extension AccessState {
 
   /// The header field of a 401 (RFC 6750, section 3).
   static func challenge(for problem: Problem) -> StaticString {
-    problem.detail.description == Problem.unknownToken.detail.description
+    problem.message.elementsEqual(Problem.unknownToken.message)
       ? "WWW-Authenticate: Bearer realm=\"kvd\", error=\"invalid_token\"\r\n"
       : "WWW-Authenticate: Bearer realm=\"kvd\"\r\n"
   }

@@ -72,7 +72,7 @@ extension Core {
         body.pointee.isComplete = true
         return used
       case .failed(let violation):
-        metrics.count(.badRequests)
+        shard.metrics.count(.badRequests)
         throw Problem(violation)
       case .needMore, .data:
         if step.consumed == 0 { return used }
@@ -91,7 +91,7 @@ extension Core {
     if body.pointee.staged != nil {
       do {
         while body.pointee.staged!.capacity - body.pointee.staged!.filled < count {
-          try store.grow(&body.pointee.staged!, time: wall)
+          try shard.store.grow(&body.pointee.staged!, time: wall)
         }
       } catch {
         throw Problem(error)
@@ -179,9 +179,8 @@ extension Core {
   /// The refusal of a body, which says how long it may be.
   mutating func tooLong(_ limit: BodyLimit) -> Problem {
     let name = limit.name.utf8CodeUnitCount > 0 ? " (\(limit.name))" : ""
-    turn.problemText = Array(
-      "The body has more than the \(limit.bytes) bytes that it may have\(name).\(limit.advice)".utf8)
-    return Problem(413, "")
+    return shard.turn.problem(
+      .tooLarge, "The body has more than the \(limit.bytes) bytes that it may have\(name).\(limit.advice)")
   }
 
   private mutating func planBody(
@@ -204,7 +203,7 @@ extension Core {
         return BodyPlan(staged: nil, limit: limit)
       }
       do {
-        let staged = try store.stage(
+        let staged = try shard.store.stage(
           operation.pointee.key, valueCapacity: head.pointee.chunked ? limits.stagedBody : head.pointee.contentLength,
           contentType: operation.pointee.contentType, time: wall)
         return BodyPlan(staged: staged, limit: limit)

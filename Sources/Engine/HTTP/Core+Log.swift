@@ -17,44 +17,44 @@ struct LoggedRequest {
 extension Core {
   /// Logs a request that is answered in its turn.
   @inline(never)
-  mutating func log(_ request: UnsafePointer<BatchEntry>, _ outcome: Outcome) {
-    log(LoggedRequest(request.pointee), outcome, request.pointee.connection.pointee.id)
+  mutating func log(_ request: UnsafePointer<BatchEntry>, _ result: OperationResult) {
+    log(LoggedRequest(request.pointee), result, request.pointee.connection.pointee.id)
   }
 
   /// Logs a request.
   @inline(never)
-  mutating func log(_ request: LoggedRequest, _ outcome: Outcome, _ id: ConnectionID) {
+  mutating func log(_ request: LoggedRequest, _ result: OperationResult, _ id: ConnectionID) {
     var line: [UInt8] = []
     appendJSON("\"message\":\"request\",\"type\":\"HTTP\",\"method\":\"", to: &line)
     appendJSON(request.method.name, to: &line)
     appendJSON("\",\"path\":", to: &line)
     request.path.withUnsafeBytes { Wire.appendJSONString($0, to: &line) }
-    logAnswer(request.route, outcome, id, &line)
-    logChange(request, outcome)
+    logAnswer(request.route, result, id, &line)
+    logChange(request, result)
   }
 
   /// Ends a request's line with what was answered on which connection, and logs it.
-  mutating func logAnswer(_ route: Route, _ outcome: Outcome, _ id: ConnectionID, _ line: inout [UInt8]) {
+  mutating func logAnswer(_ route: Route, _ result: OperationResult, _ id: ConnectionID, _ line: inout [UInt8]) {
     appendJSON(",\"route\":\"", to: &line)
     appendJSON(route.name, to: &line)
     appendJSON("\",\"status\":", to: &line)
-    appendJSONInteger(Int64(outcome.status), to: &line)
+    appendJSONInteger(Int64(result.status.rawValue), to: &line)
     appendJSON(",\"bytes\":", to: &line)
-    appendJSONInteger(Int64(outcome.value.count), to: &line)
-    if outcome.hasRevision {
+    appendJSONInteger(Int64(result.value.count), to: &line)
+    if result.hasRevision {
       appendJSON(",\"revision\":\"", to: &line)
-      appendRevision(outcome.revision, to: &line)
+      appendRevision(result.revision, to: &line)
       appendJSON("\"", to: &line)
     }
     appendJSON(",\"connection\":", to: &line)
     appendJSONInteger(Int64(id.index), to: &line)
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.debug, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.debug, text.baseAddress!, count: text.count))
   }
 
   /// What a request has changed, as an event of its own.
-  private mutating func logChange(_ request: LoggedRequest, _ outcome: Outcome) {
-    guard outcome.status < 300 else { return }
+  private mutating func logChange(_ request: LoggedRequest, _ result: OperationResult) {
+    guard result.status.isSuccess else { return }
     switch request.route {
     case .put, .patch: logChange(request.path, "\"message\":\"saved\",\"type\":\"SAVE\"")
     case .delete: logChange(request.path, "\"message\":\"deleted\",\"type\":\"DELETE\"")
@@ -66,7 +66,7 @@ extension Core {
     var line: [UInt8] = []
     appendJSON(start, to: &line)
     appendJSON(",\"from\":", to: &line)
-    appendJSONString(configuration.name, to: &line)
+    appendJSONString(shard.configuration.name, to: &line)
     path.withUnsafeBytes { bytes in
       guard case .key(let map, let key) = Resource.route(bytes) else { return }
       if !map.isEmpty {
@@ -82,8 +82,8 @@ extension Core {
         Wire.appendJSONString(decoded, to: &line)
       }
     }
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.debug, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.debug, text.baseAddress!, count: text.count))
   }
 }
 

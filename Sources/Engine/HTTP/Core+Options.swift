@@ -13,11 +13,11 @@ extension Core {
     defer { if isChecked { operation.pointee.options.isChecked = operation.pointee.kind.isCheckable } }
     if RequestHead.isPresent(head.pointee.ifMatch) {
       operation.pointee.options.ifMatch = try head.pointee.entityTags(
-        "if-match", first: head.pointee.ifMatch, bytes, &turn.scratch)
+        "if-match", first: head.pointee.ifMatch, bytes, &shard.turn.scratch)
     }
     if RequestHead.isPresent(head.pointee.ifNoneMatch) {
       operation.pointee.options.ifNoneMatch = try head.pointee.entityTags(
-        "if-none-match", first: head.pointee.ifNoneMatch, bytes, &turn.scratch)
+        "if-none-match", first: head.pointee.ifNoneMatch, bytes, &shard.turn.scratch)
     }
     try readIdempotencyKey(head, bytes, operation)
     if head.pointee.hasQuery {
@@ -30,7 +30,7 @@ extension Core {
     }
     // The others have an answer of their own, or none that anybody could want.
     if head.pointee.wantsOld, operation.pointee.kind == .put || operation.pointee.kind == .delete {
-      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       var bounds = operation.pointee.options.bounds ?? FrameBounds()
       bounds.returnsOld = true
       operation.pointee.options.bounds = bounds
@@ -44,7 +44,7 @@ extension Core {
   ) throws(Problem) {
     guard RequestHead.isPresent(head.pointee.idempotencyKey) else { return }
     guard !head.pointee.idempotencyKey.isEmpty else {
-      throw Problem(400, "Idempotency-Key is empty: give it a value.")
+      throw Problem(.invalid, "Idempotency-Key is empty: give it a value.")
     }
     guard Int(head.pointee.idempotencyKey.count) <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     operation.pointee.options.idempotencyKey = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.idempotencyKey)
@@ -58,9 +58,9 @@ extension Core {
     _ body: (inout Core, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
   ) throws(Problem) {
     guard head.pointee.hasQuery else { return }
-    let room = turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
+    let room = shard.turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
     var query = QueryIterator(head.pointee.query)
-    var names = QueryNames(scratch: &turn.scratch)
+    var names = QueryNames(scratch: &shard.turn.scratch)
     while true {
       switch query.next(bytes, into: room) {
       case .pair(let pair):
@@ -68,8 +68,7 @@ extension Core {
         let value = UnsafeRawBufferPointer(start: room, slice: pair.value)
         guard allowsRepeats || names.add(name, value) else {
           let shown = String(decoding: name.prefix(64), as: UTF8.self)
-          turn.problemText = Array("The query has \"\(shown)\" twice, with different values.".utf8)
-          throw Problem(400, "")
+          throw shard.turn.problem(.invalid, "The query has \"\(shown)\" twice, with different values.")
         }
         try body(&self, name, value)
       case .end: return
@@ -81,8 +80,7 @@ extension Core {
   /// The refusal of a query word, which names the word and those that are known.
   mutating func unknownWord(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
     let shown = String(decoding: name.prefix(64), as: UTF8.self)
-    turn.problemText = Array("The query word \"\(shown)\" is not known here. Known: \(known).".utf8)
-    return Problem(400, "")
+    return shard.turn.problem(.invalid, "The query word \"\(shown)\" is not known here. Known: \(known).")
   }
 
   /// What the query said that decides only together with the method.
@@ -110,7 +108,7 @@ extension Core {
       return
     }
     if name.equals("answer") {
-      guard let level = AnswerLevel(text: value) else { throw Problem(400, "answer is reply, ack or none.") }
+      guard let level = AnswerLevel(text: value) else { throw Problem(.invalid, "answer is reply, ack or none.") }
       words.answer = level
       return
     }
@@ -129,22 +127,22 @@ extension Core {
       words.isAppend = value.equals("append")
       words.isTouch = value.equals("touch")
       if !words.isIncrement && !words.isAppend && !words.isTouch {
-        throw Problem(400, "op is incr, append or touch.")
+        throw Problem(.invalid, "op is incr, append or touch.")
       }
     } else if name.equals("touch") {
-      guard operation.pointee.kind == .get else { throw Problem(400, "touch goes with GET; use op=touch&ttl=30m.") }
-      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard operation.pointee.kind == .get else { throw Problem(.invalid, "touch goes with GET; use op=touch&ttl=30m.") }
+      guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard let milliseconds = Text.parseDuration(value), milliseconds > 0 else { throw .badTimeToLive }
       operation.pointee.kind = .touch
       words.touch = milliseconds
     } else if name.equals("by") {
-      guard let delta = Text.parseSigned(value) else { throw Problem(400, "by is a decimal 64-bit integer.") }
+      guard let delta = Text.parseSigned(value) else { throw Problem(.invalid, "by is a decimal 64-bit integer.") }
       operation.pointee.options.delta = delta
       words.hasDelta = true
     } else if name.equals("min") || name.equals("max") || name.equals("renew") {
       try read(bound: name, value, operation)
     } else if name.equals("wait") {
-      guard cluster.permits(.messages) else { throw .needs(.messages) }
+      guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
       words.wait = try Core.readWait(value)
     } else {
       try read(clusterWord: name, value, operation)
@@ -155,7 +153,7 @@ extension Core {
   private func read(
     bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>
   ) throws(Problem) {
-    guard cluster.permits(.bounds) else { throw .needs(.bounds) }
+    guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
     var bounds = operation.pointee.options.bounds ?? FrameBounds()
     if name.equals("renew") {
       guard value.equals("true") || value.equals("false") else { throw .badRenewal }
@@ -170,7 +168,7 @@ extension Core {
   /// How long a client waits for something new, in milliseconds.
   static func readWait(_ value: UnsafeRawBufferPointer) throws(Problem) -> UInt32 {
     guard let time = Text.parseDuration(value), time <= 3_600_000 else {
-      throw Problem(400, "wait is a duration such as 500ms, 30s or 5m, at most an hour.")
+      throw Problem(.invalid, "wait is a duration such as 500ms, 30s or 5m, at most an hour.")
     }
     return UInt32(time)
   }
@@ -185,7 +183,7 @@ extension Core {
       operation.pointee.options.concern = concern
     } else if name.equals("timeout") {
       guard let milliseconds = Text.parseDuration(value), milliseconds > 0, milliseconds <= 86_400_000 else {
-        throw Problem(400, "timeout is a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
+        throw Problem(.invalid, "timeout is a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
       }
       operation.pointee.options.timeout = UInt32(milliseconds)
     } else if name.equals("read") {
@@ -195,12 +193,12 @@ extension Core {
       operation.pointee.options.readLevel = level
     } else if name.equals("min-revision") {
       guard let revision = Text.parseRevision(value) else {
-        throw Problem(400, "min-revision is a revision as ETag shows it, without quotes: partition-epoch-offset.")
+        throw Problem(.invalid, "min-revision is a revision as ETag shows it, without quotes: partition-epoch-offset.")
       }
       operation.pointee.options.minRevision = revision
       operation.pointee.options.hasMinRevision = true
     } else if name.equals("redirect") {
-      guard value.equals("true") || value.equals("false") else { throw Problem(400, "redirect is true or false.") }
+      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "redirect is true or false.") }
       operation.pointee.options.redirects = value.equals("true")
     } else {
       throw unknownWord(
@@ -221,7 +219,7 @@ extension Core {
     }
     if let touch = words.touch {
       guard !words.hasTimeToLive || operation.pointee.options.timeToLive == touch else {
-        throw Problem(400, "touch and ttl name different times to live: use touch alone.")
+        throw Problem(.invalid, "touch and ttl name different times to live: use touch alone.")
       }
       var bounds = operation.pointee.options.bounds ?? FrameBounds()
       bounds.returnsOld = true
@@ -229,35 +227,35 @@ extension Core {
       operation.pointee.options.timeToLive = touch
     }
     if words.isSend { return try settleSend(words, operation) }
-    if words.answer != nil { throw Problem(400, "answer goes with send.") }
+    if words.answer != nil { throw Problem(.invalid, "answer goes with send.") }
     if words.hasPointer && words.isIncrement {
-      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
-      guard operation.pointee.kind == .put else { throw Problem(400, "op goes with POST.") }
+      guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard operation.pointee.kind == .put else { throw Problem(.invalid, "op goes with POST.") }
       operation.pointee.kind = .increment
     } else if words.hasPointer {
       if words.isAppend || words.isTouch || operation.pointee.kind == .touch {
-        throw Problem(400, "at goes with neither append nor touch, which concern the whole value.")
+        throw Problem(.invalid, "at goes with neither append nor touch, which concern the whole value.")
       }
       switch operation.pointee.kind {
       case .get: operation.pointee.kind = .pointerGet
       case .put: operation.pointee.kind = .pointerSet
       case .delete: operation.pointee.kind = .pointerRemove
-      default: throw Problem(400, "PATCH takes no at: a patch names its own pointers.")
+      default: throw Problem(.invalid, "PATCH takes no at: a patch names its own pointers.")
       }
     } else if words.isIncrement || words.isAppend || words.isTouch {
-      guard operation.pointee.kind == .put else { throw Problem(400, "op goes with POST.") }
+      guard operation.pointee.kind == .put else { throw Problem(.invalid, "op goes with POST.") }
       operation.pointee.kind = words.isIncrement ? .increment : words.isAppend ? .append : .touch
     }
     if words.isTouch {
-      guard cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard words.hasTimeToLive else { throw .touchNeedsTime }
     }
-    if words.hasDelta && !words.isIncrement { throw Problem(400, "by goes with op=incr.") }
+    if words.hasDelta && !words.isIncrement { throw Problem(.invalid, "by goes with op=incr.") }
   }
 
   /// The same of a request that a worker is to serve.
   private func settleSend(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>) throws(Problem) {
-    guard cluster.permits(.handlers) else { throw .needs(.handlers) }
+    guard shard.cluster.permits(.handlers) else { throw .needs(.handlers) }
     let options = operation.pointee.options
     guard operation.pointee.kind == .put, options.bounds == nil, options.range == nil, !options.hasMinRevision,
       !(words.hasPointer || words.isIncrement || words.isAppend || words.isTouch || words.hasDelta
@@ -297,13 +295,13 @@ extension RequestHead {
 extension Problem {
   static var badTimeToLive: Problem {
     Problem(
-      400, "ttl and touch are durations above zero such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
+      .invalid, "ttl and touch are durations above zero such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
   }
   static var sendNeedsPost: Problem {
-    Problem(400, "send goes with POST, and of the other words with answer, w and timeout.")
+    Problem(.invalid, "send goes with POST, and of the other words with answer, w and timeout.")
   }
-  static var badBound: Problem { Problem(400, "min and max are decimal 64-bit integers.") }
-  static var badRenewal: Problem { Problem(400, "renew is true or false.") }
+  static var badBound: Problem { Problem(.invalid, "min and max are decimal 64-bit integers.") }
+  static var badRenewal: Problem { Problem(.invalid, "renew is true or false.") }
 }
 
 extension WriteConcern {

@@ -1,7 +1,7 @@
 import Wire
 
 // The short way of the plain GET and PUT, which nearly all requests are: from the received bytes to the operation
-// without parsing a head that was parsed before, and from the store to the answer's bytes without an `Outcome` and a
+// without parsing a head that was parsed before, and from the store to the answer's bytes without an `OperationResult` and a
 // `ResponseHead` between them. Whatever is rarer goes the long way (`dispatch`, `execute`, `answer`), which would give
 // the same bytes for these too; a node that logs every request always goes that way.
 extension Core {
@@ -31,16 +31,16 @@ extension Core {
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
-    guard !cluster.routes.isRouted || mayTakePlain(hash, isPut, connection) else { return 0 }
+    guard !shard.cluster.routes.isRouted || mayTakePlain(hash, isPut, connection) else { return 0 }
     let operation = requests.operations + requests.count
     operation.pointee.setPlain(
       isPut ? .put : .get, KeyRef(map: key, mapCount: 0, key: key, keyCount: keyCount, hash: hash),
       UnsafeRawBufferPointer(start: bytes + headCount, count: template.pointee.bodyCount),
       contentType: template.pointee.contentType)
     let request = requests.entries + requests.count
-    guard isHere(hash) else {
+    guard shard.isHere(hash) else {
       request.initialize(to: BatchEntry(plain: operation.pointee.kind, connection, started: monotonic))
-      request.pointee.core = Int32(truncatingIfNeeded: core(of: PartitionID(hash: hash)))
+      request.pointee.core = Int32(truncatingIfNeeded: shard.core(of: PartitionID(hash: hash)))
       (request.pointee.isPlain, request.pointee.isPlainElsewhere) = (false, true)
       joinBatch(nil, isWrite: isPut)
       return whole
@@ -57,9 +57,9 @@ extension Core {
   private func mayTakePlain(
     _ hash: UInt64, _ isPut: Bool, _ connection: UnsafeMutablePointer<Connection>
   ) -> Bool {
-    let route = cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
+    let route = shard.cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
     return isPut
-      ? route.pointee.owner == Routes.own && cluster.gate == .open
+      ? route.pointee.owner == Routes.own && shard.cluster.gate == .open
       : route.pointee.isReadable && !mustFollow(connection, hash)
   }
 
@@ -79,7 +79,7 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) {
     // A path that starts elsewhere follows empty lines or an authority.
-    guard head.pointee.isPlain, head.pointee.path.offset == 4, !logsRequests,
+    guard head.pointee.isPlain, head.pointee.path.offset == 4, !shard.logsRequests,
       connections.access.permitsPlain(connection, head, bytes)
     else { return }
     let start = 4 + Int(head.pointee.path.count)
@@ -106,7 +106,7 @@ extension Core {
   mutating func runPlain(_ position: Int, _ place: inout AnswerPlace) {
     let operation = requests.operations + position
     let connection = requests.entries[position].connection
-    if replication.isUsed && operation.pointee.kind == .put {
+    if shard.isReplicated && operation.pointee.kind == .put {
       finish(&place)
       guard connection.pointee.state == .open else { return }
       return putReplicated(connection, operation, requests.entries + position, hint: requests.fetches[position].slot)
@@ -117,7 +117,7 @@ extension Core {
       start(&place, connection, PlainHead.maximumCount)
     }
     if operation.pointee.kind == .get {
-      guard let record = store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
+      guard let record = shard.store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
         respondPlainly(&place, operation, record)
       else {
         finish(&place)
@@ -153,8 +153,8 @@ extension Core {
     place.at += requests.plainHead.writeFound(
       contentLength: value.count, contentType: record.contentTypeCode,
       revision: record.revision(in: operation.pointee.key.partition), to: place.at)
-    if replication.isUsed {
-      place.at = staleness(of: operation.pointee.key.partition).addField(toHeadEndingAt: place.at)
+    if shard.isReplicated {
+      place.at = shard.staleness(of: operation.pointee.key.partition).addField(toHeadEndingAt: place.at)
     }
     copyValue(place.at, value.baseAddress.unsafelyUnwrapped, value.count)
     place.at += value.count
@@ -167,7 +167,7 @@ extension Core {
     _ place: inout AnswerPlace, _ operation: UnsafeMutablePointer<Operation>,
     _ request: UnsafeMutablePointer<BatchEntry>, hint: UnsafeMutablePointer<Slot>?
   ) {
-    guard cluster.mayWrite(operation.pointee.key.partition) else {
+    guard shard.cluster.mayWrite(operation.pointee.key.partition) else {
       let connection = place.connection.unsafelyUnwrapped
       finish(&place)
       return runAtLength(connection, operation, request)
@@ -187,7 +187,7 @@ extension Core {
       let connection = place.connection.unsafelyUnwrapped
       finish(&place)
       request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
-      respond(connection, request, Outcome(Problem(error)))
+      respond(connection, request, OperationResult(Problem(error)))
     }
   }
 
@@ -199,11 +199,11 @@ extension Core {
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
       // The same call with constants, so that the compiler leaves out what most puts don't need.
-      return try store.put(
+      return try shard.store.put(
         operation.pointee.key, operation.pointee.body, none, contentType: RecordContentType(), expiry: 0, flags: 0,
         time: wall, hint: hint, valueHash: valueHash)
     }
-    return try store.put(
+    return try shard.store.put(
       operation.pointee.key, operation.pointee.body, none,
       contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: wall, hint: hint, valueHash: valueHash
     )
@@ -223,16 +223,16 @@ extension Core {
     guard !hasItsShare(connection), let stored = putReplicated(operation, hint: hint) else {
       return runAtLength(operation, request)
     }
-    let status: UInt16 = stored.existed ? 200 : 201
+    let status: Status = stored.status
     let revision = stored.revision(in: operation.pointee.key.partition)
-    if isHeld(revision, .majority) { return respond(connection, request, Outcome(stored: status, revision)) }
+    if isHeld(revision, .majority) { return respond(connection, request, OperationResult(stored: status, revision)) }
     let gap = openGap(connection, request)
-    metrics.count(.parked)
+    shard.metrics.count(.parked)
     let token = operations.postponed.add(
       Requester(
         reply: ReplyTarget(connection: connection.pointee.id, gap: gap, gather: 0, element: 0), core: index),
       .concern, .put, revision.partition, deadline: monotonicMilliseconds + UInt64(limits.writeTimeout),
-      now: monotonicMilliseconds, outcome: Outcome(stored: status, revision), isPlain: true)
+      now: monotonicMilliseconds, result: OperationResult(stored: status, revision), isPlain: true)
     notify(token, revision, .majority)
   }
 
@@ -243,7 +243,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?
   ) -> PutResult? {
     guard operations.maps.isEmpty, !operation.pointee.key.isCached, operations.postponed.count < limits.waitingAnswers,
-      mayPut(operation) || problem(of: operation) == nil, cluster.mayWrite(operation.pointee.key.partition)
+      mayPut(operation) || problem(of: operation) == nil, shard.cluster.mayWrite(operation.pointee.key.partition)
     else { return nil }
     return try? putPlainly(operation, expiry: 0, hint: hint)
   }
@@ -255,8 +255,8 @@ extension Core {
     guard let connection = connection(target.connection), let gap = target.gap else { return }
     connection.pointee.output.close(gap)
     let count = requests.plainHead.writeStored(
-      isNew: status == 201, revision: revision, to: gap.bytes + Int(gap.pointee.count))
-    metrics.answered(.put, status, nanoseconds: monotonic &- gap.pointee.started)
+      isNew: status == .created, revision: revision, to: gap.bytes + Int(gap.pointee.count))
+    shard.metrics.answered(.put, status, nanoseconds: monotonic &- gap.pointee.started)
     connections.advance(connection, gap, count)
     unblock(connection)
   }
@@ -289,9 +289,9 @@ extension Core {
   @inline(__always)
   mutating func finishAll(_ place: inout AnswerPlace) {
     finish(&place)
-    metrics.answered(.get, 200, times: place.found)
-    metrics.answered(.put, 200, times: place.replaced)
-    metrics.answered(.put, 201, times: place.created)
+    shard.metrics.answered(.get, .ok, times: place.found)
+    shard.metrics.answered(.put, .ok, times: place.replaced)
+    shard.metrics.answered(.put, .created, times: place.created)
   }
 }
 

@@ -26,7 +26,7 @@ struct BatchEntry {
 extension Core {
   /// Bytes came from a client; they stay unchanged until the turn ends.
   package mutating func receive(_ id: ConnectionID, _ bytes: UnsafeRawPointer, _ count: Int) {
-    metrics.count(.receivedBytes, count)
+    shard.metrics.count(.receivedBytes, count)
     guard let connection = connection(id) else { return }
     endLoan(connection)
     guard connection.pointee.state == .open else { return }
@@ -92,13 +92,13 @@ extension Core {
         break
       }
       if requests.count == RequestBatch.capacity { runBatch() }
-      let taken = cluster.gate == .open ? receivePlain(connection, bytes + used, count &- used) : 0
+      let taken = shard.cluster.gate == .open ? receivePlain(connection, bytes + used, count &- used) : 0
       if taken > 0 {
         connection.pointee.templateMisses = 0
         used = used &+ taken
         continue
       }
-      if bytes[used] == UInt8(ascii: "P"), cluster.gate == .open {
+      if bytes[used] == UInt8(ascii: "P"), shard.cluster.gate == .open {
         let taken = receiveAppend(connection, bytes + used, count &- used)
         if taken > 0 {
           used = used &+ taken
@@ -112,13 +112,13 @@ extension Core {
         return used
       case .failed(let violation):
         runBatch()
-        metrics.count(.badRequests)
+        shard.metrics.count(.badRequests)
         fail(connection, Problem(violation), route: .other)
         return count
       case .complete:
         break
       }
-      if cluster.gate != .open && mustWaitForCluster(requests.head, bytes + used) {
+      if shard.cluster.gate != .open && mustWaitForCluster(requests.head, bytes + used) {
         block(connection)
         break
       }
@@ -147,7 +147,7 @@ extension Core {
     if connection.pointee.peer != nil { return mustWaitForCores(connection) }
     let gaps = Int(connection.pointee.output.gaps)
     return gaps >= limits.pipelinedRequests || connection.pointee.output.unsent >= limits.unsentBytes
-      || gaps >= 16 && outboxes.contains { $0.count > limits.mailbox }
+      || gaps >= 16 && shard.outboxes.contains { $0.count > limits.mailbox }
   }
 
   /// Leaves the rest of the input for later, when answers have gone out.
@@ -157,7 +157,7 @@ extension Core {
     if connection.pointee.output.gaps > 0 { connections.schedule(monotonicMilliseconds + HangUps.interval) }
     if !connection.pointee.isPaused {
       connection.pointee.isPaused = true
-      effects.append(.pause(connection.pointee.id))
+      shard.effects.append(.pause(connection.pointee.id))
     }
   }
 
@@ -184,7 +184,7 @@ extension Core {
         connections.markDirty(connection)
       } else if connection.pointee.state == .open && connection.pointee.isPaused && !connection.pointee.isBlocked {
         connection.pointee.isPaused = false
-        effects.append(.resume(connection.pointee.id))
+        shard.effects.append(.resume(connection.pointee.id))
       }
     }
   }
@@ -196,7 +196,7 @@ extension Core {
       !connection.pointee.isPaused
     {
       connection.pointee.isPaused = true
-      effects.append(.pause(connection.pointee.id))
+      shard.effects.append(.pause(connection.pointee.id))
     }
   }
 

@@ -21,15 +21,15 @@ extension Core {
       let problem = connections.access.refusal(
         connection, head, bytes, path, now: wall, isBatchEmpty: requests.count == 0)
     {
-      if let staged { discard(staged.pointee) }
+      if let staged { shard.discard(staged.pointee) }
       return dispatchFailed(problem, head.pointee.method)
     }
     guard case .key(let map, let key) = Resource.route(path), head.pointee.method != .options else {
       return dispatchOther(connection, head, bytes, body, path)
     }
-    if cluster.gate == .refusesAll, !cluster.isOwnRequest(head, bytes) {
-      if let staged { discard(staged.pointee) }
-      return dispatchFailed(seeking, head.pointee.method)
+    if shard.cluster.gate == .refusesAll, !shard.cluster.isOwnRequest(head, bytes) {
+      if let staged { shard.discard(staged.pointee) }
+      return dispatchFailed(shard.noCluster, head.pointee.method)
     }
     let operation = requests.operations + requests.count
     do throws(Problem) {
@@ -41,7 +41,7 @@ extension Core {
         request.pointee.isLongPoll = operation.pointee.options.range != nil && !kind.isWrite
       }
     } catch {
-      if let staged { discard(staged.pointee) }
+      if let staged { shard.discard(staged.pointee) }
       return dispatchFailed(error, head.pointee.method)
     }
     let limit = bodyLimit(operation.pointee.kind)
@@ -50,7 +50,7 @@ extension Core {
     operation.pointee.body = operation.pointee.kind.hasValue ? body : UnsafeRawBufferPointer(start: nil, count: 0)
     if let staged {
       guard staged.pointee.hash == operation.pointee.key.hash else {
-        discard(staged.pointee)
+        shard.discard(staged.pointee)
         return dispatchFailed(.mapChanged, head.pointee.method)
       }
       operation.pointee.staged = staged.pointee
@@ -60,18 +60,18 @@ extension Core {
       fingerprint(operation)
     }
     request.pointee.route = operation.pointee.kind.route
-    if cluster.routes.isRouted && !operation.pointee.kind.isWrite && mustFollow(connection, operation.pointee.key.hash)
+    if shard.cluster.routes.isRouted && !operation.pointee.kind.isWrite && mustFollow(connection, operation.pointee.key.hash)
     {
       readBehindWrites(operation)
     }
-    let core = place(of: operation)
+    let core = destination(of: operation)
     if core < 0 && operation.pointee.kind.isWrite { noteRelayed(connection, operation.pointee.key.hash) }
     request.pointee.core = Int32(truncatingIfNeeded: core)
     let isPlain =
       operation.pointee.isPlain && request.pointee.keepAlive && head.pointee.http11 && head.pointee.method != .head
-      && !logsRequests && !operation.pointee.key.isCached && !connection.pointee.isShared
+      && !shard.logsRequests && !operation.pointee.key.isCached && !connection.pointee.isShared
     if core == index {
-      request.pointee.isPlain = isPlain && !(replication.isUsed && operation.pointee.kind == .put)
+      request.pointee.isPlain = isPlain && !(shard.isReplicated && operation.pointee.kind == .put)
     } else {
       request.pointee.isPlainElsewhere = isPlain && core >= 0
     }
@@ -113,12 +113,12 @@ extension Core {
   mutating func joinBatch(_ hash: UInt64?, isWrite: Bool) {
     let fetch = requests.fetches + requests.count
     if let hash {
-      store.begin(fetch, hash, isWrite: isWrite)
+      shard.store.begin(fetch, hash, isWrite: isWrite)
     } else {
       fetch.pointee.partition = nil
     }
     requests.count &+= 1
-    store.goOn(behind: fetch)
+    shard.store.goOn(behind: fetch)
   }
 
   @inline(never)
@@ -126,20 +126,20 @@ extension Core {
     let count = requests.count
     requests.count = 0
     endFetches(requests.fetches + count)
-    if replication.isUsed { fetchParts(requests.operations, requests.fetches, count) }
+    if shard.isReplicated { fetchParts(requests.operations, requests.fetches, count) }
     var ahead = count
     // The last requests' fetches go on while the first are executed, if there are enough of them.
     if count < Fetch.distance {
       while ahead < count &+ Fetch.distance {
-        store.goOn(behind: requests.fetches + ahead)
+        shard.store.goOn(behind: requests.fetches + ahead)
         ahead &+= 1
       }
     }
-    var place = AnswerPlace(turn.date)
+    var place = AnswerPlace(shard.turn.date)
     var position = 0
     while position < count {
       if ahead < count &+ Fetch.distance {
-        store.goOn(behind: requests.fetches + ahead)
+        shard.store.goOn(behind: requests.fetches + ahead)
         ahead &+= 1
       }
       if requests.entries[position].isPlain {
@@ -151,7 +151,7 @@ extension Core {
       position &+= 1
     }
     finishAll(&place)
-    turn.scratch.reset()
+    shard.turn.scratch.reset()
   }
 
   /// Lets nothing follow the last request's fetch.
@@ -164,27 +164,27 @@ extension Core {
   private mutating func run(_ operation: UnsafeMutablePointer<Operation>, _ request: UnsafeMutablePointer<BatchEntry>) {
     let connection = request.pointee.connection
     guard connection.pointee.state == .open else {
-      if let staged = operation.pointee.staged { discard(staged) }
+      if let staged = operation.pointee.staged { shard.discard(staged) }
       return
     }
-    let place = Place(rawValue: Int(request.pointee.core))
-    if request.pointee.isPlainElsewhere, PlainRequest.fits(operation), !isOverloaded(place.rawValue),
+    let place = Destination(rawValue: Int(request.pointee.core))
+    if request.pointee.isPlainElsewhere, PlainRequest.fits(operation), !shard.isOverloaded(place.rawValue),
       operations.postponed.count == 0 || !hasItsShare(connection)
     {
       let gap = openGap(connection, request)
-      if !replication.isUsed || operation.pointee.kind == .get {
+      if !shard.isReplicated || operation.pointee.kind == .get {
         connection.pointee.output.expectSoon(gap, now: monotonic)
       }
-      metrics.count(.forwarded)
-      return PlainRequest.post(operation, for: connection.pointee.id, gap, from: index, to: &outboxes[place.rawValue])
+      shard.metrics.count(.forwarded)
+      return PlainRequest.post(operation, for: connection.pointee.id, gap, from: index, to: &shard.outboxes[place.rawValue])
     }
-    if place.rawValue < 0, let outcome = redirection(operation, request, place) {
-      return respond(connection, request, outcome)
+    if place.rawValue < 0, let result = redirection(operation, request, place) {
+      return respond(connection, request, result)
     }
-    let outcome = submit(operation, at: place, over: connection) { core in
+    let result = submit(operation, at: place, over: connection) { core in
       ReplyTarget(connection: connection.pointee.id, gap: core.openGap(connection, request), gather: 0, element: 0)
     }
-    if let outcome { respond(connection, request, outcome) }
+    if let result { respond(connection, request, result) }
   }
 
   /// What took the short way in, and can't go on so: as if it had come the long way.
@@ -195,17 +195,17 @@ extension Core {
 
   /// Where a client is sent that asked for it rather than for a value that is passed on (RFC 9110, section 15.4.8).
   private mutating func redirection(
-    _ operation: UnsafePointer<Operation>, _ request: UnsafePointer<BatchEntry>, _ place: Place
-  ) -> Outcome? {
+    _ operation: UnsafePointer<Operation>, _ request: UnsafePointer<BatchEntry>, _ place: Destination
+  ) -> OperationResult? {
     guard operation.pointee.hasOptions, operation.pointee.options.redirects, operation.pointee.kind == .get,
       operation.pointee.options.readLevel == .local, let link = place.link,
-      let member = cluster.view?.topology?.member(links[link].pointee.node), member.http != .none
+      let member = shard.cluster.view?.topology?.member(links[link].pointee.node), member.http != .none
     else { return nil }
     let location = Array("http://\(member.http)".utf8) + request.pointee.path
     guard location.count <= ResponseHead.maximumLocation else { return nil }
-    var outcome = Outcome(status: 307)
-    outcome.value = turn.scratch.copy(location)
-    return outcome
+    var result = OperationResult(status: .redirect)
+    result.value = shard.turn.scratch.copy(location)
+    return result
   }
 
   /// A request that failed before it became an operation is answered in its turn.
@@ -213,9 +213,9 @@ extension Core {
   mutating func dispatchFailed(_ problem: Problem, _ method: HTTPMethod) {
     let request = requests.entries[requests.count]
     runBatch()
-    metrics.count(.badRequests)
-    respond(request.connection, request, refused(problem))
-    turn.scratch.reset()
+    shard.metrics.count(.badRequests)
+    respond(request.connection, request, OperationResult(problem))
+    shard.turn.scratch.reset()
   }
 
   // MARK: Preparing
@@ -264,12 +264,12 @@ extension Core {
     map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>,
     _ operation: UnsafeMutablePointer<Operation>
   ) throws(Problem) -> KeyRef {
-    try checkMapName(map)
+    try shard.checkMapName(map)
     let isDefault = map.isEmpty || map.equals("default")
     let mapCount = isDefault ? 0 : map.count
     guard key.count > 0 else { throw .keyEmpty }
     guard key.count <= limits.key * 3 else { throw .keyTooLong }
-    let room = turn.scratch.take(mapCount + key.count)
+    let room = shard.turn.scratch.take(mapCount + key.count)
     if mapCount > 0 { room.copyMemory(from: map.baseAddress!, byteCount: mapCount) }
     let text = (room + mapCount).assumingMemoryBound(to: UInt8.self)
     let count = Text.decodePercent(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count, into: text)
@@ -281,18 +281,6 @@ extension Core {
     guard operations.maps.hasModes else { return KeyRef(map: name, key: decoded) }
     noteCheck(name, operation)
     return KeyRef(map: operations.maps.marked(name), key: decoded)
-  }
-
-  /// A map's name stands in paths, metrics and records, so it is kept to a plain alphabet.
-  func checkMapName(_ map: UnsafeRawBufferPointer) throws(Problem) {
-    guard !map.isEmpty else { return }
-    guard map.count <= min(200, limits.mapName) else { throw .badMapName }
-    for (position, byte) in map.enumerated() {
-      let isLetter = (byte | 0x20) >= UInt8(ascii: "a") && (byte | 0x20) <= UInt8(ascii: "z")
-      let isDigit = byte >= UInt8(ascii: "0") && byte <= UInt8(ascii: "9")
-      let isMark = byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_") || byte == UInt8(ascii: ".")
-      guard isLetter || isDigit || (isMark && position > 0) else { throw .badMapName }
-    }
   }
 
   func contentType(_ text: UnsafeRawBufferPointer) throws(Problem) -> RecordContentType {

@@ -3,41 +3,41 @@ import Wire
 // An atomic batch, where its map's partition is owned: first all operations are tried, each as if those before it were
 // done, and then what the keys come to is written as one run of records. So whatever fails has changed nothing.
 extension Core {
-  /// Executes the operations in the body of `operation`, or none of them. The value of the outcome is the JSON array of
+  /// Executes the operations in the body of `operation`, or none of them. The value of the result is the JSON array of
   /// their results.
   @inline(never)
-  mutating func executeAtomically(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard cluster.permits(.atomicBatches) else { return Outcome(.needs(.atomicBatches)) }
-    guard operation.pointee.key.isAtomic else { return Outcome(.notAtomic) }
-    guard !operation.pointee.hasOptions || operation.pointee.options.suitsBatch else { return Outcome(.badBatch) }
-    guard let count = OperationView.count(in: operation.pointee.body), count > 0 else { return Outcome(.badBatch) }
-    guard count <= limits.batchOperations else { return Outcome(.tooManyOperations) }
+  mutating func executeAtomically(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    guard shard.cluster.permits(.atomicBatches) else { return OperationResult(.needs(.atomicBatches)) }
+    guard operation.pointee.key.isAtomic else { return OperationResult(.notAtomic) }
+    guard !operation.pointee.hasOptions || operation.pointee.options.suitsBatch else { return OperationResult(.badBatch) }
+    guard let count = OperationView.count(in: operation.pointee.body), count > 0 else { return OperationResult(.badBatch) }
+    guard count <= limits.batchOperations else { return OperationResult(.tooManyOperations) }
     let partition = operation.pointee.key.partition
     // Making room may evict what the batch has found: then it is tried again.
     for _ in 0..<4 {
       var batch = AtomicBatch(partition)
       if let failure = tryOut(operation, &batch) { return failure }
       let room = batch.room(map: operation.pointee.key.mapCount)
-      guard room.bytes <= Core.atomicBytes else { return Outcome(.batchTooLarge) }
-      guard store.hasRoom(room, in: partition) else {
+      guard room.bytes <= Core.atomicBytes else { return OperationResult(.batchTooLarge) }
+      guard shard.store.hasRoom(room, in: partition) else {
         do throws(StoreError) {
-          try store.reserve(room, in: partition, for: batch.hasValues ? .write : .removal, time: wall)
+          try shard.store.reserve(room, in: partition, for: batch.hasValues ? .write : .removal, time: wall)
         } catch {
-          return Outcome(Problem(error))
+          return OperationResult(Problem(error))
         }
         continue
       }
-      batch.place(from: store.nextOffset(of: partition), in: store.epoch(of: partition))
-      guard let text = answer(batch, operation) else { return Outcome(.atomicAnswerTooLarge) }
+      batch.place(from: shard.store.nextOffset(of: partition), in: shard.store.epoch(of: partition))
+      guard let text = answer(batch, operation) else { return OperationResult(.atomicAnswerTooLarge) }
       return write(batch, text)
     }
-    return Outcome(.full)
+    return OperationResult(.full)
   }
 
   // MARK: Trying
 
-  /// Finds out what each operation comes to; the outcome of the batch if one fails.
-  private mutating func tryOut(_ batch: UnsafePointer<Operation>, _ state: inout AtomicBatch) -> Outcome? {
+  /// Finds out what each operation comes to; the result of the batch if one fails.
+  private mutating func tryOut(_ batch: UnsafePointer<Operation>, _ state: inout AtomicBatch) -> OperationResult? {
     let map = UnsafeRawBufferPointer(start: batch.pointee.key.map, count: batch.pointee.key.mapCount)
     return withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
       let operation = room.baseAddress!
@@ -47,11 +47,11 @@ extension Core {
         let view = OperationView(rest.baseAddress!)
         do throws(Problem) {
           try read(view, map, into: operation)
-          var result = try tryOut(one: operation, &state)
-          result.changes = state.keys[result.key].changes
-          state.results.append(result)
+          var step = try tryOut(one: operation, &state)
+          step.changes = state.keys[step.key].changes
+          state.results.append(step)
         } catch {
-          return failure(error, state.results.count)
+          return OperationResult(shard.turn.problem(error, inOperation: state.results.count))
         }
         rest = UnsafeRawBufferPointer(rebasing: rest[FrameLayout.padded(view.length)...])
       }
@@ -79,15 +79,6 @@ extension Core {
     }
   }
 
-  /// The outcome of a batch of which this operation fails.
-  private mutating func failure(_ problem: Problem, _ place: Int) -> Outcome {
-    var sentence = Array("Nothing was changed. operations[\(place)]: ".utf8)
-    sentence.append(contentsOf: Outcome(problem).sentence)
-    var outcome = Outcome(Problem(problem.status, ""))
-    outcome.value = turn.scratch.copy(sentence)
-    return outcome
-  }
-
   private mutating func tryOut(
     one operation: UnsafeMutablePointer<Operation>, _ batch: inout AtomicBatch
   ) throws(Problem) -> AtomicBatch.Result {
@@ -96,16 +87,16 @@ extension Core {
     let isNew = !batch.keys[place].exists
     switch operation.pointee.kind {
     case .get:
-      if isNew { return AtomicBatch.Result(404, place) }
-      return AtomicBatch.Result(200, place, batch.keys[place].value, isRead: true)
+      if isNew { return AtomicBatch.Result(.notFound, place) }
+      return AtomicBatch.Result(.ok, place, batch.keys[place].value, isRead: true)
     case .delete:
-      if isNew { return AtomicBatch.Result(404, place) }
+      if isNew { return AtomicBatch.Result(.notFound, place) }
       batch.keys[place].remove()
-      return AtomicBatch.Result(204, place)
+      return AtomicBatch.Result(.noContent, place)
     case .put:
       let expiry = expiry(operation, nil, keeps: isNew ? nil : batch.keys[place].expiry)
       batch.keys[place].set(operation.pointee.body, operation.pointee.contentType, expiry)
-      return AtomicBatch.Result(isNew ? 201 : 200, place)
+      return AtomicBatch.Result(isNew ? .created : .ok, place)
     default:
       guard let number = isNew ? 0 : Text.parseSigned(batch.keys[place].value) else { throw .notANumber }
       let value = try sum(number, operation)
@@ -114,10 +105,10 @@ extension Core {
       // It may lie in the log, which is about to be written.
       if let literal = type.literal, type.literalCount > 0 {
         let bytes = UnsafeRawBufferPointer(start: literal, count: Int(type.literalCount))
-        type = RecordContentType(literal: turn.scratch.copy([UInt8](bytes)))
+        type = RecordContentType(literal: shard.turn.scratch.copy([UInt8](bytes)))
       }
       batch.keys[place].set(value, type, expiry(operation, old, keeps: old))
-      return AtomicBatch.Result(isNew ? 201 : 200, place, value)
+      return AtomicBatch.Result(isNew ? .created : .ok, place, value)
     }
   }
 
@@ -158,59 +149,59 @@ extension Core {
     let isRepeatable = operation.pointee.hasOptions && operation.pointee.options.idempotencyKey.count > 0
     var left = isRepeatable ? limits.copiedValue : min(limits.batchAnswer, limits.editedValue)
     var parts: [[UInt8]] = []
-    for result in batch.results {
-      guard result.value.count <= left else { return nil }
-      var outcome = result.status == 404 ? Outcome(.notFound) : Outcome(status: result.status)
-      if let revision = batch.keys[result.key].revision(after: result.changes) {
-        outcome.hasRevision = true
-        outcome.revision = revision
+    for step in batch.results {
+      guard step.value.count <= left else { return nil }
+      var result = step.status == .notFound ? OperationResult(.notFound) : OperationResult(status: step.status)
+      if let revision = batch.keys[step.key].revision(after: step.changes) {
+        result.hasRevision = true
+        result.revision = revision
       }
-      outcome.value = result.value
-      outcome.isInLog = result.isRead
-      parts.append(batchAnswer(outcome))
+      result.value = step.value
+      result.isInLog = step.isRead
+      parts.append(batchAnswer(result))
       left -= parts.last!.count + 1
     }
     return left < 3 ? nil : batchText(parts)
   }
 
   /// Writes what the keys came to: values, then removals, which can't fail once there is room for them.
-  private mutating func write(_ batch: AtomicBatch, _ text: [UInt8]) -> Outcome {
-    var outcome = Outcome(status: 200)
-    outcome.hasRevision = true
-    outcome.contentType = RecordContentType(code: ContentType.json)
-    outcome.value = turn.scratch.copy(text)
+  private mutating func write(_ batch: AtomicBatch, _ text: [UInt8]) -> OperationResult {
+    var result = OperationResult(status: .ok)
+    result.hasRevision = true
+    result.contentType = RecordContentType(code: ContentType.json)
+    result.value = shard.turn.scratch.copy(text)
     guard let last = batch.order.last else {
       // What it has read must not be taken back.
-      outcome.revision = basis(of: Outcome(status: 200), in: batch.partition)
-      outcome.hasRevision = outcome.revision.offset > .none
-      return outcome
+      result.revision = basis(of: OperationResult(status: .ok), in: batch.partition)
+      result.hasRevision = result.revision.offset > .none
+      return result
     }
-    let flags = store.writeFlags
-    defer { store.writeFlags = flags }
-    let run = store.begin(batch.partition)
+    let flags = shard.store.writeFlags
+    defer { shard.store.writeFlags = flags }
+    let run = shard.store.begin(batch.partition)
     do throws(StoreError) {
       for place in batch.order {
-        store.writeFlags = place == last ? flags : flags | RecordLayout.isContinued
+        shard.store.writeFlags = place == last ? flags : flags | RecordLayout.isContinued
         try write(batch.keys[place])
       }
     } catch {
-      let isDone = store.takeBack(run, of: batch.partition)
+      let isDone = shard.store.takeBack(run, of: batch.partition)
       precondition(isDone, "there is room for all that values had replaced")
-      return Outcome(Problem(error))
+      return OperationResult(Problem(error))
     }
-    store.end(run, of: batch.partition)
-    outcome.revision = batch.keys[last].written!
-    return outcome
+    shard.store.end(run, of: batch.partition)
+    result.revision = batch.keys[last].written!
+    return result
   }
 
   private mutating func write(_ key: AtomicBatch.Key) throws(StoreError) {
     let revision: Revision?
     if key.exists {
-      let stored = try store.put(
+      let stored = try shard.store.put(
         key.key, key.value, contentType: key.contentType, expiry: key.expiry, time: wall)
       revision = stored.revision(in: key.key.partition)
     } else {
-      revision = try store.remove(key.key, time: wall)
+      revision = try shard.store.remove(key.key, time: wall)
     }
     // Its result is told by now.
     guard revision == key.written else { throw .full }
@@ -268,7 +259,7 @@ struct AtomicBatch {
 
   /// What an operation is answered.
   struct Result {
-    let status: UInt16
+    let status: Status
     /// The place of its key.
     let key: Int
     let value: UnsafeRawBufferPointer
@@ -277,7 +268,7 @@ struct AtomicBatch {
     var changes = 0
 
     init(
-      _ status: UInt16, _ key: Int, _ value: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
+      _ status: Status, _ key: Int, _ value: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
       isRead: Bool = false
     ) {
       self.status = status
@@ -358,7 +349,7 @@ extension KeyRef {
 extension Problem {
   static var notAtomic: Problem {
     Problem(
-      409,
+      .conflict,
       """
       Not applied: an atomic batch is about one map, whose mode is atomic. For a map without values yet: PUT \
       /v1/maps/{map} with {"mode":"atomic"}.
@@ -366,17 +357,17 @@ extension Problem {
     )
   }
   static var badBatch: Problem {
-    Problem(400, "An atomic batch has get, put, delete and incr of one map, with if-match, if-none-match and bounds.")
+    Problem(.invalid, "An atomic batch has get, put, delete and incr of one map, with if-match, if-none-match and bounds.")
   }
   static var tooManyOperations: Problem {
-    Problem(413, "The batch has more operations than this node takes (limits.batchOperations).")
+    Problem(.tooLarge, "The batch has more operations than this node takes (limits.batchOperations).")
   }
   static var batchTooLarge: Problem {
-    Problem(413, "What an atomic batch writes takes at most 32 KiB. Divide it, or put large values by themselves.")
+    Problem(.tooLarge, "What an atomic batch writes takes at most 32 KiB. Divide it, or put large values by themselves.")
   }
   static var atomicAnswerTooLarge: Problem {
     Problem(
-      413,
+      .tooLarge,
       """
       Not applied: the results of an atomic batch take at most 1 MiB, and 4 KiB with an Idempotency-Key. Divide it.
       """

@@ -14,24 +14,24 @@ extension Core {
   /// The key's record for whoever reads or writes it here.
   @inline(__always)
   func lookUp(_ key: KeyRef) -> RecordView? {
-    let record = store.find(key, now: wall)
+    let record = shard.store.find(key, now: wall)
     return key.mapCount == 0 ? record : visible(record, key)
   }
 
   @inline(never)
   private func visible(_ record: RecordView?, _ key: KeyRef) -> RecordView? {
     guard key.isCached else { return record }
-    guard cluster.routes.owns(key.partition) else {
+    guard shard.cluster.routes.owns(key.partition) else {
       return replication.cachedCopies.find(key, monotonic: monotonic, wall: wall)
     }
-    guard let record, record.epoch == store.epoch(of: key.partition) else { return nil }
+    guard let record, record.epoch == shard.store.epoch(of: key.partition) else { return nil }
     return record
   }
 
   /// Whether a record may be listed here.
   func isListed(_ record: RecordView, in partition: PartitionID) -> Bool {
     guard KeyRef.isCache(record.map) else { return true }
-    return cluster.routes.owns(partition) && record.epoch == store.epoch(of: partition)
+    return shard.cluster.routes.owns(partition) && record.epoch == shard.store.epoch(of: partition)
   }
 
   // MARK: At a reader
@@ -40,27 +40,27 @@ extension Core {
   func cachedPlace(_ operation: UnsafePointer<Operation>, owner: Int16) -> Int {
     let partition = operation.pointee.key.partition
     // Another node asks the owner, not a copy: what it is told it may keep, by the owner's leave.
-    if operation.pointee.isRelayed { return Place(owner: owner).rawValue }
-    if operation.pointee.hasOptions && operation.pointee.options.redirects { return Place(owner: owner).rawValue }
-    let home = core(of: partition)
+    if operation.pointee.isRelayed { return Destination(owner: owner).rawValue }
+    if operation.pointee.hasOptions && operation.pointee.options.redirects { return Destination(owner: owner).rawValue }
+    let home = shard.core(of: partition)
     if home != index { return home }
     let isLocal = !operation.pointee.hasOptions || operation.pointee.options.readLevel == .local
     if isLocal, replication.cachedCopies.find(operation.pointee.key, monotonic: monotonic, wall: wall) != nil {
       return index
     }
-    return Place(owner: owner).rawValue
+    return Destination(owner: owner).rawValue
   }
 
   /// A read of a cached key that another core mailed here, since the copy would be here: it isn't, so the owner is
   /// asked. False if it is. The same for a read that was routed by an older topology to a copy that has been dropped.
   mutating func relayCached(_ operation: UnsafePointer<Operation>, for target: Requester) -> Bool {
-    guard cluster.routes.isRouted, !operation.pointee.kind.isWrite else { return false }
+    guard shard.cluster.routes.isRouted, !operation.pointee.kind.isWrite else { return false }
     let (kind, partition) = (operation.pointee.kind, Int(operation.pointee.key.partition.rawValue))
     let readsDropped =
-      (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues) && partitions.contains(partition)
-      && replication.surplus.dropped.contains(partition - partitions.lowerBound)
+      (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues) && shard.partitions.contains(partition)
+      && replication.surplus.dropped.contains(partition - shard.partitions.lowerBound)
     guard readsDropped || (operation.pointee.key.isCached && !operation.pointee.isRelayed) else { return false }
-    let place = Place(rawValue: place(of: operation))
+    let place = Destination(rawValue: destination(of: operation))
     guard place.rawValue < 0 else { return false }
     if let refusal = refusal(place, operation) {
       deliver(target, refusal)
@@ -77,7 +77,7 @@ extension Core {
     let record = RecordView(prefix.baseAddress!)
     let (partition, since) = (answer.pointee.partition, answer.pointee.since)
     guard answer.pointee.kind == .get, KeyRef.isCache(record.map), PartitionID(hash: record.hash) == partition,
-      core(of: partition) == index
+      shard.core(of: partition) == index
     else { return }
     let lease = UInt64(limits.cacheLease) * 1_000_000
     replication.cachedCopies.keep(
@@ -88,7 +88,7 @@ extension Core {
   /// The owner of a key is about to answer a write of it.
   mutating func invalidate(_ section: SectionView, _ slot: MemberSlot) {
     #if DEBUG
-      if configuration.mutation != .keepsCopies {
+      if shard.configuration.mutation != .keepsCopies {
         replication.cachedCopies.invalidate(section.hash, now: monotonicMilliseconds)
       }
     #else
@@ -104,9 +104,9 @@ extension Core {
 
   /// Why a cached key can't be read here now: whoever is cut off, or gives the partition away, may be out of date.
   func cacheRefusal(_ partition: PartitionID) -> Problem? {
-    guard cluster.routes.owns(partition) else { return nil }
-    guard cluster.hasLease else { return .readOnlyRead }
-    guard let owner = replication.parts?[part(partition)].owner else { return nil }
+    guard shard.cluster.routes.owns(partition) else { return nil }
+    guard shard.cluster.hasLease else { return .readOnlyRead }
+    guard let owner = replication.parts?[shard.part(partition)].owner else { return nil }
     return owner.isActive && owner.successor == nil ? nil : .notConfirmable
   }
 
@@ -116,7 +116,7 @@ extension Core {
     // An operation that waited doesn't say who sent it: any of them may have.
     let slots = slot == .max ? replication.peers.indices.map { MemberSlot($0) } : [slot]
     for slot in slots where replication.peers[Int(slot)] != nil {
-      replication.caches.leases[part(partition), default: [:]][slot] = until
+      replication.caches.leases[shard.part(partition), default: [:]][slot] = until
     }
   }
 
@@ -132,22 +132,22 @@ extension Core {
   }
 
   /// Whether the answer to a write of a cached key has to wait for copies.
-  func mustInvalidate(_ outcome: Outcome, _ partition: PartitionID) -> Bool {
-    outcome.status < 400 && outcome.hasRevision && readers(of: part(partition)).until > monotonic
+  func mustInvalidate(_ result: OperationResult, _ partition: PartitionID) -> Bool {
+    !result.status.isError && result.hasRevision && readers(of: shard.part(partition)).until > monotonic
   }
 
   /// Has copies of the key dropped, and the answer given then.
   mutating func waitForCopies(
-    _ outcome: Outcome, _ operation: UnsafePointer<Operation>, _ target: Requester
+    _ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester
   ) {
-    metrics.count(.parked)
+    shard.metrics.count(.parked)
     let key = operation.pointee.key
-    let part = part(key.partition)
+    let part = shard.part(key.partition)
     let readers = readers(of: part)
     let token = operations.postponed.add(
       target, .copies, operation.pointee.kind, key.partition,
       deadline: max(deadline(of: operation), readers.until / 1_000_000 + 1), now: monotonicMilliseconds,
-      outcome: outcome)
+      result: result)
     replication.caches.number += 1
     let invalidation = Invalidation(
       part: part, number: replication.caches.number, hash: key.hash, token: token, slots: readers.slots,
@@ -158,14 +158,14 @@ extension Core {
   }
 
   private mutating func say(_ invalidation: Invalidation) {
-    let id = PartitionID(UInt16(invalidation.part + partitions.lowerBound))
+    let id = PartitionID(UInt16(invalidation.part + shard.partitions.lowerBound))
     for slot in invalidation.slots {
       guard Int(slot) < replication.peers.count, replication.peers[Int(slot)]?.pointee.isConnected == true else {
         continue
       }
       makeRoom(32, Int(slot))
       replication.peers[Int(slot)]!.pointee.writer.pointee.invalidate(
-        id, store.epoch(of: id), number: invalidation.number, hash: invalidation.hash)
+        id, shard.store.epoch(of: id), number: invalidation.number, hash: invalidation.hash)
     }
   }
 
@@ -184,8 +184,8 @@ extension Core {
     // A few at a time: each is a pass over a partition's table.
     for part in replication.caches.leftovers.prefix(4) {
       replication.caches.leftovers.removeFirst()
-      let id = PartitionID(UInt16(part + partitions.lowerBound))
-      if !store.forgetCached(id, before: replication.parts![part].entry.epoch) {
+      let id = shard.partition(part)
+      if !shard.store.forgetCached(id, before: replication.parts![part].entry.epoch) {
         replication.caches.leftovers.append(part)
       }
     }

@@ -11,13 +11,13 @@ extension Core {
   @inline(never)
   mutating func readChanges(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
-    guard cluster.permits(.messages) else { return Outcome(.needs(.messages)) }
-    guard let request = ChangePage(operation.pointee.body) else { return Outcome(.badChanges) }
+  ) -> OperationResult? {
+    guard shard.cluster.permits(.messages) else { return OperationResult(.needs(.messages)) }
+    guard let request = ChangePage(operation.pointee.body) else { return OperationResult(.badChanges) }
     let key = operation.pointee.key
     if request.wantsRecord {
       let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
-      return request.record(ofMap: map, in: store, partitions: partitions)
+      return request.record(ofMap: map, in: shard.store, partitions: shard.partitions)
     }
     let map = ChangeFeed.number(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
     if !operations.feed.isUsed { beginFeed() }
@@ -38,14 +38,14 @@ extension Core {
     if records.count > 0, records[records.count - 1].isLarge {
       if request.hasStubs {
         page.hasStubs = true
-        var outcome = Outcome(status: 200)
-        outcome.value = turn.scratch.copy(page.bytes(withStubOfLast: records))
-        return outcome
+        var result = OperationResult(status: .ok)
+        result.value = shard.turn.scratch.copy(page.bytes(withStubOfLast: records))
+        return result
       }
       if operations.pacer.admitChanges(records[records.count - 1].room, now: monotonic) {
-        return InPlaceChange.outcome(page, records, &turn.scratch)
+        return InPlaceChange.result(page, records, &shard.turn.scratch)
       }
-      guard operations.pacer.count < limits.waitingAnswers else { return Outcome(.overloaded) }
+      guard operations.pacer.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
       let target = target(&self)
       operations.pacer.append(operation, for: target)
       return nil
@@ -55,39 +55,39 @@ extension Core {
     // has to hear that to ask again.
     guard isFollowing, page.isWhole, page.count == 0, page.places.isEmpty, timeout > 0, !isShuttingDown,
       operations.postponed.count < limits.waitingAnswers
-    else { return outcome(page, records) }
+    else { return result(page, records) }
     page.hasStubs = request.hasStubs  // the page becomes the request that is tried again
     return wait(operation, page, map, timeout, target)
   }
 
-  private mutating func outcome(_ page: ChangePage, _ records: borrowing RecordList) -> Outcome {
+  private mutating func result(_ page: ChangePage, _ records: borrowing RecordList) -> OperationResult {
     let head = page.bytes
     var count = head.count
     for index in 0..<records.count { count += records[index].room }
-    let room = turn.scratch.take(count)
+    let room = shard.turn.scratch.take(count)
     head.withUnsafeBytes { room.copyMemory(from: $0.baseAddress!, byteCount: head.count) }
     var at = room + head.count
     for index in 0..<records.count {
       at.copyMemory(from: records[index].base, byteCount: records[index].room)
       at += records[index].room
     }
-    var outcome = Outcome(status: 200)
-    outcome.value = UnsafeRawBufferPointer(start: room, count: count)
-    return outcome
+    var result = OperationResult(status: .ok)
+    result.value = UnsafeRawBufferPointer(start: room, count: count)
+    return result
   }
 
   private mutating func wait(
     _ operation: UnsafePointer<Operation>, _ page: ChangePage, _ map: UInt64, _ timeout: UInt64,
     _ target: (inout Core) -> Requester
-  ) -> Outcome? {
-    metrics.count(.readsParked)
+  ) -> OperationResult? {
+    shard.metrics.count(.readsParked)
     let partition = operation.pointee.key.partition
-    let value = turn.scratch.copy(page.bytes)
-    var outcome = Outcome(status: 200)
-    outcome.value = value
+    let value = shard.turn.scratch.copy(page.bytes)
+    var result = OperationResult(status: .ok)
+    result.value = value
     let token = operations.postponed.add(
       target(&self), .message, .readChanges, partition, deadline: monotonicMilliseconds + timeout,
-      now: monotonicMilliseconds, outcome: outcome)
+      now: monotonicMilliseconds, result: result)
     var kept = operation.pointee
     kept.body = value
     let bytes = withUnsafePointer(to: kept) { RequestForm($0).copy() }
@@ -101,34 +101,17 @@ extension Core {
 
   // MARK: The feed
 
-  /// Whether this node may tell what is in a partition.
-  func mayTell(_ partition: Int) -> Bool {
-    guard partitions.contains(partition) else { return false }
-    guard replication.parts != nil else { return cluster.routes.owns(PartitionID(UInt16(partition))) }
-    guard cluster.hasLease, let owner = replication.parts![partition - partitions.lowerBound].owner else {
-      return false
-    }
-    return owner.isActive && owner.successor == nil
-  }
-
   mutating func beginFeed() {
-    store.isWatched = true
-    let seen = partitions.map { store.committedOffset(of: PartitionID(UInt16($0))) }
-    operations.feed.begin(UInt32(truncatingIfNeeded: turn.chance.next()), seen: seen)
+    shard.store.isWatched = true
+    let seen = shard.partitions.map { shard.store.committedOffset(of: PartitionID(UInt16($0))) }
+    operations.feed.begin(UInt32(truncatingIfNeeded: shard.turn.chance.next()), seen: seen)
     keepRemovals()
   }
 
   /// Without other nodes nobody needs removals, but for those who watch or take a snapshot.
   private mutating func keepRemovals() {
-    guard replication.parts == nil else { return }
-    for part in partitions { keepRemovals(of: PartitionID(UInt16(part))) }
-  }
-
-  /// Keeps as many removals of a partition as somebody may need now.
-  mutating func keepRemovals(of id: PartitionID) {
-    guard replication.parts == nil else { return moveFloor(part(id)) }
-    let isNeeded = operations.feed.isUsed || store.heldRemovals(of: id) != nil
-    store.setTombstoneFloor(isNeeded ? store.latestRemovals(of: id) : nil, of: id)
+    guard !shard.isReplicated else { return }
+    for part in shard.partitions { shard.updateTombstoneFloor(of: PartitionID(UInt16(part))) }
   }
 
   /// The partitions that this core has to tell about changed, or a map's mode did: all readers start over.
@@ -143,16 +126,16 @@ extension Core {
   /// A partition has records that nobody can take back.
   @inline(__always)
   mutating func noteChange(of partition: PartitionID) {
-    if operations.feed.isUsed { operations.feed.changed.insert(Int(partition.rawValue) - partitions.lowerBound) }
+    if operations.feed.isUsed { operations.feed.changed.insert(Int(partition.rawValue) - shard.partitions.lowerBound) }
   }
 
   /// Notes the changes of maps that are watched, and wakes those who wait for them.
   mutating func advanceFeed() {
-    if replication.parts == nil {
+    if !shard.isReplicated {
       var touched: [Int] = []
-      store.takeTouched(&touched)
+      shard.store.takeTouched(&touched)
       for part in touched where operations.held.hasReaders {
-        operations.held.wake(PartitionID(UInt16(part + partitions.lowerBound)))
+        operations.held.wake(shard.partition(part))
       }
       for part in touched { operations.feed.changed.insert(part) }
     }
@@ -160,16 +143,16 @@ extension Core {
     var records = RecordList(capacity: 8)
     var hasGap = false
     while let part = operations.feed.changed.popFirst() {
-      let id = PartitionID(UInt16(part + partitions.lowerBound))
-      let end = store.committedOffset(of: id)
+      let id = shard.partition(part)
+      let end = shard.store.committedOffset(of: id)
       guard end > operations.feed.seen[part] else { continue }
-      if store.removalsKept(from: id).rawValue > operations.feed.seen[part] + 1 { hasGap = true }
+      if shard.store.removalsKept(from: id).rawValue > operations.feed.seen[part] + 1 { hasGap = true }
       records.removeAll()
-      _ = store.scan(id, from: Offset(operations.feed.seen[part] + 1), maximumBytes: .max, into: &records)
+      _ = shard.store.scan(id, from: Offset(operations.feed.seen[part] + 1), maximumBytes: .max, into: &records)
       for index in 0..<records.count where records[index].offset.rawValue <= end {
         let map = ChangeFeed.number(of: records[index].map)
         guard !records[index].isMessage, operations.feed.follows(map) else { continue }
-        operations.feed.note(ChangeFeed.Change(map: map, record: store.bookmark(records[index], in: id)))
+        operations.feed.note(ChangeFeed.Change(map: map, record: shard.store.bookmark(records[index], in: id)))
         for reader in operations.feed.take(map, changed: records[index].key) { operations.held.wake(reader) }
       }
       operations.feed.seen[part] = end
@@ -178,9 +161,9 @@ extension Core {
   }
 
   /// The time of a reader is over, and nothing came that concerns it: it goes on from here.
-  func renewChanges(_ outcome: Outcome) {
-    guard let page = ChangePage(outcome.value), page.feed == operations.feed.id else { return }
-    ChangePage.setNext(operations.feed.next, in: outcome.value)
+  func renewChanges(_ result: OperationResult) {
+    guard let page = ChangePage(result.value), page.feed == operations.feed.id else { return }
+    ChangePage.setNext(operations.feed.next, in: result.value)
   }
 
   /// What the feed needs once per turn.
@@ -190,10 +173,10 @@ extension Core {
     operations.nextForget = monotonic + ChangeFeed.interval
     // Where no answer waits, those who are left have had theirs.
     if operations.postponed.count == 0 { for reader in operations.held.takeReaders() { reader.deallocate() } }
-    if replication.parts != nil || !operations.held.hasReaders {
+    if shard.isReplicated || !operations.held.hasReaders {
       for reader in operations.feed.forget(now: monotonic) { operations.held.wake(reader) }
     }
-    store.isWatched = operations.feed.isUsed
+    shard.store.isWatched = operations.feed.isUsed
     keepRemovals()
   }
 
@@ -206,7 +189,7 @@ extension Core {
 
   private func matches(_ record: RecordView, _ key: KeyRef) -> Bool {
     #if DEBUG
-      if configuration.mutation == .skipsChanges, record.offset.rawValue % 8 == 0 { return false }
+      if shard.configuration.mutation == .skipsChanges, record.offset.rawValue % 8 == 0 { return false }
     #endif
     let prefix = Core.prefix(key)
     guard !record.isMessage, record.mapCount == key.mapCount, record.keyCount >= prefix.count else { return false }
@@ -226,9 +209,9 @@ extension Core {
       let change = operations.feed[page.next]
       page.next += 1
       guard change.map == map else { continue }
-      guard let record = store.record(at: change.record) else {
+      guard let record = shard.store.record(at: change.record) else {
         // A value that was replaced may be gone: then what replaced it comes. A removal would be missed.
-        if change.record.offset < store.removalsKept(from: change.record.partition).rawValue { return ChangePage() }
+        if change.record.offset < shard.store.removalsKept(from: change.record.partition).rawValue { return ChangePage() }
         continue
       }
       guard matches(record, key) else { continue }
@@ -237,8 +220,8 @@ extension Core {
     }
     page.isWhole = page.next == operations.feed.next
     if page.isWhole, request.wantsPlaces {
-      page.places = partitions.filter { mayTell($0) }.map {
-        ChangePage.Place($0, operations.feed.seen[$0 - partitions.lowerBound])
+      page.places = shard.partitions.filter { shard.isSettledOwner(of: $0) }.map {
+        ChangePage.Place($0, operations.feed.seen[$0 - shard.partitions.lowerBound])
       }
     }
     return page
@@ -264,22 +247,22 @@ extension Core {
         asOf = places[index].offset
         index += 1
       }
-      guard !place.isAsOf, mayTell(place.partition) else { continue }
+      guard !place.isAsOf, shard.isSettledOwner(of: place.partition) else { continue }
       let id = PartitionID(UInt16(place.partition))
-      let end = operations.feed.seen[place.partition - partitions.lowerBound]
+      let end = operations.feed.seen[place.partition - shard.partitions.lowerBound]
       var from = place.offset == ChangePage.Place.end ? end : place.offset
       // Of removals behind that some may be forgotten, or the log isn't the one that the reader knew. A new owner hears
       // a little later than readers of the old one how much of its log a majority has.
-      let isForgotten = max(from, asOf ?? 0) + 1 < store.removalsKept(from: id).rawValue
+      let isForgotten = max(from, asOf ?? 0) + 1 < shard.store.removalsKept(from: id).rawValue
       let isNew = from == 0 && asOf == nil
-      let resets = !isNew && (isForgotten || from >= store.nextOffset(of: id).rawValue)
+      let resets = !isNew && (isForgotten || from >= shard.store.nextOffset(of: id).rawValue)
       if resets { (from, asOf) = (0, nil) }
       // Who reads it for the first time has nothing yet that was removed before.
       let removalsFrom = asOf ?? (from == 0 ? end : 0)
       var isDone = left > 0 && bytes < Core.pageBytes
       if isDone {
         records.removeAll()
-        let next = store.scan(id, from: Offset(from + 1), maximumBytes: min(left, 64 << 10), into: &records)
+        let next = shard.store.scan(id, from: Offset(from + 1), maximumBytes: min(left, 64 << 10), into: &records)
         if let next, next.rawValue <= end { isDone = false }
         for index in 0..<records.count {
           let record = records[index]
@@ -291,7 +274,7 @@ extension Core {
           }
           left -= record.room
           from = offset
-          guard matches(record, key), record.isPut || offset > removalsFrom, store.isNeeded(record, of: id) else {
+          guard matches(record, key), record.isPut || offset > removalsFrom, shard.store.isNeeded(record, of: id) else {
             continue
           }
           list.append(record)
@@ -310,5 +293,5 @@ extension Core {
 }
 
 extension Problem {
-  static var badChanges: Problem { Problem(400, "This isn't how changes are asked for.") }
+  static var badChanges: Problem { Problem(.invalid, "This isn't how changes are asked for.") }
 }

@@ -11,13 +11,13 @@ extension Core {
     operation.pointee.options.isChecked = true
   }
 
-  /// Has a worker check a write; the outcome if none will, nil if it comes later.
+  /// Has a worker check a write; the result if none will, nil if it comes later.
   mutating func checkWrite(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     guard let staged = operation.pointee.staged else { return acceptJob(operation, target) }
     // The job has a copy: it may wait for long.
-    defer { discard(staged) }
+    defer { shard.discard(staged) }
     return withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
       room.initialize(repeating: operation.pointee)
       room[0].staged = nil
@@ -54,21 +54,21 @@ extension OperationKind {
 extension Problem {
   static var noChecker: Problem {
     Problem(
-      503,
+      .unavailable,
       "Not applied: workers check the writes of this map, and there is none. Start one, or set the mode to replicated.")
   }
   static var uncheckable: Problem {
     Problem(
-      409,
+      .conflict,
       "Not applied: workers check the writes of this map, and see whole values only. Use PUT or DELETE, or a handler.")
   }
   static var tooLargeToCheck: Problem {
-    Problem(413, "Not applied: workers check the writes of this map, and get values up to limits.editedValue.")
+    Problem(.tooLarge, "Not applied: workers check the writes of this map, and get values up to limits.editedValue.")
   }
   static var checkTypeIsTaken: Problem {
-    Problem(400, "The type write is that of writes that workers check. Give the request another one.")
+    Problem(.invalid, "The type write is that of writes that workers check. Give the request another one.")
   }
   static var checkChangesNothing: Problem {
-    Problem(400, "Not applied: whoever checks a write accepts it, or refuses it with an error. Leave value out.")
+    Problem(.invalid, "Not applied: whoever checks a write accepts it, or refuses it with an error. Leave value out.")
   }
 }

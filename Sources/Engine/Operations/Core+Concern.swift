@@ -10,13 +10,13 @@ import Wire
 //    what its name says
 //
 // All of it happens on the core that owns the partition. A token whose answer was given names nothing any more: to name
-// it again does nothing. A node that replicates nothing has `replication.isUsed` false, and pays for no more than that.
+// it again does nothing. A node that replicates nothing has `shard.isReplicated` false, and pays for no more than that.
 extension Core {
   /// Nobody waits for this token any more.
   private mutating func forget(_ token: WaitToken, _ partition: PartitionID) {
-    guard replication.parts != nil else { return }
-    replication.parts![part(partition)].owner?.waiters.remove(token.rawValue)
-    replication.parts![part(partition)].owner?.readers.removeAll { $0.token == token.rawValue }
+    guard shard.isReplicated else { return }
+    replication.parts![shard.part(partition)].owner?.waiters.remove(token.rawValue)
+    replication.parts![shard.part(partition)].owner?.readers.removeAll { $0.token == token.rawValue }
   }
 
   /// The write's concern is met: its answer is given. Whether there was one still.
@@ -27,7 +27,7 @@ extension Core {
       return true
     }
     guard let answer = operations.postponed.remove(token) else { return false }
-    give(answer, answer.outcome)
+    give(answer, answer.result)
     return true
   }
 
@@ -36,12 +36,12 @@ extension Core {
   @discardableResult
   mutating func concernFailed(_ token: WaitToken, _ problem: Problem) -> Bool {
     guard let answer = operations.postponed.remove(token) else { return false }
-    give(answer, Outcome(answer.reason == .read ? .ownerMovedRead : problem))
+    give(answer, OperationResult(answer.reason == .read ? .ownerMovedRead : problem))
     return true
   }
 
   /// Refuses a write that can't be applied, executes it otherwise. Then, if `mustPark`, its answer is parked.
-  mutating func executeReplicated(_ operation: UnsafePointer<Operation>) -> Outcome {
+  mutating func executeReplicated(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if let problem = problem(of: operation) { return refuse(operation, problem) }
     if !operation.pointee.kind.isWrite { return executeRead(operation) }
     expectRecord(of: operation)
@@ -53,17 +53,17 @@ extension Core {
 
   /// A write that may be answered before a majority holds it: its record says so.
   @inline(never)
-  private mutating func executeUnsafely(_ operation: UnsafePointer<Operation>) -> Outcome {
-    store.writeFlags = Core.unsafelyAnswered
-    defer { store.writeFlags = 0 }
+  private mutating func executeUnsafely(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    shard.store.writeFlags = Core.unsafelyAnswered
+    defer { shard.store.writeFlags = 0 }
     return execute(operation)
   }
 
   @inline(never)
-  private mutating func refuse(_ operation: UnsafePointer<Operation>, _ problem: Problem) -> Outcome {
-    let outcome = Outcome(problem)
-    if let staged = operation.pointee.staged, !mayHold(outcome, operation) { discard(staged) }
-    return outcome
+  private mutating func refuse(_ operation: UnsafePointer<Operation>, _ problem: Problem) -> OperationResult {
+    let result = OperationResult(problem)
+    if let staged = operation.pointee.staged, !mayHold(result, operation) { shard.discard(staged) }
+    return result
   }
 
   /// How many nodes must hold a write: as many as the request says, where `majority` and `all` count no more nodes
@@ -74,7 +74,7 @@ extension Core {
     let key = operation.pointee.key
     if key.isCached { return .one }
     let wanted = Int(operations.maps.settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).replicas)
-    guard wanted > 0, asked == .majority || asked == .all, let owner = replication.parts?[part(key.partition)].owner,
+    guard wanted > 0, asked == .majority || asked == .all, let owner = replication.parts?[shard.part(key.partition)].owner,
       wanted < Int(owner.replicationFactor)
     else { return asked }
     return WriteConcern(rawValue: UInt16(asked.nodes(copies: wanted)))
@@ -84,7 +84,7 @@ extension Core {
   private func check(_ concern: WriteConcern, in operation: UnsafePointer<Operation>) -> Problem? {
     let asked = operation.pointee.concern
     if operation.pointee.key.isCached { return asked == .majority || asked == .one ? nil : .cacheConcern }
-    guard let owner = replication.parts?[part(operation.pointee.key.partition)].owner else { return nil }
+    guard let owner = replication.parts?[shard.part(operation.pointee.key.partition)].owner else { return nil }
     return owner.canReach(concern) ? nil : .notInStep
   }
 
@@ -93,18 +93,18 @@ extension Core {
     let partition = operation.pointee.key.partition
     var hasShortCopy = false
     if operation.pointee.kind.isWrite {
-      if cluster.isClosing { return .closing }
+      if shard.cluster.isClosing { return .closing }
       // Behind one of its partition that waits, since it came later.
       if !operations.held.isEmpty, operations.held.has(partition) { return .fenced }
       // The node that sent it on knows already that the cluster takes writes.
-      if operation.pointee.isRelayed, cluster.gate == .holdsWrites, cluster.routes.owns(partition) {
-        return .notYetWritable(passes: true)
+      if operation.pointee.isRelayed, shard.cluster.gate == .holdsWrites, shard.cluster.routes.owns(partition) {
+        return .notYetWritable(isTransient: true)
       }
       // A copy that had no memory for it would hold up all behind it, removals too.
       if operation.pointee.kind != .delete, !operation.pointee.key.isCached,
-        replication.parts?[part(partition)].owner?.hasShortCopy == true
+        replication.parts?[shard.part(partition)].owner?.hasShortCopy == true
       {
-        guard store.isEvicting else { return .copyFull }
+        guard shard.store.isEvicting else { return .copyFull }
         hasShortCopy = true
       }
       let concern = concern(of: operation)
@@ -112,16 +112,16 @@ extension Core {
       if concern != operation.pointee.concern, let problem = check(concern, in: operation) { return problem }
     }
     guard operations.postponed.count < limits.waitingAnswers else {
-      metrics.count(.overloaded)
+      shard.metrics.count(.overloaded)
       return .overloaded
     }
     // Only for a write that happens: one that is refused needs no room.
     if hasShortCopy {
-      store.evictForCopy(time: wall)
+      shard.store.evictForCopy(time: wall)
       return .makingRoom
     }
-    if operation.pointee.kind.isWrite, store.isEvicting, operation.pointee.kind != .delete,
-      !store.hasRoom(for: body(operation), time: wall)
+    if operation.pointee.kind.isWrite, shard.store.isEvicting, operation.pointee.kind != .delete,
+      !shard.store.hasRoom(for: body(operation), time: wall)
     {
       return .makingRoom
     }
@@ -131,7 +131,7 @@ extension Core {
   /// Bytes that an operation will write: an edit writes the old value, too.
   private func body(_ operation: UnsafePointer<Operation>) -> Int {
     if operation.pointee.staged != nil { return 0 }
-    let old = operation.pointee.kind == .put ? nil : store.find(operation.pointee.key, now: wall)
+    let old = operation.pointee.kind == .put ? nil : shard.store.find(operation.pointee.key, now: wall)
     return operation.pointee.body.count + (old?.room ?? 0)
   }
 
@@ -146,40 +146,40 @@ extension Core {
   }
 
   /// Whether the answer has to wait: for other nodes to hold the write, or for an owner who executes the operation.
-  mutating func mustPark(_ outcome: Outcome, _ operation: UnsafePointer<Operation>) -> Bool {
-    if outcome.status == 503, outcome.problem.passes { return mayHold(outcome, operation) }
-    guard operation.pointee.kind.isWrite else { return mustWait(outcome, operation) }
-    if operation.pointee.key.isCached { return mustInvalidate(outcome, operation.pointee.key.partition) }
-    if outcome.status < 400 { return outcome.hasRevision && !isHeld(outcome.revision, concern(of: operation)) }
-    guard let found = revisionFound(outcome, operation) else { return false }
+  mutating func mustPark(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Bool {
+    if result.isTransientFailure { return mayHold(result, operation) }
+    guard operation.pointee.kind.isWrite else { return mustWait(result, operation) }
+    if operation.pointee.key.isCached { return mustInvalidate(result, operation.pointee.key.partition) }
+    if !result.status.isError { return result.hasRevision && !isHeld(result.revision, concern(of: operation)) }
+    guard let found = revisionFound(result, operation) else { return false }
     return !isHeld(found, .majority)
   }
 
   /// The newest revision that a write may have been refused for: what it found must not be taken back once that was
   /// told. Nil if it wasn't refused for anything it found.
-  private func revisionFound(_ outcome: Outcome, _ operation: UnsafePointer<Operation>) -> Revision? {
-    guard [404, 409, 412].contains(outcome.status), replication.parts != nil, concern(of: operation) != .one else {
+  private func revisionFound(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Revision? {
+    guard [.notFound, .conflict, .conditionFailed].contains(result.status), shard.isReplicated, concern(of: operation) != .one else {
       return nil
     }
     let partition = operation.pointee.key.partition
-    guard let owner = replication.parts![part(partition)].owner else { return nil }
-    return Revision(partition: partition, epoch: owner.epoch, offset: store.nextOffset(of: partition).previous)
+    guard let owner = replication.parts![shard.part(partition)].owner else { return nil }
+    return Revision(partition: partition, epoch: owner.epoch, offset: shard.store.nextOffset(of: partition).previous)
   }
 
   /// Keeps the answer to a write until its concern is met or its time is over; or the write itself, if it couldn't be
   /// executed yet.
-  mutating func park(_ outcome: Outcome, _ operation: UnsafePointer<Operation>, _ target: Requester) {
-    if outcome.status == 503, outcome.problem.passes { return hold(outcome, operation, target) }
-    guard operation.pointee.kind.isWrite else { return wait(outcome, operation, target) }
-    if operation.pointee.key.isCached { return waitForCopies(outcome, operation, target) }
-    metrics.count(.parked)
+  mutating func park(_ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester) {
+    if result.isTransientFailure { return hold(result, operation, target) }
+    guard operation.pointee.kind.isWrite else { return wait(result, operation, target) }
+    if operation.pointee.key.isCached { return waitForCopies(result, operation, target) }
+    shard.metrics.count(.parked)
     let token = operations.postponed.add(
       target, .concern, operation.pointee.kind, operation.pointee.key.partition, deadline: deadline(of: operation),
-      now: monotonicMilliseconds, outcome: outcome)
-    if let found = revisionFound(outcome, operation) { return notify(token, found, .majority) }
-    let isGranted = operation.pointee.isRelayed && grantAnswer(outcome, operation, target)
+      now: monotonicMilliseconds, result: result)
+    if let found = revisionFound(result, operation) { return notify(token, found, .majority) }
+    let isGranted = operation.pointee.isRelayed && grantAnswer(result, operation, target)
     if isGranted { operations.postponed.grant(token, to: operation.pointee.source) }
-    notify(token, outcome.revision, concern(of: operation), isAwaited: !isGranted)
+    notify(token, result.revision, concern(of: operation), isAwaited: !isGranted)
   }
 
   /// Where the owner and the node that sent a write on are all that its concern asks for, that node may answer as soon
@@ -187,19 +187,19 @@ extension Core {
   /// result is sent nevertheless when the owner knows that enough nodes have the record: it may be others. Returns
   /// whether the node may do that.
   private mutating func grantAnswer(
-    _ outcome: Outcome, _ operation: UnsafePointer<Operation>, _ target: Requester
+    _ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester
   ) -> Bool {
-    guard target.reply.frame != 0, operation.pointee.source != .max, outcome.value.count <= limits.copiedValue,
-      !outcome.isInLog, !outcome.isReplayed, outcome.status < 300, replication.parts != nil
+    guard target.reply.frame != 0, operation.pointee.source != .max, result.value.count <= limits.copiedValue,
+      !result.isInLog, !result.isReplayed, result.status.isSuccess, shard.isReplicated
     else { return false }
-    let part = part(operation.pointee.key.partition)
+    let part = shard.part(operation.pointee.key.partition)
     let concern = concern(of: operation)
-    guard replication.parts![part].owner?.grant(outcome.revision.offset, concern, to: operation.pointee.source) == true
+    guard replication.parts![part].owner?.grant(result.revision.offset, concern, to: operation.pointee.source) == true
     else { return false }
-    if outcome.value.isEmpty, target.core == index, grant(outcome, target.reply, to: operation.pointee.source) {
+    if result.value.isEmpty, target.core == index, grant(result, target.reply, to: operation.pointee.source) {
       return true
     }
-    var early = outcome
+    var early = result
     early.isGrant = true
     deliver(target, early)
     return true
@@ -214,23 +214,23 @@ extension Core {
     return monotonicMilliseconds + patience
   }
 
-  /// Tells those who have waited long enough that the outcome is unknown.
+  /// Tells those who have waited long enough that the result is unknown.
   mutating func expirePostponed() {
     for token in operations.postponed.expired(now: monotonicMilliseconds) {
       guard let answer = operations.postponed.remove(token) else { continue }
       if answer.reason == .copy {
         // The write is done; only this node's copy lags.
-        give(answer, answer.outcome)
+        give(answer, answer.result)
         continue
       }
-      if answer.kind == .readChanges, answer.reason == .message { renewChanges(answer.outcome) }
+      if answer.kind == .readChanges, answer.reason == .message { renewChanges(answer.result) }
       if answer.reason == .owner || answer.reason == .message || answer.reason == .worker {
-        give(answer, answer.outcome)
+        give(answer, answer.result)
         continue
       }
       if answer.reason == .concern || answer.reason == .read { forget(token, answer.partition) }
-      if answer.kind.isWrite { metrics.count(.unknown) }
-      give(answer, Outcome(problem(of: answer)))
+      if answer.kind.isWrite { shard.metrics.count(.unknown) }
+      give(answer, OperationResult(problem(of: answer)))
     }
   }
 
@@ -243,28 +243,28 @@ extension Core {
     case .message, .worker: preconditionFailure("its answer is that there is none")
     case .relay where answer.kind.isWrite, .granted: return .noWord
     // A node that is cut off knows why.
-    case .relay, .copy, .owner: return cluster.hasLease ? .noWordRead : .ownerUnreachableRead
+    case .relay, .copy, .owner: return shard.cluster.hasLease ? .noWordRead : .ownerUnreachableRead
     }
   }
 
   /// Gives an answer that waited, and frees what it kept.
-  mutating func give(_ answer: PostponedOperation, _ outcome: Outcome, pin: Pin = .none) {
-    deliver(answer.target, outcome, pin: pin)
+  mutating func give(_ answer: PostponedOperation, _ result: OperationResult, pin: Pin = .none) {
+    deliver(answer.target, result, pin: pin)
     free(answer)
   }
 
   /// Frees what an answer kept that doesn't wait any more.
   mutating func free(_ answer: PostponedOperation) {
-    answer.pin.kind == .none ? answer.outcome.value.deallocate() : unpin(answer.pin)
+    answer.pin.kind == .none ? answer.result.value.deallocate() : shard.unpin(answer.pin)
   }
 
-  /// Gives an outcome to whoever asked: a connection of this core's, or the core that mailed the operation.
-  mutating func deliver(_ target: Requester, _ outcome: Outcome, pin: Pin = .none) {
+  /// Gives a result to whoever asked: a connection of this core's, or the core that mailed the operation.
+  mutating func deliver(_ target: Requester, _ result: OperationResult, pin: Pin = .none) {
     if target.core == index {
-      finish(target.reply, outcome, pin: pin)
+      finish(target.reply, result, pin: pin)
     } else {
-      reply(to: target.core, target.reply, outcome)
-      letGo(pin, outcome)
+      reply(to: target.core, target.reply, result)
+      letGo(pin, result)
     }
   }
 }
@@ -276,11 +276,11 @@ extension Operation {
 
 extension Problem {
   static var cacheConcern: Problem {
-    Problem(400, "A cache's values are on one node: w is 1, or left out.")
+    Problem(.invalid, "A cache's values are on one node: w is 1, or left out.")
   }
   static var tooManyWaiting: Problem {
     Problem(
-      429,
+      .tooManyRequests,
       """
       Not applied: of all operations that wait for other nodes too many are this connection's (limits.waitingAnswers). \
       Take their answers first.
@@ -289,16 +289,16 @@ extension Problem {
   }
   static var copyFull: Problem {
     Problem(
-      507,
+      .outOfMemory,
       "Not applied: the memory of a node that holds a copy of this key is full. Delete keys, or raise its --memory.")
   }
   static var makingRoom: Problem {
     Problem(
-      503, "Not applied: memory is full, and what is evicted isn't free yet. Try again shortly.", passes: true)
+      .unavailable, "Not applied: memory is full, and what is evicted isn't free yet. Try again shortly.", isTransient: true)
   }
   static var concernNotMet: Problem {
     Problem(
-      504,
+      .unknownResult,
       """
       Unknown: the write is applied at its owner, but not enough nodes have confirmed it in time. Read the key, or \
       retry with an Idempotency-Key.
@@ -307,7 +307,7 @@ extension Problem {
   }
   static var noWord: Problem {
     Problem(
-      504,
+      .unknownResult,
       "Unknown: the node that owns the key did not answer in time. Read the key, or retry with an Idempotency-Key.")
   }
 }

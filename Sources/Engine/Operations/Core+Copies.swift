@@ -3,23 +3,14 @@ import Wire
 // A client that writes through this node and then reads here shall see its write: where this node has a copy of the
 // partition, the answer to a write that was relayed waits until the copy has it, too.
 extension Core {
-  /// Whether this core's copy of a partition has this revision and all before it.
-  func hasReached(_ wanted: Revision) -> Bool {
-    let partition = wanted.partition
-    guard replication.parts == nil || replication.parts![part(partition)].leads else {
-      return LogEnd(epoch: wanted.epoch, offset: wanted.offset) <= replication.parts![part(partition)].replica.end
-    }
-    return (wanted.epoch, wanted.offset) < (store.epoch(of: partition), store.nextOffset(of: partition))
-  }
-
   /// Gives the answer to a write that its owner has executed, now or when this node's copy has it.
-  mutating func answerWhenCopied(_ token: WaitToken, _ outcome: Outcome) {
-    let revision = outcome.revision
-    let core = core(of: revision.partition)
-    guard replication.isUsed, cluster.routes.table[Int(revision.partition.rawValue)].isReadable,
-      core != index || !hasReached(revision)
-    else { return complete(token, outcome) }
-    operations.postponed.change(token, .copy, outcome)
+  mutating func answerWhenCopied(_ token: WaitToken, _ result: OperationResult) {
+    let revision = result.revision
+    let core = shard.core(of: revision.partition)
+    guard shard.isReplicated, shard.cluster.routes.table[Int(revision.partition.rawValue)].isReadable,
+      core != index || !shard.hasReached(revision)
+    else { return complete(token, result) }
+    operations.postponed.change(token, .copy, result)
     ask(
       CopyRequest(
         token: token, revision: revision, isGrant: false, sender: UInt32(index), since: monotonicMilliseconds), core)
@@ -27,15 +18,15 @@ extension Core {
 
   /// Gives the answer to a write that its owner has executed when this node's copy has the very record, as a follower
   /// of that owner: by that enough nodes have it (Slot.tla: `AckAt`). Until then the owner's last word may come, too.
-  mutating func answerWhenHeld(_ token: WaitToken, _ outcome: Outcome) {
-    let revision = outcome.revision
-    let core = core(of: revision.partition)
-    guard replication.parts != nil else { return }
+  mutating func answerWhenHeld(_ token: WaitToken, _ result: OperationResult) {
+    let revision = result.revision
+    let core = shard.core(of: revision.partition)
+    guard shard.isReplicated else { return }
     if core == index, holds(revision) {
-      metrics.count(.granted)
-      return complete(token, outcome)
+      shard.metrics.count(.granted)
+      return complete(token, result)
     }
-    operations.postponed.change(token, .granted, outcome)
+    operations.postponed.change(token, .granted, result)
     ask(
       CopyRequest(
         token: token, revision: revision, isGrant: true, sender: UInt32(index), since: monotonicMilliseconds), core)
@@ -43,11 +34,11 @@ extension Core {
 
   private mutating func ask(_ request: CopyRequest, _ core: Int) {
     if core == index { return operations.copyRequests.append(request) }
-    outboxes[core].begin(.awaitCopy, MemoryLayout<CopyRequest>.stride).storeBytes(of: request, as: CopyRequest.self)
+    shard.outboxes[core].begin(.awaitCopy, MemoryLayout<CopyRequest>.stride).storeBytes(of: request, as: CopyRequest.self)
   }
 
   private func holds(_ revision: Revision) -> Bool {
-    let part = part(revision.partition)
+    let part = shard.part(revision.partition)
     return !replication.parts![part].leads && replication.parts![part].replica.holds(revision.epoch, revision.offset)
   }
 
@@ -74,12 +65,12 @@ extension Core {
     }
     for request in all {
       // Where there is no copy any more, nobody reads here what is older than the write.
-      let isNeedless = isShuttingDown || !cluster.routes.table[Int(request.revision.partition.rawValue)].isReadable
-      if request.isGrant ? holds(request.revision) : isNeedless || hasReached(request.revision) {
+      let isNeedless = isShuttingDown || !shard.cluster.routes.table[Int(request.revision.partition.rawValue)].isReadable
+      if request.isGrant ? holds(request.revision) : isNeedless || shard.hasReached(request.revision) {
         if Int(request.sender) == index {
           finishCopy(request.token)
         } else {
-          outboxes[Int(request.sender)].begin(.copied, MemoryLayout<WaitToken>.stride)
+          shard.outboxes[Int(request.sender)].begin(.copied, MemoryLayout<WaitToken>.stride)
             .storeBytes(of: request.token, as: WaitToken.self)
         }
       } else if now - request.since < patience {
@@ -91,8 +82,8 @@ extension Core {
 
   private mutating func finishCopy(_ token: WaitToken) {
     guard let answer = operations.postponed.remove(token) else { return }
-    if answer.reason == .granted { metrics.count(.granted) }
-    give(answer, answer.outcome)
+    if answer.reason == .granted { shard.metrics.count(.granted) }
+    give(answer, answer.result)
   }
 }
 

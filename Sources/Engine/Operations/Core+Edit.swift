@@ -4,52 +4,52 @@ import Wire
 // nothing.
 extension Core {
   /// The value at a JSON Pointer (RFC 6901), as it is written in the stored text.
-  mutating func pointerGet(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard let record = lookUp(operation.pointee.key) else { return Outcome(.notFound) }
-    guard record.value.count <= limits.editedValue else { return Outcome(.editTooLarge) }
+  mutating func pointerGet(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    guard let record = lookUp(operation.pointee.key) else { return OperationResult(.notFound) }
+    guard record.value.count <= limits.editedValue else { return OperationResult(.editTooLarge) }
     let value: JSONValue
     do {
       let pointer = try JSONPointer(operation.pointee.options.pointer)
       do {
         let document = try JSONValue(validating: plainJSON(record.value))
-        guard let found = document.value(at: pointer) else { return Outcome(.pointerNotFound) }
+        guard let found = document.value(at: pointer) else { return OperationResult(.pointerNotFound) }
         value = found
       } catch {
-        return failed(409, "The stored value is not JSON, at byte \(error.offset): \(error.reason.sentence)")
+        return OperationResult(shard.turn.problem(.conflict, "The stored value is not JSON, at byte \(error.offset): \(error.reason.sentence)"))
       }
     } catch {
       return failed(error, operation.pointee.kind)
     }
-    var outcome = found(record, operation.pointee.key.partition)
-    outcome.value = value.bytes
+    var result = found(record, operation.pointee.key.partition)
+    result.value = value.bytes
     // What had to be decoded lies in scratch memory.
-    outcome.isInLog = JSONEncoding(of: record.value).part(of: record.value) != nil
-    outcome.contentType = RecordContentType(code: ContentType.json)
-    return outcome
+    result.isInLog = JSONEncoding(of: record.value).part(of: record.value) != nil
+    result.contentType = RecordContentType(code: ContentType.json)
+    return result
   }
 
   /// Adds to the number at a JSON Pointer; where there is nothing, that counts as 0.
-  mutating func incrementInside(_ operation: UnsafePointer<Operation>, expiry: UInt64) -> Outcome {
+  mutating func incrementInside(_ operation: UnsafePointer<Operation>, expiry: UInt64) -> OperationResult {
     let old = pointerGet(operation)
-    guard old.status == 200 || old.status == 404 else { return old }
-    guard let number = old.status == 200 ? Text.parseSigned(old.value) : 0 else { return Outcome(.notANumber) }
+    guard old.status == .ok || old.status == .notFound else { return old }
+    guard let number = old.status == .ok ? Text.parseSigned(old.value) : 0 else { return OperationResult(.notANumber) }
     var edited = operation.pointee
     edited.kind = .pointerSet
-    do { edited.body = try sum(number, operation) } catch { return Outcome(error) }
-    var outcome = edit(&edited, expiry: expiry)
-    if outcome.status < 300 {
-      outcome.value = edited.body
-      outcome.contentType = RecordContentType(code: ContentType.plainText)
+    do { edited.body = try sum(number, operation) } catch { return OperationResult(error) }
+    var result = edit(&edited, expiry: expiry)
+    if result.status.isSuccess {
+      result.value = edited.body
+      result.contentType = RecordContentType(code: ContentType.plainText)
     }
-    return outcome
+    return result
   }
 
   /// Sets or removes at a pointer, or applies a patch.
-  mutating func edit(_ operation: UnsafePointer<Operation>, expiry: UInt64) -> Outcome {
+  mutating func edit(_ operation: UnsafePointer<Operation>, expiry: UInt64) -> OperationResult {
     let record = lookUp(operation.pointee.key)
     let kind = operation.pointee.kind
-    if record == nil && (kind == .jsonPatch || kind == .pointerRemove) { return Outcome(.notFound) }
-    if let record, record.value.count > limits.editedValue { return Outcome(.editTooLarge) }
+    if record == nil && (kind == .jsonPatch || kind == .pointerRemove) { return OperationResult(.notFound) }
+    if let record, record.value.count > limits.editedValue { return OperationResult(.editTooLarge) }
     var edited: [UInt8] = []
     let old = record?.value
     let encoding = old.map { JSONEncoding(of: $0) }
@@ -57,20 +57,20 @@ extension Core {
       try apply(operation, to: old.map { plainJSON($0) }, into: &edited)
       if let old, let encoding, !encoding.isPlain {
         edited = encoding.encode(edited)
-        guard edited.count <= limits.editedValue || edited.count < old.count else { return Outcome(.editTooLarge) }
+        guard edited.count <= limits.editedValue || edited.count < old.count else { return OperationResult(.editTooLarge) }
       }
     } catch {
       return failed(error, kind)
     }
     return replace(
-      operation, record, turn.scratch.copy(edited), contentType: RecordContentType(code: ContentType.json),
+      operation, record, shard.turn.scratch.copy(edited), contentType: RecordContentType(code: ContentType.json),
       expiry: expiry)
   }
 
   /// A JSON text as the scanner takes it, in scratch memory if it had to be decoded.
   mutating func plainJSON(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
     let encoding = JSONEncoding(of: text)
-    return encoding.part(of: text) ?? turn.scratch.copy(encoding.decode(text))
+    return encoding.part(of: text) ?? shard.turn.scratch.copy(encoding.decode(text))
   }
 
   private mutating func apply(
@@ -92,22 +92,15 @@ extension Core {
   }
 
   /// The status of an edit that failed (RFC 5789 section 2.2): whose fault it is decides.
-  private mutating func failed(_ error: JSONEditError, _ kind: OperationKind) -> Outcome {
-    let status: UInt16 =
+  private mutating func failed(_ error: JSONEditError, _ kind: OperationKind) -> OperationResult {
+    let status: Status =
       switch error.cause {
-      case .request, .malformed: 400
-      case .missing: kind == .jsonPatch ? 409 : 404
-      case .document, .conflict, .testFailed: 409
-      case .limit: 413
+      case .request, .malformed: .invalid
+      case .missing: kind == .jsonPatch ? .conflict : .notFound
+      case .document, .conflict, .testFailed: .conflict
+      case .limit: .tooLarge
       }
-    guard let operation = error.operation else { return failed(status, error.sentence) }
-    return failed(status, "Operation \(operation) of the patch: \(error.sentence) Nothing was changed.")
-  }
-
-  /// An outcome whose sentence isn't a fixed one; it travels as the value.
-  mutating func failed(_ status: UInt16, _ sentence: String) -> Outcome {
-    var outcome = Outcome(Problem(status, ""))
-    outcome.value = turn.scratch.copy([UInt8](sentence.utf8))
-    return outcome
+    guard let operation = error.operation else { return OperationResult(shard.turn.problem(status, error.sentence)) }
+    return OperationResult(shard.turn.problem(status, "Operation \(operation) of the patch: \(error.sentence) Nothing was changed."))
   }
 }

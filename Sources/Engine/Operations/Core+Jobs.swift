@@ -1,13 +1,13 @@
 import Wire
 
 // Requests that workers serve ("jobs"), at the owner of their keys. It keeps them until a worker has finished them.
-// Then the change of the key is a write like any other, whose outcome is the worker's reply.
+// Then the change of the key is a write like any other, whose result is the worker's reply.
 extension Core {
   /// Does what concerns jobs, for a sender, a worker, or a node that has workers; nil if the answer comes later.
   mutating func serveJob(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
-    guard cluster.permits(.handlers) else { return Outcome(.needs(.handlers)) }
+  ) -> OperationResult? {
+    guard shard.cluster.permits(.handlers) else { return OperationResult(.needs(.handlers)) }
     switch operation.pointee.kind {
     case .send: return acceptJob(operation, target)
     case .pullJob: return pullJob(operation, target)
@@ -33,29 +33,29 @@ extension Core {
   /// Keeps a request, or a write that is to be checked, until a worker has served it.
   mutating func acceptJob(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     let key = operation.pointee.key
     let isCheck = operation.pointee.options.isChecked
     let topic = JobTopic.check.withUnsafeBytes {
       self.topic(key, type: isCheck ? $0 : operation.pointee.options.pointer)
     }
-    if let problem = isCheck ? checkProblem(of: operation) : formProblem(of: operation) { return Outcome(problem) }
+    if let problem = isCheck ? checkProblem(of: operation) : formProblem(of: operation) { return OperationResult(problem) }
     if let refusal = refusalOfJob(operation) { return holdOrRefuse(refusal, operation, target) }
     if let known = knownResult(operation) { return give(known, operation, target) }
-    guard operations.jobs.hasWorkers(topic) else { return Outcome(isCheck ? .noChecker : .noWorker) }
+    guard operations.jobs.hasWorkers(topic) else { return OperationResult(isCheck ? .noChecker : .noWorker) }
     guard operations.jobs.count < limits.jobs, operations.jobs.bytes + operation.pointee.body.count <= limits.jobBytes,
       operations.postponed.count < limits.waitingAnswers
     else {
-      metrics.count(.overloaded)
-      return Outcome(.tooManyJobs)
+      shard.metrics.count(.overloaded)
+      return OperationResult(.tooManyJobs)
     }
-    metrics.count(.jobs)
+    shard.metrics.count(.jobs)
     let deadline = deadline(of: operation)
     var sender = WaitToken.none
     if isCheck || operation.pointee.options.range?.count ?? 0 == 0 {
       sender = operations.postponed.add(
         target(&self), .worker, operation.pointee.kind, key.partition, deadline: deadline, now: monotonicMilliseconds,
-        outcome: Outcome(.noWorkerInTime))
+        result: OperationResult(.noWorkerInTime))
     }
     let form = RequestForm(operation)
     let bytes = [UInt8](unsafeUninitializedCapacity: form.room) { room, count in
@@ -67,7 +67,7 @@ extension Core {
         topic: topic, partition: key.partition, operation: bytes, sender: sender,
         isRelayed: operation.pointee.isRelayed && sender != .none, deadline: deadline),
       key: key)
-    return sender == .none ? Outcome(status: 202) : nil
+    return sender == .none ? OperationResult(status: .accepted) : nil
   }
 
   /// What is wrong with a request whatever the state of its key.
@@ -81,50 +81,50 @@ extension Core {
   /// A type is named as a map is.
   func checkJobType(_ type: UnsafeRawBufferPointer) throws(Problem) {
     guard !type.isEmpty else { throw .badJobType }
-    do { try checkMapName(type) } catch { throw .badJobType }
+    do { try shard.checkMapName(type) } catch { throw .badJobType }
   }
 
   /// Why this core takes no job of a key now, as a write of it would be refused; nil if it does.
-  private mutating func refusalOfJob(_ operation: UnsafePointer<Operation>) -> Outcome? {
-    if replication.isUsed { return problem(of: operation).map { Outcome($0) } }
-    if !cluster.mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
+  private mutating func refusalOfJob(_ operation: UnsafePointer<Operation>) -> OperationResult? {
+    if shard.isReplicated { return problem(of: operation).map { OperationResult($0) } }
+    if !shard.cluster.mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
     let copies = operation.pointee.options.concern.nodes(copies: 1)
-    return copies > 1 ? Outcome(.concernUnreachable) : nil
+    return copies > 1 ? OperationResult(.concernUnreachable) : nil
   }
 
   /// Keeps an operation until the reason for its refusal has passed, if it may wait; else the refusal.
   private mutating func holdOrRefuse(
-    _ refusal: Outcome, _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+    _ refusal: OperationResult, _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
+  ) -> OperationResult? {
     guard mayHold(refusal, operation) else { return refusal }
     hold(refusal, operation, target(&self))
     return nil
   }
 
   /// The result of an earlier request with the same idempotency key.
-  private mutating func knownResult(_ operation: UnsafePointer<Operation>) -> Outcome? {
+  private mutating func knownResult(_ operation: UnsafePointer<Operation>) -> OperationResult? {
     let options = operation.pointee.options
     let partition = operation.pointee.key.partition
     guard options.idempotencyKey.count > 0,
       let first = operations.dedup.find(options.idempotencyKey, partition, options.fingerprint, now: wall),
-      stillHas(first.basis)
+      shard.stillHas(first.basis)
     else { return nil }
-    var outcome = first.outcome
-    outcome.value = turn.scratch.copy(first.outcome.value)
-    outcome.isReplayed = outcome.status != Problem.keyReused.status
-    return outcome
+    var result = first.result
+    result.value = shard.turn.scratch.copy(first.result.value)
+    result.isReplayed = result.status != Problem.keyReused.status
+    return result
   }
 
-  /// Gives an outcome when enough nodes hold what it is based on; nil if that isn't yet so.
+  /// Gives a result when enough nodes hold what it is based on; nil if that isn't yet so.
   private mutating func give(
-    _ outcome: Outcome, _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+    _ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
+  ) -> OperationResult? {
     let partition = operation.pointee.key.partition
-    let (basis, concern) = (basis(of: outcome, in: partition), operation.pointee.options.concern)
-    guard replication.parts != nil, basis.offset > .none, !isHeld(basis, concern) else { return outcome }
+    let (basis, concern) = (basis(of: result, in: partition), operation.pointee.options.concern)
+    guard shard.isReplicated, basis.offset > .none, !isHeld(basis, concern) else { return result }
     let token = operations.postponed.add(
       target(&self), .concern, operation.pointee.kind, partition, deadline: deadline(of: operation),
-      now: monotonicMilliseconds, outcome: outcome)
+      now: monotonicMilliseconds, result: result)
     notify(token, basis, concern)
     return nil
   }
@@ -134,28 +134,28 @@ extension Core {
   /// Gives a job to a node that has a worker for it, or tells it that there is one.
   private mutating func pullJob(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     let type = operation.pointee.key.name
-    do throws(Problem) { try checkJobType(type) } catch { return Outcome(error) }
+    do throws(Problem) { try checkJobType(type) } catch { return OperationResult(error) }
     let topic = topic(operation.pointee.key, type: type)
     let now = monotonicMilliseconds
     guard operations.jobs.hasWorkers(topic) || operations.jobs.topicCount < limits.jobs else {
-      return Outcome(.tooManyJobs)
+      return OperationResult(.tooManyJobs)
     }
     operations.jobs.note(topic, until: now + 2 * UInt64(limits.jobTimeout))
     let takesOne = operation.pointee.options.range?.count == 1
     if takesOne {
       while let number = operations.jobs.first(topic) {
-        if let page = handOut(number) { return outcome(page) }
+        if let page = handOut(number) { return result(page) }
       }
     }
     let timeout = UInt64(operation.pointee.options.timeout)
     guard !takesOne, operations.jobs.readyCount(topic) == 0, timeout > 0, !isShuttingDown,
       operations.postponed.count < limits.waitingAnswers
-    else { return outcome(jobPage(topic).head) }
+    else { return result(jobPage(topic).head) }
     let question = operations.postponed.add(
       target(&self), .worker, .pullJob, operation.pointee.key.partition, deadline: now + timeout, now: now,
-      outcome: outcome(jobPage(topic).head))
+      result: result(jobPage(topic).head))
     operations.jobs.wait(topic, question)
     return nil
   }
@@ -164,14 +164,14 @@ extension Core {
   private func jobPage(_ topic: JobTopic) -> JobPage {
     var page = JobPage()
     page.waiting = UInt32(clamping: operations.jobs.readyCount(topic))
-    page.partitions = partitions
+    page.partitions = shard.partitions
     return page
   }
 
-  private mutating func outcome(_ page: [UInt8]) -> Outcome {
-    var outcome = Outcome(status: 200)
-    outcome.value = turn.scratch.copy(page)
-    return outcome
+  private mutating func result(_ page: [UInt8]) -> OperationResult {
+    var result = OperationResult(status: .ok)
+    result.value = shard.turn.scratch.copy(page)
+    return result
   }
 
   /// Gives a job that is ready to a worker: the page for it. Nil if there is no use in that, and the job is gone.
@@ -186,16 +186,16 @@ extension Core {
       let sent = OperationView(bytes.baseAddress!).record
       let current = lookUp(KeyRef(map: sent.map, key: sent.key))
       if let current, current.value.count > limits.editedValue {
-        end(number, Outcome(.valueTooLargeForJob))
+        end(number, OperationResult(.valueTooLargeForJob))
         return nil
       }
       let deadline = min(job.deadline, now + UInt64(limits.jobTimeout))
       let revision = current?.tag(in: job.partition)
-      let ticket = operations.jobs.give(number, revision: revision, until: deadline, seed: turn.chance.next())
+      let ticket = operations.jobs.give(number, revision: revision, until: deadline, seed: shard.turn.chance.next())
       var page = jobPage(job.topic)
       page.removes = job.topic.isCheck && !sent.isPut
       page.ticket = Revision(
-        partition: job.partition, epoch: store.epoch(of: job.partition), offset: Offset(ticket))
+        partition: job.partition, epoch: shard.store.epoch(of: job.partition), offset: Offset(ticket))
       page.time = UInt32(clamping: deadline - now)
       var text = page.head
       job.topic.type.withUnsafeBytes {
@@ -212,11 +212,11 @@ extension Core {
   }
 
   /// A job is done, or can't be: its sender is told.
-  private mutating func end(_ number: UInt64, _ outcome: Outcome) {
+  private mutating func end(_ number: UInt64, _ result: OperationResult) {
     guard let job = operations.jobs[number] else { return }
     operations.jobs.remove(number)
     guard job.sender != .none else { return }
-    operations.postponed.change(job.sender, .worker, outcome)
+    operations.postponed.change(job.sender, .worker, result)
     operations.giveLater(job.sender, due: 0)
   }
 
@@ -225,35 +225,35 @@ extension Core {
   /// Takes what a worker made of its job, if the job is still the worker's.
   private mutating func finishJob(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
-    guard let answer = JobAnswer(operation.pointee.body) else { return Outcome(.badJobAnswer) }
+  ) -> OperationResult? {
+    guard let answer = JobAnswer(operation.pointee.body) else { return OperationResult(.badJobAnswer) }
     let key = operation.pointee.key
     // Only the owner knows the ticket, and a node without a lease sends no write on to it.
-    if !cluster.routes.owns(key.partition), let refusal = refusalOfJob(operation) {
+    if !shard.cluster.routes.owns(key.partition), let refusal = refusalOfJob(operation) {
       return holdOrRefuse(refusal, operation, target)
     }
     guard let number = operations.jobs.find(ticket: operation.pointee.options.minRevision.offset.rawValue),
       let job = operations.jobs[number], job.partition == operation.pointee.options.minRevision.partition,
       job.topic.map == topic(key, type: key.name).map
-    else { return Outcome(.lateWorker) }
+    else { return OperationResult(.lateWorker) }
     guard isWanted(job, now: monotonicMilliseconds) else {
       operations.jobs.remove(number)
-      return Outcome(.lateWorker)
+      return OperationResult(.lateWorker)
     }
     if answer.status == 0 {
       operations.jobs.takeBack(number)
-      return Outcome(status: 204)
+      return OperationResult(status: .noContent)
     }
     return withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
       let write = room.baseAddress!
       return job.operation.withUnsafeBytes { bytes in
-        do throws(Problem) { try read(job: bytes, into: write) } catch { return Outcome(error) }
-        if !job.topic.isCheck || answer.status >= 400 {
+        do throws(Problem) { try read(job: bytes, into: write) } catch { return OperationResult(error) }
+        if !job.topic.isCheck || Status(rawValue: answer.status).isError {
           write.pointee.kind = .finishJob
           write.pointee.body = operation.pointee.body
           write.pointee.options.range = nil
         } else if answer.change != .none {
-          return Outcome(.checkChangesNothing)
+          return OperationResult(.checkChangesNothing)
         }
         return commit(number, write, answer, operation, target)
       }
@@ -280,71 +280,72 @@ extension Core {
   private mutating func commit(
     _ number: UInt64, _ write: UnsafeMutablePointer<Operation>, _ answer: JobAnswer,
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     let job = operations.jobs[number]!
     if let refusal = refusalOfJob(write) { return holdOrRefuse(refusal, operation, target) }
     let isCheck = write.pointee.kind != .finishJob
     if isCheck || answer.change != .none, lookUp(write.pointee.key)?.tag(in: job.partition) != job.revision {
       operations.jobs.takeBack(number)
-      return Outcome(.changedMeanwhile)
+      return OperationResult(.changedMeanwhile)
     }
     if write.pointee.options.idempotencyKey.count > 0, answer.reply.length > limits.copiedValue {
-      end(number, Outcome(.replyTooLargeToKeep))
-      return Outcome(.replyTooLargeToKeep)
+      end(number, OperationResult(.replyTooLargeToKeep))
+      return OperationResult(.replyTooLargeToKeep)
     }
-    let outcome = replication.isUsed ? executeReplicated(write) : execute(write)
-    answerSender(of: number, outcome, write.pointee.options.concern)
+    let result = shard.isReplicated ? executeReplicated(write) : execute(write)
+    answerSender(of: number, result, write.pointee.options.concern)
     // What the store refuses concerns the worker, too; what it said itself, or has only checked, doesn't.
-    if outcome.status >= 400, outcome.status != answer.status, !isCheck { return outcome }
-    var done = Outcome(status: 204)
-    done.hasRevision = outcome.hasRevision
-    done.revision = outcome.revision
+    if result.status.isError, result.status.rawValue != answer.status, !isCheck { return result }
+    var done = OperationResult(status: .noContent)
+    done.hasRevision = result.hasRevision
+    done.revision = result.revision
     return give(done, write, target)
   }
 
-  /// Ends a job with the outcome of its write, as soon as enough nodes hold that.
-  private mutating func answerSender(of number: UInt64, _ outcome: Outcome, _ concern: WriteConcern) {
+  /// Ends a job with the result of its write, as soon as enough nodes hold that.
+  private mutating func answerSender(of number: UInt64, _ result: OperationResult, _ concern: WriteConcern) {
     let job = operations.jobs[number]!
-    let basis = basis(of: outcome, in: job.partition)
-    guard job.sender != .none, replication.parts != nil, basis.offset > .none, !isHeld(basis, concern) else {
-      return end(number, outcome)
+    let basis = basis(of: result, in: job.partition)
+    guard job.sender != .none, shard.isReplicated, basis.offset > .none, !isHeld(basis, concern) else {
+      return end(number, result)
     }
     operations.jobs.remove(number)
-    operations.postponed.change(job.sender, .concern, outcome)
+    operations.postponed.change(job.sender, .concern, result)
     notify(job.sender, basis, concern)
   }
 
-  /// Applies what a worker answered; the outcome is its reply.
-  mutating func applyAnswer(_ operation: UnsafePointer<Operation>, mapExpiry: UInt64) -> Outcome {
+  /// Applies what a worker answered; the result is its reply.
+  mutating func applyAnswer(_ operation: UnsafePointer<Operation>, mapExpiry: UInt64) -> OperationResult {
     let answer = JobAnswer(operation.pointee.body)!
     let key = operation.pointee.key
-    guard answer.status < 400 else {
-      var outcome = Outcome(Problem(answer.status, ""))
-      outcome.value = Core.sentence(answer.reply.value)
-      return outcome
+    let status = Status(rawValue: answer.status)
+    guard !status.isError else {
+      var result = OperationResult(Problem(status))
+      result.value = Core.sentence(answer.reply.value)
+      return result
     }
-    var outcome = Outcome(status: answer.status)
+    var result = OperationResult(status: status)
     var revision = lookUp(key)?.tag(in: key.partition)
     do throws(StoreError) {
       if let value = answer.value {
-        let stored = try store.put(
+        let stored = try shard.store.put(
           key, value.value, contentType: value.contentType,
           expiry: value.expiry > 0 ? wall &+ value.expiry : mapExpiry, time: wall)
         revision = stored.revision(in: key.partition)
       } else if answer.change == .removal {
-        revision = try store.remove(key, time: wall)
+        revision = try shard.store.remove(key, time: wall)
       }
     } catch {
-      return Outcome(Problem(error))
+      return OperationResult(Problem(error))
     }
     if let revision {
-      outcome.hasRevision = true
-      outcome.revision = revision
+      result.hasRevision = true
+      result.revision = revision
     }
-    guard !answer.reply.value.isEmpty, answer.status != 204 else { return outcome }
-    outcome.form = .oldRecord
-    outcome.value = answer.reply.bytes
-    return outcome
+    guard !answer.reply.value.isEmpty, status != .noContent else { return result }
+    result.form = .oldRecord
+    result.value = answer.reply.bytes
+    return result
   }
 
   /// As much of a worker's explanation as an error shows; nothing if it isn't text.
@@ -364,23 +365,23 @@ extension Core {
     let (unwanted, stuck) = operations.jobs.takeLate(now: monotonicMilliseconds)
     for number in unwanted { operations.jobs.remove(number) }
     for number in stuck {
-      metrics.count(.jobsRepeated)
+      shard.metrics.count(.jobsRepeated)
       operations.jobs.takeBack(number)
     }
-    if isShuttingDown { for number in operations.jobs.all { end(number, Outcome(.goingDown)) } }
+    if isShuttingDown { for number in operations.jobs.all { end(number, OperationResult(.goingDown)) } }
     guard operations.jobs.hasWoken else { return }
     for (topic, questions) in operations.jobs.takeWoken() {
-      let page = outcome(jobPage(topic).head)
+      let page = result(jobPage(topic).head)
       for question in questions { complete(question, page) }
     }
-    turn.scratch.reset()
+    shard.turn.scratch.reset()
   }
 
   /// Partitions have gone to other nodes: their jobs go there, too. They were surely not done here.
   mutating func moveJobs() {
     for number in operations.jobs.all {
       let job = operations.jobs[number]!
-      guard replication.parts?[part(job.partition)].owner == nil else { continue }
+      guard replication.parts?[shard.part(job.partition)].owner == nil else { continue }
       operations.jobs.remove(number)
       if job.sender == .none {
         move(job, for: Requester(reply: .nobody, core: index))
@@ -400,42 +401,42 @@ extension Core {
         operation.pointee.options.timeout = UInt32(clamping: max(job.deadline, now + 1) - now)
         // The node that relayed it sends it again by itself.
         operation.pointee.isRelayed = job.isRelayed
-        let refusal = job.isRelayed ? wrongOwner(job.partition) : Outcome(.ownerMoved)
+        let refusal = job.isRelayed ? wrongOwner(job.partition) : OperationResult(.ownerMoved)
         guard mayHold(refusal, operation) else { return deliver(target, refusal) }
         hold(refusal, operation, target)
       }
     }
-    turn.scratch.reset()
+    shard.turn.scratch.reset()
   }
 }
 
 extension Problem {
   static var noWorker: Problem {
-    Problem(503, "Not applied: there is no worker for requests of this type. Start one, and try again.")
+    Problem(.unavailable, "Not applied: there is no worker for requests of this type. Start one, and try again.")
   }
   static var noWorkerInTime: Problem {
-    Problem(503, "Not applied: no worker has finished the request in time. Start more workers, or raise timeout.")
+    Problem(.unavailable, "Not applied: no worker has finished the request in time. Start more workers, or raise timeout.")
   }
   static var tooManyJobs: Problem {
-    Problem(429, "Not applied: too many requests wait for workers (limits.jobs, limits.jobBytes). Start more workers.")
+    Problem(.tooManyRequests, "Not applied: too many requests wait for workers (limits.jobs, limits.jobBytes). Start more workers.")
   }
   static var badJobType: Problem {
-    Problem(400, "A request's type has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+    Problem(.invalid, "A request's type has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
   }
   static var cacheHasNoJobs: Problem {
-    Problem(400, "A cache takes no requests for workers: its values come and go on each node.")
+    Problem(.invalid, "A cache takes no requests for workers: its values come and go on each node.")
   }
   static var valueTooLargeForJob: Problem {
-    Problem(413, "Not applied: workers get values up to limits.editedValue, and this key's value is larger.")
+    Problem(.tooLarge, "Not applied: workers get values up to limits.editedValue, and this key's value is larger.")
   }
   static var replyTooLargeToKeep: Problem {
-    Problem(413, "Not applied: with an Idempotency-Key a worker's reply has at most 4 KiB, since it is remembered.")
+    Problem(.tooLarge, "Not applied: with an Idempotency-Key a worker's reply has at most 4 KiB, since it is remembered.")
   }
-  static var badJobAnswer: Problem { Problem(400, "This isn't how a job is finished.") }
+  static var badJobAnswer: Problem { Problem(.invalid, "This isn't how a job is finished.") }
   static var lateWorker: Problem {
-    Problem(409, "Not applied: the job is no longer this worker's. It took too long, moved, or nobody waits for it.")
+    Problem(.conflict, "Not applied: the job is no longer this worker's. It took too long, moved, or nobody waits for it.")
   }
   static var changedMeanwhile: Problem {
-    Problem(409, "Not applied: the key was changed meanwhile. The job is given out again, with the new value.")
+    Problem(.conflict, "Not applied: the key was changed meanwhile. The job is given out again, with the new value.")
   }
 }

@@ -5,17 +5,17 @@ import Wire
 // the key, as soon as it is changed.
 extension Core {
   /// - Parameters:
-  ///   - outcome: of the first attempt.
+  ///   - result: of the first attempt.
   ///   - written: when that was, in milliseconds since 1970.
   mutating func hasLapsed(
-    _ outcome: Outcome, _ operation: UnsafePointer<Operation>, written: UInt64
+    _ result: OperationResult, _ operation: UnsafePointer<Operation>, written: UInt64
   ) -> Bool {
-    guard outcome.status < 400 else { return false }
-    if operation.pointee.kind == .batch { return hasLapsed(batch: operation, outcome.revision, written: written) }
+    guard !result.status.isError else { return false }
+    if operation.pointee.kind == .batch { return hasLapsed(batch: operation, result.revision, written: written) }
     let options = operation.pointee.options
     guard options.timeToLive > 0, options.ifMatch.count + options.ifNoneMatch.count > 0 else { return false }
     if wall >= written &+ options.timeToLive { return true }
-    return options.ifNoneMatch.count > 0 && !isUnchanged(operation.pointee.key, since: outcome.revision)
+    return options.ifNoneMatch.count > 0 && !isUnchanged(operation.pointee.key, since: result.revision)
   }
 
   /// Of an atomic batch, one claim that is over is enough. What a later operation removes was never claimed.

@@ -10,10 +10,10 @@ import Wire
 // by `limits.collectedBytes`; beyond, the refusal is the answer, as before.
 
 extension Core {
-  /// Whether an operation of which this would be the outcome waits instead.
-  func mayHold(_ outcome: Outcome, _ operation: UnsafePointer<Operation>) -> Bool {
-    guard outcome.status == 503, outcome.problem.passes, !isShuttingDown,
-      cluster.hasLease || awaitsLease(isRelayed: operation.pointee.isRelayed)
+  /// Whether an operation of which this would be the result waits instead.
+  func mayHold(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Bool {
+    guard result.isTransientFailure, !isShuttingDown,
+      shard.cluster.hasLease || shard.awaitsLease(isRelayed: operation.pointee.isRelayed)
     else { return false }
     // A snapshot asks again by itself, and nobody's writes are to wait behind it.
     guard operation.pointee.kind != .list, operation.pointee.kind != .readPartition,
@@ -26,11 +26,11 @@ extension Core {
   }
 
   /// Keeps an operation that `mayHold`, until it can be executed or its time is over.
-  mutating func hold(_ outcome: Outcome, _ operation: UnsafePointer<Operation>, _ target: Requester) {
-    metrics.count(.held)
+  mutating func hold(_ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester) {
+    shard.metrics.count(.held)
     let token = operations.postponed.add(
       target, .owner, operation.pointee.kind, operation.pointee.key.partition, deadline: deadline(of: operation),
-      now: monotonicMilliseconds, outcome: outcome)
+      now: monotonicMilliseconds, result: result)
     var waiter = HeldOperation(
       token: token, partition: operation.pointee.key.partition, isRelayed: operation.pointee.isRelayed,
       bytes: RequestForm(operation).copy())
@@ -46,7 +46,7 @@ extension Core {
     let count = frame.pointee.valueCount
     guard operations.held.count < limits.heldOperations, connections.collectedBytes + count <= limits.collectedBytes
     else {
-      complete(attempt.token, Outcome(.ownerMoved))
+      complete(attempt.token, OperationResult(.ownerMoved))
       return false
     }
     let head = UnsafeRawBufferPointer(
@@ -62,8 +62,8 @@ extension Core {
     }
     frame.pointee.staged = nil
     frame.pointee.block = nil
-    metrics.count(.held)
-    operations.postponed.change(attempt.token, .owner, Outcome(.ownerMoved))
+    shard.metrics.count(.held)
+    operations.postponed.change(attempt.token, .owner, OperationResult(.ownerMoved))
     connections.collectedBytes += count
     keep(waiter)
     return true
@@ -72,7 +72,7 @@ extension Core {
   /// Keeps an operation on, or again.
   mutating func keep(_ operation: HeldOperation) {
     operations.held.append(operation)
-    let interval = cluster.hasLease ? HeldOperations.interval : HeldOperations.leaselessInterval
+    let interval = shard.cluster.hasLease ? HeldOperations.interval : HeldOperations.leaselessInterval
     operations.held.nextTry = min(operations.held.nextTry, monotonic + interval)
   }
 }

@@ -7,7 +7,7 @@ extension Core {
   @inline(never)
   mutating func readPatiently(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     if operation.pointee.options.isChecked { return checkWrite(operation, target) }
     return switch operation.pointee.kind {
     case .readMessages: readOrWait(operation, target)
@@ -21,30 +21,30 @@ extension Core {
   /// Reads a key, and waits while there is nothing new to tell: the client has this revision, or there is none.
   private mutating func getOrWait(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
-    let outcome = replication.isUsed ? executeReplicated(operation) : execute(operation)
-    if replication.isUsed, mustPark(outcome, operation) {
-      park(outcome, operation, target(&self))
+  ) -> OperationResult? {
+    let result = shard.isReplicated ? executeReplicated(operation) : execute(operation)
+    if shard.isReplicated, mustPark(result, operation) {
+      park(result, operation, target(&self))
       return nil
     }
-    let isNews = outcome.status != 304 && (outcome.status != 404 || !operation.pointee.options.ifNoneMatch.isEmpty)
-    guard !isNews, operation.pointee.options.timeout > 0 else { return outcome }
+    let isNews = result.status != .notModified && (result.status != .notFound || !operation.pointee.options.ifNoneMatch.isEmpty)
+    guard !isNews, operation.pointee.options.timeout > 0 else { return result }
     // Without other nodes nobody notes which partitions have changed, unless somebody waits for that.
-    if replication.parts == nil, !operations.feed.isUsed { beginFeed() }
-    return wait(operation, for: nil, outcome, target)
+    if !shard.isReplicated, !operations.feed.isUsed { beginFeed() }
+    return wait(operation, for: nil, result, target)
   }
 
   /// Reads messages at the owner of their partition, or from this node's copy if the read level is `local`. Returns nil
   /// if the client waits for the first one.
   private mutating func readOrWait(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     let partition = operation.pointee.key.partition
-    if operation.pointee.options.readLevel == .local, cluster.routes.table[Int(partition.rawValue)].isReadable {
-      return operations.pacer.admitsMessages ? execute(operation) : Outcome(.overloaded)
+    if operation.pointee.options.readLevel == .local, shard.cluster.routes.table[Int(partition.rawValue)].isReadable {
+      return operations.pacer.admitsMessages ? execute(operation) : OperationResult(.overloaded)
     }
     if let problem = refusalOfReading(partition) {
-      let refusal = operation.pointee.isRelayed ? wrongOwner(partition) : Outcome(problem)
+      let refusal = operation.pointee.isRelayed ? wrongOwner(partition) : OperationResult(problem)
       guard mayHold(refusal, operation) else { return refusal }
       hold(refusal, operation, target(&self))
       return nil
@@ -54,18 +54,18 @@ extension Core {
     }
     guard let awaited = messagesUnderWay(operation) else {
       if !operations.pacer.admitsMessages {
-        guard operations.pacer.count < limits.waitingAnswers else { return Outcome(.overloaded) }
+        guard operations.pacer.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
         let target = target(&self)
         operations.pacer.append(operation, for: target)
         return nil
       }
-      let outcome = execute(operation)
-      guard outcome.status == 200, operation.pointee.options.timeout > 0, MessagePage(outcome.value)?.count == 0 else {
-        return outcome
+      let result = execute(operation)
+      guard result.status == .ok, operation.pointee.options.timeout > 0, MessagePage(result.value)?.count == 0 else {
+        return result
       }
-      return wait(operation, for: nil, outcome, target)
+      return wait(operation, for: nil, result, target)
     }
-    return wait(operation, for: awaited, Outcome(.readNotConfirmed), target)
+    return wait(operation, for: awaited, OperationResult(.readNotConfirmed), target)
   }
 
   /// Whoever was told that a message is there finds it: a reader waits until a majority has all that were appended when
@@ -73,29 +73,29 @@ extension Core {
   private func messagesUnderWay(_ operation: UnsafePointer<Operation>) -> Revision? {
     let partition = operation.pointee.key.partition
     #if DEBUG
-      if configuration.mutation == .showsUncommitted { return nil }
+      if shard.configuration.mutation == .showsUncommitted { return nil }
     #endif
-    guard replication.parts != nil, store.uncommitted(partition) > 0 else { return nil }
+    guard shard.isReplicated, shard.store.uncommitted(partition) > 0 else { return nil }
     if operation.pointee.options.hasMinRevision {
       let awaited = operation.pointee.options.minRevision
-      return store.isCommitted(awaited.offset, in: partition) ? nil : awaited
+      return shard.store.isCommitted(awaited.offset, in: partition) ? nil : awaited
     }
     // The log's settings count too: they say whether it was removed.
-    var last = store.lastMessage(of: operation.pointee.key.name, in: partition)
-    if let settings = store.peek(operation.pointee.key), settings.offset > last?.offset ?? Offset(0) { last = settings }
-    guard let last, !store.isCommitted(last.offset, in: partition) else { return nil }
+    var last = shard.store.lastMessage(of: operation.pointee.key.name, in: partition)
+    if let settings = shard.store.peek(operation.pointee.key), settings.offset > last?.offset ?? Offset(0) { last = settings }
+    guard let last, !shard.store.isCommitted(last.offset, in: partition) else { return nil }
     return last.revision(in: partition)
   }
 
   /// Keeps a reader until a majority has a revision, or there are messages.
   private mutating func wait(
-    _ operation: UnsafePointer<Operation>, for revision: Revision?, _ outcome: Outcome,
+    _ operation: UnsafePointer<Operation>, for revision: Revision?, _ result: OperationResult,
     _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     guard !isShuttingDown, operations.postponed.count < limits.waitingAnswers else {
-      return outcome.status == 200 ? outcome : Outcome(.overloaded)
+      return result.status == .ok ? result : OperationResult(.overloaded)
     }
-    metrics.count(.readsParked)
+    shard.metrics.count(.readsParked)
     let partition = operation.pointee.key.partition
     var kept = operation.pointee
     if let revision {
@@ -105,21 +105,21 @@ extension Core {
     let time = revision == nil ? UInt64(kept.options.timeout) : UInt64(limits.writeTimeout)
     let token = operations.postponed.add(
       target(&self), .message, operation.pointee.kind, partition, deadline: monotonicMilliseconds + time,
-      now: monotonicMilliseconds, outcome: outcome)
+      now: monotonicMilliseconds, result: result)
     let bytes = withUnsafePointer(to: kept) { RequestForm($0).copy() }
     operations.held.append(
       HeldOperation(
         token: token, partition: partition, isRelayed: operation.pointee.isRelayed, bytes: bytes, wait: .message))
     operations.dropReaders(of: partition)
-    if revision != nil { replication.touch(part(partition)) }
+    if revision != nil { replication.touch(shard.part(partition)) }
     return nil
   }
 
   private func refusalOfReading(_ partition: PartitionID) -> Problem? {
-    guard replication.parts != nil else { return nil }
-    guard cluster.hasLease else { return .readOnlyRead }
-    guard let owner = replication.parts![part(partition)].owner, owner.isActive, owner.successor == nil else {
-      return cluster.isStalled(partition) ? .stalledRead : .noOwnerRead
+    guard shard.isReplicated else { return nil }
+    guard shard.cluster.hasLease else { return .readOnlyRead }
+    guard let owner = replication.parts![shard.part(partition)].owner, owner.isActive, owner.successor == nil else {
+      return shard.cluster.isStalled(partition) ? .stalledRead : .noOwnerRead
     }
     return nil
   }

@@ -7,16 +7,16 @@ extension Core {
   /// Sees to it that an operation is executed.
   ///
   /// - Parameters:
-  ///   - place: where; see `place(of:)`.
+  ///   - place: where; see `destination(of:)`.
   ///   - connection: what it came over; nil if the node asks by itself.
   ///   - mayQueue: whether another core takes it however much waits there.
   ///   - target: makes the place of an answer that comes later.
-  /// - Returns: the outcome; nil if it comes later.
+  /// - Returns: the result; nil if it comes later.
   @inline(__always)
   mutating func submit(
-    _ operation: UnsafePointer<Operation>, at place: Place, over connection: UnsafeMutablePointer<Connection>?,
+    _ operation: UnsafePointer<Operation>, at place: Destination, over connection: UnsafeMutablePointer<Connection>?,
     mayQueue: Bool = false, _ target: (inout Core) -> ReplyTarget
-  ) -> Outcome? {
+  ) -> OperationResult? {
     let core = place.rawValue
     if operations.postponed.count > 0, let connection, core < 0 || mayWait(operation), hasItsShare(connection) {
       return refuse(operation, .tooManyWaiting)
@@ -25,57 +25,57 @@ extension Core {
       return perform(operation) { core in Requester(reply: target(&core), core: core.index) }
     }
     if core < 0 { return pass(operation, to: place, target) }
-    guard mayQueue || !isOverloaded(core) else {
-      metrics.count(.overloaded)
+    guard mayQueue || !shard.isOverloaded(core) else {
+      shard.metrics.count(.overloaded)
       return refuse(operation, .overloaded)
     }
     forward(operation, to: core, target(&self))
     return nil
   }
 
-  /// Executes an operation of this core's; nil if its outcome has to wait, for other nodes to hold the write or for an
+  /// Executes an operation of this core's; nil if its result has to wait, for other nodes to hold the write or for an
   /// owner who takes the operation.
   @inline(__always)
   mutating func perform(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     if operation.pointee.isPatient { return readPatiently(operation, target) }
-    guard replication.isUsed && mayWait(operation) else { return execute(operation) }
-    let outcome = executeReplicated(operation)
-    guard mustPark(outcome, operation) else { return outcome }
-    park(outcome, operation, target(&self))
+    guard shard.isReplicated && mayWait(operation) else { return execute(operation) }
+    let result = executeReplicated(operation)
+    guard mustPark(result, operation) else { return result }
+    park(result, operation, target(&self))
     return nil
   }
 
   /// Sends an operation to the node that owns its partition, or keeps it until that can be reached.
   @inline(never)
   private mutating func pass(
-    _ operation: UnsafePointer<Operation>, to place: Place, _ target: (inout Core) -> ReplyTarget
-  ) -> Outcome? {
+    _ operation: UnsafePointer<Operation>, to place: Destination, _ target: (inout Core) -> ReplyTarget
+  ) -> OperationResult? {
     guard let refusal = refusal(place, operation) else {
       relay(operation, over: place.link!, target(&self))
       return nil
     }
     guard mayHold(refusal, operation) else {
-      if let staged = operation.pointee.staged { discard(staged) }
+      if let staged = operation.pointee.staged { shard.discard(staged) }
       return refusal
     }
     hold(refusal, operation, Requester(reply: target(&self), core: index))
     return nil
   }
 
-  /// The outcome of an operation that isn't executed.
+  /// The result of an operation that isn't executed.
   @inline(never)
-  private mutating func refuse(_ operation: UnsafePointer<Operation>, _ problem: Problem) -> Outcome {
-    if let staged = operation.pointee.staged { discard(staged) }
-    return Outcome(problem)
+  private mutating func refuse(_ operation: UnsafePointer<Operation>, _ problem: Problem) -> OperationResult {
+    if let staged = operation.pointee.staged { shard.discard(staged) }
+    return OperationResult(problem)
   }
 
-  /// Executes an operation of another core, or one that waited, and gives its outcome to whoever asked.
+  /// Executes an operation of another core, or one that waited, and gives its result to whoever asked.
   mutating func execute(_ operation: UnsafePointer<Operation>, for target: Requester) {
     if relayCached(operation, for: target) { return }
-    guard var outcome = perform(operation, { _ in target }) else { return }
-    if target.reply.frame != 0 && operation.pointee.kind == .get { showRecord(&outcome, operation.pointee.key) }
-    deliver(target, outcome)
+    guard var result = perform(operation, { _ in target }) else { return }
+    if target.reply.frame != 0 && operation.pointee.kind == .get { showRecord(&result, operation.pointee.key) }
+    deliver(target, result)
   }
 }

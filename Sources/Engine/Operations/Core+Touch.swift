@@ -7,49 +7,49 @@ extension Core {
   /// by records alone; clients go on to know the value by its revision.
   ///
   /// - Parameter isKnown: the client has the value already, and gets 304.
-  mutating func touch(_ operation: UnsafePointer<Operation>, expiry: UInt64, isKnown: Bool = false) -> Outcome {
+  mutating func touch(_ operation: UnsafePointer<Operation>, expiry: UInt64, isKnown: Bool = false) -> OperationResult {
     guard operation.pointee.hasOptions, operation.pointee.options.timeToLive > 0 else {
-      return Outcome(.touchNeedsTime)
+      return OperationResult(.touchNeedsTime)
     }
-    guard let record = lookUp(operation.pointee.key) else { return Outcome(.notFound) }
+    guard let record = lookUp(operation.pointee.key) else { return OperationResult(.notFound) }
     let isShown = operation.pointee.options.bounds?.returnsOld == true && !isKnown
-    guard record.value.count <= limits.editedValue else { return Outcome(.touchTooLarge) }
-    if isShown, let problem = showProblem(record, operation) { return Outcome(problem) }
-    let room = turn.scratch.take(256)
-    guard let count = record.writeTouch(to: room) else { return Outcome(.touchedTypeTooLong) }
+    guard record.value.count <= limits.editedValue else { return OperationResult(.touchTooLarge) }
+    if isShown, let problem = showProblem(record, operation) { return OperationResult(problem) }
+    let room = shard.turn.scratch.take(256)
+    guard let count = record.writeTouch(to: room) else { return OperationResult(.touchedTypeTooLong) }
     let partition = operation.pointee.key.partition
     let stored: PutResult
     do {
-      stored = try store.put(
+      stored = try shard.store.put(
         operation.pointee.key, record.value,
         contentType: RecordContentType(literal: UnsafeRawBufferPointer(start: room, count: count)), expiry: expiry,
         flags: RecordLayout.isTouched, time: wall)
     } catch {
-      return Outcome(Problem(error))
+      return OperationResult(Problem(error))
     }
-    var outcome = Outcome(stored: isKnown ? 304 : 200, stored.revision(in: partition))
-    outcome.value = copyAsWritten(stored.record, hasValue: isShown)
-    outcome.form = .currentRecord
-    return outcome
+    var result = OperationResult(stored: isKnown ? .notModified : .ok, stored.revision(in: partition))
+    result.value = copyAsWritten(stored.record, hasValue: isShown)
+    result.form = .currentRecord
+    return result
   }
 
   /// A record's bytes in scratch memory, as if it had never been touched.
   mutating func copyAsWritten(_ record: RecordView, hasValue: Bool = true) -> UnsafeRawBufferPointer {
     let count = record.writtenCount(hasValue: hasValue)
-    let room = turn.scratch.take(RecordLayout.padded(count))
+    let room = shard.turn.scratch.take(RecordLayout.padded(count))
     record.writeAsWritten(to: room, hasValue: hasValue)
     return UnsafeRawBufferPointer(start: room, count: count)
   }
 
-  /// What HTTP answers of an outcome whose value is a whole record.
+  /// What HTTP answers of a result whose value is a whole record.
   @inline(never)
-  func showRecord(of outcome: inout Outcome) {
-    let record = RecordView(outcome.value.baseAddress.unsafelyUnwrapped)
-    outcome.contentType = record.contentType
-    outcome.value = record.value
-    guard outcome.form == .currentRecord else { return }
-    outcome.revision = record.revision(in: outcome.revision.partition)
-    outcome.timeToLive = max(1, record.expiry &- min(record.expiry, wall))
+  func showRecord(of result: inout OperationResult) {
+    let record = RecordView(result.value.baseAddress.unsafelyUnwrapped)
+    result.contentType = record.contentType
+    result.value = record.value
+    guard result.form == .currentRecord else { return }
+    result.revision = record.revision(in: result.revision.partition)
+    result.timeToLive = max(1, record.expiry &- min(record.expiry, wall))
   }
 
   /// Why a write can't answer with a value: as edits, it copies that; and a retry's answer is kept in memory.
@@ -60,7 +60,7 @@ extension Core {
   }
 }
 
-extension Outcome.Form {
+extension OperationResult.Form {
   /// What other nodes are told of it with a result that they remember.
   var flags: UInt8 { isRecord ? rawValue : 0 }
   /// Whether the value is a whole record.
@@ -73,16 +73,16 @@ extension Outcome.Form {
 }
 
 extension Problem {
-  static var touchNeedsTime: Problem { Problem(400, "op=touch needs ttl, the time to live from now on.") }
+  static var touchNeedsTime: Problem { Problem(.invalid, "op=touch needs ttl, the time to live from now on.") }
   static var touchTooLarge: Problem {
-    Problem(413, "Not applied: touch repeats the value, which is longer than limits.editedValue (1 MiB by default).")
+    Problem(.tooLarge, "Not applied: touch repeats the value, which is longer than limits.editedValue (1 MiB by default).")
   }
   static var touchedTypeTooLong: Problem {
-    Problem(400, "Not applied: the value's Content-Type is longer than the 244 bytes that touch leaves room for.")
+    Problem(.invalid, "Not applied: the value's Content-Type is longer than the 244 bytes that touch leaves room for.")
   }
   static var shownTooLarge: Problem {
     Problem(
-      413,
+      .tooLarge,
       """
       Not applied: the old value is longer than limits.editedValue (1 MiB by default). Read it, then send this without \
       Prefer.
@@ -91,7 +91,7 @@ extension Problem {
   }
   static var shownTooLargeToKeep: Problem {
     Problem(
-      413,
+      .tooLarge,
       """
       Not applied: with an Idempotency-Key, an old value that is returned has at most limits.copiedValue bytes (4 KiB \
       by default), key included. Read it, then send this without Prefer.

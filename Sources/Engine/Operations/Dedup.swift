@@ -23,15 +23,15 @@ struct Dedup: ~Copyable {
   }
 
   /// The first result of this key, what it is based on and until when it is remembered, or a refusal when the key was
-  /// used with another request; nil when it is new. The outcome's value is valid until another result is remembered.
+  /// used with another request; nil when it is new. The result's value is valid until another result is remembered.
   func find(
     _ key: UnsafeRawBufferPointer, _ partition: PartitionID, _ request: Fingerprint, now: UInt64
-  ) -> (outcome: Outcome, basis: Revision, end: UInt64)? {
+  ) -> (result: OperationResult, basis: Revision, end: UInt64)? {
     guard let windows, let entry = windows[Int(partition.rawValue)].find(key, hash(key)), entry.end > now else {
       return nil
     }
-    let outcome = entry.fingerprint.isSame(as: request) ? entry.outcome : Outcome(.keyReused)
-    return (outcome, entry.basis, entry.end)
+    let result = entry.fingerprint.isSame(as: request) ? entry.result : OperationResult(.keyReused)
+    return (result, entry.basis, entry.end)
   }
 
   /// Whether anything is remembered of a key, whose hash this is.
@@ -67,22 +67,22 @@ struct Dedup: ~Copyable {
   /// - Parameter hash: of the key, if it is known.
   @inline(__always) @discardableResult
   mutating func remember(
-    _ key: UnsafeRawBufferPointer, _ partition: PartitionID, _ fingerprint: Fingerprint, _ outcome: Outcome,
+    _ key: UnsafeRawBufferPointer, _ partition: PartitionID, _ fingerprint: Fingerprint, _ result: OperationResult,
     basis: Revision, now: UInt64, limits: Limits, hash: UInt64? = nil
   ) -> Int {
     remember(
-      key, hash ?? self.hash(key), partition, fingerprint, outcome, basis: basis, now: now,
+      key, hash ?? self.hash(key), partition, fingerprint, result, basis: basis, now: now,
       end: now &+ UInt64(limits.idempotencyWindow),
       share: limits.idempotencyKeys)
   }
 
   private mutating func remember(
     _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ partition: PartitionID, _ fingerprint: Fingerprint,
-    _ outcome: Outcome, basis: Revision, now: UInt64, end: UInt64, share: Int
+    _ result: OperationResult, basis: Revision, now: UInt64, end: UInt64, share: Int
   ) -> Int {
     let window = (windows ?? begin()) + Int(partition.rawValue)
     let before = window.pointee.surplus(share)
-    let number = window.pointee.insert(key, hash, fingerprint, outcome, basis: basis, end: end, now: now)
+    let number = window.pointee.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
     while window.pointee.bytes > Dedup.windowBytes, window.pointee.surplus(share) > 0 { window.pointee.forgetFirst() }
     surplus &+= window.pointee.surplus(share) &- before
     if surplus > Dedup.spareShares &* share { makeRoom(share) }

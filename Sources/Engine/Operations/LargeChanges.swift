@@ -33,39 +33,39 @@ extension ChangePage {
   }
 
   /// The result of a request that `wantsRecord`: a put of this map that is committed and still in the log.
-  func record(ofMap map: UnsafeRawBufferPointer, in store: borrowing Store, partitions: Range<Int>) -> Outcome {
-    guard places.count == 1, partitions.contains(places[0].partition) else { return Outcome(.badChanges) }
+  func record(ofMap map: UnsafeRawBufferPointer, in store: borrowing Store, partitions: Range<Int>) -> OperationResult {
+    guard places.count == 1, partitions.contains(places[0].partition) else { return OperationResult(.badChanges) }
     let (partition, offset) = (PartitionID(UInt16(places[0].partition)), Offset(places[0].offset))
     var found = RecordList(capacity: 4)
     _ = store.scan(partition, from: offset, maximumBytes: 1, into: &found)
     guard found.count > 0, found[0].offset == offset, found[0].isPut, found[0].map.elementsEqual(map),
       offset.rawValue <= store.committedOffset(of: partition)
-    else { return Outcome(Problem(404, "The record is no longer in the log.")) }
-    var outcome = Outcome(stored: 200, found[0].revision(in: partition))
-    outcome.form = .oldRecord
-    outcome.isInLog = true
-    outcome.value = found[0].bytes
-    return outcome
+    else { return OperationResult(Problem(.notFound, "The record is no longer in the log.")) }
+    var result = OperationResult(stored: .ok, found[0].revision(in: partition))
+    result.form = .oldRecord
+    result.isInLog = true
+    result.value = found[0].bytes
+    return result
   }
 }
 
-/// A page of changes whose last value is still in the log. As an outcome's value, it is the page up to that value,
+/// A page of changes whose last value is still in the log. As a result's value, it is the page up to that value,
 /// followed by the address of the record.
 struct InPlaceChange {
   private let front: UnsafeRawBufferPointer
   let record: RecordView
 
-  init(_ outcome: Outcome) {
-    front = UnsafeRawBufferPointer(rebasing: outcome.value.dropLast(MemoryLayout<RecordView>.size))
-    record = outcome.value.loadUnaligned(fromByteOffset: front.count, as: RecordView.self)
+  init(_ result: OperationResult) {
+    front = UnsafeRawBufferPointer(rebasing: result.value.dropLast(MemoryLayout<RecordView>.size))
+    record = result.value.loadUnaligned(fromByteOffset: front.count, as: RecordView.self)
   }
 
-  static func outcome(_ page: ChangePage, _ records: borrowing RecordList, _ scratch: inout Scratch) -> Outcome {
+  static func result(_ page: ChangePage, _ records: borrowing RecordList, _ scratch: inout Scratch) -> OperationResult {
     let address = withUnsafeBytes(of: records[records.count - 1]) { [UInt8]($0) }
-    var outcome = Outcome(status: 200)
-    outcome.isInPlace = true
-    outcome.value = scratch.copy(page.bytes(withStubOfLast: records) + address)
-    return outcome
+    var result = OperationResult(status: .ok)
+    result.isInPlace = true
+    result.value = scratch.copy(page.bytes(withStubOfLast: records) + address)
+    return result
   }
 
   /// The rest of the page: the value and its padding.
@@ -83,8 +83,8 @@ struct InPlaceChange {
     let isWrapped = front.count + tail.count > FrameLayout.maximumBody
     let reply = isWrapped ? wrapped(id, index, peer.pointee.outgoing) : whole(id, index, peer.pointee.outgoing)
     reply.withUnsafeBytes { core.write($0, to: connection) }
-    core.metrics.count(.framesSent)
-    var value = Outcome(status: 200)
+    core.shard.metrics.count(.framesSent)
+    var value = OperationResult(status: .ok)
     value.value = tail
     value.isInLog = true
     peer.pointee.pageChunk = nil
@@ -98,7 +98,7 @@ struct InPlaceChange {
     var reply = [UInt8](repeating: 0, count: Self.headCount) + front
     reply.withUnsafeMutableBytes { frame in
       ResultLayout.write(
-        to: frame.baseAddress! + FrameLayout.headCount, index: index, status: 200, .value,
+        to: frame.baseAddress! + FrameLayout.headCount, index: index, status: Status.ok.rawValue, .value,
         length: front.count + tail.count, revision: FrameRevision.absent)
       FrameLayout.sealReply(frame, followedBy: tail, id: id, binding)
     }
@@ -115,7 +115,7 @@ struct InPlaceChange {
     reply.withUnsafeMutableBytes { frame in
       let base = frame.baseAddress!
       ResultLayout.write(
-        to: base + FrameLayout.headCount, index: index, status: 200, .record, length: length,
+        to: base + FrameLayout.headCount, index: index, status: Status.ok.rawValue, .record, length: length,
         revision: FrameRevision.absent)
       head.write(to: base + Self.headCount, length: length, mapCount: 0, keyCount: 0)
       RecordLayout.seal(base + Self.headCount, valueStart: head.prefixCount, valueHash: hash.finish())
@@ -125,7 +125,7 @@ struct InPlaceChange {
   }
 }
 
-extension Outcome {
+extension OperationResult {
   /// Whether it is the large result of a read that a REPLY needs a copy of. Such a read can be refused and repeated.
   @inline(__always)
   func isCopiedRead(_ kind: OperationKind, pin: Pin) -> Bool {

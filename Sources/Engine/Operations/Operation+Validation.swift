@@ -9,22 +9,22 @@ extension Operation {
     if options.timeToLive > 0, !kind.takesTimeToLive { throw .needlessTimeToLive }
     if options.ifMatch.count + options.ifNoneMatch.count > 0, !kind.takesConditions { throw .needlessCondition }
     if options.pointer.count > 0, !kind.takesPointer {
-      throw Problem(400, "at goes with GET, PUT, DELETE and op=incr. The other operations concern the whole value.")
+      throw Problem(.invalid, "at goes with GET, PUT, DELETE and op=incr. The other operations concern the whole value.")
     }
     if options.range != nil, kind.isCheckable || kind == .touch {
-      throw Problem(400, "wait goes with GET, and not with touch.")
+      throw Problem(.invalid, "wait goes with GET, and not with touch.")
     }
     if kind == .touch, !body.isEmpty { throw .needlessBody }
     guard let bounds = options.bounds else { return }
     if bounds.least != .min || bounds.most != .max, kind != .increment {
-      throw Problem(400, "min and max go with op=incr.")
+      throw Problem(.invalid, "min and max go with op=incr.")
     }
-    if bounds.least > bounds.most { throw Problem(400, "min is greater than max.") }
+    if bounds.least > bounds.most { throw Problem(.invalid, "min is greater than max.") }
     if bounds.returnsOld, kind != .put, kind != .delete, kind != .touch {
-      throw Problem(400, "Only put, delete and touch return the old value.")
+      throw Problem(.invalid, "Only put, delete and touch return the old value.")
     }
-    if bounds.keepsExpiry, kind == .touch { throw Problem(400, "renew=false leaves nothing for touch to do.") }
-    if bounds.keepsExpiry, !kind.takesTimeToLive { throw Problem(400, "renew goes with a write that stores a value.") }
+    if bounds.keepsExpiry, kind == .touch { throw Problem(.invalid, "renew=false leaves nothing for touch to do.") }
+    if bounds.keepsExpiry, !kind.takesTimeToLive { throw Problem(.invalid, "renew goes with a write that stores a value.") }
   }
 }
 
@@ -48,9 +48,9 @@ extension OperationKind {
 
 extension Problem {
   static var needlessCondition: Problem {
-    Problem(400, "If-Match and If-None-Match go with reads and writes of one key. Leave them out here.")
+    Problem(.invalid, "If-Match and If-None-Match go with reads and writes of one key. Leave them out here.")
   }
   static var needlessBody: Problem {
-    Problem(400, "op=incr and op=touch take no body. Name the amount in the query: by=5.")
+    Problem(.invalid, "op=incr and op=touch take no body. Name the amount in the query: by=5.")
   }
 }

@@ -111,7 +111,7 @@ struct OperationOptions {
   var bounds: FrameBounds?
   /// Whether a worker checks this write before it is done.
   var isChecked = false
-  /// Whether whoever asks reads the outcome at once, on this core: then messages needn't be copied.
+  /// Whether whoever asks reads the result at once, on this core: then messages needn't be copied.
   var staysHere = false
   /// Rather be told where the owner is than have the value passed on.
   var redirects = false
@@ -193,8 +193,8 @@ struct Operation {
 
 /// What became of an operation. `value` points into the log or the core's scratch memory and is valid until the next
 /// operation or maintenance of that core.
-struct Outcome {
-  var status: UInt16
+struct OperationResult {
+  var status: Status
   var hasRevision = false
   /// Whether the value is a slice of the log, which may be pinned and sent without a copy.
   var isInLog = false
@@ -220,12 +220,12 @@ struct Outcome {
   var timeToLive: UInt64 = 0
   /// The methods a resource takes, with 405 and OPTIONS.
   var allow: StaticString?
-  /// Why it failed, for statuses from 400; where its sentence is empty, the value is the sentence.
-  var problem = Problem(500, "")
+  /// Why it failed. If its message is empty, the value is the message.
+  var problem = Problem(.internalError)
 
-  init(status: UInt16) { self.status = status }
+  init(status: Status) { self.status = status }
 
-  /// What an outcome's value is. The numbers are on the wire between nodes.
+  /// What a result's value is. The numbers are on the wire between nodes.
   enum Form: UInt8 {
     /// What is answered.
     case value = 0
@@ -239,28 +239,40 @@ struct Outcome {
 
   /// Of a value that was stored.
   @inline(__always)
-  init(stored status: UInt16, _ revision: Revision) {
+  init(stored status: Status, _ revision: Revision) {
     self.status = status
     self.revision = revision
     hasRevision = true
   }
 
-  /// Of one that failed: the sentence that says why. Empty if another node refused without one.
-  var sentence: UnsafeRawBufferPointer {
-    let detail = problem.detail
-    guard detail.utf8CodeUnitCount > 0 else { return value }
-    return UnsafeRawBufferPointer(start: detail.utf8Start, count: detail.utf8CodeUnitCount)
+  /// A failure. A message that is not a literal becomes the value, which is copied wherever the result goes.
+  init(_ problem: Problem) {
+    status = problem.status
+    self.problem = problem.hasLiteralMessage ? problem : Problem(problem.status)
+    if !problem.hasLiteralMessage { value = problem.message }
   }
+
+  /// A success with a value.
+  init(value: UnsafeRawBufferPointer) {
+    status = .ok
+    self.value = value
+  }
+
+  /// Why it failed. Empty if another node gave no reason.
+  var message: UnsafeRawBufferPointer { problem.message.isEmpty ? value : problem.message }
+
+  /// Whether the operation was not executed, and may wait until it can be.
+  @inline(__always) var isTransientFailure: Bool { status == .unavailable && problem.isTransient }
 
   /// What another node or a retry must be told of it beside the status: the value, unless it is read from the log, or
   /// the sentence.
   var essence: UnsafeRawBufferPointer {
-    if status >= 400 && !showsValue { return sentence }
+    if status.isError && !showsValue { return message }
     return isInLog ? UnsafeRawBufferPointer(start: nil, count: 0) : value
   }
+}
 
-  init(_ problem: Problem) {
-    status = problem.status
-    self.problem = problem
-  }
+extension PutResult {
+  /// Whether the key was replaced or created.
+  @inline(__always) var status: Status { existed ? .ok : .created }
 }

@@ -51,7 +51,7 @@ struct PlainRequest: BitwiseCopyable {
     operation.pointee.source = 0
   }
 
-  /// Whom to answer if the outcome is not one that a `PlainReply` can tell.
+  /// Whom to answer if the result is not one that a `PlainReply` can tell.
   var requester: Requester {
     Requester(reply: ReplyTarget(connection: connection, gap: gap, gather: 0, element: 0), core: Int(sender))
   }
@@ -109,7 +109,7 @@ struct PlainReply: BitwiseCopyable {
     } else {
       at += head.writeStored(isNew: reply.pointee.isNew, revision: reply.pointee.revision, to: at)
     }
-    metrics.answered(gap.pointee.route, reply.pointee.isNew ? 201 : 200, nanoseconds: now &- gap.pointee.started)
+    metrics.answered(gap.pointee.route, reply.pointee.isNew ? .created : .ok, nanoseconds: now &- gap.pointee.started)
     connections.advance(connection, gap, at + count - gap.bytes)
   }
 }

@@ -1,6 +1,6 @@
 import Wire
 
-/// Whom an operation's outcome goes to: a gap, an element of a gather or a frame's operation, on this core or on the
+/// Whom an operation's result goes to: a gap, an element of a gather or a frame's operation, on this core or on the
 /// one that mailed the operation here.
 struct Requester {
   var reply: ReplyTarget
@@ -39,17 +39,17 @@ struct PostponedOperation {
   var reason: WaitReason
   var kind: OperationKind
   var partition: PartitionID
-  /// Monotonic milliseconds when whoever asked is told that the outcome is unknown.
+  /// Monotonic milliseconds when whoever asked is told that the result is unknown.
   var deadline: UInt64
   /// When it began to wait, in monotonic milliseconds.
   var since: UInt64
   /// What is answered once the concern is met; its value is a copy of its own, freed with it.
-  var outcome: Outcome
-  /// What keeps the outcome's value, if that isn't a copy.
+  var result: OperationResult
+  /// What keeps the result's value, if that isn't a copy.
   var pin = Pin.none
   /// The member that may have given the answer by itself; `.max` for none. See `Core.grantAnswer`.
   fileprivate(set) var grantee = MemberSlot.max
-  /// Of a plain put to this core: its outcome is a status and a revision, nothing else, and so is all of its answer.
+  /// Of a plain put to this core: its result is a status and a revision, nothing else, and so is all of its answer.
   fileprivate(set) var isPlain = false
   fileprivate var generation: UInt32
   /// Neighbours in the wheel's bucket, or the next free one; -1 for none.
@@ -82,23 +82,23 @@ struct PostponedOperations: ~Copyable {
 
   deinit {
     for index in 0..<used where entries[index].isUsed && entries[index].pin.kind == .none {
-      entries[index].outcome.value.deallocate()
+      entries[index].result.value.deallocate()
     }
     entries.deallocate()
   }
 
-  /// Adds an answer; `outcome`'s value is copied, unless it is pinned.
+  /// Adds an answer; `result`'s value is copied, unless it is pinned.
   @inline(__always)
   mutating func add(
     _ target: Requester, _ reason: WaitReason, _ operation: OperationKind, _ partition: PartitionID,
-    deadline: UInt64, now: UInt64, outcome: Outcome, pin: Pin = .none, isPlain: Bool = false
+    deadline: UInt64, now: UInt64, result: OperationResult, pin: Pin = .none, isPlain: Bool = false
   ) -> WaitToken {
     if count == 0 { tick = now / Self.tickMilliseconds }
     let index = freeIndex()
     let generation = entries[index].generation &+ 1
     entries[index] = PostponedOperation(
       target: target, reason: reason, kind: operation, partition: partition, deadline: max(deadline, now + 1),
-      since: now, outcome: pin.kind == .none ? Self.copy(outcome) : outcome, pin: pin, isPlain: isPlain,
+      since: now, result: pin.kind == .none ? Self.copy(result) : result, pin: pin, isPlain: isPlain,
       generation: generation, next: -1,
       previous: -1, isUsed: true)
     link(index)
@@ -112,11 +112,11 @@ struct PostponedOperations: ~Copyable {
 
   /// Ends its waiting: whom it is for, its status and its revision.
   @inline(__always)
-  mutating func removePlain(_ token: WaitToken) -> (ReplyTarget, UInt16, Revision) {
+  mutating func removePlain(_ token: WaitToken) -> (ReplyTarget, Status, Revision) {
     let answer = entries + token.index
-    let outcome = (answer.pointee.target.reply, answer.pointee.outcome.status, answer.pointee.outcome.revision)
+    let result = (answer.pointee.target.reply, answer.pointee.result.status, answer.pointee.result.revision)
     end(token.index)
-    return outcome
+    return result
   }
 
   /// The answer, while it waits: there until the next one is added or this one removed.
@@ -128,10 +128,10 @@ struct PostponedOperations: ~Copyable {
   }
 
   /// Makes it wait for something else.
-  mutating func change(_ token: WaitToken, _ reason: WaitReason, _ outcome: Outcome) {
+  mutating func change(_ token: WaitToken, _ reason: WaitReason, _ result: OperationResult) {
     guard find(token) != nil else { return }
-    entries[token.index].outcome.value.deallocate()
-    entries[token.index].outcome = Self.copy(outcome)
+    entries[token.index].result.value.deallocate()
+    entries[token.index].result = Self.copy(result)
     entries[token.index].reason = reason
   }
 
@@ -166,7 +166,7 @@ struct PostponedOperations: ~Copyable {
   /// Notes that a member may answer by itself.
   mutating func grant(_ token: WaitToken, to grantee: MemberSlot) { entries[token.index].grantee = grantee }
 
-  /// Ends the waiting. The caller frees the outcome's value, or lets go of its pin.
+  /// Ends the waiting. The caller frees the result's value, or lets go of its pin.
   mutating func remove(_ token: WaitToken) -> PostponedOperation? {
     guard let answer = find(token)?.pointee else { return nil }
     end(token.index)
@@ -223,16 +223,16 @@ struct PostponedOperations: ~Copyable {
     return late
   }
 
-  private static func copy(_ outcome: Outcome) -> Outcome {
-    var kept = outcome
+  private static func copy(_ result: OperationResult) -> OperationResult {
+    var kept = result
     kept.isInLog = false
     if kept.contentType.literalCount > 0 { kept.contentType = RecordContentType() }
-    guard outcome.value.count > 0 else {
+    guard result.value.count > 0 else {
       kept.value = UnsafeRawBufferPointer(start: nil, count: 0)
       return kept
     }
-    let block = UnsafeMutableRawBufferPointer.allocate(byteCount: outcome.value.count, alignment: 8)
-    block.copyMemory(from: outcome.value)
+    let block = UnsafeMutableRawBufferPointer.allocate(byteCount: result.value.count, alignment: 8)
+    block.copyMemory(from: result.value)
     kept.value = UnsafeRawBufferPointer(block)
     return kept
   }
@@ -255,7 +255,7 @@ struct PostponedOperations: ~Copyable {
     (entries + used - 1).initialize(
       to: PostponedOperation(
         target: Requester(reply: nobody, core: 0), reason: .concern, kind: .get, partition: PartitionID(0),
-        deadline: 0, since: 0, outcome: Outcome(status: 500), generation: 0, next: -1, previous: -1, isUsed: false))
+        deadline: 0, since: 0, result: OperationResult(status: .internalError), generation: 0, next: -1, previous: -1, isUsed: false))
     return used - 1
   }
 

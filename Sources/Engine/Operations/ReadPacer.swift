@@ -82,10 +82,10 @@ struct ReadPacer: ~Copyable {
         operation.pointee.options.staysHere = read.staysHere
         core.execute(operation, for: read.target)
       } catch {
-        core.deliver(read.target, Outcome(error))
+        core.deliver(read.target, OperationResult(error))
       }
       read.bytes.deallocate()
-      core.turn.scratch.reset()
+      core.shard.turn.scratch.reset()
     }
     core.operations.pacer.isDraining = false
     core.operations.pacer.messageBytes = 0

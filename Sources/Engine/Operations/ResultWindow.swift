@@ -3,7 +3,7 @@ import Wire
 /// The remembered results of one partition, the oldest first, one behind the other in a buffer. A table finds them by
 /// the hashes of their keys.
 ///
-/// A result is a head and its key. Only one that is more than a revision is followed by its outcome and value.
+/// A result is a head and its key. Only one that is more than a revision is followed by its result and value.
 struct ResultWindow: ~Copyable {
   fileprivate struct Head {
     /// When it is forgotten, milliseconds since 1970; 0 if it is void, since its write came about anew behind it.
@@ -14,9 +14,9 @@ struct ResultWindow: ~Copyable {
     var basis: Revision
     var hash: UInt32
     var keyCount: UInt16
-    /// Of a result without an outcome: by how much its status exceeds 200.
+    /// Of an entry without a whole result: by how much its status exceeds 200.
     var success: UInt8
-    var hasOutcome: Bool
+    var hasResult: Bool
   }
 
   /// A result in the buffer, which stays there until the window is changed.
@@ -108,22 +108,22 @@ struct ResultWindow: ~Copyable {
   ///   - basis: see `Entry.basis`.
   ///   - end: see `Entry.end`.
   mutating func insert(
-    _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ fingerprint: Fingerprint, _ outcome: Outcome, basis: Revision,
+    _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ fingerprint: Fingerprint, _ result: OperationResult, basis: Revision,
     end time: UInt64, now: UInt64
   ) -> Int {
-    let isStored = outcome.isStored(as: basis)
+    let isStored = result.isStored(as: basis)
     let head = Head(
       end: time, fingerprint: fingerprint, basis: basis, hash: UInt32(truncatingIfNeeded: hash),
-      keyCount: UInt16(key.count), success: isStored ? UInt8(truncatingIfNeeded: outcome.status &- 200) : 0,
-      hasOutcome: !isStored)
-    let room = Entry.room(key: key.count, value: isStored ? nil : outcome.essence.count)
+      keyCount: UInt16(key.count), success: isStored ? UInt8(truncatingIfNeeded: result.status.rawValue &- Status.ok.rawValue) : 0,
+      hasResult: !isStored)
+    let room = Entry.room(key: key.count, value: isStored ? nil : result.essence.count)
     if let known = find(key, hash) {
       let number = number(at: UnsafeMutableRawPointer(known.head) - base.unsafelyUnwrapped)
       bytes -= known.bytes
       // Said again, it keeps its place. One that was void and came about anew is the newest: it must not be forgotten
       // for its first attempt's age.
       if known.basis == basis && known.room == room {
-        known.write(head, key, outcome)
+        known.write(head, key, result)
         bytes += known.bytes
         return number
       }
@@ -133,7 +133,7 @@ struct ResultWindow: ~Copyable {
     if end &+ room > capacity { makeRoom(room) }
     let entry = entry(at: end)
     let number = number(at: end)
-    entry.write(head, key, outcome)
+    entry.write(head, key, result)
     numbers.insert(hash, number)
     end &+= room
     bytes &+= entry.bytes
@@ -200,23 +200,23 @@ struct ResultWindow: ~Copyable {
 
 extension ResultWindow.Entry {
   private static var headCount: Int { MemoryLayout<ResultWindow.Head>.stride }
-  private static var outcomeCount: Int { MemoryLayout<Outcome>.stride }
+  private static var resultCount: Int { MemoryLayout<OperationResult>.stride }
 
-  /// Bytes in the buffer, with a value of so many bytes; nil for a result without an outcome.
+  /// Bytes in the buffer, with a value of so many bytes; nil for an entry that is only a status and a revision.
   @inline(__always)
   fileprivate static func room(key: Int, value: Int?) -> Int {
-    headCount &+ FrameLayout.padded(key) &+ (value.map { outcomeCount &+ FrameLayout.padded($0) } ?? 0)
+    headCount &+ FrameLayout.padded(key) &+ (value.map { resultCount &+ FrameLayout.padded($0) } ?? 0)
   }
 
   @inline(__always)
   fileprivate var room: Int {
-    Self.room(key: Int(head.pointee.keyCount), value: head.pointee.hasOutcome ? rest.pointee.value.count : nil)
+    Self.room(key: Int(head.pointee.keyCount), value: head.pointee.hasResult ? rest.pointee.value.count : nil)
   }
 
   /// What follows the key, if it is there. The address of its value is of no use.
-  private var rest: UnsafeMutablePointer<Outcome> {
+  private var rest: UnsafeMutablePointer<OperationResult> {
     (UnsafeMutableRawPointer(head + 1) + FrameLayout.padded(Int(head.pointee.keyCount)))
-      .assumingMemoryBound(to: Outcome.self)
+      .assumingMemoryBound(to: OperationResult.self)
   }
 
   /// When it is forgotten, milliseconds since 1970.
@@ -229,24 +229,26 @@ extension ResultWindow.Entry {
   var key: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: head + 1, count: Int(head.pointee.keyCount)) }
 
   /// What the write answered.
-  var outcome: Outcome {
-    guard head.pointee.hasOutcome else { return Outcome(stored: 200 &+ UInt16(head.pointee.success), basis) }
-    var outcome = rest.pointee
-    outcome.value = UnsafeRawBufferPointer(start: rest + 1, count: outcome.value.count)
-    return outcome
+  var result: OperationResult {
+    guard head.pointee.hasResult else {
+      return OperationResult(stored: Status(rawValue: Status.ok.rawValue &+ UInt16(head.pointee.success)), basis)
+    }
+    var result = rest.pointee
+    result.value = UnsafeRawBufferPointer(start: rest + 1, count: result.value.count)
+    return result
   }
 
   /// What it counts for in `Dedup.windowBytes`: about what a follower is sent.
   fileprivate var bytes: Int {
-    128 &+ Int(head.pointee.keyCount) &+ (head.pointee.hasOutcome ? rest.pointee.value.count : 0)
+    128 &+ Int(head.pointee.keyCount) &+ (head.pointee.hasResult ? rest.pointee.value.count : 0)
   }
 
-  fileprivate func write(_ new: ResultWindow.Head, _ key: UnsafeRawBufferPointer, _ outcome: Outcome) {
+  fileprivate func write(_ new: ResultWindow.Head, _ key: UnsafeRawBufferPointer, _ result: OperationResult) {
     head.initialize(to: new)
     copyBytes(UnsafeMutableRawPointer(head + 1), key.baseAddress.unsafelyUnwrapped, key.count)
-    guard new.hasOutcome else { return }
-    let value = outcome.essence
-    var kept = outcome
+    guard new.hasResult else { return }
+    let value = result.essence
+    var kept = result
     kept.value = value
     kept.isInLog = false
     if kept.contentType.literalCount > 0 { kept.contentType = RecordContentType() }
@@ -257,10 +259,10 @@ extension ResultWindow.Entry {
   }
 }
 
-extension Outcome {
+extension OperationResult {
   /// Whether all that it says is that a write was done, and has this revision.
   fileprivate func isStored(as basis: Revision) -> Bool {
-    200..<300 ~= status && hasRevision && revision == basis && value.isEmpty && form == .value && contentType.code == 0
+    status.isSuccess && hasRevision && revision == basis && value.isEmpty && form == .value && contentType.code == 0
       && timeToLive == 0 && !showsValue && locationCount == 0 && allow == nil
   }
 }

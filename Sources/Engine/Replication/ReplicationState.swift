@@ -58,8 +58,6 @@ struct ReplicationPeer {
 
 /// A core's replication: its partitions' parts in it, and what goes to other members.
 struct ReplicationState: ~Copyable {
-  /// Whether any partition of this node's has, or should have, copies elsewhere; see `Core+Concern`.
-  var isUsed = false
   /// Copies of cached values of other nodes, and what is known of other nodes' copies.
   var cachedCopies = CopyTable()
   var caches = CacheState()

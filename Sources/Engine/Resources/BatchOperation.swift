@@ -40,18 +40,18 @@ struct BatchOperation {
   /// - Parameter options: what the request says for all its operations.
   /// - Throws: if the element is malformed, which fails the whole batch.
   init(_ element: JSONValue, options: OperationOptions, scratch: inout Scratch) throws(Problem) {
-    guard element.kind == .object else { throw Problem(400, "Each operation of a batch is a JSON object.") }
+    guard element.kind == .object else { throw Problem(.invalid, "Each operation of a batch is a JSON object.") }
     self.options = options
     var all = element.members()
     while let next = all.next() {
       guard let member = Member.all.first(where: { next.name.isString($0.name) }) else { throw .unknownBatchMember }
-      guard !has(member) else { throw Problem(400, "An operation has the same member twice.") }
+      guard !has(member) else { throw Problem(.invalid, "An operation has the same member twice.") }
       members |= 1 << member.rawValue
       try read(member, next.value, &scratch)
     }
     guard has(.op) else { throw .badBatchOperation }
-    guard has(.key) else { throw Problem(400, "An operation needs a key.") }
-    guard kind != .put || has(.value) else { throw Problem(400, "A put needs a value.") }
+    guard has(.key) else { throw Problem(.invalid, "An operation needs a key.") }
+    guard kind != .put || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
   }
 
   private func has(_ member: Member) -> Bool { members >> member.rawValue & 1 == 1 }
@@ -64,12 +64,12 @@ struct BatchOperation {
   var misplacedMember: Problem? {
     // A get returns base64 where the value needs it.
     if kind != .put, isBase64 && kind != .get || value.map({ $0.kind != .null }) == true {
-      return Problem(400, "value and base64 go with put. An incr takes by, and a delete compares with if-match.")
+      return Problem(.invalid, "value and base64 go with put. An incr takes by, and a delete compares with if-match.")
     }
     if kind == .put, isBase64, value?.kind != .string {
-      return Problem(400, "base64 goes with a value that is a string.")
+      return Problem(.invalid, "base64 goes with a value that is a string.")
     }
-    return has(.by) && kind != .increment ? Problem(400, "by goes with incr.") : nil
+    return has(.by) && kind != .increment ? Problem(.invalid, "by goes with incr.") : nil
   }
 
   /// The operation to execute.
@@ -92,8 +92,8 @@ struct BatchOperation {
     case .map: map = try Self.string(value, else: .badBatchName, &scratch)
     case .key: key = try Self.string(value, else: .badBatchName, &scratch)
     case .value: self.value = value
-    case .base64: isBase64 = try Self.require(value.boolean, Problem(400, "base64 is true or false."))
-    case .by: options.delta = try Self.require(value.integer, Problem(400, "by is a 64-bit integer."))
+    case .base64: isBase64 = try Self.require(value.boolean, Problem(.invalid, "base64 is true or false."))
+    case .by: options.delta = try Self.require(value.integer, Problem(.invalid, "by is a 64-bit integer."))
     case .min: bounds.least = try Self.require(value.integer, .badBound)
     case .max: bounds.most = try Self.require(value.integer, .badBound)
     case .renew: bounds.keepsExpiry = try !Self.require(value.boolean, .badRenewal)
@@ -157,9 +157,9 @@ extension Operation {
       return
     }
     let room = scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard var count = value.string(to: room) else { throw Problem(400, "A value has half of a surrogate pair.") }
+    guard var count = value.string(to: room) else { throw Problem(.invalid, "A value has half of a surrogate pair.") }
     if isBase64 {
-      guard let decoded = Base64.decode(room, count) else { throw Problem(400, "A value is not base64 (RFC 4648).") }
+      guard let decoded = Base64.decode(room, count) else { throw Problem(.invalid, "A value is not base64 (RFC 4648).") }
       count = decoded
     } else {
       contentType = RecordContentType(code: ContentType.plainText)
@@ -169,14 +169,14 @@ extension Operation {
 }
 
 extension Problem {
-  fileprivate static var badBatchOperation: Problem { Problem(400, "An operation's op is put, get, delete or incr.") }
-  fileprivate static var badBatchName: Problem { Problem(400, "map and key are strings.") }
+  fileprivate static var badBatchOperation: Problem { Problem(.invalid, "An operation's op is put, get, delete or incr.") }
+  fileprivate static var badBatchName: Problem { Problem(.invalid, "map and key are strings.") }
   fileprivate static var badBatchDuration: Problem {
-    Problem(400, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
+    Problem(.invalid, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
   }
   fileprivate static var unknownBatchMember: Problem {
     Problem(
-      400,
+      .invalid,
       """
       An operation of a batch has only op, map, key, value, base64, by, min, max, ttl, renew, if-match, if-none-match, \
       w and read.

@@ -6,21 +6,20 @@ extension Core {
   mutating func serveAtomicBatch(
     _ items: [BatchItem], _ terms: BatchTerms, _ entry: BatchEntry
   ) throws(Problem) {
-    guard cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
+    guard shard.cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
     let first = items[0].operation.key
     let map = UnsafeRawBufferPointer(start: first.map, count: first.mapCount)
     var body: [UInt8] = []
     for (place, item) in items.enumerated() {
       if let problem = item.problem {
-        turn.problemText = Array("Nothing was changed. operations[\(place)]: ".utf8) + Outcome(problem).sentence
-        throw Problem(problem.status, "")
+        throw shard.turn.problem(problem, inOperation: place)
       }
       let key = item.operation.key
       guard key.isAtomic, UnsafeRawBufferPointer(start: key.map, count: key.mapCount).elementsEqual(map) else {
         throw .notAtomic
       }
       guard item.operation.concern == .majority, item.operation.options.readLevel == .local else {
-        throw Problem(400, "An atomic batch has one w for all its operations: say it in the query.")
+        throw Problem(.invalid, "An atomic batch has one w for all its operations: say it in the query.")
       }
       append(item.operation, to: &body)
     }
@@ -34,9 +33,9 @@ extension Core {
     body.withUnsafeBytes { bytes in
       operation.body = bytes
       fingerprint(&operation)
-      run(BatchItem(operation: operation), 0, gather, (0..<coreCount).map { isOverloaded($0) })
+      run(BatchItem(operation: operation), 0, gather, (0..<shard.coreCount).map { shard.isOverloaded($0) })
     }
-    if cluster.routes.isRouted {
+    if shard.cluster.routes.isRouted {
       for item in items where item.operation.kind.isWrite { noteRelayed(entry.connection, item.operation.key.hash) }
     }
     finishIfDone(gather)
@@ -56,13 +55,13 @@ extension Core {
   }
 
   /// Notes what became of an atomic batch.
-  mutating func noteAtomic(_ outcome: Outcome, _ gather: Gather) {
-    guard outcome.status < 400 else {
-      let isFixed = outcome.problem.detail.utf8CodeUnitCount > 0
-      gather.failure = (outcome.status, isFixed ? [] : [UInt8](outcome.value), outcome.problem)
+  mutating func noteAtomic(_ result: OperationResult, _ gather: Gather) {
+    guard !result.status.isError else {
+      let isFixed = !result.problem.message.isEmpty
+      gather.failure = (result.status, isFixed ? [] : [UInt8](result.value), result.problem)
       return
     }
-    gather.text = [UInt8](outcome.value)
+    gather.text = [UInt8](result.value)
     gather.partBytes = gather.text.count
     connections.collectedBytes += gather.partBytes
   }

@@ -21,7 +21,7 @@ extension Core {
     do {
       document = try JSONValue(validating: body)
     } catch {
-      throw Problem(400, "The batch is not valid JSON (RFC 8259).")
+      throw Problem(.invalid, "The batch is not valid JSON (RFC 8259).")
     }
     var isAtomic = terms.isAtomic
     let operations = try operations(of: document, &isAtomic)
@@ -36,17 +36,16 @@ extension Core {
       do throws(Problem) {
         items.append(try readItem(element, options, entry.connection))
       } catch {
-        turn.problemText = Array("Nothing was changed. operations[\(items.count)]: ".utf8) + Outcome(error).sentence
-        throw Problem(error.status, "")
+        throw shard.turn.problem(error, inOperation: items.count)
       }
     }
     if isAtomic && !items.isEmpty { return try serveAtomicBatch(items, terms, entry) }
     if terms.idempotencyKey.count > 0 { try nameWrites(&items, terms.idempotencyKey) }
-    if cluster.routes.isRouted { putInOrder(&items, entry.connection) }
+    if shard.cluster.routes.isRouted { putInOrder(&items, entry.connection) }
     let gather = Gather(entry, kind: .batch, expected: items.count)
     gather.parts = [[UInt8]](repeating: [], count: items.count)
     // Asked once: the batch itself is bounded, and half of it refused would help nobody.
-    let overloaded = (0..<coreCount).map { isOverloaded($0) }
+    let overloaded = (0..<shard.coreCount).map { shard.isOverloaded($0) }
     for (element, item) in items.enumerated() { run(item, element, gather, overloaded) }
     finishIfDone(gather)
   }
@@ -54,7 +53,7 @@ extension Core {
   /// The array of operations: all that there is, or a member of it that may have the word `atomic` beside it.
   private func operations(of document: JSONValue, _ isAtomic: inout Bool) throws(Problem) -> JSONValue {
     if document.kind == .array { return document }
-    let form = Problem(400, "A batch is a JSON array of operations, or {\"atomic\":true,\"operations\":[…]}.")
+    let form = Problem(.invalid, "A batch is a JSON array of operations, or {\"atomic\":true,\"operations\":[…]}.")
     guard document.kind == .object else { throw form }
     var operations: JSONValue?
     var said: Bool? = isAtomic ? true : nil
@@ -63,7 +62,7 @@ extension Core {
       if member.name.isString("operations") && member.value.kind == .array && operations == nil {
         operations = member.value
       } else if member.name.isString("atomic"), let flag = member.value.boolean {
-        guard said ?? flag == flag else { throw Problem(400, "The batch is said to be both atomic and not.") }
+        guard said ?? flag == flag else { throw Problem(.invalid, "The batch is said to be both atomic and not.") }
         (isAtomic, said) = (flag, flag)
       } else {
         throw form
@@ -75,21 +74,21 @@ extension Core {
 
   mutating func run(_ item: BatchItem, _ element: Int, _ gather: Gather, _ overloaded: [Bool]) {
     if let problem = item.problem {
-      note(Outcome(problem), element, gather)
+      note(OperationResult(problem), element, gather)
       gather.expected -= 1
       return
     }
     withUnsafePointer(to: item.operation) { operation in
       let connection = gather.entry.connection
-      let place = Place(rawValue: place(of: operation))
+      let place = Destination(rawValue: destination(of: operation))
       if place.rawValue < 0, operation.pointee.kind.isWrite { noteRelayed(connection, operation.pointee.key.hash) }
       let isRefused = place.rawValue >= 0 && place.rawValue != index && overloaded[place.rawValue]
-      let outcome =
+      let result =
         isRefused
-        ? Outcome(.overloaded)
+        ? OperationResult(.overloaded)
         : submit(operation, at: place, over: connection, mayQueue: true) { $0.target(gather, element: element) }
-      guard let outcome else { return }
-      note(outcome, element, gather)
+      guard let result else { return }
+      note(result, element, gather)
       gather.expected -= 1
     }
   }
@@ -110,13 +109,13 @@ extension Core {
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) throws(Problem) -> BatchTerms {
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
-      throw Problem(400, "If-Match and If-None-Match are about one key: give if-match to an operation of the batch.")
+      throw Problem(.invalid, "If-Match and If-None-Match are about one key: give if-match to an operation of the batch.")
     }
     var operation = Operation(kind: .put, key: KeyRef(UnsafeRawBufferPointer(start: bytes, count: 1)))
     var isAtomic = false
     try readQuery(head, bytes) { (core, name, value) throws(Problem) in
       if name.equals("atomic") {
-        guard value.equals("true") || value.equals("false") else { throw Problem(400, "atomic is true or false.") }
+        guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "atomic is true or false.") }
         isAtomic = value.equals("true")
         return
       }
@@ -140,7 +139,7 @@ extension Core {
     var counts: [PartitionID: Int] = [:]
     for index in items.indices where items[index].operation.kind.isWrite && items[index].problem == nil {
       counts[items[index].operation.key.partition, default: 0] += 1
-      items[index].operation.options.idempotencyKey = turn.scratch.copy(
+      items[index].operation.options.idempotencyKey = shard.turn.scratch.copy(
         [UInt8](key) + [0x1F] + Array(String(index).utf8))
       items[index].operation.hasOptions = true
       fingerprint(&items[index].operation)
@@ -148,7 +147,7 @@ extension Core {
     // More than a partition remembers would count again.
     guard counts.values.allSatisfy({ $0 <= limits.idempotencyKeys }) else {
       throw Problem(
-        413, "With an Idempotency-Key a batch has at most limits.idempotencyKeys writes for one partition. Divide it.")
+        .tooLarge, "With an Idempotency-Key a batch has at most limits.idempotencyKeys writes for one partition. Divide it.")
     }
   }
 
@@ -176,11 +175,11 @@ extension Core {
   private mutating func readItem(
     _ element: JSONValue, _ options: OperationOptions, _ connection: UnsafeMutablePointer<Connection>
   ) throws(Problem) -> BatchItem {
-    let given = try BatchOperation(element, options: options, scratch: &turn.scratch)
-    try checkMapName(given.map)
+    let given = try BatchOperation(element, options: options, scratch: &shard.turn.scratch)
+    try shard.checkMapName(given.map)
     let isDefault = given.map.isEmpty || given.map.equals("default")
     let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : operations.maps.marked(given.map)
-    var item = BatchItem(operation: try given.operation(in: map, scratch: &turn.scratch))
+    var item = BatchItem(operation: try given.operation(in: map, scratch: &shard.turn.scratch))
     // A put needs the flag only where its map has a time to live; so it works at level 0 elsewhere.
     if given.isLasting, given.kind != .put || operations.maps.settings(of: map).timeToLive > 0 {
       item.operation.options.bounds = item.operation.options.bounds ?? FrameBounds()
@@ -193,7 +192,7 @@ extension Core {
       guard given.key.count <= limits.key else { throw .keyTooLong }
       if let problem = given.misplacedMember { throw problem }
       try item.operation.validate()
-      guard item.operation.options.bounds == nil || cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard item.operation.options.bounds == nil || shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
     } catch {
       item.problem = error
     }
@@ -205,14 +204,14 @@ extension Core {
 
   /// Notes what became of an operation. A value that was read is left out where the answer, or all that are being made,
   /// would have too much with it; the sum of a counter, at most 20 bytes, always finds room.
-  mutating func note(_ outcome: Outcome, _ element: Int, _ gather: Gather) {
-    if gather.isAtomic { return noteAtomic(outcome, gather) }
+  mutating func note(_ result: OperationResult, _ element: Int, _ gather: Gather) {
+    if gather.isAtomic { return noteAtomic(result, gather) }
     let (inAnswer, onCore) = (limits.batchAnswer - gather.partBytes, limits.collectedBytes - connections.collectedBytes)
-    let isShort = outcome.status >= 400 || outcome.value.count <= 20
+    let isShort = result.status.isError || result.value.count <= 20
     let room = isShort ? Int.max : min(inAnswer, onCore)
-    var part = outcome.value.count <= room ? batchAnswer(outcome) : []
+    var part = result.value.count <= room ? batchAnswer(result) : []
     if part.isEmpty || part.count > room {  // as JSON it may be longer
-      part = batchAnswer(Outcome(onCore < inAnswer ? .overloaded : .batchAnswerTooLarge))
+      part = batchAnswer(OperationResult(onCore < inAnswer ? .overloaded : .batchAnswerTooLarge))
     }
     gather.parts[element] = part
     gather.partBytes += part.count
@@ -220,25 +219,25 @@ extension Core {
   }
 
   /// The answer to one operation.
-  func batchAnswer(_ outcome: Outcome) -> [UInt8] {
+  func batchAnswer(_ result: OperationResult) -> [UInt8] {
     var text: [UInt8] = []
     appendJSON("{\"status\":", to: &text)
-    appendJSONInteger(Int64(outcome.status), to: &text)
-    if outcome.staleness != .none {
+    appendJSONInteger(Int64(result.status.rawValue), to: &text)
+    if result.staleness != .none {
       appendJSON(",\"stale\":\"", to: &text)
-      appendJSON(outcome.staleness.word, to: &text)
+      appendJSON(result.staleness.word, to: &text)
       appendJSON("\"", to: &text)
     }
-    if outcome.status >= 400 {
+    if result.status.isError {
       appendJSON(",\"detail\":", to: &text)
-      Wire.appendJSONString(outcome.sentence, to: &text)
+      Wire.appendJSONString(result.message, to: &text)
     } else {
-      if outcome.hasRevision {
+      if result.hasRevision {
         appendJSON(",\"etag\":\"", to: &text)
-        appendRevision(outcome.revision, to: &text)
+        appendRevision(result.revision, to: &text)
         appendJSON("\"", to: &text)
       }
-      if outcome.isInLog || outcome.value.count > 0 { appendValue(outcome.value, to: &text) }
+      if result.isInLog || result.value.count > 0 { appendValue(result.value, to: &text) }
     }
     appendJSON("}", to: &text)
     return text
@@ -260,7 +259,7 @@ extension Core {
   /// All answers in order.
   func batchText(_ parts: [[UInt8]]) -> [UInt8] {
     #if DEBUG
-      let parts = configuration.mutation == .answersBackwards ? parts.reversed() : parts
+      let parts = shard.configuration.mutation == .answersBackwards ? parts.reversed() : parts
     #endif
     var text: [UInt8] = [UInt8(ascii: "[")]
     for (index, part) in parts.enumerated() {
@@ -269,13 +268,5 @@ extension Core {
     }
     appendJSON("]\n", to: &text)
     return text
-  }
-}
-
-/// Appends a revision as `partition-epoch-offset`.
-func appendRevision(_ revision: Revision, to text: inout [UInt8]) {
-  withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Text.maximumRevision) { room in
-    let count = Text.writeRevision(revision, to: room.baseAddress!)
-    text.append(contentsOf: room[..<count])
   }
 }

@@ -35,21 +35,21 @@ extension Endpoint {
 extension Core {
   /// Where the partition's log ends: by equal ends two nodes mean the same history, and so should have the same data.
   private func logEnd(_ part: Int) -> LogEnd {
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
-    if replication.parts != nil { return replication.parts![part].replica.end }
-    let last = store.nextOffset(of: id).previous
-    return last == .none ? .empty : LogEnd(epoch: store.epoch(of: id), offset: last)
+    let id = shard.partition(part)
+    if shard.isReplicated { return replication.parts![part].replica.end }
+    let last = shard.store.nextOffset(of: id).previous
+    return last == .none ? .empty : LogEnd(epoch: shard.store.epoch(of: id), offset: last)
   }
 
   /// Whether this node's copy of the partition counts.
   private func holds(_ part: Int) -> Bool {
-    guard replication.parts != nil else { return true }
+    guard shard.isReplicated else { return true }
     return replication.slot.map { replication.parts![part].entry.synced.contains($0) } ?? false
   }
 
   /// Has the data be looked at, if it isn't already.
   mutating func wantDigests() {
-    if resources.digests.all.isEmpty { resources.digests.all = .init(repeating: .init(), count: partitions.count) }
+    if resources.digests.all.isEmpty { resources.digests.all = .init(repeating: .init(), count: shard.partitions.count) }
     guard resources.digests.part == nil else { return }
     resources.digests.part = 0
     beginDigest()
@@ -58,14 +58,14 @@ extension Core {
   private mutating func beginDigest() {
     resources.digests.tag = 0
     resources.digests.sum = 0
-    if let part = resources.digests.part, part < partitions.count { resources.digests.end = logEnd(part) }
+    if let part = resources.digests.part, part < shard.partitions.count { resources.digests.end = logEnd(part) }
   }
 
   /// Looks at a slice of the data; once per turn while something is to do.
   mutating func addDigests() {
     var left = DataDigests.slice
     while let part = resources.digests.part, left > 0 {
-      guard part < partitions.count else {
+      guard part < shard.partitions.count else {
         resources.digests.part = nil
         return
       }
@@ -79,8 +79,8 @@ extension Core {
         beginDigest()
         continue
       }
-      let id = PartitionID(UInt16(part + partitions.lowerBound))
-      if let next = store.addDigest(of: id, from: resources.digests.tag, count: &left, to: &resources.digests.sum) {
+      let id = shard.partition(part)
+      if let next = shard.store.addDigest(of: id, from: resources.digests.tag, count: &left, to: &resources.digests.sum) {
         resources.digests.tag = next
         return
       }
@@ -95,9 +95,9 @@ extension Core {
   mutating func appendDigests(to text: inout [UInt8]) {
     wantDigests()
     var words = [UInt64](repeating: 0, count: partitionCount * Core.digestWords)
-    for part in 0..<partitions.count where holds(part) {
+    for part in 0..<shard.partitions.count where holds(part) {
       let end = logEnd(part)
-      let place = (part + partitions.lowerBound) * Core.digestWords
+      let place = (part + shard.partitions.lowerBound) * Core.digestWords
       words[place] = UInt64(end.epoch.rawValue)
       words[place + 1] = end.offset.rawValue
       if resources.digests.all[part].isKnown, resources.digests.all[part].end == end {

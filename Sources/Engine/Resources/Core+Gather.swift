@@ -19,7 +19,7 @@ extension Core {
     request.mapCount = UInt32(map.count)
     request.prefixCount = UInt32(prefix.count)
     let stride = MemoryLayout<GatherRequest>.stride
-    let payload = outboxes[core].begin(.gather, stride + map.count + prefix.count)
+    let payload = shard.outboxes[core].begin(.gather, stride + map.count + prefix.count)
     payload.storeBytes(of: request, as: GatherRequest.self)
     let room = UnsafeMutableRawBufferPointer(start: payload + stride, count: map.count + prefix.count)
     room.copyBytes(from: map)
@@ -28,7 +28,7 @@ extension Core {
 
   /// Asks every other core.
   mutating func broadcast(_ gather: Gather, _ request: GatherRequest, map: [UInt8]) {
-    for core in 0..<coreCount where core != index { ask(core, gather, request, map: map, prefix: []) }
+    for core in 0..<shard.coreCount where core != index { ask(core, gather, request, map: map, prefix: []) }
   }
 
   /// Another core asks.
@@ -58,15 +58,15 @@ extension Core {
     }
     let stride = MemoryLayout<GatherReply>.stride
     reply.count = UInt32(text.count)
-    let room = outboxes[Int(request.sender)].begin(.gathered, stride + text.count)
+    let room = shard.outboxes[Int(request.sender)].begin(.gathered, stride + text.count)
     room.storeBytes(of: reply, as: GatherReply.self)
     UnsafeMutableRawBufferPointer(start: room + stride, count: text.count).copyBytes(from: text)
   }
 
   /// Whether another core routed a part of a listing here by an older topology, and a copy has been dropped since.
   private func spansDroppedCopy(_ listing: FrameListing) -> Bool {
-    partitions.clamped(to: Int(listing.partition)..<Int(max(listing.partition, listing.end))).contains {
-      replication.surplus.dropped.contains($0 - partitions.lowerBound) && !cluster.routes.table[$0].isReadable
+    shard.partitions.clamped(to: Int(listing.partition)..<Int(max(listing.partition, listing.end))).contains {
+      replication.surplus.dropped.contains($0 - shard.partitions.lowerBound) && !shard.cluster.routes.table[$0].isReadable
     }
   }
 
@@ -87,28 +87,28 @@ extension Core {
   }
 
   /// An operation of a batch was executed by another core.
-  mutating func gathered(_ target: ReplyTarget, _ outcome: Outcome) {
+  mutating func gathered(_ target: ReplyTarget, _ result: OperationResult) {
     if let reader = resources.watches.readers[target.gather] {
-      return noteChanges(outcome, Int(target.element), reader)
+      return noteChanges(result, Int(target.element), reader)
     }
     if let pool = resources.pools[target.gather] {
-      return noteJob(outcome, WorkerPool.Question(packed: target.element), pool)
+      return noteJob(result, WorkerPool.Question(packed: target.element), pool)
     }
     guard let gather = resources.gathers[target.gather] else { return }
     gather.expected -= 1
     if gather.kind == .list {
-      continueList(gather, outcome)
+      continueList(gather, result)
     } else if gather.kind == .log {
-      noteMessages(outcome, gather)
+      noteMessages(result, gather)
     } else if gather.kind == .lost {
-      continueLost(gather, Int(target.element), outcome)
+      continueLost(gather, Int(target.element), result)
     } else if gather.kind == .snapshot {
-      return continueSnapshot(gather, outcome)
+      return continueSnapshot(gather, result)
     } else if let restore = gather.restore {
-      restore.note(outcome, Int(target.element), gather)
+      restore.note(result, Int(target.element), gather)
       connection(gather.connection)?.pointee.elements -= 1
     } else {
-      note(outcome, Int(target.element), gather)
+      note(result, Int(target.element), gather)
       connection(gather.connection)?.pointee.elements -= 1
     }
     finishIfDone(gather)
@@ -133,51 +133,51 @@ extension Core {
     if gather.kind == .metrics { gather.text = metricsText(gather.values) }
     if gather.kind == .lost { gather.text = gather.lost.text() }
     if gather.kind == .cluster { gather.text = clusterText(numbers(gather.values), showsData: gather.showsData) }
-    var outcome = Outcome(status: gather.status)
-    outcome.contentType = RecordContentType(code: gather.contentType)
+    var result = OperationResult(status: gather.status)
+    result.contentType = RecordContentType(code: gather.contentType)
     if let revision = gather.revision {
-      outcome.hasRevision = true
-      outcome.revision = revision
+      result.hasRevision = true
+      result.revision = revision
     }
     if !gather.location.isEmpty {
-      outcome.locationCount = UInt8(gather.location.count)
+      result.locationCount = UInt8(gather.location.count)
       gather.text.insert(contentsOf: gather.location, at: 0)
     }
     if !gather.literal.isEmpty {
-      outcome.contentType = RecordContentType(literal: turn.scratch.copy(gather.literal))
+      result.contentType = RecordContentType(literal: shard.turn.scratch.copy(gather.literal))
     }
     if gather.kind == .list, !connections.hasCapacity(forResponse: gather.text.count, limit: limits.collectedBytes) {
-      gather.failure = (503, [], .overloaded)
+      gather.failure = (.unavailable, [], .overloaded)
     }
     if let failure = gather.failure {
-      outcome = Outcome(failure.problem)
-      outcome.status = failure.status
+      result = OperationResult(failure.problem)
+      result.status = failure.status
       gather.text = failure.sentence
     }
-    outcome.staleness = gather.staleness
+    result.staleness = gather.staleness
     if let body = gather.sharedBody {
-      outcome.value = body.bytes
-      return answer(gather, outcome, body.pin)
+      result.value = body.bytes
+      return answer(gather, result, body.pin)
     }
     if let list = gather.list {
       gather.list = nil
       connections.collectedBytes += list.count
-      outcome.value = list
-      return answer(gather, outcome, Pin(kind: .counted, core: 0, segment: 0))
+      result.value = list
+      return answer(gather, result, Pin(kind: .counted, core: 0, segment: 0))
     }
     gather.text.withUnsafeBytes { bytes in
-      outcome.value = bytes
-      answer(gather, outcome, .none)
+      result.value = bytes
+      answer(gather, result, .none)
     }
   }
 
-  private mutating func answer(_ gather: Gather, _ outcome: Outcome, _ pin: Pin) {
+  private mutating func answer(_ gather: Gather, _ result: OperationResult, _ pin: Pin) {
     if gather.id == 0 {
-      withUnsafePointer(to: gather.entry) { respond(gather.entry.connection, $0, outcome, pin: pin) }
+      withUnsafePointer(to: gather.entry) { respond(gather.entry.connection, $0, result, pin: pin) }
     } else {
       resources.gathers[gather.id] = nil
       let target = ReplyTarget(connection: gather.connection, gap: gather.gap, gather: 0, element: 0)
-      fillGap(target, outcome, pin: pin)
+      fillGap(target, result, pin: pin)
     }
   }
 }

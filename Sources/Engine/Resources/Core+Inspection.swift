@@ -3,8 +3,8 @@ import Wire
 // What checkers look at from outside: nothing here changes anything, and nothing in the engine calls it.
 extension Core {
   /// Bytes of memory that its data takes.
-  package var storedBytes: Int { store.usedBytes }
-  package var keyCount: Int { store.count }
+  package var storedBytes: Int { shard.store.usedBytes }
+  package var keyCount: Int { shard.store.count }
 
   /// A core's part in a partition.
   package struct PartitionState: Equatable, Sendable {
@@ -45,24 +45,24 @@ extension Core {
   }
 
   /// Whether this core has a partition.
-  package func executes(_ partition: Int) -> Bool { partitions.contains(partition) }
+  package func executes(_ partition: Int) -> Bool { shard.partitions.contains(partition) }
 
   /// Whether this core would take a write of one of its partitions, lease aside.
   package func takesWrites(_ partition: Int) -> Bool {
-    guard cluster.owned[partition] != 0 else { return false }
-    guard replication.parts != nil else { return true }
-    guard let owner = replication.parts![partition - partitions.lowerBound].owner else { return false }
+    guard shard.cluster.owned[partition] != 0 else { return false }
+    guard shard.isReplicated else { return true }
+    guard let owner = replication.parts![partition - shard.partitions.lowerBound].owner else { return false }
     return owner.isActive && owner.successor == nil
   }
 
   /// Where a partition of this core stands.
   package func inspect(_ partition: Int) -> PartitionState {
     let id = PartitionID(UInt16(partition))
-    let last = store.nextOffset(of: id).previous
-    guard replication.parts != nil else {
+    let last = shard.store.nextOffset(of: id).previous
+    guard shard.isReplicated else {
       return PartitionState(last: last, committed: last, epoch: Epoch(0), isOwner: false, lastEpoch: Epoch(0))
     }
-    let part = partition - partitions.lowerBound
+    let part = partition - shard.partitions.lowerBound
     let owner = replication.parts![part].owner
     return PartitionState(
       last: last, committed: replication.parts![part].replica.committed,
@@ -75,14 +75,14 @@ extension Core {
   package func lastingRecord(of key: String) -> (offset: Offset, revision: Revision)? {
     Array(key.utf8).withUnsafeBytes {
       let key = KeyRef($0)
-      guard let record = store.peek(key), record.isPut, !record.hasExpiry else { return nil }
+      guard let record = shard.store.peek(key), record.isPut, !record.hasExpiry else { return nil }
       return (record.offset, record.tag(in: key.partition))
     }
   }
 
   /// What its owner knows of the partition's copies, in words; nil at a node that doesn't own it.
   package func account(of partition: Int) -> String? {
-    guard replication.parts != nil, let owner = replication.parts![partition - partitions.lowerBound].owner else {
+    guard shard.isReplicated, let owner = replication.parts![partition - shard.partitions.lowerBound].owner else {
       return nil
     }
     let followers = owner.followers.map { "\($0.slot) \($0.phase) at \($0.acked.rawValue)" }.joined(separator: ", ")
@@ -100,7 +100,7 @@ extension Core {
     var next: Offset? = first
     while let from = next {
       list.removeAll()
-      next = store.scan(PartitionID(UInt16(partition)), from: from, maximumBytes: 1 << 20, into: &list)
+      next = shard.store.scan(PartitionID(UInt16(partition)), from: from, maximumBytes: 1 << 20, into: &list)
       for index in 0..<list.count {
         let record = list[index]
         visit(record.epoch, record.offset, xxh3(record.base, count: record.length, seed: 0))
@@ -112,10 +112,10 @@ extension Core {
   package mutating func liveDigest(of partition: Int) -> UInt64 {
     var list = RecordList()
     let id = PartitionID(UInt16(partition))
-    _ = store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
+    _ = shard.store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
     var latest: [UInt64: UInt64] = [:]
     // A dead value may stay in the log after its tombstone was cleaned away.
-    for index in 0..<list.count where store.isNeeded(list[index], of: id) {
+    for index in 0..<list.count where shard.store.isNeeded(list[index], of: id) {
       let record = list[index]
       latest[record.hash] = record.hasValue ? xxh3(record.base, count: record.length, seed: 0) : nil
     }

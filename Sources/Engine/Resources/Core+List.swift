@@ -51,22 +51,22 @@ extension Core {
   ) throws(Problem) {
     if word.equals("prefix") {
       // It travels as a key behind one byte.
-      guard value.count < limits.key else { throw Problem(400, "prefix is shorter than the longest key (limits.key).") }
+      guard value.count < limits.key else { throw Problem(.invalid, "prefix is shorter than the longest key (limits.key).") }
       gather.prefix = [UInt8](value)
     } else if word.equals("limit") {
       guard let limit = Text.parseSigned(value), limit >= 1, limit <= limits.listingKeys else {
-        throw Problem(400, "limit is a number from 1 to limits.listingKeys (10000 by default).")
+        throw Problem(.invalid, "limit is a number from 1 to limits.listingKeys (10000 by default).")
       }
       gather.listing.keys = UInt32(limit)
     } else if word.equals("after") {
       words.after = [UInt8](value)
     } else if word.equals("values") {
-      guard value.equals("true") || value.equals("false") else { throw Problem(400, "values is true or false.") }
+      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "values is true or false.") }
       words.showsValues = value.equals("true")
     } else if word.equals("order") {
       try words.read(order: value)
     } else if word.equals("wait") {
-      throw Problem(400, "wait goes with handle. To see a map's changes, use GET /v1/watch.")
+      throw Problem(.invalid, "wait goes with handle. To see a map's changes, use GET /v1/watch.")
     } else {
       throw unknownWord(word, known: "prefix, limit, after, values and order")
     }
@@ -76,7 +76,7 @@ extension Core {
   mutating func begin(_ gather: Gather, behind cursor: [UInt8]) throws(Problem) {
     guard cursor.count > 0 else { return }
     guard let (partition, tag) = cursor.withUnsafeBytes({ Core.parseCursor($0) }) else {
-      throw Problem(400, "after is the opaque next of the page before.")
+      throw Problem(.invalid, "after is the opaque next of the page before.")
     }
     gather.listing.partition = partition
     gather.listing.tag = tag
@@ -99,11 +99,11 @@ extension Core {
   private mutating func stepList(_ gather: Gather) {
     gather.listing.slots = UInt32(min(Core.sliceSlots, gather.slotsLeft))
     gather.listing.end = UInt16(gather.scope.upperBound)
-    if cluster.routes.isRouted {
+    if shard.cluster.routes.isRouted {
       let place = boundList(gather)
       if place.rawValue < 0 { return relayList(gather, place) }
     }
-    let owner = core(of: PartitionID(gather.listing.partition))
+    let owner = shard.core(of: PartitionID(gather.listing.partition))
     if owner != index {
       var request = GatherRequest()
       request.listing = gather.listing
@@ -125,22 +125,22 @@ extension Core {
 
   /// Where the next partition of a listing is read, and in `listing.end` how many of those behind it are read there
   /// too.
-  private func boundList(_ gather: Gather) -> Place {
+  private func boundList(_ gather: Gather) -> Destination {
     withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
       let operation = room.baseAddress!
       // What a cache has only its owners know.
       let isCache = gather.map.first == KeyRef.cacheMark
       let mark = UnsafeRawBufferPointer(start: UnsafeRawPointer(operation), count: 1)
-      func place(_ partition: UInt16) -> Place {
+      func place(_ partition: UInt16) -> Destination {
         operation.initialize(
           to: Operation(kind: .list, key: Core.listingKey(mark, mark, PartitionID(partition))))
         if isCache {
           operation.pointee.hasOptions = true
           operation.pointee.options.readLevel = .committed
         }
-        let place = Place(rawValue: self.place(of: operation))
+        let place = Destination(rawValue: self.destination(of: operation))
         // All cores of this node are one place: each stops at its own end.
-        return place.rawValue >= 0 ? Place(rawValue: 0) : place
+        return place.rawValue >= 0 ? Destination(rawValue: 0) : place
       }
       let first = place(gather.listing.partition)
       var end = gather.listing.partition + 1
@@ -152,7 +152,7 @@ extension Core {
 
   /// Asks another node for its part of a page. If it can't be asked the listing is over, and answered by whoever took
   /// this step.
-  private mutating func relayList(_ gather: Gather, _ place: Place) {
+  private mutating func relayList(_ gather: Gather, _ place: Destination) {
     gather.expected = 1
     // The prefix behind a mark, since a record's key isn't empty.
     ([UInt8(ascii: "/")] + gather.prefix).withUnsafeBytes { key in
@@ -167,7 +167,7 @@ extension Core {
             operation.body = terms
           }
           withUnsafePointer(to: operation) { operation in
-            if let outcome = refusal(place, operation) { return continueList(gather, outcome) }
+            if let result = refusal(place, operation) { return continueList(gather, result) }
             relay(operation, over: place.link!, target(gather, element: 0))
           }
         }
@@ -177,21 +177,21 @@ extension Core {
 
   /// Another node's part of a page, or why there is none: that is then the answer, since a page without it would be one
   /// that skips keys.
-  mutating func continueList(_ gather: Gather, _ outcome: Outcome) {
-    guard outcome.status == 200, outcome.value.count >= FrameListing.count else {
-      gather.failure = (outcome.status == 200 ? 503 : outcome.status, [UInt8](outcome.value), outcome.problem)
+  mutating func continueList(_ gather: Gather, _ result: OperationResult) {
+    guard result.status == .ok, result.value.count >= FrameListing.count else {
+      gather.failure = (result.status == .ok ? .unavailable : result.status, [UInt8](result.value), result.problem)
       gather.expected = 0
       return
     }
-    let head = FrameListing(outcome.value.baseAddress!)
+    let head = FrameListing(result.value.baseAddress!)
     var page = ListingPage()
     page.partition = min(head.partition, UInt16(partitionCount))
     page.tag = head.tag
     page.keys = head.keys
     page.slots = max(1, head.slots)
-    page.staleness = outcome.staleness
+    page.staleness = result.staleness
     page.isCut = head.end != 0
-    continueList(gather, page, UnsafeRawBufferPointer(rebasing: outcome.value[FrameListing.count...]))
+    continueList(gather, page, UnsafeRawBufferPointer(rebasing: result.value[FrameListing.count...]))
   }
 
   /// This core's part of a page: quoted keys with commas between them; with terms, records.
@@ -211,7 +211,7 @@ extension Core {
       // one.
       let keys = min(64, Int(question.keys - page.keys))
       records.removeAll()
-      cursor = store.list(
+      cursor = shard.store.list(
         map: map, prefix: prefix, from: from, maximumKeys: keys, maximumSlots: 512,
         maximumBytes: (Core.pageBytes - text.count) / 6, before: question.end, now: wall, into: &records)
       page.slots += UInt32(max(1, records.slots))
@@ -229,8 +229,8 @@ extension Core {
 
   /// Notes where this core's part of a page ends.
   func finish(_ page: inout ListingPage, _ question: FrameListing, _ cursor: ListCursor?) {
-    if replication.isUsed { page.staleness = staleness(of: question) }
-    page.partition = cursor?.partition.rawValue ?? min(question.end, UInt16(partitions.upperBound))
+    if shard.isReplicated { page.staleness = staleness(of: question) }
+    page.partition = cursor?.partition.rawValue ?? min(question.end, UInt16(shard.partitions.upperBound))
     page.tag = cursor?.tag ?? 0
   }
 
@@ -238,8 +238,8 @@ extension Core {
   private func staleness(of question: FrameListing) -> Staleness {
     var worst = Staleness.none
     let first = Int(question.partition)
-    for partition in first..<max(first, min(Int(question.end), partitions.upperBound)) {
-      let one = staleness(of: PartitionID(UInt16(partition)))
+    for partition in first..<max(first, min(Int(question.end), shard.partitions.upperBound)) {
+      let one = shard.staleness(of: PartitionID(UInt16(partition)))
       if one.rawValue > worst.rawValue { worst = one }
     }
     return worst
@@ -250,7 +250,7 @@ extension Core {
   private func endOfCopies(_ question: FrameListing, ownersOnly: Bool) -> UInt16 {
     var end = question.partition + 1
     while end < min(question.end, UInt16(partitionCount)) {
-      let route = cluster.routes.table[Int(end)]
+      let route = shard.cluster.routes.table[Int(end)]
       guard route.owner == Routes.own || (route.isReadable && !ownersOnly) else { break }
       end += 1
     }
@@ -258,26 +258,26 @@ extension Core {
   }
 
   /// The same as an operation that came from another node: a page's head as `FrameListing`, and the keys.
-  mutating func list(_ operation: UnsafePointer<Operation>) -> Outcome {
+  mutating func list(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if operation.pointee.kind == .listValues {
-      guard cluster.permits(.listings) else { return Outcome(.needs(.listings)) }
-      guard ListingTerms(operation.pointee.body) != nil else { return Outcome(.badListing) }
+      guard shard.cluster.permits(.listings) else { return OperationResult(.needs(.listings)) }
+      guard ListingTerms(operation.pointee.body) != nil else { return OperationResult(.badListing) }
     }
     let key = operation.pointee.key
     let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
     var text: [UInt8] = [UInt8](repeating: 0, count: FrameListing.count)
     var keys: [UInt8] = []
     var question = operation.pointee.options.listing
-    if cluster.routes.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached) }
+    if shard.cluster.routes.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached) }
     let page = listHere(
       map: map, prefix: UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1), question,
       terms: operation.pointee.body, into: &keys)
     let head = FrameListing(
       partition: page.partition, end: page.isCut ? 1 : 0, tag: page.tag, keys: page.keys, slots: page.slots)
     text.withUnsafeMutableBytes { head.write(to: $0.baseAddress!) }
-    var outcome = Outcome(status: 200)
-    outcome.value = turn.scratch.copy(text + keys)
-    return outcome
+    var result = OperationResult(status: .ok)
+    result.value = shard.turn.scratch.copy(text + keys)
+    return result
   }
 
   /// Adds a core's part; goes on with the next core while there is room, else ends the page.
@@ -299,7 +299,7 @@ extension Core {
       gather.listing.partition = next.partition
       gather.listing.tag = next.tag
       gather.expected = 1
-      if !cluster.routes.isRouted && core(of: PartitionID(next.partition)) != index { return stepList(gather) }
+      if !shard.cluster.routes.isRouted && shard.core(of: PartitionID(next.partition)) != index { return stepList(gather) }
       register(gather)
       resources.deferredLists.append(gather)
       return

@@ -18,21 +18,21 @@ extension Core {
   mutating func serveLost(
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ entry: BatchEntry
   ) throws(Problem) {
-    let gather = Gather(entry, kind: .lost, expected: coreCount - 1)
+    let gather = Gather(entry, kind: .lost, expected: shard.coreCount - 1)
     gather.lost.limit = Core.usualLost
     try readQuery(head, bytes) { (core, word, value) throws(Problem) in
       try core.read(lostWord: word, value, gather)
     }
     gather.listing.keys = UInt32(gather.lost.limit)
-    gather.lost.nodes = [configuration.name]
-    gather.lost.partitions = cluster.routes.entries
-    gather.lost.restored = cluster.view?.topology?.restoration?.json
+    gather.lost.nodes = [shard.configuration.name]
+    gather.lost.partitions = shard.cluster.routes.entries
+    gather.lost.restored = shard.cluster.view?.topology?.restoration?.json
     var own: [UInt8] = []
     gather.prefix.withUnsafeBytes { appendLost(LossPlace(text: $0), gather.listing.keys, to: &own) }
     own.withUnsafeBytes { _ = gather.lost.add($0) }
     var request = GatherRequest()
     request.listing = gather.listing
-    for core in 0..<coreCount where core != index { ask(core, gather, request, map: [], prefix: gather.prefix) }
+    for core in 0..<shard.coreCount where core != index { ask(core, gather, request, map: [], prefix: gather.prefix) }
     for link in links.all where link.pointee.isWanted { askForLost(link.pointee.index, gather, partition: 0) }
     finishIfDone(gather)
   }
@@ -42,11 +42,11 @@ extension Core {
   ) throws(Problem) {
     if word.equals("limit") {
       guard let limit = Text.parseSigned(value), limit >= 1, limit <= Core.maximumLost else {
-        throw Problem(400, "limit is a number from 1 to 1000.")
+        throw Problem(.invalid, "limit is a number from 1 to 1000.")
       }
       gather.lost.limit = Int(limit)
     } else if word.equals("after") {
-      guard LossPlace(parsing: value) != nil else { throw Problem(400, "after is the opaque next of the page before.") }
+      guard LossPlace(parsing: value) != nil else { throw Problem(.invalid, "after is the opaque next of the page before.") }
       gather.prefix = [UInt8](value)
     } else {
       throw unknownWord(word, known: "after and limit")
@@ -77,9 +77,9 @@ extension Core {
   }
 
   /// Another node's core has answered, or couldn't.
-  mutating func continueLost(_ gather: Gather, _ link: Int, _ outcome: Outcome) {
+  mutating func continueLost(_ gather: Gather, _ link: Int, _ result: OperationResult) {
     let name = label(ofLink: link)
-    guard outcome.status == 200, let next = gather.lost.add(outcome.value) else {
+    guard result.status == .ok, let next = gather.lost.add(result.value) else {
       gather.lost.nodes.removeAll { $0 == name }
       gather.lost.missing.append(name)
       return
@@ -90,7 +90,7 @@ extension Core {
 
   private func label(ofLink link: Int) -> String {
     let node = links[link].pointee.node
-    return cluster.view?.topology?.member(node).map(\.label) ?? node.short
+    return shard.cluster.view?.topology?.member(node).map(\.label) ?? node.short
   }
 
   // MARK: This core's ledger
@@ -111,21 +111,21 @@ extension Core {
       count += 1
     }
     let head = FrameListing(
-      partition: UInt16(partitions.upperBound), end: isCut ? 1 : 0, tag: UInt32(clamping: replication.ledger.total),
+      partition: UInt16(shard.partitions.upperBound), end: isCut ? 1 : 0, tag: UInt32(clamping: replication.ledger.total),
       keys: count, slots: 0)
     text.withUnsafeMutableBytes { head.write(to: $0.baseAddress! + start) }
     // One of the node's cores says it for all.
-    if partitions.lowerBound == 0 { Remnant.write(cluster.view?.remnants ?? [], to: &text) }
+    if shard.partitions.lowerBound == 0 { Remnant.write(shard.cluster.view?.remnants ?? [], to: &text) }
   }
 
   /// The same as an operation that came from another node.
-  mutating func lost(_ operation: UnsafePointer<Operation>) -> Outcome {
+  mutating func lost(_ operation: UnsafePointer<Operation>) -> OperationResult {
     var text: [UInt8] = []
     let key = UnsafeRawBufferPointer(start: operation.pointee.key.key, count: operation.pointee.key.keyCount)
     appendLost(LossPlace(text: key), operation.pointee.options.listing.keys, to: &text)
-    var outcome = Outcome(status: 200)
-    outcome.value = turn.scratch.copy(text)
-    return outcome
+    var result = OperationResult(status: .ok)
+    result.value = shard.turn.scratch.copy(text)
+    return result
   }
 
   private func append(_ entry: LossLedger.Entry, to text: inout [UInt8]) {
@@ -141,11 +141,11 @@ extension Core {
       $0.add("operation", entry.isRemoval ? "delete" : "put")
       $0.add("written", entry.written)
       $0.add("dropped", entry.dropped)
-      $0.add("node", configuration.name)
+      $0.add("node", shard.configuration.name)
       $0.object("failover") {
         $0.add("epoch", entry.failover.rawValue)
-        let member = cluster.view?.topology?.member(entry.owner)
-        $0.add("owner", member.map(\.label) ?? (entry.owner == ownID ? configuration.name : entry.owner.short))
+        let member = shard.cluster.view?.topology?.member(entry.owner)
+        $0.add("owner", member.map(\.label) ?? (entry.owner == shard.cluster.node ? shard.configuration.name : entry.owner.short))
       }
     }
     var head = [UInt8](repeating: 0, count: LostPage.entryHead)

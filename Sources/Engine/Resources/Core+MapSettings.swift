@@ -15,18 +15,18 @@ extension Core {
   ) throws(Problem) {
     let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
     guard operations.maps.hasRoom(for: map) else {
-      throw Problem(507, "As many maps as a node takes have settings. Maps without settings need none.")
+      throw Problem(.outOfMemory, "As many maps as a node takes have settings. Maps without settings need none.")
     }
     var settings = asked
     guard settings.mode == .replicated || !map.isEmpty else {
-      throw Problem(400, "mode is replicated for the map default; give what needs another one a map of its own.")
+      throw Problem(.invalid, "mode is replicated for the map default; give what needs another one a map of its own.")
     }
-    guard settings.mode != .atomic || cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
-    guard settings.mode != .checked || cluster.permits(.handlers) else { throw .needs(.handlers) }
-    guard let view = cluster.view else { return setAlone(map, name, settings, gather) }
-    guard let topology = view.topology, !view.isForming else { throw seeking }
+    guard settings.mode != .atomic || shard.cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
+    guard settings.mode != .checked || shard.cluster.permits(.handlers) else { throw .needs(.handlers) }
+    guard let view = shard.cluster.view else { return setAlone(map, name, settings, gather) }
+    guard let topology = view.topology, !view.isForming else { throw shard.noCluster }
     guard settings.replicas <= UInt16(topology.copies) else { throw .tooManyReplicas }
-    guard cluster.hasLease || awaitsLease() else { throw cutOff }
+    guard shard.cluster.hasLease || shard.awaitsLease() else { throw shard.noLease }
     guard resources.pendingSettings.count < ClusterLimits.mapRequests else { throw .overloaded }
     settings.version = operations.maps.settings(of: map).version
     gather.map = [UInt8](name)
@@ -36,8 +36,8 @@ extension Core {
       PendingSettings(
         gather: gather, entry: MapEntry(name: [UInt8](map), settings: settings),
         deadline: monotonic + UInt64(limits.writeTimeout) * 1_000_000))
-    let command = turn.logScratch.copy(TopologyCommand.setMap(resources.pendingSettings.last!.entry).encoded())
-    effects.append(.setMap(command.baseAddress!, count: command.count))
+    let command = shard.turn.messages.copy(TopologyCommand.setMap(resources.pendingSettings.last!.entry).encoded())
+    shard.effects.append(.setMap(command.baseAddress!, count: command.count))
   }
 
   /// A core without a cluster tells the node's other cores itself.
@@ -47,7 +47,7 @@ extension Core {
     var settings = asked
     settings.version = operations.maps.nextVersion(on: index)
     if operations.maps.set(map, settings) { resetFeed() }
-    gather.expected = coreCount - 1
+    gather.expected = shard.coreCount - 1
     gather.text = settingsText(name, settings)
     var request = GatherRequest()
     request.settings = settings
@@ -69,13 +69,13 @@ extension Core {
           resources.pendingSettings.append(pending)
           continue
         }
-        pending.gather.failure = (504, [], .settingsUnknown)
+        pending.gather.failure = (.unknownResult, [], .settingsUnknown)
       } else if current != wanted {
-        pending.gather.failure = (409, [], .settingsConflict)
+        pending.gather.failure = (.conflict, [], .settingsConflict)
       } else {
         pending.gather.text = pending.gather.map.withUnsafeBytes { settingsText($0, current) }
         // The node's other cores may not have taken that topology yet.
-        pending.gather.expected = coreCount - 1
+        pending.gather.expected = shard.coreCount - 1
         var request = GatherRequest()
         request.settings = current
         broadcast(pending.gather, request, map: pending.entry.name)
@@ -108,22 +108,22 @@ struct PendingSettings {
 extension Problem {
   static var tooManyReplicas: Problem {
     Problem(
-      400,
+      .invalid,
       """
-      replicas is at most what the cluster keeps of everything (--replicas): all maps share the partitions and their \
+      replicas is at most what the cluster keeps of everything (--replicas): all maps share the shard.partitions and their \
       copies.
       """
     )
   }
   static var settingsUnknown: Problem {
-    Problem(504, "Unknown: the cluster has not confirmed the settings in time. Read them, or set them again.")
+    Problem(.unknownResult, "Unknown: the cluster has not confirmed the settings in time. Read them, or set them again.")
   }
   /// A value that comes in parts lies under its key from the first one on, and a cache's keys are apart.
   static var mapChanged: Problem {
-    Problem(503, "Not applied: the map's mode was changed while the value was being received. Send it again.")
+    Problem(.unavailable, "Not applied: the map's mode was changed while the value was being received. Send it again.")
   }
   static var settingsConflict: Problem {
-    Problem(409, "Somebody else has set this map's settings at the same time. Read them, and set them again.")
+    Problem(.conflict, "Somebody else has set this map's settings at the same time. Read them, and set them again.")
   }
 }
 
@@ -135,7 +135,7 @@ extension JSONValue {
     while let member = all.next() {
       var name: [UInt8] = []
       _ = member.name.string(into: &name)
-      guard names.insert(name).inserted else { throw Problem(400, "The settings have the same member twice.") }
+      guard names.insert(name).inserted else { throw Problem(.invalid, "The settings have the same member twice.") }
     }
   }
 }
@@ -148,9 +148,9 @@ extension MapSettings {
     do {
       document = try JSONValue(validating: body)
     } catch {
-      throw Problem(400, "The body is not valid JSON (RFC 8259).")
+      throw Problem(.invalid, "The body is not valid JSON (RFC 8259).")
     }
-    guard document.kind == .object else { throw Problem(400, "The settings of a map are a JSON object.") }
+    guard document.kind == .object else { throw Problem(.invalid, "The settings of a map are a JSON object.") }
     try document.refuseRepeatedSettings()
     var members = document.members()
     while let member = members.next() { try read(member) }
@@ -161,7 +161,7 @@ extension MapSettings {
       // What settings are shown with that name none.
       if member.value.kind == .null { return }
       guard let count = member.value.integer, count >= 1, count <= 64 else {
-        throw Problem(400, "replicas is a whole number from 1 to 64.")
+        throw Problem(.invalid, "replicas is a whole number from 1 to 64.")
       }
       replicas = UInt16(count)
     } else if member.name.isString("mode") {
@@ -173,7 +173,7 @@ extension MapSettings {
         mode = .checked
       } else {
         guard member.value.isString("atomic") else {
-          throw Problem(400, "mode is replicated, cache, atomic or checked.")
+          throw Problem(.invalid, "mode is replicated, cache, atomic or checked.")
         }
         mode = .atomic
       }
@@ -181,18 +181,18 @@ extension MapSettings {
       var text: [UInt8] = []
       if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
       guard let milliseconds = text.withUnsafeBytes({ Text.parseDuration($0) }) else {
-        throw Problem(400, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
+        throw Problem(.invalid, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
       }
       timeToLive = milliseconds
     } else if member.name.isString("history") {
       var text: [UInt8] = []
       if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
       guard let bytes = text.withUnsafeBufferPointer({ Text.parseSize($0.baseAddress!, $0.count) }) else {
-        throw Problem(400, "history is a size such as 64MiB.")
+        throw Problem(.invalid, "history is a size such as 64MiB.")
       }
       history = bytes
     } else {
-      throw Problem(400, "A setting is not known here. Known are replicas, mode, ttl and history.")
+      throw Problem(.invalid, "A setting is not known here. Known are replicas, mode, ttl and history.")
     }
   }
 

@@ -19,7 +19,7 @@ extension Core {
 
   /// Answers once all cores have told their numbers: with the metrics, or with what `/v1/cluster` makes of them.
   mutating func startMetrics(_ entry: BatchEntry, kind: Gather.Kind = .metrics, showsData: Bool = false) {
-    let gather = Gather(entry, kind: kind, expected: coreCount - 1)
+    let gather = Gather(entry, kind: kind, expected: shard.coreCount - 1)
     gather.showsData = showsData
     if kind == .metrics { gather.contentType = ContentType.metrics }
     let digests = kind == .cluster ? partitionCount * Core.digestWords : 0
@@ -34,13 +34,13 @@ extension Core {
 
   /// This core's numbers as bytes.
   mutating func appendMetrics(to text: inout [UInt8]) {
-    text.append(contentsOf: UnsafeRawBufferPointer(start: metrics.values, count: Metrics.valueCount * 8))
-    let written = partitions.map { commits(PartitionID(UInt16($0))) }
+    text.append(contentsOf: UnsafeRawBufferPointer(start: shard.metrics.values, count: Metrics.valueCount * 8))
+    let written = shard.partitions.map { commits(PartitionID(UInt16($0))) }
     resources.commitCount.note(written)
     let gauges: [Int] = [
-      Int(metrics.longestTurn),
-      connections.open, store.count, store.usedBytes, configuration.memoryLimit, store.liveBytes, store.deadBytes,
-      store.expiredTotal, store.evictedTotal, written.reduce(0, +),
+      Int(shard.metrics.longestTurn),
+      connections.open, shard.store.count, shard.store.usedBytes, shard.configuration.memoryLimit, shard.store.liveBytes, shard.store.deadBytes,
+      shard.store.expiredTotal, shard.store.evictedTotal, written.reduce(0, +),
       links.count(isUp: true), links.count(isUp: false), operations.postponed.count,
       links.all.reduce(0) { $0 + $1.pointee.operations },
       resources.commitCount.total, Int(replication.ledger.total),
@@ -53,7 +53,7 @@ extension Core {
   private static var wordCount: Int { Metrics.valueCount + Gauge.allCases.count + DatagramCounts.words }
 
   /// Writes that a partition's log has had.
-  private func commits(_ partition: PartitionID) -> Int { Int(store.nextOffset(of: partition).rawValue) - 1 }
+  private func commits(_ partition: PartitionID) -> Int { Int(shard.store.nextOffset(of: partition).rawValue) - 1 }
 
   /// What `/v1/cluster` shows of the sums.
   func numbers(_ values: [UInt64]) -> ClusterNumbers {
@@ -114,13 +114,13 @@ extension Core {
     text.describe("kvd_turn_max_cpu_seconds", "gauge", "The most CPU time that one turn of a core's loop has taken.")
     text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(gauges[gauges.startIndex + Gauge.longestTurn.rawValue]))")
     text.describe("kvd_full_nodes", "gauge", "Nodes that refuse writes since their memory is full.")
-    text.add("kvd_full_nodes \(resources.fullNodes.current(now: monotonicMilliseconds).count)")
+    text.add("kvd_full_nodes \(shard.fullNodes.current(now: monotonicMilliseconds).count)")
     appendClusterMetrics(to: &text)
     resources.stalledCopies.appendMetrics(to: &text)
-    cluster.view?.appendSnapshotMetrics(to: &text)
-    if cluster.view != nil { text.addDatagrams(gauges[(gauges.startIndex + Gauge.allCases.count)...]) }
+    shard.cluster.view?.appendSnapshotMetrics(to: &text)
+    if shard.cluster.view != nil { text.addDatagrams(gauges[(gauges.startIndex + Gauge.allCases.count)...]) }
     text.describe("kvd_info", "gauge", "Version and name of the node.")
-    text.add("kvd_info{version=\"\(configuration.version)\",name=\"\(MetricsText.escape(configuration.name))\"} 1")
+    text.add("kvd_info{version=\"\(shard.configuration.version)\",name=\"\(MetricsText.escape(shard.configuration.name))\"} 1")
     text.describe("kvd_uptime_seconds", "gauge", "Seconds since the node started.")
     text.add("kvd_uptime_seconds \(uptime)")
     return text.bytes

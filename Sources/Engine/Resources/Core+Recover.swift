@@ -19,7 +19,7 @@ extension Core {
     var concernsData = false
     try readQuery(head, bytes, allowsRepeats: true) { (core, word, value) throws(Problem) in
       if word.equals("data") {
-        guard value.equals("true") else { throw Problem(400, "data is true.") }
+        guard value.equals("true") else { throw Problem(.invalid, "data is true.") }
         concernsData = true
         return
       }
@@ -27,28 +27,28 @@ extension Core {
       names += String(decoding: value, as: UTF8.self).split(separator: ",").map(String.init)
     }
     if concernsData {
-      guard names.isEmpty else { throw Problem(400, "data goes without lost.") }
-      guard cluster.view?.awaitedData != nil else { throw Problem(409, "Nothing waits for a snapshot.") }
-      let command = turn.logScratch.copy(TopologyCommand.restore(.abandon).encoded())
-      effects.append(.setMap(command.baseAddress!, count: command.count))
-      return respond(entry.connection, entry, Outcome(status: 204))
+      guard names.isEmpty else { throw Problem(.invalid, "data goes without lost.") }
+      guard shard.cluster.view?.awaitedData != nil else { throw Problem(.conflict, "Nothing waits for a snapshot.") }
+      let command = shard.turn.messages.copy(TopologyCommand.restore(.abandon).encoded())
+      shard.effects.append(.setMap(command.baseAddress!, count: command.count))
+      return respond(entry.connection, entry, OperationResult(status: .noContent))
     }
     guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
-    guard let view = cluster.view else { throw .nothingToRecover }
-    guard let topology = view.topology, !view.isForming else { throw seeking }
-    guard topology.stalledCount > 0 || !cluster.hasLease else { throw .nothingToRecover }
+    guard let view = shard.cluster.view else { throw .nothingToRecover }
+    guard let topology = view.topology, !view.isForming else { throw shard.noCluster }
+    guard topology.stalledCount > 0 || !shard.cluster.hasLease else { throw .nothingToRecover }
     var lost: [Member] = []
     for name in names {
       let matches = topology.members.compactMap { $0 }.filter { "\($0.id)" == name || $0.label == name }
       // Of those of one name that are gone one may have been replaced by another.
       let missing = matches.filter { member in
-        member.id != ownID && view.health.first { $0.id == member.id }?.state != .healthy
+        member.id != shard.cluster.node && view.health.first { $0.id == member.id }?.state != .healthy
       }
       guard !matches.isEmpty else { throw .notAMember }
       guard !missing.isEmpty else { throw .notLost }
       lost += missing
     }
-    for member in lost { effects.append(.giveUp(member.id)) }
+    for member in lost { shard.effects.append(.giveUp(member.id)) }
     var json = JSONWriter()
     json.object {
       $0.array("lost") {
@@ -60,7 +60,7 @@ extension Core {
         }
       }
       $0.add("stalled", topology.stalledCount)
-      $0.add("quorum", cluster.hasLease)
+      $0.add("quorum", shard.cluster.hasLease)
     }
     respond(entry, json: json.finish())
   }
@@ -68,16 +68,16 @@ extension Core {
 
 extension Problem {
   static var nothingToRecover: Problem {
-    Problem(409, "Nothing waits for lost nodes: every partition that was written has an owner. Nothing was changed.")
+    Problem(.conflict, "Nothing waits for lost nodes: every partition that was written has an owner. Nothing was changed.")
   }
   static var nobodyLost: Problem {
-    Problem(400, "lost names the members that are gone for good, by name or id, with commas between them.")
+    Problem(.invalid, "lost names the members that are gone for good, by name or id, with commas between them.")
   }
   static var notAMember: Problem {
-    Problem(409, "A node that lost names is no member (see /v1/cluster). Nothing was changed.")
+    Problem(.conflict, "A node that lost names is no member (see /v1/cluster). Nothing was changed.")
   }
   static var notLost: Problem {
-    Problem(409, "A node that lost names answers, so it isn't lost. Nothing was changed.")
+    Problem(.conflict, "A node that lost names answers, so it isn't lost. Nothing was changed.")
   }
 }
 

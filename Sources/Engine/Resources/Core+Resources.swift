@@ -13,26 +13,26 @@ extension Core {
     let resource = Resource.route(path)
     do {
       if head.pointee.method == .options {
-        var outcome = Outcome(status: 204)
-        outcome.allow = resource.allow
-        return respond(connection, entry, outcome)
+        var result = OperationResult(status: .noContent)
+        result.allow = resource.allow
+        return respond(connection, entry, result)
       }
       try serve(resource, head, bytes, body, &entry)
     } catch {
-      metrics.count(.badRequests)
-      if error.status == 503, resource.hasEvents, head.pointee.method == .get,
+      shard.metrics.count(.badRequests)
+      if error.status == .unavailable, resource.hasEvents, head.pointee.method == .get,
         head.pointee.accepts("text/event-stream", in: bytes)
       {
         // An EventSource gives up for good at any other status. It reconnects when a stream ends.
-        let comment = Array(": ".utf8) + refused(error).sentence + [UInt8(ascii: "\n")]
+        let comment = Array(": ".utf8) + OperationResult(error).message + [UInt8(ascii: "\n")]
         respond(entry, comment, ContentType.eventStream)
-        return turn.scratch.reset()
+        return shard.turn.scratch.reset()
       }
-      var outcome = refused(error)
-      if error.status == 405 { outcome.allow = resource.allow }
-      respond(connection, entry, outcome)
+      var result = OperationResult(error)
+      if error.status == .unsupportedMethod { result.allow = resource.allow }
+      respond(connection, entry, result)
     }
-    turn.scratch.reset()
+    shard.turn.scratch.reset()
   }
 
   private mutating func serve(
@@ -42,11 +42,11 @@ extension Core {
   ) throws(Problem) {
     let isRead = head.pointee.method == .get || head.pointee.method == .head
     if !head.pointee.unserved.isNone { throw Problem(head.pointee.unserved) }
-    if cluster.isClosed, resource.concernsKeys, !cluster.isOwnRequest(head, bytes) {
+    if shard.cluster.isClosed, resource.concernsKeys, !shard.cluster.isOwnRequest(head, bytes) {
       // If the keepers can't save the final snapshot, an operator still can.
-      guard cluster.isClosing, isRead, case .endpoint(let place) = resource,
+      guard shard.cluster.isClosing, isRead, case .endpoint(let place) = resource,
         Endpoint.all[place].path.description == Endpoint.snapshot.path.description
-      else { throw seeking }
+      else { throw shard.noCluster }
     }
     switch resource {
     case .endpoint(let place):
@@ -59,7 +59,7 @@ extension Core {
       if endpoint.route != .batch { try head.pointee.refuseConditions() }
       try endpoint.serve(&self, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry))
     case .map(let name):
-      try checkMapName(name)
+      try shard.checkMapName(name)
       guard !name.isEmpty else { throw .badMapName }
       if head.pointee.method == .post || isRead && head.pointee.asksForJob(bytes) {
         entry.route = .job
@@ -90,7 +90,7 @@ extension Core {
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) throws(Problem) {
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
-      throw Problem(400, "A map's settings have no ETag for If-Match and If-None-Match: leave these out.")
+      throw Problem(.invalid, "A map's settings have no ETag for If-Match and If-None-Match: leave these out.")
     }
     try readQuery(head, bytes) { (core, name, _) throws(Problem) in
       throw core.unknownWord(name, known: "none; the settings are in the body")
@@ -106,31 +106,31 @@ extension Core {
     if !resources.readyStreams.isEmpty { resumeStreams() }
     if monotonic >= resources.watches.deadline { turnWatches() }
     if monotonic >= resources.nextRepetition { repeatAppends() }
-    if store.hasLogs, resources.nextTrim == .max { resources.nextTrim = monotonic + 1_000_000_000 }
+    if shard.store.hasLogs, resources.nextTrim == .max { resources.nextTrim = monotonic + 1_000_000_000 }
     if monotonic >= resources.nextTrim { trimLogs() }
-    if replication.parts != nil, replication.progress.isDue(now: monotonic) { reviewProgress() }
+    if shard.isReplicated, replication.progress.isDue(now: monotonic) { reviewProgress() }
   }
 
   /// Reports stalled copies to the other cores, and has core 0 log the node's warnings.
   private mutating func reviewProgress() {
     guard let own = replication.slot else { return }
     let isConnected = replication.peers.map { $0?.pointee.isConnected == true }
-    let parts = UnsafeBufferPointer(start: replication.parts, count: partitions.count)
-    let isFull = resources.fullNodes.current(now: monotonicMilliseconds).contains(ownID)
+    let parts = UnsafeBufferPointer(start: replication.parts, count: shard.partitions.count)
+    let isFull = shard.fullNodes.current(now: monotonicMilliseconds).contains(shard.cluster.node)
     let counts = replication.progress.review(parts, own: own, core: index, isFull: isFull, now: monotonic) {
       Int($0) < isConnected.count && isConnected[Int($0)]
     }
     if resources.stalledCopies.note(counts) {
-      for core in 0..<coreCount where core != index { outboxes[core].post(.stalledCopies, counts) }
+      for core in 0..<shard.coreCount where core != index { shard.outboxes[core].post(.stalledCopies, counts) }
     }
     // Every core must notice that the node has become ready, not only those that happen to receive a probe.
-    if cluster.view != nil, hasQuorum { _ = immaturity() }
+    if shard.cluster.view != nil, hasQuorum { _ = immaturity() }
     guard index == 0 else { return }
     let warnings = nodeWarnings
-    for line in resources.warningLog.lines(for: warnings, node: configuration.name, now: monotonic)
-    where configuration.logLevel <= line.level {
-      let text = turn.logScratch.copy(line.text)
-      effects.append(.log(line.level, text.baseAddress!, count: text.count))
+    for line in resources.warningLog.lines(for: warnings, node: shard.configuration.name, now: monotonic)
+    where shard.configuration.logLevel <= line.level {
+      let text = shard.turn.messages.copy(line.text)
+      shard.effects.append(.log(line.level, text.baseAddress!, count: text.count))
     }
   }
 }
@@ -144,12 +144,6 @@ extension Resource {
     default: false
     }
   }
-}
-
-/// Appends a Swift string as a JSON string.
-func appendJSONString(_ string: String, to text: inout [UInt8]) {
-  var string = string
-  string.withUTF8 { Wire.appendJSONString(UnsafeRawBufferPointer($0), to: &text) }
 }
 
 /// Appends sixteen hexadecimal digits.

@@ -22,7 +22,7 @@ extension Core {
         key = Array(value)
       } else if name.equals("map") {
         guard !value.isEmpty else { throw .badMapName }
-        try core.checkMapName(value)
+        try core.shard.checkMapName(value)
         map = value.equals("default") ? [] : Array(value)
       } else {
         throw core.unknownWord(name, known: "key, map")
@@ -32,20 +32,20 @@ extension Core {
     if let key {
       // The map's name lies in front of the key, as everywhere.
       if operations.maps.hasModes { map = map.withUnsafeBytes { [UInt8](operations.maps.marked($0)) } }
-      let room = turn.scratch.copy(map + key)
+      let room = shard.turn.scratch.copy(map + key)
       whole = KeyRef(
         map: UnsafeRawBufferPointer(rebasing: room[..<map.count]),
         key: UnsafeRawBufferPointer(rebasing: room[map.count...]))
     } else if !map.isEmpty {
-      throw Problem(400, "map goes with key, which is missing.")
+      throw Problem(.invalid, "map goes with key, which is missing.")
     }
     respond(entry, json: try ringText(whole))
   }
 
   /// Where a key lives; without a key, where all do.
   func ringText(_ key: KeyRef?) throws(Problem) -> [UInt8] {
-    guard let topology = cluster.view?.topology, cluster.view?.isForming == false else {
-      guard cluster.view == nil else { throw .seeking }
+    guard let topology = shard.cluster.view?.topology, shard.cluster.view?.isForming == false else {
+      guard shard.cluster.view == nil else { throw .seeking }
       return loneRingText(key)
     }
     func label(_ slot: MemberSlot) -> String { topology.members[Int(slot)].map(\.label) ?? "?" }
@@ -97,8 +97,8 @@ extension Core {
     var json = JSONWriter()
     json.object {
       if let key { $0.add("partition", key.partition.rawValue) }
-      $0.add("owner", configuration.name)
-      $0.array("replicas") { $0.add(nil, configuration.name) }
+      $0.add("owner", shard.configuration.name)
+      $0.array("replicas") { $0.add(nil, shard.configuration.name) }
       $0.add("epoch", 1)
     }
     return json.finish()
@@ -108,7 +108,7 @@ extension Core {
 
   /// The cluster's part of `/metrics`.
   func appendClusterMetrics(to text: inout MetricsText) {
-    guard let view = cluster.view else { return }
+    guard let view = shard.cluster.view else { return }
     let gauges: [(String, String, UInt64)] = [
       ("kvd_cluster_quorum", "Whether the node reaches a majority and may take writes.", hasQuorum ? 1 : 0),
       ("kvd_cluster_leader", "Whether the node leads its cluster.", isLeader ? 1 : 0),
@@ -117,7 +117,7 @@ extension Core {
       ("kvd_cluster_rivals", "Other clusters of the same name that were heard lately.", UInt64(view.rivals.count)),
       (
         "kvd_cluster_partitions_owned", "Partitions that the node owns.",
-        UInt64((0..<partitionCount).count { view.topology?.owns(PartitionID(UInt16($0)), ownID) == true })
+        UInt64((0..<partitionCount).count { view.topology?.owns(PartitionID(UInt16($0)), shard.cluster.node) == true })
       ),
       (
         "kvd_cluster_partitions_stalled", "Partitions without an owner that wait for nodes which are down.",

@@ -41,12 +41,12 @@ extension Core {
     head.keepAlive = entry.keepAlive
     head.http10 = entry.isHTTP10
     let chunk = connections.reserve(entry.connection, ResponseHead.maximumCount + fields.count)
-    let count = head.write(into: chunk.end, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
+    let count = head.write(into: chunk.end, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
     // In front of the empty line.
     let end = chunk.end + (count - 2)
     fields.withUnsafeBytes { end.copyMemory(from: $0.baseAddress!, byteCount: fields.count) }
     (end + fields.count).storeBytes(of: UInt16(0x0A0D).littleEndian, as: UInt16.self)
-    metrics.answered(entry.route, 204)
+    shard.metrics.answered(entry.route, .noContent)
     connections.advance(entry.connection, chunk, count + fields.count)
   }
 }

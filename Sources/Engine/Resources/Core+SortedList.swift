@@ -17,7 +17,7 @@ struct ListWords {
     } else if value.equals("hash") {
       order = .place
     } else {
-      throw Problem(400, "order is key, -key, value, -value or hash.")
+      throw Problem(.invalid, "order is key, -key, value, -value or hash.")
     }
   }
 }
@@ -52,7 +52,7 @@ extension Core {
     case .number:
       if !words.after.isEmpty { listing.terms.behind = try bound(words.after) }
     }
-    guard cluster.permits(.listings) else { throw .needs(.listings) }
+    guard shard.cluster.permits(.listings) else { throw .needs(.listings) }
     if listing.hasOrder { gather.slotsLeft = mostSorted }
     gather.sorted = listing
   }
@@ -61,7 +61,7 @@ extension Core {
   private func bound(_ text: [UInt8]) throws(Problem) -> ListingTerms.Bound {
     guard let slash = text.firstIndex(of: UInt8(ascii: "/")), text.count - slash - 1 <= limits.key,
       let number = text[..<slash].withUnsafeBytes({ ListingNumber($0) })
-    else { throw Problem(400, "after is the next of the page before, a number and a key: 42/name.") }
+    else { throw Problem(.invalid, "after is the next of the page before, a number and a key: 42/name.") }
     return ListingTerms.Bound(number: number, key: [UInt8](text[(slash + 1)...]))
   }
 
@@ -83,7 +83,7 @@ extension Core {
       isSorted || (page.keys < question.keys && bytes.count < recordBytes)
     {
       records.removeAll()
-      cursor = store.list(
+      cursor = shard.store.list(
         map: map, prefix: prefix, from: from, maximumKeys: isSorted ? 64 : min(64, Int(question.keys - page.keys)),
         maximumSlots: 512, maximumBytes: isSorted ? .max : recordBytes - bytes.count, before: question.end, now: wall,
         into: &records)
@@ -156,7 +156,7 @@ extension Core {
     var rest = bytes
     for _ in 0..<page.keys {
       guard let record = try? RecordView(checkingLayout: rest), record.room <= rest.count else {
-        gather.failure = (503, [], .ownerUnreachableRead)
+        gather.failure = (.unavailable, [], .ownerUnreachableRead)
         gather.expected = 0
         return false
       }
@@ -177,7 +177,7 @@ extension Core {
     let isTooLarge =
       isSpread && gather.sorted!.known == 0 && done >= 16 && visited / done * partitionCount > 2 * mostSorted
     guard isTooLarge || (gather.slotsLeft == 0 && done < gather.scope.upperBound) else { return true }
-    gather.failure = (413, [], .tooLargeToSort)
+    gather.failure = (.tooLarge, [], .tooLargeToSort)
     gather.expected = 0
     return false
   }
@@ -215,8 +215,8 @@ extension Core {
 }
 
 extension Problem {
-  static var badListing: Problem { Problem(400, "This isn't how values, or keys in order, are listed.") }
+  static var badListing: Problem { Problem(.invalid, "This isn't how values, or keys in order, are listed.") }
   static var tooLargeToSort: Problem {
-    Problem(413, "The map has too many keys to be sorted for one answer. List it with order=hash, page by page.")
+    Problem(.tooLarge, "The map has too many keys to be sorted for one answer. List it with order=hash, page by page.")
   }
 }

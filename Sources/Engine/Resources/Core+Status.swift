@@ -22,48 +22,46 @@ extension Endpoint {
 extension Core {
   private func label(_ id: NodeID?, _ topology: Topology?) -> String? {
     guard let id else { return nil }
-    if id == ownID { return configuration.name }
+    if id == shard.cluster.node { return shard.configuration.name }
     return topology?.member(id).map(\.label) ?? id.short
   }
 
-  var ownID: NodeID { cluster.node }
-
   /// Whether this node leads: the goose, of which there is exactly one where a majority is.
   var isLeader: Bool {
-    guard let view = cluster.view else { return true }
-    return view.role == .leader && cluster.hasLease
+    guard let view = shard.cluster.view else { return true }
+    return view.role == .leader && shard.cluster.hasLease
   }
 
   private func appendNode(to json: inout JSONWriter) {
-    let view = cluster.view
+    let view = shard.cluster.view
     json.object("node") {
-      $0.add("name", configuration.name)
-      $0.add("id", "\(ownID)")
+      $0.add("name", shard.configuration.name)
+      $0.add("id", "\(shard.cluster.node)")
       $0.add("state", state)
-      if let waiting = cluster.view?.waiting { $0.add("waiting", waiting.sentence) }
+      if let waiting = shard.cluster.view?.waiting { $0.add("waiting", waiting.sentence) }
     }
-    json.add("leader", view == nil ? configuration.name : label(view?.leader, view?.topology))
+    json.add("leader", view == nil ? shard.configuration.name : label(view?.leader, view?.topology))
     appendCluster(to: &json)
     json.add("epoch", view == nil ? 1 : view?.topology?.version ?? 0)
     json.add("quorum", hasQuorum)
   }
 
   private func appendCluster(to json: inout JSONWriter) {
-    let view = cluster.view
+    let view = shard.cluster.view
     json.object("cluster") {
       $0.add("name", view?.identity.clusterName ?? "kvd")
-      $0.add("id", view.map { $0.cluster == .none ? nil : "\($0.cluster)" } ?? "\(ownID)")
+      $0.add("id", view.map { $0.cluster == .none ? nil : "\($0.cluster)" } ?? "\(shard.cluster.node)")
     }
   }
 
   /// Whether the node reaches a majority: it may act as an owner.
-  var hasQuorum: Bool { cluster.view.map { !$0.isForming && cluster.hasLease } ?? true }
+  var hasQuorum: Bool { shard.cluster.view.map { !$0.isForming && shard.cluster.hasLease } ?? true }
 
   /// The node's own state in a word.
   private var state: String {
-    guard let view = cluster.view else { return "active" }
+    guard let view = shard.cluster.view else { return "active" }
     guard let topology = view.topology else { return view.cluster == .none ? "seeking" : "joining" }
-    guard let own = topology.member(ownID) else { return "joining" }
+    guard let own = topology.member(shard.cluster.node) else { return "joining" }
     return "\(own.state)"
   }
 
@@ -74,8 +72,8 @@ extension Core {
     json.object {
       $0.add("status", isLeader ? "goose" : "duck")
       appendNode(to: &$0)
-      $0.add("version", configuration.version)
-      $0.add("cores", coreCount)
+      $0.add("version", shard.configuration.version)
+      $0.add("cores", shard.coreCount)
       $0.add("uptime_seconds", uptime)
     }
     return json.finish()
@@ -85,9 +83,9 @@ extension Core {
 
   /// Answers with 503 while the node is read-only.
   mutating func respondHealth(_ entry: BatchEntry) {
-    let view = cluster.view
+    let view = shard.cluster.view
     let stalled = view?.topology?.stalledCount ?? 0
-    var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || cluster.isRestoring
+    var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || shard.cluster.isRestoring
     var nodes: [(name: String, id: NodeID, health: HealthState, failedAttempts: Int, state: MemberState)] = []
     for health in view?.health ?? [] {
       guard let member = view?.topology?.member(health.id) else { continue }
@@ -115,25 +113,25 @@ extension Core {
         }
       }
     }
-    respond(entry, status: hasQuorum ? 200 : 503, json.finish(), ContentType.json)
+    respond(entry, status: hasQuorum ? .ok : .unavailable, json.finish(), ContentType.json)
   }
 
   // MARK: GET /readyz
 
   /// Why the node shouldn't get requests; nil when it may.
   private var unreadiness: Problem? {
-    if isShuttingDown { return Problem(503, "The node is shutting down.") }
-    guard let view = cluster.view else { return nil }
+    if isShuttingDown { return Problem(.unavailable, "The node is shutting down.") }
+    guard let view = shard.cluster.view else { return nil }
     if view.isOutdated {
-      return Problem(503, "This node's version is too old for its cluster, which doesn't let it in: upgrade it.")
+      return Problem(.unavailable, "This node's version is too old for its cluster, which doesn't let it in: upgrade it.")
     }
-    if view.topology == nil && view.cluster == .none { return Problem(503, "The node is seeking its cluster.") }
-    if view.isForming { return Problem(503, "The node is joining its cluster.") }
-    if cluster.isRestoring { return .restoring }
-    if view.isLeaving { return Problem(503, "The node is leaving its cluster.") }
-    if !cluster.hasLease { return Problem(503, "The node is read-only: it can't reach a majority of its cluster.") }
+    if view.topology == nil && view.cluster == .none { return Problem(.unavailable, "The node is seeking its cluster.") }
+    if view.isForming { return Problem(.unavailable, "The node is joining its cluster.") }
+    if shard.cluster.isRestoring { return .restoring }
+    if view.isLeaving { return Problem(.unavailable, "The node is leaving its cluster.") }
+    if !shard.cluster.hasLease { return Problem(.unavailable, "The node is read-only: it can't reach a majority of its cluster.") }
     if preferredRival != nil {
-      return Problem(503, "Clients should use another cluster of this name: /readyz?verbose says where it is.")
+      return Problem(.unavailable, "Clients should use another cluster of this name: /readyz?verbose says where it is.")
     }
     return nil
   }
@@ -157,21 +155,21 @@ extension Core {
       return respond(entry, text: "ok\n")
     }
     var text = "[+]listener ok\n[+]store ok\n"
-    let view = cluster.view
+    let view = shard.cluster.view
     let members = view?.topology?.memberCount ?? 1
     let isIn = view?.isForming != true
     let refusal = view?.isOutdated == true ? "the node's version is too old for its cluster: upgrade it" : state
     text += isIn ? "[+]cluster ok: \(members) node\(members == 1 ? "" : "s")\n" : "[-]cluster failed: \(refusal)\n"
     if isIn {
-      let leader = label(view?.leader, view?.topology) ?? (view == nil ? configuration.name : "none")
+      let leader = label(view?.leader, view?.topology) ?? (view == nil ? shard.configuration.name : "none")
       text += hasQuorum ? "[+]quorum ok: leader \(leader)\n" : "[-]quorum failed: read-only\n"
     }
-    if isIn, let readiness { text += readiness.text(wasReady: cluster.wasReady) }
-    if cluster.isRestoring { text += "[-]data failed: restoring\n" }
+    if isIn, let readiness { text += readiness.text(wasReady: shard.cluster.wasReady) }
+    if shard.cluster.isRestoring { text += "[-]data failed: restoring\n" }
     if view?.isLeaving == true || isShuttingDown { text += "[-]lifetime failed: leaving\n" }
     for warning in warnings() { text += "[!]\(warning.name): \(warning.text)\n" }
     text += unreadiness == nil ? "readyz check passed\n" : "readyz check failed\n"
-    respond(entry, status: unreadiness == nil ? 200 : 503, Array(text.utf8), ContentType.plainText)
+    respond(entry, status: unreadiness == nil ? .ok : .unavailable, Array(text.utf8), ContentType.plainText)
   }
 
   // MARK: GET /v1/cluster
@@ -179,10 +177,10 @@ extension Core {
   /// The text, once all cores have told their numbers.
   func clusterText(_ numbers: ClusterNumbers, showsData: Bool) -> [UInt8] {
     var json = JSONWriter()
-    let view = cluster.view
+    let view = shard.cluster.view
     json.object {
       appendNode(to: &$0)
-      $0.add("version", configuration.version)
+      $0.add("version", shard.configuration.version)
       $0.add("level", view == nil ? FeatureLevel.current : view?.topology?.level ?? 0)
       $0.add("term", view?.term.rawValue ?? 1)
       $0.add("written", view?.topology?.isWritten ?? true)
@@ -211,7 +209,7 @@ extension Core {
   }
 
   private func appendMembers(to json: inout JSONWriter) {
-    guard let view = cluster.view, let topology = view.topology else { return json.array("members") { _ in } }
+    guard let view = shard.cluster.view, let topology = view.topology else { return json.array("members") { _ in } }
     json.array("members") {
       for case (let slot, let member?) in topology.members.enumerated() {
         let health = view.health.first { $0.id == member.id }
@@ -225,7 +223,7 @@ extension Core {
           $0.add("status", (health?.state ?? .healthy).word)
           $0.add("failed_attempts", health?.failedAttempts ?? 0)
           $0.add("link", links.state(of: member.id))
-          $0.add("version", member.id == ownID ? configuration.version : member.version.isEmpty ? nil : member.version)
+          $0.add("version", member.id == shard.cluster.node ? shard.configuration.version : member.version.isEmpty ? nil : member.version)
           $0.add("memory", Int(member.memory) << 20)
           $0.add("role", member.id == view.leader ? "goose" : "duck")
           $0.add("voter", topology.voters.contains(member.id))
@@ -237,14 +235,14 @@ extension Core {
   }
 
   private func appendPartitions(to json: inout JSONWriter) {
-    let partitions = cluster.view?.topology?.partitions
+    let partitions = shard.cluster.view?.topology?.partitions
     json.object("partitions") {
       $0.add("total", partitionCount)
-      $0.add("active", partitions?.count { $0.isActive } ?? (cluster.view == nil ? partitionCount : 0))
+      $0.add("active", partitions?.count { $0.isActive } ?? (shard.cluster.view == nil ? partitionCount : 0))
       $0.add("fenced", partitions?.count { !$0.isActive && $0.owner != nil } ?? 0)
-      $0.add("stalled", cluster.view?.topology?.stalledCount ?? 0)
+      $0.add("stalled", shard.cluster.view?.topology?.stalledCount ?? 0)
       $0.add("lost", partitions?.reduce(0) { $0 + Int($1.losses) } ?? 0)
-      $0.add("copies", cluster.view?.topology?.copies ?? 1)
+      $0.add("copies", shard.cluster.view?.topology?.copies ?? 1)
     }
   }
 }

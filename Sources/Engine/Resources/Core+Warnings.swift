@@ -5,7 +5,7 @@ extension Core {
   /// of its own, which returns nothing where nothing is the matter.
   func warnings() -> [Warning] {
     let ofNode = memoryWarnings() + nodeWarnings.map(\.warning)
-    guard let view = cluster.view else { return ofNode }
+    guard let view = shard.cluster.view else { return ofNode }
     let ofMemory = ofNode + evictionWarnings(view)
     return ofMemory + waitingWarnings(view) + keyWarnings(view) + rivalWarnings(view) + quorumWarnings(view)
       + stallWarnings(view)
@@ -14,7 +14,7 @@ extension Core {
   }
 
   private func memoryWarnings() -> [Warning] {
-    let names = fullNodeNames()
+    let names = shard.fullNodeNames
     guard !names.isEmpty else { return [] }
     return [Warning(name: "memory", text: "Writes are refused: \(names) has no memory left. \(FullNodes.help)")]
   }
@@ -26,7 +26,7 @@ extension Core {
   }
 
   private func quorumWarnings(_ view: ClusterView) -> [Warning] {
-    guard let topology = view.topology, !view.isForming, !cluster.hasLease, view.leader == nil else { return [] }
+    guard let topology = view.topology, !view.isForming, !shard.cluster.hasLease, view.leader == nil else { return [] }
     let missing = view.health.filter { $0.state == .unhealthy }.compactMap { topology.member($0.id) }.map(\.label)
     guard !missing.isEmpty else { return [] }
     return [
@@ -45,7 +45,7 @@ extension Core {
       }
     }
     let names = missing.sorted().compactMap { topology.members[Int($0)] }.map(\.label)
-    let subject = count == 1 ? "1 partition takes" : "\(count) partitions take"
+    let subject = count == 1 ? "1 partition takes" : "\(count) shard.partitions take"
     return [
       Warning(
         name: "stalled",
@@ -60,7 +60,7 @@ extension Core {
       Warning(
         name: "clock",
         text:
-          "The clock of \(configuration.name)'s machine is \(view.clockError.magnitude) s \(side) the cluster's time. "
+          "The clock of \(shard.configuration.name)'s machine is \(view.clockError.magnitude) s \(side) the cluster's time. "
           + "Values expire when they should all the same; see to the machine's time synchronisation.")
     ]
   }
@@ -111,7 +111,7 @@ private func copyWarnings(_ view: ClusterView) -> [Warning] {
   let thin = topology.thinCount
   guard thin > 0 || topology.hasBrittleMajority else { return [] }
   let what =
-    thin > 0 ? "\(thin) of \(partitionCount) partitions are short of copies" : "The cluster is short of voters"
+    thin > 0 ? "\(thin) of \(partitionCount) shard.partitions are short of copies" : "The cluster is short of voters"
   return [Warning(name: "copies", text: what + ": until that is mended, the loss of another node may stop writes.")]
 }
 
@@ -123,7 +123,7 @@ private func roomWarnings(_ view: ClusterView) -> [Warning] {
     Warning(
       name: "memory",
       text:
-        "\(topology.reducedCount) of \(partitionCount) partitions have fewer than \(topology.copies) copies, since "
+        "\(topology.reducedCount) of \(partitionCount) shard.partitions have fewer than \(topology.copies) copies, since "
         + "there is too little memory for more on \(names): raise --memory there, or add a node.")
   ]
 }

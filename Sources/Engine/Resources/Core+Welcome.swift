@@ -3,7 +3,7 @@ import Wire
 extension Endpoint {
   /// Who the node is: a page for browsers, JSON for everybody else.
   static let status = Endpoint(path: "", route: .status) { (core, request) throws(Problem) in
-    if let page = core.configuration.page, request.isOfBrowser {
+    if let page = core.shard.configuration.page, request.isOfBrowser {
       core.respond(request, page)
     } else {
       core.statusText().withUnsafeBytes { core.respond(request, .ok, ContentType.json, $0) }
@@ -54,7 +54,7 @@ extension Core {
     let chunk = connections.reserve(
       entry.connection, ResponseHead.maximumCount + ResponseHead.sharedCount + fields.utf8.count)
     let start = chunk.end
-    var count = head.write(into: start, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
+    var count = head.write(into: start, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
     // The other fields go before the empty line at the end.
     count -= 2
     for byte in (fields + "\r\n").utf8 {
@@ -68,8 +68,8 @@ extension Core {
       entry.connection.pointee.output.unsent += body.count
     }
     connections.advance(entry.connection, chunk, count)
-    metrics.answered(entry.route, status.rawValue)
-    if logsRequests { withUnsafePointer(to: entry) { log($0, Outcome(status: status.rawValue)) } }
+    shard.metrics.answered(entry.route, Status(rawValue: status.rawValue))
+    if shard.logsRequests { withUnsafePointer(to: entry) { log($0, OperationResult(status: Status(rawValue: status.rawValue))) } }
   }
 
   private func copy(_ bytes: UnsafeRawBufferPointer) -> UnsafeMutableRawPointer {

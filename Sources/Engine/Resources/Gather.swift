@@ -22,7 +22,7 @@ final class Gather {
   var contentType = ContentType.json
   /// Of a message: its type if that has no code, and of whatever has one, the revision and the place that was made.
   var literal: [UInt8] = []
-  var status: UInt16 = 200
+  var status = Status.ok
   var revision: Revision?
   var location: [UInt8] = []
   /// Of messages: how they are shown, from where on, and whether others follow for as long as the client is there.
@@ -69,7 +69,7 @@ final class Gather {
   /// Of a listing: whether a part of it may be stale.
   var staleness = Staleness.none
   /// Why it can't be answered as a whole: a status and its sentence.
-  var failure: (status: UInt16, sentence: [UInt8], problem: Problem)?
+  var failure: (status: Status, sentence: [UInt8], problem: Problem)?
   /// Of `/v1/cluster`: the numbers of all partitions' data are shown, too.
   var showsData = false
   /// Of `/metrics`: the sum so far.

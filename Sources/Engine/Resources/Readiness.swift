@@ -107,11 +107,11 @@ struct Readiness {
   var problem: Problem? {
     switch obstacle {
     case .tooSmall, .cannotTakeOver:
-      return Problem(503, "The node has too little memory for the data. Do not stop another node: see /readyz?verbose.")
-    case _ where !hasCopies: return Problem(503, "The node is still receiving its copies of the data.")
-    case _ where !reachesOwners: return Problem(503, "The node can't reach the owners of all partitions yet.")
-    case .missingCopies: return Problem(503, "Other nodes still lack copies of the data: see /readyz?verbose.")
-    case .missingVoters: return Problem(503, "The cluster is still replacing a node that it lost.")
+      return Problem(.unavailable, "The node has too little memory for the data. Do not stop another node: see /readyz?verbose.")
+    case _ where !hasCopies: return Problem(.unavailable, "The node is still receiving its copies of the data.")
+    case _ where !reachesOwners: return Problem(.unavailable, "The node can't reach the owners of all partitions yet.")
+    case .missingCopies: return Problem(.unavailable, "Other nodes still lack copies of the data: see /readyz?verbose.")
+    case .missingVoters: return Problem(.unavailable, "The cluster is still replacing a node that it lost.")
     case nil: return nil
     }
   }

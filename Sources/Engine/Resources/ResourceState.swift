@@ -7,8 +7,6 @@ struct ResourceState: ~Copyable {
   var deferredLists: [Gather] = []
   /// Settings of maps that the cluster was asked for.
   var pendingSettings: [PendingSettings] = []
-  /// Nodes whose memory is full.
-  var fullNodes = FullNodes()
   /// Copies on any core of this node that make no progress.
   var stalledCopies = StalledCopies()
   /// Used on core 0 only.

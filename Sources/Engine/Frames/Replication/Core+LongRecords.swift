@@ -56,7 +56,7 @@ extension Core {
       value = UnsafeRawBufferPointer(rebasing: value[lead...])
     }
     guard value.count > 0 else { return }
-    let pin = Pin(kind: .segment, core: UInt16(index), segment: store.pin(record))
+    let pin = Pin(kind: .segment, core: UInt16(index), segment: shard.store.pin(record))
     setTail(chunk, value, pin, connection)
   }
 
@@ -85,11 +85,11 @@ extension Core {
     let section = SectionView(checked: copy + FrameLayout.headCount)
     let record = section.record
     let count = record.length - record.valueStart
-    let slot = replication.parts == nil ? nil : replication.peers.firstIndex { $0?.pointee.node == peer.pointee.node }
+    let slot = !shard.isReplicated ? nil : replication.peers.firstIndex { $0?.pointee.node == peer.pointee.node }
     var staged: StagedValue?
     let fits = replication.longRecordBytes == 0 || replication.longRecordBytes + count <= limits.longRecordBytes
-    if !fits { metrics.count(.overloaded) }
-    let core = core(of: section.partition)
+    if !fits { shard.metrics.count(.overloaded) }
+    let core = shard.core(of: section.partition)
     if fits && slot != nil && (core != index || isExpected(section)) { staged = stageValue(of: section, for: core) }
     let long = UnsafeMutablePointer<LongRecord>.allocate(capacity: 1)
     long.initialize(to: LongRecord(frame: copy, slot: MemberSlot(slot ?? 0), staged: staged, remaining: count))
@@ -111,14 +111,14 @@ extension Core {
       keyCount: record.keyCount, hash: record.hash)
     do throws(StoreError) {
       // The owner may allow longer values than this node does, and a copy must accept them.
-      guard count <= max(limits.value, limits.editedValue, configuration.memoryLimit / 2) else { throw .full }
-      return try store.stage(key, valueCapacity: count, contentType: record.storedContentType, for: .copy, time: wall)
+      guard count <= max(limits.value, limits.editedValue, shard.configuration.memoryLimit / 2) else { throw .full }
+      return try shard.store.stage(key, valueCapacity: count, contentType: record.storedContentType, for: .copy, time: wall)
     } catch {
-      metrics.count(.overloaded)
+      shard.metrics.count(.overloaded)
       if core == index {
-        replication.noteFailure(StallReason(error), part(section.partition))
-      } else if outboxes[core].count <= limits.mailbox {
-        outboxes[core].post(.copyFailed, CopyFailure(partition: section.partition.rawValue, reason: StallReason(error)))
+        replication.noteFailure(StallReason(error), shard.part(section.partition))
+      } else if shard.outboxes[core].count <= limits.mailbox {
+        shard.outboxes[core].post(.copyFailed, CopyFailure(partition: section.partition.rawValue, reason: StallReason(error)))
       }
       return nil
     }
@@ -126,7 +126,7 @@ extension Core {
 
   /// Whether the record is the next one of its partition, which belongs to this core.
   private func isExpected(_ section: SectionView) -> Bool {
-    let part = part(section.partition)
+    let part = shard.part(section.partition)
     return replication.parts![part].replica.isListening(section.epoch, stream: section.stream)
       && section.offset == replication.parts![part].replica.last.next
   }
@@ -154,16 +154,16 @@ extension Core {
     let record = section.record
     let sum = RecordLayout.checksum(record.base, valueStart: record.valueStart, valueHash: staged.valueHash)
     guard sum == record.checksum else { return refuse(connection, .badChecksum) }
-    let core = core(of: section.partition)
+    let core = shard.core(of: section.partition)
     // Given up like any other section that can't go there.
     guard core == index || mayPass(section, to: core) else { return abandonLongRecord(connection, peer) }
     long.pointee.staged = nil  // the log's now, or another core's
     if core == index {
       receive(section, staged, from: long.pointee.slot)
     } else {
-      store.lend(staged)
+      shard.store.lend(staged)
       let size = MemoryLayout<MailRecord>.stride
-      let payload = outboxes[core].begin(.replicateLong, size + section.length)
+      let payload = shard.outboxes[core].begin(.replicateLong, size + section.length)
       payload.storeBytes(of: MailRecord(slot: long.pointee.slot, staged: staged), as: MailRecord.self)
       (payload + size).copyMemory(from: section.base, byteCount: section.length)
     }
@@ -173,21 +173,21 @@ extension Core {
   /// Takes a record that another core received.
   mutating func receiveLongRecord(mail payload: UnsafeRawPointer) {
     let mail = payload.load(as: MailRecord.self)
-    guard replication.parts != nil else { return discard(mail.staged) }
+    guard shard.isReplicated else { return shard.discard(mail.staged) }
     receive(SectionView(checked: payload + MemoryLayout<MailRecord>.stride), mail.staged, from: mail.slot)
   }
 
   private mutating func receive(_ section: SectionView, _ staged: StagedValue, from slot: MemberSlot) {
-    let part = part(section.partition)
+    let part = shard.part(section.partition)
     replication.touch(part)
     replication.peers[Int(slot)]?.pointee.isAwaited = true
     let message = ReplicationMessage.append(first: section.offset, end: section.end, committed: section.committed)
-    guard receive(message, section.epoch, section.stream, slot, part) == .append else { return discard(staged) }
-    store.commit(section.partition, upTo: min(section.committed, section.end))
+    guard receive(message, section.epoch, section.stream, slot, part) == .append else { return shard.discard(staged) }
+    shard.store.commit(section.partition, upTo: min(section.committed, section.end))
     do {
-      try store.append(section.record, value: staged, to: section.partition, time: wall)
+      try shard.store.append(section.record, value: staged, to: section.partition, time: wall)
     } catch {
-      discard(staged)
+      shard.discard(staged)
       fallShort(of: section.end, part, error)
     }
   }

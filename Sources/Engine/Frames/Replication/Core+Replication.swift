@@ -10,10 +10,10 @@ extension Core {
   mutating func replicate(by topology: Topology, as slot: MemberSlot?, _ changed: [Int]) {
     // A node that is alone needs replication only to answer a fence, as when a restore raises the epochs.
     let isFenced = changed.contains { !topology.partitions[$0].isActive && !topology.partitions[$0].synced.isEmpty }
-    guard replication.parts != nil || topology.memberCount > 1 || isFenced else {
+    guard shard.isReplicated || topology.memberCount > 1 || isFenced else {
       return beginEpochs(topology, changed)
     }
-    let isNew = replication.parts == nil
+    let isNew = !shard.isReplicated
     if isNew { beginReplication() }
     replication.slot = slot
     replication.copies = Int(topology.copies)
@@ -25,8 +25,8 @@ extension Core {
       replicas: [], replicationFactor: factor, isUp: members.map { $0 != nil && $0!.state != .down },
       isActive: isActive)
     replication.around.mayHandOver = mayHandOver
-    replication.updatePeers(members, own: slot, partCount: partitions.count, now: monotonic)
-    for partition in isNew ? Array(partitions) : changed where partitions.contains(partition) {
+    replication.updatePeers(members, own: slot, partCount: shard.partitions.count, now: monotonic)
+    for partition in isNew ? Array(shard.partitions) : changed where shard.partitions.contains(partition) {
       adopt(topology.partitions[partition], partition, slot)
     }
     handOverMore()
@@ -43,28 +43,28 @@ extension Core {
   /// A node that is alone writes in the epoch that each partition has before its first record, whatever comes later: so
   /// its log is of one epoch.
   private mutating func beginEpochs(_ topology: Topology, _ changed: [Int]) {
-    for partition in changed where partitions.contains(partition) {
+    for partition in changed where shard.partitions.contains(partition) {
       let id = PartitionID(UInt16(partition))
-      guard store.nextOffset(of: id).previous == .none else { continue }
-      store.setEpoch(max(store.epoch(of: id), topology.partitions[partition].epoch), of: id)
+      guard shard.store.nextOffset(of: id).previous == .none else { continue }
+      shard.store.setEpoch(max(shard.store.epoch(of: id), topology.partitions[partition].epoch), of: id)
     }
   }
 
   private mutating func beginReplication() {
-    replication.isUsed = true
-    replication.begin(partitions.count)
-    for partition in partitions {
+    replication.begin(shard.partitions.count)
+    shard.replicas = UnsafePointer(replication.parts)
+    for partition in shard.partitions {
       let id = PartitionID(UInt16(partition))
-      let last = store.nextOffset(of: id).previous
-      replication.parts![partition - partitions.lowerBound].replica.begin(store.epoch(of: id), upTo: last)
+      let last = shard.store.nextOffset(of: id).previous
+      replication.parts![partition - shard.partitions.lowerBound].replica.begin(shard.store.epoch(of: id), upTo: last)
       #if DEBUG
-        replication.parts![partition - partitions.lowerBound].mutation = configuration.mutation
+        replication.parts![partition - shard.partitions.lowerBound].mutation = shard.configuration.mutation
       #endif
     }
   }
 
   private mutating func adopt(_ entry: PartitionEntry, _ partition: Int, _ slot: MemberSlot?) {
-    let part = partition - partitions.lowerBound
+    let part = partition - shard.partitions.lowerBound
     let id = PartitionID(UInt16(partition))
     var deposed: [UInt64] = []
     replication.around.turn(to: entry.replicas)
@@ -76,7 +76,7 @@ extension Core {
       deposed.append($0)
     }
     if change.resetsLog {
-      store.reset(id)
+      shard.store.reset(id)
     }
     if replication.parts![part].isOwner != wasOwner || entry.epoch > epoch {
       replication.hasOtherOwners = true
@@ -87,7 +87,7 @@ extension Core {
     if change.becameOwner { replication.caches.quietUntil[part] = monotonic + UInt64(limits.cacheLease) * 1_000_000 }
     // Its followers are told all that is remembered, as streams begin.
     if change.becameOwner { replication.untold[part] = .max }
-    if change.becameOwner { store.setEpoch(max(store.epoch(of: id), entry.epoch), of: id) }
+    if change.becameOwner { shard.store.setEpoch(max(shard.store.epoch(of: id), entry.epoch), of: id) }
     updatePassive(part)
     for token in deposed { concernFailed(WaitToken(rawValue: token), .ownerDeposed) }
     if replication.parts![part].leads { replication.connectFollowers(part, now: monotonic) }
@@ -100,8 +100,8 @@ extension Core {
   @inline(__always)
   mutating func noteOwnRecords(_ part: Int) {
     guard replication.parts![part].leads else { return }
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
-    replication.parts![part].appended(upTo: store.nextOffset(of: id).previous)
+    let id = shard.partition(part)
+    replication.parts![part].appended(upTo: shard.store.nextOffset(of: id).previous)
   }
 
   // MARK: Connections
@@ -109,7 +109,7 @@ extension Core {
   /// Whether a member's link is up and the number of its connection, if that isn't what owners were told.
   func linkNews(_ slot: Int) -> (isUp: Bool, session: UInt64)? {
     guard let peer = replication.peers[slot] else { return nil }
-    let link = slot < cluster.routes.linkOfSlot.count ? cluster.routes.linkOfSlot[slot] : -1
+    let link = slot < shard.cluster.routes.linkOfSlot.count ? shard.cluster.routes.linkOfSlot[slot] : -1
     let isUp = link >= 0 && links[link].pointee.state == .up && links[link].pointee.node == peer.pointee.node
     let session = isUp ? links[link].pointee.session : peer.pointee.session
     return isUp != peer.pointee.isConnected || session != peer.pointee.session ? (isUp, session) : nil
@@ -124,7 +124,7 @@ extension Core {
       peer.pointee.pace.reset()
       if peer.pointee.isConnected {
         peer.pointee.writer.pointee.removeAll()
-        for part in 0..<partitions.count where replication.parts![part].leads {
+        for part in 0..<shard.partitions.count where replication.parts![part].leads {
           replication.parts![part].owner!.disconnected(MemberSlot(slot), now: monotonic)
           replication.touch(part)
         }
@@ -132,7 +132,7 @@ extension Core {
       peer.pointee.isConnected = isUp
       peer.pointee.session = session
       guard isUp else { continue }
-      for part in 0..<partitions.count {
+      for part in 0..<shard.partitions.count {
         replication.parts![part].owner?.connected(MemberSlot(slot), now: monotonic)
         replication.touch(part)
       }
@@ -141,15 +141,12 @@ extension Core {
 
   // MARK: Writes
 
-  /// The index of a partition of this core.
-  @inline(__always) func part(_ partition: PartitionID) -> Int { Int(partition.rawValue) - partitions.lowerBound }
-
   /// Why a write of this concern isn't applied now; nil if it is.
   mutating func refusal(of concern: WriteConcern, in partition: PartitionID) -> Problem? {
-    guard cluster.hasLease else { return cutOff }
-    let part = part(partition)
+    guard shard.cluster.hasLease else { return shard.noLease }
+    let part = shard.part(partition)
     guard let owner = replication.parts![part].owner, owner.isActive else {
-      return cluster.isStalled(partition) ? .stalled : .fenced
+      return shard.cluster.isStalled(partition) ? .stalled : .fenced
     }
     if owner.successor != nil { return .fenced }
     // A majority or all copies that are in force must be there now. A number may be waited for as long as so many are
@@ -159,7 +156,7 @@ extension Core {
       return isNumber ? .concernUnreachable : concern == .all ? .notAllInStep : .notInStep
     }
     // Of those who wait some may have gone: they leave the list in their turn.
-    let isFull = store.uncommitted(partition) >= limits.uncommitted || owner.waiters.count >= limits.uncommitted
+    let isFull = shard.store.uncommitted(partition) >= limits.uncommitted || owner.waiters.count >= limits.uncommitted
     return isFull ? .overloaded : nil
   }
 
@@ -167,36 +164,36 @@ extension Core {
   @inline(__always)
   mutating func mayPut(_ operation: UnsafePointer<Operation>) -> Bool {
     let partition = operation.pointee.key.partition
-    let part = part(partition)
-    guard cluster.hasLease, replication.parts![part].leads, operations.held.isEmpty, !store.isEvicting,
-      cluster.gate == .open || !(cluster.isClosing || cluster.gate == .holdsWrites && operation.pointee.isRelayed)
+    let part = shard.part(partition)
+    guard shard.cluster.hasLease, replication.parts![part].leads, operations.held.isEmpty, !shard.store.isEvicting,
+      shard.cluster.gate == .open || !(shard.cluster.isClosing || shard.cluster.gate == .holdsWrites && operation.pointee.isRelayed)
     else { return false }
     let owner = replication.owner(part)
-    return owner.pointee.takesPuts && store.uncommitted(partition) < limits.uncommitted
+    return owner.pointee.takesPuts && shard.store.uncommitted(partition) < limits.uncommitted
       && owner.pointee.waiters.count < limits.uncommitted
   }
 
   /// Whether a write of this concern may be answered before a majority holds it.
   func isUnsafe(_ concern: WriteConcern, _ partition: PartitionID) -> Bool {
-    guard concern != .majority, let owner = replication.parts?[part(partition)].owner else { return false }
+    guard concern != .majority, let owner = replication.parts?[shard.part(partition)].owner else { return false }
     let majority = WriteConcern.majority.nodes(copies: Int(owner.replicationFactor))
     return owner.nodes(concern, factor: owner.replicationFactor) < majority
   }
 
   /// Whether a revision is held as the concern says.
   mutating func isHeld(_ revision: Revision, _ concern: WriteConcern) -> Bool {
-    let part = part(revision.partition)
+    let part = shard.part(revision.partition)
     guard replication.parts![part].leads else { return false }
     let owner = replication.owner(part)
     guard revision.epoch <= owner.pointee.epoch else { return false }
-    let last = store.nextOffset(of: revision.partition).previous
+    let last = shard.store.nextOffset(of: revision.partition).previous
     replication.parts![part].appended(upTo: last)
     return owner.pointee.isHeld(revision.offset, concern, last: last)
   }
 
   /// Has the token answered when the revision is held. Nobody awaits that if another node may answer by itself.
   mutating func notify(_ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true) {
-    let part = part(revision.partition)
+    let part = shard.part(revision.partition)
     guard replication.parts![part].leads else {
       concernFailed(token, .ownerDeposed)
       return
@@ -214,7 +211,10 @@ extension Core {
   /// Looks after followers that say nothing, and at what is to be asked for.
   mutating func tickReplication() {
     replication.nextTick = monotonic + ReplicationState.tick
-    noteFullNodes()
+    if !shard.store.isEvicting {
+      if shard.store.isShort { shard.noteFull(shard.cluster.node) }
+      for case let peer? in replication.peers where peer.pointee.isShort { shard.noteFull(peer.pointee.node) }
+    }
     tickCaches()
     tellSync()
     dropReleasedCopies()
@@ -227,7 +227,7 @@ extension Core {
     if monotonic >= replication.nextFloor {
       replication.nextFloor = monotonic + ReplicationState.floorInterval
       replication.takeChanged(&parts)
-      for part in parts { moveFloor(part) }
+      for part in parts { shard.updateTombstoneFloor(of: shard.partition(part)) }
       parts.removeAll(keepingCapacity: true)
     }
     replication.takeAwake(&parts)
@@ -259,26 +259,26 @@ extension Core {
   /// Whether this core has a log, keys or remembered results of one of its partitions.
   package func holdsData(of partition: Int) -> Bool {
     let id = PartitionID(UInt16(partition))
-    return store.nextOffset(of: id).previous > .none || store.count(of: id) > 0 || operations.dedup.count(of: id) > 0
+    return shard.store.nextOffset(of: id).previous > .none || shard.store.count(of: id) > 0 || operations.dedup.count(of: id) > 0
   }
 
   /// Asks the owners of surplus copies for permission to drop them.
   private mutating func requestReleases(_ own: MemberSlot) {
     #if DEBUG
-      if configuration.mutation == .keepsSurplus { return }
+      if shard.configuration.mutation == .keepsSurplus { return }
     #endif
-    for part in 0..<partitions.count {
+    for part in 0..<shard.partitions.count {
       let copy = replication.parts! + part
       if copy.pointee.entry.synced.contains(own) {
         replication.surplus.noteSynced(part)
         continue
       }
-      guard holdsData(of: part + partitions.lowerBound), let ticket = replication.surplus.review(part, copy),
+      guard holdsData(of: part + shard.partitions.lowerBound), let ticket = replication.surplus.review(part, copy),
         let owner = copy.pointee.entry.owner, replication.isConnected(owner)
       else { continue }
       makeRoom(24, Int(owner))
       replication.peers[Int(owner)]!.pointee.writer.pointee.round(
-        .confirm, PartitionID(UInt16(part + partitions.lowerBound)), copy.pointee.entry.epoch, ticket.round)
+        .confirm, shard.partition(part), copy.pointee.entry.epoch, ticket.round)
     }
   }
 
@@ -287,12 +287,12 @@ extension Core {
     var bytes = 0
     for _ in 0..<SurplusCopies.partitionsPerTick where bytes < SurplusCopies.bytesPerTick {
       guard let part = replication.surplus.takeReleased(replication.parts!) else { return }
-      let id = PartitionID(UInt16(part + partitions.lowerBound))
-      bytes += store.liveBytes(of: id)
-      store.reset(id)
+      let id = shard.partition(part)
+      bytes += shard.store.liveBytes(of: id)
+      shard.store.reset(id)
       replication.parts![part].replica.reset()
       operations.dedup.forget(id, limits: limits)
-      moveFloor(part)
+      shard.updateTombstoneFloor(of: shard.partition(part))
     }
   }
 
@@ -313,7 +313,7 @@ extension Core {
 
   private mutating func tellCommitted(_ part: Int, upTo last: Offset, isAwaited: Bool) {
     replication.parts![part].owner!.told = last
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
+    let id = shard.partition(part)
     let epoch = replication.parts![part].owner!.epoch
     for follower in replication.parts![part].owner!.followers
     where follower.phase == .streaming && follower.next == last.next {
@@ -327,19 +327,6 @@ extension Core {
     }
   }
 
-  /// Removals that every follower has passed need not be kept, but for the last ones, which watchers may have yet to
-  /// read; nor those that aren't committed be thought about.
-  mutating func moveFloor(_ part: Int) {
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
-    var floor = replication.parts![part].replica.committed.next
-    // What was sent to a member of S may be lost, and it can't be made to begin anew as others are.
-    for follower in replication.parts![part].owner?.followers ?? [] {
-      let mustKeep = replication.parts![part].owner!.synced.contains(follower.slot)
-      floor = min(floor, mustKeep ? follower.acked.next : follower.next)
-    }
-    store.setTombstoneFloor(min(floor, store.latestRemovals(of: id)), of: id)
-  }
-
   /// Asks a partition what it asks for. Once its owner hands it over, nothing may be appended any more, not even what
   /// the store does by itself: the successor must have all of the log that is handed over ★ (Slot.tla: `StopRule`).
   mutating func updatePartitionRequest(_ part: Int) {
@@ -350,7 +337,7 @@ extension Core {
     let wasHandingOver = owner?.pointee.successor != nil
     let change = replication.parts![part].change(replication.around, now: monotonic).map {
       PartitionRequest(
-        partition: PartitionID(UInt16(part + partitions.lowerBound)), epoch: replication.parts![part].entry.epoch,
+        partition: shard.partition(part), epoch: replication.parts![part].entry.epoch,
         change: $0)
     }
     if replication.partitionRequests[part] != change {
@@ -365,7 +352,7 @@ extension Core {
   /// Lets the store remove what expired or may be evicted where this node decides that.
   private mutating func updatePassive(_ part: Int) {
     let decides = replication.parts![part].isOwner && !replication.parts![part].isHandingOver
-    store.setReplicated(PartitionID(UInt16(part + partitions.lowerBound)), isPassive: !decides)
+    shard.store.setReplicated(shard.partition(part), isPassive: !decides)
   }
 
   /// What this core's partitions want of the control plane, all of it; nil if that is no news. For
@@ -383,9 +370,9 @@ extension Core {
 }
 
 extension Problem {
-  static var notInStep: Problem { Problem(503, tooFewCopies, passes: true) }
+  static var notInStep: Problem { Problem(.unavailable, tooFewCopies, isTransient: true) }
   /// One of them may be down: that doesn't pass in a moment.
-  static var notAllInStep: Problem { Problem(503, tooFewCopies) }
+  static var notAllInStep: Problem { Problem(.unavailable, tooFewCopies) }
   private static var tooFewCopies: StaticString {
     """
     Not applied: too few copies of this key's partition are in step with its owner. Try again shortly, or ask for w=1.
@@ -393,7 +380,7 @@ extension Problem {
   }
   static var ownerDeposed: Problem {
     Problem(
-      504,
+      .unknownResult,
       """
       Unknown: the key's partition changed its owner before enough nodes had confirmed the write. Read the key, or \
       retry with an Idempotency-Key.

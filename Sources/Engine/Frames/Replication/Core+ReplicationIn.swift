@@ -6,7 +6,7 @@ extension Core {
   mutating func receiveReplication(_ frame: FrameView, from peer: UnsafeMutablePointer<PeerState>) -> Bool {
     guard let cursor = try? SectionCursor(frame.payload) else { return false }
     runBatch()
-    let slot = replication.parts == nil ? .max : slot(of: peer)
+    let slot = !shard.isReplicated ? .max : slot(of: peer)
     guard slot != .max else { return true }
     var rest = cursor
     let sections = replication.sections!
@@ -14,7 +14,7 @@ extension Core {
       var count = 0
       while count < ReplicationState.sectionsTogether, let section = rest.take() {
         let isGrant = section.kind == .grant
-        let core = isGrant ? Int(section.session % UInt64(coreCount)) : core(of: section.partition)
+        let core = isGrant ? Int(section.session % UInt64(shard.coreCount)) : shard.core(of: section.partition)
         if core == index {
           if isGrant {
             receiveGrant(section, from: slot)
@@ -23,7 +23,7 @@ extension Core {
           (sections + count).initialize(to: section)
           count += 1
         } else if mayPass(section, to: core) {
-          let payload = outboxes[core].begin(.replicate, 8 + section.length)
+          let payload = shard.outboxes[core].begin(.replicate, 8 + section.length)
           payload.storeBytes(of: UInt64(slot), as: UInt64.self)
           (payload + 8).copyMemory(from: section.base, byteCount: section.length)
         }
@@ -39,8 +39,8 @@ extension Core {
   /// until its owner begins a new stream, in which all results come first.
   mutating func mayPass(_ section: SectionView, to core: Int) -> Bool {
     let partition = section.partition.rawValue
-    if outboxes[core].count > limits.linkBytes {
-      metrics.count(.overloaded)
+    if shard.outboxes[core].count > limits.linkBytes {
+      shard.metrics.count(.overloaded)
       if section.kind == .result { replication.deaf.insert(partition) }
       return false
     }
@@ -54,53 +54,53 @@ extension Core {
     guard count > 1 else { return }
     for index in 0..<count {
       let id = sections[index].partition
-      if sections[index].isAppend { replication.fetchReplica(part(id)) } else { replication.fetchOwner(part(id)) }
-      store.prefetchReplicated(id)
+      if sections[index].isAppend { replication.fetchReplica(shard.part(id)) } else { replication.fetchOwner(shard.part(id)) }
+      shard.store.prefetchReplicated(id)
     }
     for index in 0..<count {
       let section = sections[index]
       if section.isAppend {
-        replication.hashes![index] = store.prefetchAppend(section.partition, section.payload)
+        replication.hashes![index] = shard.store.prefetchAppend(section.partition, section.payload)
       } else {
-        replication.fetchFollowers(part(section.partition))
+        replication.fetchFollowers(shard.part(section.partition))
       }
-      store.prefetchFirstVictim(section.partition)
+      shard.store.prefetchFirstVictim(section.partition)
     }
     for index in 0..<count {
       let section = sections[index]
       let replaces = section.isAppend && section.hasRecords
       replication.replaced![index] =
-        replaces ? store.prefetchReplaced(section.partition, replication.hashes![index]) : 0
-      if replaces { store.forLaterHashes(in: section.payload) { _ = store.prefetchReplaced(section.partition, $0) } }
-      store.prefetchVictimPage(section.partition)
+        replaces ? shard.store.prefetchReplaced(section.partition, replication.hashes![index]) : 0
+      if replaces { shard.store.forLaterHashes(in: section.payload) { _ = shard.store.prefetchReplaced(section.partition, $0) } }
+      shard.store.prefetchVictimPage(section.partition)
     }
     for index in 0..<count {
-      store.prefetchSegment(replication.replaced![index])
-      store.prefetchVictimSegment(sections[index].partition)
+      shard.store.prefetchSegment(replication.replaced![index])
+      shard.store.prefetchVictimSegment(sections[index].partition)
     }
   }
 
   /// Fetches what operations on replicated partitions of this core will need beside the store.
   func fetchParts(_ operations: UnsafePointer<Operation>, _ fetches: UnsafePointer<Fetch>, _ count: Int) {
-    guard replication.parts != nil, count > 1 else { return }
+    guard shard.isReplicated, count > 1 else { return }
     for index in 0..<count where fetches[index].partition != nil && operations[index].kind.isWrite {
-      replication.fetchOwner(part(operations[index].key.partition))
+      replication.fetchOwner(shard.part(operations[index].key.partition))
     }
     for index in 0..<count where fetches[index].partition != nil && operations[index].kind.isWrite {
-      replication.fetchFollowers(part(operations[index].key.partition))
+      replication.fetchFollowers(shard.part(operations[index].key.partition))
     }
   }
 
   /// Takes a section that another core received.
   mutating func receiveReplication(_ payload: UnsafeRawPointer) {
-    guard replication.parts != nil else { return }
+    guard shard.isReplicated else { return }
     let slot = MemberSlot(payload.load(as: UInt64.self))
     let section = SectionView(checked: payload + 8)
     section.kind == .grant ? receiveGrant(section, from: slot) : receive(section, from: slot)
   }
 
   private mutating func receive(_ section: SectionView, from slot: MemberSlot) {
-    let part = part(section.partition)
+    let part = shard.part(section.partition)
     let kind = section.kind
     switch kind {
     case .acknowledge: replication.touchAcknowledged(part)
@@ -125,7 +125,7 @@ extension Core {
       let wasStarted = replication.parts![part].replica.isStarted
       handle(.start(resets: resets, next: section.offset, history), section, slot, part)
       if let forgotten = section.forgotten, !wasStarted, replication.parts![part].replica.isStarted {
-        store.forget(upTo: forgotten, of: section.partition)
+        shard.store.forget(upTo: forgotten, of: section.partition)
       }
     case .append:
       handle(
@@ -171,23 +171,23 @@ extension Core {
   mutating func receive(
     _ message: ReplicationMessage, _ epoch: Epoch, _ stream: UInt32, _ slot: MemberSlot, _ part: Int
   ) -> PartitionReplication.Action {
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
+    let id = shard.partition(part)
     var deposed: [UInt64] = []
     noteOwnRecords(part)
     let wasStarted = replication.parts![part].replica.isStarted
     let action = replication.parts![part].receive(message, epoch, stream: stream, from: slot) { deposed.append($0) }
     for token in deposed { concernFailed(WaitToken(rawValue: token), .ownerDeposed) }
-    if !replication.parts![part].leads { store.setReplicated(id, isPassive: true) }
+    if !replication.parts![part].leads { shard.store.setReplicated(id, isPassive: true) }
     switch action {
     case .nothing, .append: break
     case .reset:
-      store.reset(id)
+      shard.store.reset(id)
     case .truncate(let offset):
       truncate(id, behind: offset, part)
     }
     // Not one that was ignored: a stream that goes on stays what it is.
     if case .start(_, let next, _) = message, !wasStarted, replication.parts![part].replica.isStarted {
-      store.beginStream(id, isCopy: next == Offset.none.next)
+      shard.store.beginStream(id, isCopy: next == Offset.none.next)
     }
     return action
   }
@@ -199,14 +199,14 @@ extension Core {
     let before = ledger.total
     let epoch = replication.parts![part].replica.promised
     let owner = replication.parts![part].replica.source.flatMap { replication.peers[Int($0)]?.pointee.node } ?? .none
-    let isDone = store.truncate(id, behind: offset) { record in
+    let isDone = shard.store.truncate(id, behind: offset) { record in
       if record.flags & Core.unsafelyAnswered != 0 { ledger.note(record, id, by: epoch, of: owner, now: now) }
     }
     swap(&ledger, &replication.ledger)
     for entry in replication.ledger.newest(Int(min(replication.ledger.total - before, 100))) { logLoss(entry) }
     // Without memory even for that: all is fetched again. The owner sees it by the position.
     if !isDone {
-      store.reset(id)
+      shard.store.reset(id)
       replication.parts![part].replica.reset()
     }
   }
@@ -223,8 +223,8 @@ extension Core {
       "\(revision.partition.rawValue)-\(revision.epoch.rawValue)-\(revision.offset.rawValue)", to: &line)
     appendJSON(",\"written\":", to: &line)
     appendJSONInteger(entry.written, to: &line)
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.warning, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.warning, text.baseAddress!, count: text.count))
   }
 
   /// The record flag of a write that was answered before a majority held it.
@@ -234,8 +234,8 @@ extension Core {
   private mutating func append(
     _ payload: UnsafeRawBufferPointer, upTo end: Offset, committed: Offset, _ part: Int
   ) {
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
-    store.commit(id, upTo: min(committed, end))
+    let id = shard.partition(part)
+    shard.store.commit(id, upTo: min(committed, end))
     var rest = payload
     while rest.count > 0 {
       let record = RecordView(rest.baseAddress!)
@@ -245,20 +245,20 @@ extension Core {
         continue
       }
       do {
-        try store.append(record, to: id, time: wall)
+        try shard.store.append(record, to: id, time: wall)
       } catch {
         return fallShort(of: record.offset, part, error)
       }
       rest = UnsafeRawBufferPointer(rebasing: rest[record.room...])
     }
-    store.cover(id, upTo: end)
+    shard.store.cover(id, upTo: end)
   }
 
   /// A record that was accepted could not be stored: the log ends before it. The owner hears nothing, and asks again.
   mutating func fallShort(of offset: Offset, _ part: Int, _ error: StoreError) {
-    metrics.count(.overloaded)
+    shard.metrics.count(.overloaded)
     // It has all before, also what cleaning left nothing of: the store must end where the replica does.
-    store.cover(PartitionID(UInt16(part + partitions.lowerBound)), upTo: offset.previous)
+    shard.store.cover(shard.partition(part), upTo: offset.previous)
     replication.parts![part].replica.didTruncate(to: offset.previous)
     replication.parts![part].replica.stopListening()
     replication.noteFailure(StallReason(error), part)
@@ -266,7 +266,7 @@ extension Core {
 
   /// A member asks whether it may drop its copy. It asks again if it gets no reply.
   private mutating func release(_ ticket: SurplusCopies.Ticket, _ section: SectionView, _ slot: MemberSlot) {
-    guard replication.parts![part(section.partition)].releases(slot, section.epoch, version: ticket.version),
+    guard replication.parts![shard.part(section.partition)].releases(slot, section.epoch, version: ticket.version),
       replication.isConnected(slot)
     else { return }
     makeRoom(24, Int(slot))
@@ -281,21 +281,11 @@ extension Core {
     noteOwnRecords(part)
     let confirms = replication.parts![part].confirms(section.epoch) { deposed.append($0) }
     for token in deposed { concernFailed(WaitToken(rawValue: token), .ownerDeposed) }
-    if !replication.parts![part].leads { store.setReplicated(section.partition, isPassive: true) }
+    if !replication.parts![part].leads { shard.store.setReplicated(section.partition, isPassive: true) }
     guard confirms, replication.peers[Int(slot)]?.pointee.isConnected == true else { return }
     makeRoom(24, Int(slot))
     replication.peers[Int(slot)]!.pointee.writer.pointee.round(
       .confirmed, section.partition, section.epoch, section.round)
-  }
-
-  /// Whether this node's log still has what a remembered result is based on: a write that came here, or that one was
-  /// refused for, may have been taken back.
-  func stillHas(_ revision: Revision) -> Bool {
-    guard replication.parts != nil, revision.offset > .none else { return true }
-    guard revision.offset < store.nextOffset(of: revision.partition) else { return false }
-    let known = replication.parts![part(revision.partition)].replica.history.end(at: revision.offset).epoch
-    // Epoch 0 is one so old that it was forgotten, here or where the result came from.
-    return known == revision.epoch || known == Epoch(0) || revision.epoch == Epoch(0)
   }
 
   /// The result of a write with an idempotency key, which comes before its record.
@@ -303,20 +293,20 @@ extension Core {
     guard replication.parts![part].replica.isListening(section.epoch, stream: section.stream),
       !section.resultKey.isEmpty
     else { return }
-    var outcome = Outcome(status: section.status)
-    if outcome.status >= 400 { outcome.problem = Problem(outcome.status, "") }
-    outcome.value = section.resultValue
-    if !outcome.value.isEmpty { outcome.form = Outcome.Form(rawValue: section.flags) ?? .value }
+    var result = OperationResult(status: Status(rawValue: section.status))
+    if result.status.isError { result.problem = Problem(result.status) }
+    result.value = section.resultValue
+    if !result.value.isEmpty { result.form = OperationResult.Form(rawValue: section.flags) ?? .value }
     // It may be older than the stream's epoch; the history tells, which came when the stream was started.
     let epoch = replication.parts![part].replica.history.end(at: section.offset).epoch
     let basis = Revision(partition: section.partition, epoch: epoch, offset: section.offset)
     // A result from a snapshot is based on no record.
-    if section.offset != .none, outcome.status < 400 {
-      outcome.hasRevision = true
-      outcome.revision = basis
+    if section.offset != .none, !result.status.isError {
+      result.hasRevision = true
+      result.revision = basis
     }
     operations.dedup.remember(
-      section.resultKey, section.partition, Fingerprint(told: section.fingerprint), outcome, basis: basis,
+      section.resultKey, section.partition, Fingerprint(told: section.fingerprint), result, basis: basis,
       now: section.time, limits: limits)
   }
 
@@ -326,9 +316,9 @@ extension Core {
     _ message: ReplicationMessage, _ section: SectionView, _ slot: MemberSlot, _ part: Int
   ) {
     let id = section.partition
-    replication.parts![part].appended(ifOwner: store.nextOffset(of: id).previous)
+    replication.parts![part].appended(ifOwner: shard.store.nextOffset(of: id).previous)
     let moves = replication.parts![part].receive(
-      answer: message, section.epoch, stream: section.stream, from: slot, keepsFrom: store.removalsKept(from: id),
+      answer: message, section.epoch, stream: section.stream, from: slot, keepsFrom: shard.store.removalsKept(from: id),
       now: monotonic)
     let committed = replication.parts![part].replica.committed
     var mayAnswer = moves
@@ -343,7 +333,7 @@ extension Core {
       }
     }
     // What it was promised by `removalsKept` must be there until it has it, also if cleaning comes by in this turn.
-    if case .position = message { moveFloor(part) }
+    if case .position = message { shard.updateTombstoneFloor(of: shard.partition(part)) }
     guard replication.parts![part].leads else { return }
     let owner = replication.owner(part)
     if !owner.pointee.isActive || owner.pointee.successor != nil { updatePartitionRequest(part) }

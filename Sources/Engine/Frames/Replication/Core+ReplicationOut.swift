@@ -19,10 +19,10 @@ extension Core {
     if replication.hasLinkNews { noteLinks() }
     assert(replication.peers.indices.allSatisfy { linkNews($0) == nil }, "a link changed and owners weren't told")
     if monotonic >= replication.nextTick, !mayWait(since: replication.nextTick) { tickReplication() }
-    if store.updateShortage(time: wall) { tellShortage() }
+    if shard.store.updateShortage(time: wall) { tellShortage() }
     var parts: [Int] = []
     swap(&parts, &replication.spareParts)
-    store.takeTouched(&parts)
+    shard.store.takeTouched(&parts)
     if !parts.isEmpty {
       for part in parts { replication.touchWritten(part) }
       parts.removeAll(keepingCapacity: true)
@@ -42,13 +42,13 @@ extension Core {
 
   /// Whether work that no client waits for is left to a turn that has no answers, lest they go out after it: for a
   /// millisecond from when it was due, since a busy core has no such turn.
-  private func mayWait(since due: UInt64) -> Bool { metrics.hasTurn && monotonic < due + ReplicationState.leave }
+  private func mayWait(since due: UInt64) -> Bool { shard.metrics.hasTurn && monotonic < due + ReplicationState.leave }
 
   /// Tells the owners of all that is copied here that memory is short, or isn't any more: at once, since they send more
   /// meanwhile.
   private mutating func tellShortage() {
     for peer in replication.peers { peer?.pointee.isAwaited = true }
-    for part in 0..<partitions.count where !replication.parts![part].leads {
+    for part in 0..<shard.partitions.count where !replication.parts![part].leads {
       replication.parts![part].replica.acknowledgeAgain()
       replication.touch(part)
     }
@@ -75,7 +75,7 @@ extension Core {
       replication.hasNewCatchUp = false
     }
     // Where all turns have answers one takes all there is credit for: the next one that may is a millisecond away.
-    replication.catchUpLeft = metrics.hasTurn ? .max : Core.catchUpPiece
+    replication.catchUpLeft = shard.metrics.hasTurn ? .max : Core.catchUpPiece
     while replication.catchUpRound > 0, replication.catchUpLeft > 0,
       replication.peers.indices.contains(where: { mayCatchUp($0) })
     {
@@ -89,7 +89,7 @@ extension Core {
   /// One partition's turn; whether it needs another one.
   private mutating func bringInStep(_ part: Int) -> Bool {
     guard let owner = replication.parts![part].owner else { return false }
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
+    let id = shard.partition(part)
     let last = replication.parts![part].replica.last
     var isBehind = false
     for (place, follower) in owner.followers.enumerated() where !owner.isUrgent(place) {
@@ -167,11 +167,11 @@ extension Core {
   // MARK: What partitions say
 
   private mutating func say(_ part: Int) {
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
+    let id = shard.partition(part)
     let hasNews = replication.takeNews(part)
     guard replication.parts![part].leads else { return answer(part, id) }
     let owner = replication.owner(part)
-    let last = store.nextOffset(of: id).previous
+    let last = shard.store.nextOffset(of: id).previous
     replication.parts![part].appended(upTo: last)
     if hasNews || !owner.pointee.awaitsOthers {
       settle(part)
@@ -214,8 +214,8 @@ extension Core {
         makeRoom(40 + 16 * EpochHistory.maximumCount, slot)
         let epochs = replication.parts![part].replica.history.entries.map { (epoch: $0.epoch, first: $0.first) }
         // From now on removals are kept until it was sent them.
-        moveFloor(part)
-        let forgotten = cluster.permits(.messages) ? store.removalsKept(from: id).previous : nil
+        shard.updateTombstoneFloor(of: shard.partition(part))
+        let forgotten = shard.cluster.permits(.messages) ? shard.store.removalsKept(from: id).previous : nil
         peer.pointee.writer.pointee.start(
           id, epoch, stream: stream, resets: resets, next: next, epochs: epochs, forgotten: forgotten)
       case .append(let stream, let from):
@@ -236,7 +236,7 @@ extension Core {
       if case .start = instruction { isBehind = true }
     }
     owner.pointee.closeRound()
-    store.noteScanned(id)
+    shard.store.noteScanned(id)
     if isBehind { replication.backlog.append(part) }
     if isStalled { replication.stalled.append(part) }
   }
@@ -251,7 +251,7 @@ extension Core {
     let owner = replication.owner(part)
     let isAwaited = !isUrgent || owner.pointee.isAwaited(from: from)
     let committed = replication.parts![part].replica.committed
-    let most = isUrgent || metrics.hasTurn ? Core.catchUp : Core.catchUpPiece
+    let most = isUrgent || shard.metrics.hasTurn ? Core.catchUp : Core.catchUpPiece
     if read?.from != from { read = readRecords(of: id, from: from, maximumBytes: most) }
     let (count, next) = (read!.count, read!.next)
     var covered = from
@@ -264,9 +264,9 @@ extension Core {
         makeRoom(2 * SectionLayout.appendCount + run.room, slot, isAwaited: isFirst)
         together = run.end
       }
-      guard store.isNeeded(record, of: id) else { continue }
+      guard shard.store.isNeeded(record, of: id) else { continue }
       let length = record.length
-      if record.room > min(store.largestShared, ReplicationPeer.copiedRecord) && index >= together {
+      if record.room > min(shard.store.largestShared, ReplicationPeer.copiedRecord) && index >= together {
         sendLong(record, from: covered, id, epoch, stream, committed: committed, to: slot)
         if !isUrgent { replication.peers[slot]!.pointee.credit -= length }
         covered = record.offset.next
@@ -299,7 +299,7 @@ extension Core {
   ///
   /// - Parameter number: as `Dedup.remember` gives it.
   mutating func replicateResult(_ number: Int, in partition: PartitionID) {
-    let part = part(partition)
+    let part = shard.part(partition)
     guard replication.parts![part].leads else { return }
     replication.untold[part] = min(replication.untold[part], number)
     replication.touchWritten(part)
@@ -336,27 +336,27 @@ extension Core {
   /// tell the follower nothing of that, and it may have another record there.
   private mutating func sendResults(from first: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int) {
     var number = first
-    while let result = operations.dedup.next(&number, of: id, now: wall) {
-      if stillHas(result.basis) { send(result, id, epoch, stream, slot) }
+    while let saved = operations.dedup.next(&number, of: id, now: wall) {
+      if shard.stillHas(saved.basis) { send(saved, id, epoch, stream, slot) }
     }
   }
 
   /// What followers are told of a fingerprint: as long as one of them may be a released node, what that would make of a
   /// retry.
   private func told(_ fingerprint: Fingerprint) -> UInt64 {
-    cluster.hasExactFingerprints ? fingerprint.value : fingerprint.released
+    shard.cluster.hasExactFingerprints ? fingerprint.value : fingerprint.released
   }
 
   private mutating func send(
-    _ result: ResultWindow.Entry, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int
+    _ saved: ResultWindow.Entry, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int
   ) {
-    let outcome = result.outcome
+    let outcome = saved.result
     guard outcome.value.count <= limits.copiedValue else { return }
-    makeRoom(FrameLayout.padded(SectionLayout.resultCount + result.key.count + outcome.value.count), slot)
+    makeRoom(FrameLayout.padded(SectionLayout.resultCount + saved.key.count + outcome.value.count), slot)
     replication.peers[slot]!.pointee.writer.pointee.result(
-      id, epoch, stream: stream, offset: result.basis.offset, fingerprint: told(result.fingerprint),
-      time: result.end - UInt64(limits.idempotencyWindow), status: outcome.status, record: outcome.form.flags,
-      key: result.key, value: outcome.value)
+      id, epoch, stream: stream, offset: saved.basis.offset, fingerprint: told(saved.fingerprint),
+      time: saved.end - UInt64(limits.idempotencyWindow), status: outcome.status.rawValue, record: outcome.form.flags,
+      key: saved.key, value: outcome.value)
   }
 
   /// A replica's answer to its owner.
@@ -372,7 +372,7 @@ extension Core {
       peer.pointee.isAwaited = true
       peer.pointee.writer.pointee.mark(.position, id, epoch, stream: stream, at: end.epoch, end.offset)
     case .acknowledge(let offset):
-      peer.pointee.writer.pointee.acknowledge(id, epoch, stream: stream, offset, isShort: store.isShort)
+      peer.pointee.writer.pointee.acknowledge(id, epoch, stream: stream, offset, isShort: shard.store.isShort)
     case .refuse(let promised):
       peer.pointee.isAwaited = true
       peer.pointee.writer.pointee.refuse(id, epoch, stream: stream, promised: promised)
@@ -401,8 +401,8 @@ extension Core {
 
   /// A majority has more of a partition's log than before.
   private mutating func noteCommitted(_ part: Int) {
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
-    if store.commit(id, upTo: replication.parts![part].replica.committed) { tellCommittedSoon(part) }
+    let id = shard.partition(part)
+    if shard.store.commit(id, upTo: replication.parts![part].replica.committed) { tellCommittedSoon(part) }
     wakeReaders(id)
   }
 
@@ -426,10 +426,10 @@ extension Core {
   }
 
   func replicationConnection(_ slot: Int) -> UnsafeMutablePointer<Connection>? {
-    guard let peer = replication.peers[slot], peer.pointee.isConnected, slot < cluster.routes.linkOfSlot.count else {
+    guard let peer = replication.peers[slot], peer.pointee.isConnected, slot < shard.cluster.routes.linkOfSlot.count else {
       return nil
     }
-    let link = cluster.routes.linkOfSlot[slot]
+    let link = shard.cluster.routes.linkOfSlot[slot]
     guard link >= 0, links[link].pointee.state == .up, let id = links[link].pointee.connection,
       let connection = connection(id), connection.pointee.state == .open
     else { return nil }
@@ -462,6 +462,6 @@ extension Core {
     guard copied < length else { return peer.pointee.writer.pointee.removeAll() }
     let rest = UnsafeRawBufferPointer(start: base + copied, count: length - copied)
     setTail(chunk, rest, Pin(kind: .frameRest, core: 0, segment: 0), connection)
-    peer.pointee.writer.pointee.move(to: frames.givePage())
+    peer.pointee.writer.pointee.move(to: shard.pages.take())
   }
 }

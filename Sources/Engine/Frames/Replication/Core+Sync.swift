@@ -18,8 +18,8 @@ extension Core {
       replication.syncNews.append(SyncNews(owner: owner))
     }
     replication.syncNews[place].partitions += 1
-    replication.syncNews[place].records += store.count(of: id)
-    replication.syncNews[place].bytes += store.liveBytes(of: id)
+    replication.syncNews[place].records += shard.store.count(of: id)
+    replication.syncNews[place].bytes += shard.store.liveBytes(of: id)
     if replication.syncSince == 0 { replication.syncSince = monotonic }
   }
 
@@ -27,26 +27,26 @@ extension Core {
   /// something is. So there are no more lines than members in that time.
   mutating func tellSync() {
     guard !replication.syncNews.isEmpty, let own = replication.slot else { return }
-    let missing = partitions.count {
-      let entry = replication.parts![$0 - partitions.lowerBound].entry
+    let missing = shard.partitions.count {
+      let entry = replication.parts![$0 - shard.partitions.lowerBound].entry
       return entry.replicas.contains(own) && !entry.synced.contains(own)
     }
     guard missing == 0 || monotonic >= replication.syncSince + ReplicationState.syncInterval else { return }
-    for news in replication.syncNews where configuration.logLevel <= .notice { logSync(news, missing: missing) }
+    for news in replication.syncNews where shard.configuration.logLevel <= .notice { logSync(news, missing: missing) }
     replication.syncNews.removeAll(keepingCapacity: true)
     replication.syncSince = 0
   }
 
   private mutating func logSync(_ news: SyncNews, missing: Int) {
-    let members = cluster.view?.topology?.members ?? []
+    let members = shard.cluster.view?.topology?.members ?? []
     let owner = Int(news.owner) < members.count ? members[Int(news.owner)] : nil
     var line: [UInt8] = []
     appendJSON("\"message\":\"received copies\",\"type\":\"SYNC\",\"from\":", to: &line)
     appendJSONString(owner.map(\.label) ?? "?", to: &line)
     appendJSON(",\"node\":", to: &line)
-    appendJSONString(configuration.name, to: &line)
+    appendJSONString(shard.configuration.name, to: &line)
     for (name, number) in [
-      ("core", index), ("partitions", news.partitions), ("records", news.records), ("bytes", news.bytes),
+      ("core", index), ("shard.partitions", news.partitions), ("records", news.records), ("bytes", news.bytes),
       ("missing", missing),
     ] {
       appendJSON(",", to: &line)
@@ -54,7 +54,7 @@ extension Core {
       appendJSON(":", to: &line)
       appendJSONInteger(Int64(number), to: &line)
     }
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.notice, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.notice, text.baseAddress!, count: text.count))
   }
 }

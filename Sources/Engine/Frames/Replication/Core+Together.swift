@@ -20,17 +20,17 @@ extension Core {
   mutating func readRecords(of id: PartitionID, from: Offset, maximumBytes: Int) -> ReadRecords {
     replication.records.removeAll()
     #if DEBUG
-      if configuration.mutation == .splitsBatches {
-        let next = store.scan(id, from: from, maximumBytes: 1, into: &replication.records)
+      if shard.configuration.mutation == .splitsBatches {
+        let next = shard.store.scan(id, from: from, maximumBytes: 1, into: &replication.records)
         return ReadRecords(from: from, count: replication.records.count, next: next)
       }
     #endif
-    var next = store.scanNew(id, from: from, maximumBytes: maximumBytes, into: &replication.records)
+    var next = shard.store.scanNew(id, from: from, maximumBytes: maximumBytes, into: &replication.records)
     guard let cut = next, replication.records.isCut(replication.records.count, next: cut) else {
       return ReadRecords(from: from, count: replication.records.count, next: next)
     }
     // That is enough for those that were cut; where others are now, they come next time.
-    next = store.scan(id, from: cut, maximumBytes: Core.atomicBytes, into: &replication.records)
+    next = shard.store.scan(id, from: cut, maximumBytes: Core.atomicBytes, into: &replication.records)
     guard var end = next else { return ReadRecords(from: from, count: replication.records.count, next: nil) }
     var count = replication.records.count
     while replication.records.isCut(count, next: end) {
@@ -44,7 +44,7 @@ extension Core {
   /// Appends the records at the start of a payload that belong together. Returns their bytes; nil if none of them is
   /// there, since there is no memory for all.
   mutating func appendTogether(_ payload: UnsafeRawBufferPointer, _ part: Int) -> Int? {
-    let id = PartitionID(UInt16(part + partitions.lowerBound))
+    let id = shard.partition(part)
     let first = RecordView(payload.baseAddress!)
     var room = Store.RunRoom()
     var record = first
@@ -55,25 +55,25 @@ extension Core {
       record = next
     }
     // What cleaning left out before them isn't a part of what may be taken back.
-    store.cover(id, upTo: first.offset.previous)
+    shard.store.cover(id, upTo: first.offset.previous)
     do throws(StoreError) {
-      try store.reserve(room, in: id, for: .copy, time: wall)
+      try shard.store.reserve(room, in: id, for: .copy, time: wall)
     } catch {
       fallShort(of: first.offset, part, error)
       return nil
     }
-    let run = store.begin(id)
+    let run = shard.store.begin(id)
     var at = 0
     while at < room.bytes {
       let record = RecordView(payload.baseAddress! + at)
       do throws(StoreError) {
-        try store.append(record, to: id, time: wall)
+        try shard.store.append(record, to: id, time: wall)
       } catch {
-        if store.takeBack(run, of: id) {
+        if shard.store.takeBack(run, of: id) {
           fallShort(of: first.offset, part, error)
         } else {
           // All is fetched again, as in `truncate`.
-          store.reset(id)
+          shard.store.reset(id)
           replication.parts![part].replica.reset()
           replication.noteFailure(StallReason(error), part)
         }
@@ -81,7 +81,7 @@ extension Core {
       }
       at += record.room
     }
-    store.end(run, of: id)
+    shard.store.end(run, of: id)
     return room.bytes
   }
 }

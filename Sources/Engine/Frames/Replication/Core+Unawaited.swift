@@ -53,20 +53,20 @@ extension Core {
   /// Whether something else goes to a member when this turn ends.
   private func isAddressed(_ slot: Int) -> Bool {
     guard let connection = replicationConnection(slot) else { return true }
-    return connection.pointee.isDirty || !links[cluster.routes.linkOfSlot[slot]].pointee.queue.isEmpty
+    return connection.pointee.isDirty || !links[shard.cluster.routes.linkOfSlot[slot]].pointee.queue.isEmpty
   }
 
   // MARK: Results
 
   /// Says that a write is done with the record itself, in the same frame: so both arrive together. False where that
   /// can't be, and a REPLY must do.
-  mutating func grant(_ outcome: Outcome, _ target: ReplyTarget, to slot: MemberSlot) -> Bool {
+  mutating func grant(_ result: OperationResult, _ target: ReplyTarget, to slot: MemberSlot) -> Bool {
     guard let peer = connection(target.connection)?.pointee.peer, peer.pointee.session > 0 else { return false }
     replication.foremost = Int(slot)
     makeRoom(SectionLayout.grantCount, Int(slot))
     replication.peers[Int(slot)]!.pointee.writer.pointee.grant(
-      outcome.revision, session: peer.pointee.session, request: peer.pointee.pending[target.frame].id,
-      index: Int(FrameTarget(packed: target.element).index), status: outcome.status)
+      result.revision, session: peer.pointee.session, request: peer.pointee.pending[target.frame].id,
+      index: Int(FrameTarget(packed: target.element).index), status: result.status.rawValue)
     return true
   }
 
@@ -82,10 +82,10 @@ extension Core {
     guard let answer = operations.postponed.find(token), answer.pointee.kind.isWrite,
       answer.pointee.partition == section.partition
     else { return }
-    var outcome = Outcome(status: section.status)
-    outcome.hasRevision = true
-    outcome.revision = section.granted
-    answerWhenHeld(token, outcome)
+    var result = OperationResult(status: Status(rawValue: section.status))
+    result.hasRevision = true
+    result.revision = section.granted
+    answerWhenHeld(token, result)
   }
 
   /// Whether the result of a write of this core's partition may come later: the node that asked for it has the record.
@@ -94,7 +94,7 @@ extension Core {
       answer.pointee.target.core == index,
       !isShuttingDown, let owner = replication.parts![part].owner
     else { return false }
-    let offset = answer.pointee.outcome.revision.offset
+    let offset = answer.pointee.result.revision.offset
     return owner.held(by: answer.pointee.grantee, last: replication.parts![part].replica.last) >= offset
   }
 }

@@ -14,7 +14,7 @@ extension Core {
     var entry = requests.entries[requests.count]
     entry.route = .job
     runBatch()
-    defer { turn.scratch.reset() }
+    defer { shard.turn.scratch.reset() }
     guard connection.pointee.state == .open else { return }
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
     guard case .key(let map, let key) = Resource.route(path) else { preconditionFailure("it is a key's") }
@@ -24,21 +24,21 @@ extension Core {
       let limit = bodyLimit(.send)
       guard body.count <= limit.bytes else { throw tooLong(limit) }
     } catch {
-      metrics.count(.badRequests)
-      return respond(connection, entry, refused(error))
+      shard.metrics.count(.badRequests)
+      return respond(connection, entry, OperationResult(error))
     }
     operation.pointee.body = body
     fingerprint(operation)
-    let place = Place(rawValue: place(of: operation))
+    let place = Destination(rawValue: destination(of: operation))
     if place.rawValue < 0 { noteRelayed(connection, operation.pointee.key.hash) }
     if operation.pointee.options.range?.count == Core.unanswered {
       _ = submit(operation, at: place, over: connection) { _ in .nobody }
-      return respond(connection, entry, Outcome(status: 202))
+      return respond(connection, entry, OperationResult(status: .accepted))
     }
-    let outcome = submit(operation, at: place, over: connection) { core in
+    let result = submit(operation, at: place, over: connection) { core in
       core.gap(of: entry)
     }
-    if let outcome { respond(connection, entry, outcome) }
+    if let result { respond(connection, entry, result) }
   }
 
   /// The place of an answer that comes later.
@@ -54,8 +54,8 @@ extension Core {
     _ map: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
     _ body: UnsafeRawBufferPointer, _ entry: BatchEntry
   ) throws(Problem) {
-    guard cluster.permits(.handlers) else { throw .needs(.handlers) }
-    if cluster.gate == .refusesAll { throw seeking }
+    guard shard.cluster.permits(.handlers) else { throw .needs(.handlers) }
+    if shard.cluster.gate == .refusesAll { throw shard.noCluster }
     let name = map.equals("default") ? [] : [UInt8](map)
     if head.pointee.method == .post { return try serveFinish(name, head, bytes, body, entry) }
     try connections.access.checkTouch(entry.connection, head, bytes, map)
@@ -68,15 +68,15 @@ extension Core {
       } else if word.equals("wait") {
         wait = try Core.readWait(value)
       } else {
-        throw Problem(400, "handle goes with wait, and with no other word of the query.")
+        throw Problem(.invalid, "handle goes with wait, and with no other word of the query.")
       }
     }
-    guard head.pointee.method == .get else { throw Problem(400, "A job is taken with GET, not with HEAD.") }
+    guard head.pointee.method == .get else { throw Problem(.invalid, "A job is taken with GET, not with HEAD.") }
     guard operations.postponed.count < limits.waitingAnswers, !hasItsShare(entry.connection) else {
       throw .tooManyWaiting
     }
     let target = Requester(reply: gap(of: entry), core: index)
-    awaitJob(JobTopic(map: name, type: type), target, Outcome(status: 204), for: UInt64(wait), wantsJSON: true)
+    awaitJob(JobTopic(map: name, type: type), target, OperationResult(status: .noContent), for: UInt64(wait), wantsJSON: true)
   }
 
   private mutating func serveFinish(
@@ -89,11 +89,11 @@ extension Core {
       ticket = Text.parseRevision(value)
     }
     guard let ticket else {
-      throw Problem(400, "A worker finishes a job with POST /v1/maps/{map}?done={ticket}, with the job's ticket.")
+      throw Problem(.invalid, "A worker finishes a job with POST /v1/maps/{map}?done={ticket}, with the job's ticket.")
     }
     let answer = try readAnswer(plainJSON(body))
-    let outcome = finishJob(ticket, map: map, answer, over: entry.connection) { $0.gap(of: entry) }
-    if let outcome { respond(entry.connection, entry, outcome) }
+    let result = finishJob(ticket, map: map, answer, over: entry.connection) { $0.gap(of: entry) }
+    if let result { respond(entry.connection, entry, result) }
   }
 
   /// Makes an answer of `{"value":…,"reply":…}`.
@@ -118,12 +118,12 @@ extension Core {
       }
     }
     guard status != 0, JobAnswer.isPermitted(status) else { throw .badJobStatus }
-    guard status < 400 || value == nil else { throw Problem(400, "An error changes nothing: leave value out.") }
+    guard status < 400 || value == nil else { throw Problem(.invalid, "An error changes nothing: leave value out.") }
     let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
     var parts = (Operation(kind: .put, key: KeyRef(nothing)), Operation(kind: .put, key: KeyRef(nothing)))
-    if let reply { try parts.0.setBody(reply, isBase64: isBase64, scratch: &turn.scratch) }
+    if let reply { try parts.0.setBody(reply, isBase64: isBase64, scratch: &shard.turn.scratch) }
     let isRemoval = value?.kind == .null
-    if let value, !isRemoval { try parts.1.setBody(value, isBase64: isBase64, scratch: &turn.scratch) }
+    if let value, !isRemoval { try parts.1.setBody(value, isBase64: isBase64, scratch: &shard.turn.scratch) }
     return JobAnswer.bytes(
       status: status, reply: parts.0.body, parts.0.contentType,
       change: value == nil ? .none : isRemoval ? .removal : .value, value: parts.1.body, parts.1.contentType,
@@ -131,7 +131,7 @@ extension Core {
   }
 
   /// A job as workers get it over HTTP.
-  mutating func showJob(_ page: JobPage) -> Outcome {
+  mutating func showJob(_ page: JobPage) -> OperationResult {
     let (sent, ticket) = (page.sent!, page.ticket!)
     let isText = Core.isText(sent.value) && (page.current.map { Core.isText($0.value) } ?? true)
     var text = Array("{\"ticket\":\"".utf8)
@@ -150,10 +150,10 @@ extension Core {
     }
     if page.removes { appendJSON(",\"removes\":true", to: &text) }
     appendJSON(isText ? "}\n" : ",\"base64\":true}\n", to: &text)
-    var outcome = Outcome(status: 200)
-    outcome.contentType = RecordContentType(code: ContentType.json)
-    outcome.value = turn.scratch.copy(text)
-    return outcome
+    var result = OperationResult(status: .ok)
+    result.contentType = RecordContentType(code: ContentType.json)
+    result.value = shard.turn.scratch.copy(text)
+    return result
   }
 
   private static func isText(_ value: UnsafeRawBufferPointer) -> Bool {
@@ -190,7 +190,7 @@ extension JSONValue {
 extension Problem {
   static var badDone: Problem {
     Problem(
-      400,
+      .invalid,
       #"""
       A job is finished with {"value":…,"reply":…}; both may be left out, value null removes the key. status, ttl and \#
       base64 are the other members.
@@ -198,6 +198,6 @@ extension Problem {
   }
   static var badJobStatus: Problem {
     Problem(
-      400, "A worker's status is 200, 201, 202, 204, or an error that is the worker's to say, such as 403 or 500.")
+      .invalid, "A worker's status is 200, 201, 202, 204, or an error that is the worker's to say, such as 403 or 500.")
   }
 }

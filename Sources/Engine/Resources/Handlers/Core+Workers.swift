@@ -9,12 +9,12 @@ extension Core {
   /// Keeps a worker that came over the binary protocol until there is a job for it.
   mutating func takeJob(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
-  ) -> Outcome? {
+  ) -> OperationResult? {
     let type = operation.pointee.key.name
-    do throws(Problem) { try checkJobType(type) } catch { return Outcome(error) }
-    guard operations.postponed.count < limits.waitingAnswers else { return Outcome(.overloaded) }
-    var none = Outcome(status: 200)
-    none.value = turn.scratch.copy(JobPage().head)
+    do throws(Problem) { try checkJobType(type) } catch { return OperationResult(error) }
+    guard operations.postponed.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
+    var none = OperationResult(status: .ok)
+    none.value = shard.turn.scratch.copy(JobPage().head)
     let time = UInt64(operation.pointee.options.timeout)
     guard !isShuttingDown else { return none }
     awaitJob(topic(operation.pointee.key, type: type), target(&self), none, for: time, wantsJSON: false)
@@ -23,12 +23,12 @@ extension Core {
 
   /// Keeps a worker until there is a job for it. After that time, or what it takes to ask all nodes, it gets `none`.
   mutating func awaitJob(
-    _ topic: JobTopic, _ target: Requester, _ none: Outcome, for time: UInt64, wantsJSON: Bool
+    _ topic: JobTopic, _ target: Requester, _ none: OperationResult, for time: UInt64, wantsJSON: Bool
   ) {
     let token = operations.postponed.add(
-      target, .worker, .takeJob, PartitionID(UInt16(partitions.lowerBound)),
+      target, .worker, .takeJob, PartitionID(UInt16(shard.partitions.lowerBound)),
       deadline: monotonicMilliseconds + max(time, Core.pause),
-      now: monotonicMilliseconds, outcome: none)
+      now: monotonicMilliseconds, result: none)
     let pool = resources.pools.byTopic[topic] ?? WorkerPool(id: resources.newNumber(), topic)
     if resources.pools[pool.id] == nil { resources.pools.add(pool) }
     pool.workers.append(WorkerPool.Worker(token: token, wantsJSON: wantsJSON))
@@ -54,7 +54,7 @@ extension Core {
     if isShuttingDown { for pool in resources.pools.all { dismiss(pool) } }
     while let pool = resources.pools.takeReady() {
       serve(pool)
-      turn.scratch.reset()
+      shard.turn.scratch.reset()
     }
     guard monotonic >= resources.pools.nextSweep else { return }
     for pool in resources.pools.all where pool.workers.isEmpty && pool.asked == 0 && monotonic >= pool.usedAt + poolLife
@@ -68,8 +68,8 @@ extension Core {
   /// The node goes down: its workers go elsewhere.
   private mutating func dismiss(_ pool: WorkerPool) {
     for worker in pool.workers {
-      guard let outcome = operations.postponed.find(worker.token)?.pointee.outcome else { continue }
-      complete(worker.token, outcome)
+      guard let result = operations.postponed.find(worker.token)?.pointee.result else { continue }
+      complete(worker.token, result)
     }
     pool.workers = []
   }
@@ -78,8 +78,8 @@ extension Core {
 
   /// Which node, or core of this node, has the jobs of a partition; nil if none has.
   private func jobPlace(_ partition: Int) -> Int? {
-    let owner = cluster.routes.isRouted ? cluster.routes.table[partition].owner : Routes.own
-    if owner == Routes.own { return core(of: PartitionID(UInt16(partition))) }
+    let owner = shard.cluster.routes.isRouted ? shard.cluster.routes.table[partition].owner : Routes.own
+    if owner == Routes.own { return shard.core(of: PartitionID(UInt16(partition))) }
     return owner == Routes.nobody ? nil : Int(owner) + partitionCount
   }
 
@@ -89,7 +89,7 @@ extension Core {
     guard !pool.workers.isEmpty else { return }
     pool.usedAt = monotonic
     guard monotonic >= pool.pausedUntil else { return retryLater() }
-    if pool.version != cluster.routes.version { pool.restart(version: cluster.routes.version) }
+    if pool.version != shard.cluster.routes.version { pool.restart(version: shard.cluster.routes.version) }
     pool.findSources { jobPlace($0) }
     while pool.asked < pool.workers.count, let source = pool.nextSource() { ask(source, takesOne: true, pool) }
     guard pool.asked < pool.workers.count else { return }
@@ -113,7 +113,7 @@ extension Core {
       pool.sources[number].watchedAt = monotonicMilliseconds
     }
     let question = pool.question(to: number, takesOne: takesOne)
-    let outcome: Outcome? = pool.topic.type.withUnsafeBytes { type in
+    let result: OperationResult? = pool.topic.type.withUnsafeBytes { type in
       pool.topic.map.withUnsafeBytes { map in
         let partition = PartitionID(UInt16(source.partition))
         var operation = Operation(kind: .pullJob, key: Core.listingKey(map, type, partition))
@@ -126,15 +126,15 @@ extension Core {
         return withUnsafePointer(to: operation) { operation in
           let target = ReplyTarget(
             connection: ReplyTarget.nobody.connection, gap: nil, gather: pool.id, element: question.packed)
-          return submit(operation, at: Place(rawValue: place(of: operation)), over: nil) { _ in target }
+          return submit(operation, at: Destination(rawValue: destination(of: operation)), over: nil) { _ in target }
         }
       }
     }
-    if let outcome { noteJob(outcome, question, pool) }
+    if let result { noteJob(result, question, pool) }
   }
 
   /// What a source answers.
-  mutating func noteJob(_ outcome: Outcome, _ question: WorkerPool.Question, _ pool: WorkerPool) {
+  mutating func noteJob(_ result: OperationResult, _ question: WorkerPool.Question, _ pool: WorkerPool) {
     resources.pools.wake(pool)
     let number = pool.index(of: question)
     if let number {
@@ -144,7 +144,7 @@ extension Core {
         pool.sources[number].isWatched = false
       }
     }
-    guard outcome.status == 200, let page = JobPage(outcome.value) else {
+    guard result.status == .ok, let page = JobPage(result.value) else {
       // Its partitions may have moved: who has them is asked again in a moment.
       if number != nil { pool.restart(version: pool.version) }
       pool.pausedUntil = monotonic + Core.pause * 1_000_000
@@ -159,11 +159,11 @@ extension Core {
         pool.sources[number].notBefore = monotonicMilliseconds + Core.pause
       }
     }
-    if let ticket = page.ticket { give(page, outcome, ticket, pool) }
+    if let ticket = page.ticket { give(page, result, ticket, pool) }
   }
 
   /// Gives a job to the worker that has waited longest, or back.
-  private mutating func give(_ page: JobPage, _ outcome: Outcome, _ ticket: Revision, _ pool: WorkerPool) {
+  private mutating func give(_ page: JobPage, _ result: OperationResult, _ ticket: Revision, _ pool: WorkerPool) {
     while !pool.workers.isEmpty {
       // One that has hung up has probably gone, and its job would wait for `limits.jobTimeout`.
       let connected = pool.workers.firstIndex {
@@ -172,19 +172,19 @@ extension Core {
       }
       let worker = pool.workers.remove(at: connected ?? 0)
       guard isThere(worker) else { continue }
-      return complete(worker.token, worker.wantsJSON ? showJob(page) : outcome)
+      return complete(worker.token, worker.wantsJSON ? showJob(page) : result)
     }
     let reply = UnsafeRawBufferPointer(start: nil, count: 0)
     let answer = JobAnswer.bytes(status: 0, reply: reply, RecordContentType(), change: .none)
     finishJob(ticket, map: pool.topic.map, answer) { _ in .nobody }
   }
 
-  /// Sends what was made of a job to its owner; the outcome, or nil if it comes later.
+  /// Sends what was made of a job to its owner; the result, or nil if it comes later.
   @discardableResult
   mutating func finishJob(
     _ ticket: Revision, map: [UInt8], _ answer: [UInt8], over connection: UnsafeMutablePointer<Connection>? = nil,
     _ target: (inout Core) -> ReplyTarget
-  ) -> Outcome? {
+  ) -> OperationResult? {
     // The key is known where the ticket is.
     let name: StaticString = "/"
     return map.withUnsafeBytes { map in
@@ -196,7 +196,7 @@ extension Core {
         operation.options.minRevision = ticket
         operation.body = answer
         return withUnsafePointer(to: operation) { operation in
-          submit(operation, at: Place(rawValue: place(of: operation)), over: connection, target)
+          submit(operation, at: Destination(rawValue: destination(of: operation)), over: connection, target)
         }
       }
     }

@@ -1,6 +1,6 @@
 import Wire
 
-// `/messages` and `/v1/logs/…`: from requests to operations on logs, and from their outcomes to answers.
+// `/messages` and `/v1/logs/…`: from requests to operations on logs, and from their results to answers.
 extension Core {
   /// What is asked of a log.
   struct LogRequest {
@@ -18,9 +18,9 @@ extension Core {
 
   mutating func serveLog(_ request: LogRequest) throws(Problem) {
     guard !request.name.isEmpty else { throw .badLogName }
-    do { try checkMapName(request.name) } catch { throw .badLogName }
-    if cluster.gate == .refusesAll { throw seeking }
-    guard cluster.permits(.messages) else { throw .needs(.messages) }
+    do { try shard.checkMapName(request.name) } catch { throw .badLogName }
+    if shard.cluster.gate == .refusesAll { throw shard.noCluster }
+    guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
     var position: UInt64?
     if let text = request.position {
       guard let number = Text.parseSigned(text), number > 0 else { throw .noSuchMessage }
@@ -49,7 +49,7 @@ extension Core {
     var (isSplit, hasConcern) = (false, false)
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
       if word.equals("split") {
-        guard value.equals("lines") else { throw Problem(400, "split is lines.") }
+        guard value.equals("lines") else { throw Problem(.invalid, "split is lines.") }
         isSplit = true
       } else {
         guard word.equals("w") || word.equals("timeout") else {
@@ -60,9 +60,9 @@ extension Core {
       }
     }
     if isSplit {
-      guard !request.isEnveloped else { throw Problem(400, "split goes with POST /v1/logs/{log}.") }
+      guard !request.isEnveloped else { throw Problem(.invalid, "split goes with POST /v1/logs/{log}.") }
       guard !request.body.starts(with: [0xFF, 0xFE]), !request.body.starts(with: [0xFE, 0xFF]) else {
-        throw Problem(400, "The lines are in UTF-16. Send UTF-8, or use kvd log append, which converts them.")
+        throw Problem(.invalid, "The lines are in UTF-16. Send UTF-8, or use kvd log append, which converts them.")
       }
       operation.pointee.options.range = FrameRange(count: 1)
       // What curl says of every body; a line isn't a form.
@@ -73,7 +73,7 @@ extension Core {
       operation.pointee.contentType = RecordContentType(code: ContentType.json)
       if let concern = envelope.concern {
         guard !hasConcern || concern == operation.pointee.options.concern else {
-          throw Problem(400, "w and meta.concern differ. Use one of them.")
+          throw Problem(.invalid, "w and meta.concern differ. Use one of them.")
         }
         operation.pointee.options.concern = concern
       }
@@ -102,32 +102,32 @@ extension Core {
 
   /// What most appends are: answered at once, or when enough nodes have the message.
   mutating func appendOnce(_ operation: UnsafePointer<Operation>, _ name: UnsafeRawBufferPointer, _ entry: BatchEntry) {
-    let place = Place(rawValue: place(of: operation))
+    let place = Destination(rawValue: destination(of: operation))
     let connection = entry.connection
-    let outcome = submit(operation, at: place, over: connection) { core in
+    let result = submit(operation, at: place, over: connection) { core in
       let gap = withUnsafePointer(to: entry) { core.openGap(connection, $0) }
       gap.bytes.copyMemory(from: name.baseAddress!, byteCount: name.count)
       gap.pointee.nameCount = UInt8(name.count)
       return ReplyTarget(connection: connection.pointee.id, gap: gap, gather: 0, element: 0)
     }
-    guard var outcome else { return }
-    if outcome.status == 201 { showAppended(&outcome, name) }
-    respond(connection, entry, outcome)
+    guard var result else { return }
+    if result.status == .created { showAppended(&result, name) }
+    respond(connection, entry, result)
   }
 
-  /// Makes the outcome of an append what clients are told: where the message is, then JSON.
-  mutating func showAppended(_ outcome: inout Outcome, _ name: UnsafeRawBufferPointer) {
+  /// Makes the result of an append what clients are told: where the message is, then JSON.
+  mutating func showAppended(_ result: inout OperationResult, _ name: UnsafeRawBufferPointer) {
     func number(_ offset: Int) -> UInt64 {
-      UInt64(littleEndian: outcome.value.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
+      UInt64(littleEndian: result.value.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
     }
-    let room = turn.scratch.take(name.count + 256).assumingMemoryBound(to: UInt8.self)
+    let room = shard.turn.scratch.take(name.count + 256).assumingMemoryBound(to: UInt8.self)
     var at = Text.write("/v1/logs/", to: room)
     UnsafeMutableRawPointer(room + at).copyMemory(from: name.baseAddress!, byteCount: name.count)
     at += name.count
     at += Text.write("/", to: room + at)
     at += Text.writeDecimal(number(0), to: room + at)
-    outcome.locationCount = UInt8(at)
-    if outcome.value.count == 8 {
+    result.locationCount = UInt8(at)
+    if result.value.count == 8 {
       at += Text.write("{\"position\":", to: room + at)
       at += Text.writeDecimal(number(0), to: room + at)
     } else {
@@ -137,10 +137,10 @@ extension Core {
       at += Text.writeDecimal(number(8), to: room + at)
     }
     at += Text.write(",\"revision\":\"", to: room + at)
-    at += Text.writeRevision(outcome.revision, to: room + at)
+    at += Text.writeRevision(result.revision, to: room + at)
     at += Text.write("\"}\n", to: room + at)
-    outcome.value = UnsafeRawBufferPointer(start: room, count: at)
-    outcome.contentType = RecordContentType(code: ContentType.json)
+    result.value = UnsafeRawBufferPointer(start: room, count: at)
+    result.contentType = RecordContentType(code: ContentType.json)
   }
 
   private mutating func serveSettings(_ request: LogRequest) throws(Problem) {
@@ -171,20 +171,20 @@ extension Core {
         try reader.start(from: value)
       } else if word.equals("limit"), position == nil {
         guard let number = Text.parseSigned(value), number > 0 else {
-          throw Problem(400, "limit is a number of messages from 1 on.")
+          throw Problem(.invalid, "limit is a number of messages from 1 on.")
         }
         reader.range.count = UInt32(min(number, Int64(LogPage.maximumCount)))
         reader.remaining = UInt64(number)
       } else if word.equals("wait") {
-        guard !isStream else { throw Problem(400, "wait goes with pages. A stream waits for as long as it is open.") }
+        guard !isStream else { throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.") }
         reader.timeout = UInt64(try Core.readWait(value))
       } else if word.equals("read") {
         isLocal = value.equals("local")
-        guard isLocal || value.equals("committed") else { throw Problem(400, "For logs, read is local or committed.") }
+        guard isLocal || value.equals("committed") else { throw Problem(.invalid, "For logs, read is local or committed.") }
         if !isLocal { reader.source = .owner }
       } else if word.equals("ids"), position == nil {
         reader.hasCursorIDs = value.equals("cursor")
-        guard reader.hasCursorIDs || value.equals("position") else { throw Problem(400, "ids is position or cursor.") }
+        guard reader.hasCursorIDs || value.equals("position") else { throw Problem(.invalid, "ids is position or cursor.") }
       } else {
         throw core.unknownWord(word, known: "from, limit, wait, read and ids")
       }
@@ -192,7 +192,7 @@ extension Core {
     let gather = gather(request, isLongPoll: reader.timeout > 0)
     gather.page = position != nil ? .one : request.isEnveloped ? .data : .list
     if gather.page == .data, !isStream, reader.wantsCursor {
-      throw Problem(400, "The response of /messages has no place for a cursor. Read /v1/logs/messages.")
+      throw Problem(.invalid, "The response of /messages has no place for a cursor. Read /v1/logs/messages.")
     }
     if isStream {
       try reader.follow(after: request.head.pointee.field("last-event-id", in: request.bytes))
@@ -218,7 +218,7 @@ extension Core {
       operation.pointee.options.timeout = UInt32(clamping: gather.log.wait)
       // Only the owner knows all that a majority has.
       operation.pointee.options.readLevel = gather.log.readsCopy ? .local : .committed
-      operation.pointee.options.staysHere = place(of: operation) == index
+      operation.pointee.options.staysHere = destination(of: operation) == index
       submit(operation, gather)
     }
   }
@@ -233,42 +233,42 @@ extension Core {
   }
 
   mutating func submit(_ operation: UnsafePointer<Operation>, _ gather: Gather) {
-    let place = Place(rawValue: place(of: operation))
-    let outcome = submit(operation, at: place, over: gather.entry.connection) { $0.target(gather, element: 0) }
-    guard let outcome else { return }
+    let place = Destination(rawValue: destination(of: operation))
+    let result = submit(operation, at: place, over: gather.entry.connection) { $0.target(gather, element: 0) }
+    guard let result else { return }
     gather.expected -= 1
-    noteMessages(outcome, gather)
+    noteMessages(result, gather)
     finishIfDone(gather)
   }
 
   // MARK: Answers
 
-  /// Makes the answer of an operation's outcome.
-  mutating func noteMessages(_ outcome: Outcome, _ gather: Gather) {
-    guard gather.page == .none else { return noteRead(outcome, gather) }
-    guard outcome.status < 300 else {
-      // Once an attempt may have been applied, the outcome isn't known, whatever becomes of the next.
-      if gather.failure?.status != 504 {
-        gather.failure = (outcome.status, [UInt8](outcome.sentence), outcome.problem)
+  /// Makes the answer of an operation's result.
+  mutating func noteMessages(_ result: OperationResult, _ gather: Gather) {
+    guard gather.page == .none else { return noteRead(result, gather) }
+    guard result.status.isSuccess else {
+      // Once an attempt may have been applied, the result isn't known, whatever becomes of the next.
+      if gather.failure?.status != .unknownResult {
+        gather.failure = (result.status, [UInt8](result.message), result.problem)
       }
       // What is surely not applied is the client's to repeat, unless that passes by itself.
-      if gather.failure!.status == 504 || outcome.problem.passes { repeatLater(gather) }
+      if gather.failure!.status == .unknownResult || result.problem.isTransient { repeatLater(gather) }
       return
     }
     gather.failure = nil
-    gather.status = outcome.status
-    if outcome.hasRevision { gather.revision = outcome.revision }
-    noteAppended(outcome, gather)
+    gather.status = result.status
+    if result.hasRevision { gather.revision = result.revision }
+    noteAppended(result, gather)
   }
 
   /// Shows what was read, or has the reader try again.
-  private mutating func noteRead(_ read: Outcome, _ gather: Gather) {
+  private mutating func noteRead(_ read: OperationResult, _ gather: Gather) {
     let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
-    var outcome = read
-    var page = read.status == 200 ? LogPage(read, life: cluster.life(of: partition), &turn.scratch) : nil
+    var result = read
+    var page = read.status == .ok ? LogPage(read, life: shard.cluster.life(of: partition), &shard.turn.scratch) : nil
     if gather.log.range.from == .max { page?.limitNext() }
     var verdict = page.map { gather.log.review($0) } ?? .show
-    if read.status >= 503, !cluster.hasLease || cluster.isStalled(partition), gather.log.fallBack() {
+    if read.status.rawValue >= Status.unavailable.rawValue, !shard.cluster.hasLease || shard.cluster.isStalled(partition), gather.log.fallBack() {
       verdict = .readAgain
     }
     if verdict == .readAgain {
@@ -278,13 +278,13 @@ extension Core {
       }
       return resources.readyStreams.append(gather.id)
     }
-    if verdict == .refuse { (outcome, page) = (Outcome(.copyCannotTell), nil) }
-    if gather.stream { return goOn(gather, outcome, page) }
-    guard outcome.status == 200 else {
-      gather.failure = (outcome.status, [UInt8](outcome.sentence), outcome.problem)
+    if verdict == .refuse { (result, page) = (OperationResult(.copyCannotTell), nil) }
+    if gather.stream { return goOn(gather, result, page) }
+    guard result.status == .ok else {
+      gather.failure = (result.status, [UInt8](result.message), result.problem)
       return
     }
-    if gather.log.readsCopy { gather.staleness = outcome.staleness }
+    if gather.log.readsCopy { gather.staleness = result.staleness }
     page?.isReset = gather.log.isReset
     page?.showsCursor = gather.log.wantsCursor
     show(page, of: partition, gather)
@@ -293,7 +293,7 @@ extension Core {
   private mutating func show(_ page: LogPage?, of partition: PartitionID, _ gather: Gather) {
     if gather.page == .one {
       guard let page, let message = page.message(0), page.position(of: message) == gather.log.range.from else {
-        gather.failure = (404, [UInt8](Outcome(.noSuchMessage).sentence), .noSuchMessage)
+        gather.failure = (.notFound, [UInt8](OperationResult(.noSuchMessage).message), .noSuchMessage)
         return
       }
       gather.contentType = message.contentTypeCode
@@ -311,14 +311,14 @@ extension Core {
     } else if connections.hasCapacity(forResponse: page.byteCount, limit: limits.collectedBytes) {
       gather.sharedBody = connections.share(page.body(gather.page), as: key)
     } else {
-      gather.failure = (503, [], .overloaded)
+      gather.failure = (.unavailable, [], .overloaded)
     }
   }
 
   /// The answer to an append or to a change of settings.
-  private mutating func noteAppended(_ outcome: Outcome, _ gather: Gather) {
-    var shown = outcome
-    if outcome.status == 201 { gather.map.withUnsafeBytes { showAppended(&shown, $0) } }
+  private mutating func noteAppended(_ result: OperationResult, _ gather: Gather) {
+    var shown = result
+    if result.status == .created { gather.map.withUnsafeBytes { showAppended(&shown, $0) } }
     gather.location = [UInt8](shown.value.prefix(Int(shown.locationCount)))
     gather.text = [UInt8](shown.value.dropFirst(Int(shown.locationCount)))
   }
@@ -326,17 +326,17 @@ extension Core {
 
 extension Problem {
   static var noSuchMessage: Problem {
-    Problem(404, "The log has no message at this position. GET /v1/logs/{log} tells the first and the last one.")
+    Problem(.notFound, "The log has no message at this position. GET /v1/logs/{log} tells the first and the last one.")
   }
   static var copyCannotTell: Problem {
-    Problem(503, "This node's copy of the log has no newer messages, and may be behind. Ask another node.")
+    Problem(.unavailable, "This node's copy of the log has no newer messages, and may be behind. Ask another node.")
   }
   static var messageTooLarge: Problem {
-    Problem(413, "A message is as large as limits.editedValue permits, the lines of a request as limits.batchBody.")
+    Problem(.tooLarge, "A message is as large as limits.editedValue permits, the lines of a request as limits.batchBody.")
   }
   static var badEnvelope: Problem {
     Problem(
-      400,
+      .invalid,
       #"A message is sent as {"data":…}, if need be with "meta":{"concern":3}. POST /v1/logs/messages takes any bytes."#
     )
   }

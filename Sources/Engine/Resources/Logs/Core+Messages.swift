@@ -4,8 +4,8 @@ import Wire
 // in their order; positions are given here, and are the same in every copy since they are in the records.
 extension Core {
   /// Executes an operation on a log.
-  mutating func executeOnLog(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard cluster.permits(.messages) else { return Outcome(.needs(.messages)) }
+  mutating func executeOnLog(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    guard shard.cluster.permits(.messages) else { return OperationResult(.needs(.messages)) }
     switch operation.pointee.kind {
     case .appendMessage: return appendMessages(operation)
     case .setLog: return setLog(operation)
@@ -14,17 +14,17 @@ extension Core {
   }
 
   func logSettings(_ key: KeyRef) -> LogSettings {
-    store.peek(key).map { LogSettings($0.value) } ?? LogSettings()
+    shard.store.peek(key).map { LogSettings($0.value) } ?? LogSettings()
   }
 
   /// The position that the next message gets.
   func end(of key: KeyRef, _ settings: LogSettings) -> UInt64 {
-    max(store.messageLog(key.name, in: key.partition)?.pointee.end ?? 0, settings.first)
+    max(shard.store.messageLog(key.name, in: key.partition)?.pointee.end ?? 0, settings.first)
   }
 
   // MARK: Appending
 
-  private mutating func appendMessages(_ operation: UnsafePointer<Operation>) -> Outcome {
+  private mutating func appendMessages(_ operation: UnsafePointer<Operation>) -> OperationResult {
     let key = operation.pointee.key
     let settings = logSettings(key)
     let start = end(of: key, settings)
@@ -32,22 +32,22 @@ extension Core {
     let isSplit = hasOptions && operation.pointee.options.range?.count == 1
     let body = operation.pointee.body
     let count = isSplit ? Lines.count(body) : 1
-    guard count > 0 else { return Outcome(Problem(400, "There is no line in the body.")) }
-    var result: KeyRef?
+    guard count > 0 else { return OperationResult(Problem(.invalid, "There is no line in the body.")) }
+    var resultKey: KeyRef?
     if hasOptions, operation.pointee.options.idempotencyKey.count > 0 {
-      let name = turn.scratch.copy([UInt8](key.name) + [0] + operation.pointee.options.idempotencyKey)
-      result = KeyRef.append(name, to: key)
-      if let known = appended(result!, operation, settings) { return known }
+      let name = shard.turn.scratch.copy([UInt8](key.name) + [0] + operation.pointee.options.idempotencyKey)
+      resultKey = KeyRef.append(name, to: key)
+      if let known = appended(resultKey!, operation, settings) { return known }
     }
-    guard store.hasRoomForMessages(count, bytes: body.count, name: key.keyCount, time: wall) else {
-      return Outcome(.logFull)
+    guard shard.store.hasRoomForMessages(count, bytes: body.count, name: key.keyCount, time: wall) else {
+      return OperationResult(.logFull)
     }
     do {
       // In front of the messages, so that there is none without it. Where it comes without them, they aren't found.
-      if let result {
+      if let resultKey {
         let value = AppendResult(operation.pointee.options.fingerprint.value, start, count)
         _ = try withUnsafeBytes(of: value) { value throws(StoreError) in
-          try store.put(result, value, expiry: wall + UInt64(limits.idempotencyWindow), time: wall)
+          try shard.store.put(resultKey, value, expiry: wall + UInt64(limits.idempotencyWindow), time: wall)
         }
       }
       let contentType = operation.pointee.contentType
@@ -56,51 +56,51 @@ extension Core {
         var lines = Lines(body)
         var place = start
         while let line = lines.next() {
-          revision = try store.appendMessage(
+          revision = try shard.store.appendMessage(
             line, contentType, to: key.name, at: place, in: key.partition, time: wall)
           place += 1
         }
       } else {
-        revision = try store.appendMessage(body, contentType, to: key.name, at: start, in: key.partition, time: wall)
+        revision = try shard.store.appendMessage(body, contentType, to: key.name, at: start, in: key.partition, time: wall)
       }
       if settings.hasLimits { trim(key, settings) }
       wakeReaders(key.partition)
       return appended(start - settings.base, count, isSplit, revision)
     } catch {
-      return Outcome(error == .full ? .logFull : Problem(error))
+      return OperationResult(error == .full ? .logFull : Problem(error))
     }
   }
 
   /// What is answered: the first position, and the last one where lines were split.
-  private mutating func appended(_ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision) -> Outcome {
-    var outcome = Outcome(stored: 201, revision)
-    let room = turn.scratch.take(16)
+  private mutating func appended(_ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision) -> OperationResult {
+    var result = OperationResult(stored: .created, revision)
+    let room = shard.turn.scratch.take(16)
     room.storeBytes(of: first.littleEndian, as: UInt64.self)
     room.storeBytes(of: (first + UInt64(count) - 1).littleEndian, toByteOffset: 8, as: UInt64.self)
-    outcome.value = UnsafeRawBufferPointer(start: room, count: isSplit ? 16 : 8)
-    return outcome
+    result.value = UnsafeRawBufferPointer(start: room, count: isSplit ? 16 : 8)
+    return result
   }
 
   /// The result of an append that was done before under the same idempotency key.
   private mutating func appended(
-    _ result: KeyRef, _ operation: UnsafePointer<Operation>, _ settings: LogSettings
-  ) -> Outcome? {
+    _ resultKey: KeyRef, _ operation: UnsafePointer<Operation>, _ settings: LogSettings
+  ) -> OperationResult? {
     #if DEBUG
-      if configuration.mutation == .repeatsMessages { return nil }
+      if shard.configuration.mutation == .repeatsMessages { return nil }
     #endif
-    guard let record = store.find(result, now: wall), record.value.count == MemoryLayout<AppendResult>.size else {
+    guard let record = shard.store.find(resultKey, now: wall), record.value.count == MemoryLayout<AppendResult>.size else {
       return nil
     }
     let known = record.value.loadUnaligned(as: AppendResult.self)
-    guard known.fingerprint == operation.pointee.options.fingerprint.value else { return Outcome(.keyReused) }
+    guard known.fingerprint == operation.pointee.options.fingerprint.value else { return OperationResult(.keyReused) }
     let log = operation.pointee.key
     let last = known.first + known.count - 1
     var revision = record.revision(in: log.partition)
-    if last >= settings.first, let messages = store.messageLog(log.name, in: log.partition),
+    if last >= settings.first, let messages = shard.store.messageLog(log.name, in: log.partition),
       last >= messages.pointee.first
     {
       // A failover may have taken the messages back; others of a later epoch have their positions then.
-      guard let message = store.message(at: last, of: messages), message.epoch <= record.epoch else { return nil }
+      guard let message = shard.store.message(at: last, of: messages), message.epoch <= record.epoch else { return nil }
       revision = message.revision(in: log.partition)
     }
     let isSplit = operation.pointee.options.range?.count == 1
@@ -110,7 +110,7 @@ extension Core {
   // MARK: Reading
 
   /// A page of messages that a majority holds, in their order: `MessagePage`, then the records, or their places.
-  mutating func readMessages(_ operation: UnsafePointer<Operation>) -> Outcome {
+  mutating func readMessages(_ operation: UnsafePointer<Operation>) -> OperationResult {
     let key = operation.pointee.key
     let range = operation.pointee.options.range ?? FrameRange()
     let settings = logSettings(key)
@@ -118,11 +118,11 @@ extension Core {
     page.base = settings.base
     var end = settings.first
     var first = settings.first
-    let log = store.messageLog(key.name, in: key.partition)
+    let log = shard.store.messageLog(key.name, in: key.partition)
     if let log {
-      end = max(store.committedEnd(of: log, in: key.partition), settings.first)
+      end = max(shard.store.committedEnd(of: log, in: key.partition), settings.first)
       #if DEBUG
-        if configuration.mutation == .showsUncommitted { end = max(log.pointee.end, settings.first) }
+        if shard.configuration.mutation == .showsUncommitted { end = max(log.pointee.end, settings.first) }
       #endif
       first = firstKept(log, settings, end: end)
     }
@@ -132,28 +132,28 @@ extension Core {
     let start = max(overflow ? .max : from, first)
     let most = min(UInt64(max(1, range.count)), UInt64(LogPage.maximumCount))
     let places = start..<max(start, min(end, start.addingReportingOverflow(most).partialValue))
-    let room = turn.scratch.take(MessagePage.headCount + places.count * MemoryLayout<RecordView>.stride)
+    let room = shard.turn.scratch.take(MessagePage.headCount + places.count * MemoryLayout<RecordView>.stride)
     let records = (room + MessagePage.headCount).bindMemory(to: RecordView.self, capacity: places.count)
     var (count, bytes) = (0, 0)
     if let log, !places.isEmpty {
-      (count, bytes) = store.findMessages(
+      (count, bytes) = shard.store.findMessages(
         places, of: log, bytes: min(Int(range.bytes), LogPage.maximumBytes), to: records)
     }
     operations.pacer.charge(messages: bytes)
     page.count = UInt64(count)
     page.next = start + page.count - settings.base
-    var outcome = Outcome(status: 200)
-    outcome.isInPlace = operation.pointee.options.staysHere && count > 0
+    var result = OperationResult(status: .ok)
+    result.isInPlace = operation.pointee.options.staysHere && count > 0
     var value = room
-    if outcome.isInPlace {
+    if result.isInPlace {
       bytes = count * MemoryLayout<RecordView>.stride
     } else {
-      value = turn.scratch.take(MessagePage.headCount + bytes)
-      store.copy(UnsafeBufferPointer(start: records, count: count), to: value + MessagePage.headCount)
+      value = shard.turn.scratch.take(MessagePage.headCount + bytes)
+      shard.store.copy(UnsafeBufferPointer(start: records, count: count), to: value + MessagePage.headCount)
     }
     page.write(to: value)
-    outcome.value = UnsafeRawBufferPointer(start: value, count: MessagePage.headCount + bytes)
-    return outcome
+    result.value = UnsafeRawBufferPointer(start: value, count: MessagePage.headCount + bytes)
+    return result
   }
 
   /// A question for messages that are yet to come becomes one for those from a position on: behind all that are there,
@@ -171,54 +171,54 @@ extension Core {
     if settings.messages > 0, end > settings.messages { first = max(first, end - settings.messages) }
     if settings.age > 0, wall > settings.age {
       let oldest = wall - settings.age
-      first = max(first, store.firstPosition(of: log) { $0.time >= oldest })
+      first = max(first, shard.store.firstPosition(of: log) { $0.time >= oldest })
     }
     return min(first, end)
   }
 
   // MARK: Settings
 
-  private mutating func setLog(_ operation: UnsafePointer<Operation>) -> Outcome {
+  private mutating func setLog(_ operation: UnsafePointer<Operation>) -> OperationResult {
     let key = operation.pointee.key
     var settings = logSettings(key)
     let end = end(of: key, settings)
     let isRemoval = operation.pointee.body.isEmpty
     if isRemoval {
-      guard settings != LogSettings() || end > 1 else { return Outcome(Problem(404, "There is no such log.")) }
+      guard settings != LogSettings() || end > 1 else { return OperationResult(Problem(.notFound, "There is no such log.")) }
       settings = LogSettings()
       settings.first = end
       settings.base = end - 1
     } else {
-      do { try settings.read(plainJSON(operation.pointee.body)) } catch { return Outcome(error) }
+      do { try settings.read(plainJSON(operation.pointee.body)) } catch { return OperationResult(error) }
     }
     do {
       let stored = try put(settings, key)
-      var outcome = Outcome(stored: isRemoval ? 204 : 200, stored.revision(in: key.partition))
+      var result = OperationResult(stored: isRemoval ? .noContent : .ok, stored.revision(in: key.partition))
       if isRemoval {
         wakeReaders(key.partition)
       } else {
-        outcome.value = turn.scratch.copy(settings.text(key.name))
-        outcome.contentType = RecordContentType(code: ContentType.json)
+        result.value = shard.turn.scratch.copy(settings.text(key.name))
+        result.contentType = RecordContentType(code: ContentType.json)
         trim(key, settings)
       }
-      return outcome
+      return result
     } catch {
-      return Outcome(Problem(error))
+      return OperationResult(Problem(error))
     }
   }
 
   @discardableResult
   mutating func put(_ settings: LogSettings, _ key: KeyRef) throws(StoreError) -> PutResult {
-    let value = turn.scratch.copy(settings.encoded())
+    let value = shard.turn.scratch.copy(settings.encoded())
     // It is what gives memory back.
-    store.isUrgent = true
-    defer { store.isUrgent = false }
-    return try store.put(key, value, time: wall)
+    shard.store.isUrgent = true
+    defer { shard.store.isUrgent = false }
+    return try shard.store.put(key, value, time: wall)
   }
 
   /// Notes that messages are gone which the log's limits don't leave, if it is worth a record.
   mutating func trim(_ key: KeyRef, _ old: LogSettings) {
-    guard let log = store.messageLog(key.name, in: key.partition) else { return }
+    guard let log = shard.store.messageLog(key.name, in: key.partition) else { return }
     var first = firstKept(log, old, end: log.pointee.end)
     if old.bytes > 0, log.pointee.bytes > Int(clamping: old.bytes) {
       let surplus = log.pointee.bytes - Int(clamping: old.bytes)
@@ -238,17 +238,17 @@ extension Core {
   /// Lets go of messages that are gone by a log's settings, as soon as these are never taken back: each copy does that
   /// by itself. Their owner looks at their age meanwhile.
   mutating func trimLogs() {
-    resources.nextTrim = store.hasLogs ? monotonic + 1_000_000_000 : .max
+    resources.nextTrim = shard.store.hasLogs ? monotonic + 1_000_000_000 : .max
     var budget = 20_000
-    for partition in partitions where budget > 0 {
+    for partition in shard.partitions where budget > 0 {
       let id = PartitionID(UInt16(partition))
-      var log = store.firstLog(in: id)
+      var log = shard.store.firstLog(in: id)
       while let some = log {
         let key = KeyRef.log(UnsafeRawBufferPointer(some.pointee.name))
         let settings = logSettings(key)
-        if settings.age > 0, cluster.mayWrite(id) { trim(key, settings) }
-        if let record = store.peek(key), store.isCommitted(record, in: id) {
-          budget -= store.trim(some, in: id, before: LogSettings(record.value).first, count: budget)
+        if settings.age > 0, shard.cluster.mayWrite(id) { trim(key, settings) }
+        if let record = shard.store.peek(key), shard.store.isCommitted(record, in: id) {
+          budget -= shard.store.trim(some, in: id, before: LogSettings(record.value).first, count: budget)
         }
         log = some.pointee.next
       }

@@ -16,7 +16,7 @@ extension Core {
     let template = requests.appends.template(connection.pointee.appendTemplate)
     let headCount = template.pointee.count
     guard headCount > 0, count >= headCount &+ template.pointee.bodyCount,
-      longBytesEqual(bytes, template.tail, headCount), !isWindingDown, cluster.permits(.messages)
+      longBytesEqual(bytes, template.tail, headCount), !isWindingDown, shard.cluster.permits(.messages)
     else { return 0 }
     return append(connection, bytes, template)
   }
@@ -29,44 +29,44 @@ extension Core {
     let name = UnsafeRawBufferPointer(start: bytes + Core.nameStart, count: template.pointee.nameCount)
     runBatch()
     guard connection.pointee.state == .open else { return 0 }
-    defer { turn.scratch.reset() }
+    defer { shard.turn.scratch.reset() }
     let taken = template.pointee.count &+ template.pointee.bodyCount
     let body = UnsafeRawBufferPointer(start: bytes + template.pointee.count, count: template.pointee.bodyCount)
     let key = KeyRef.log(name, hash: template.pointee.hash)
     let operation = frames.operations
     let entry = BatchEntry(append: connection, started: monotonic)
-    guard !replication.isUsed, isHere(key.hash), cluster.mayWrite(key.partition) else {
+    guard !shard.isReplicated, shard.isHere(key.hash), shard.cluster.mayWrite(key.partition) else {
       prepare(operation, .appendMessage, name, body)
       operation.pointee.contentType = RecordContentType(code: template.pointee.contentType)
       appendOnce(operation, name, entry)
       return taken
     }
     operation.pointee.setPlain(.appendMessage, key, body, contentType: template.pointee.contentType)
-    let outcome = executeOnLog(operation)
-    if outcome.status == 201 {
-      writeAppended(connection, connections.reserve(connection, ResponseHead.maximumCount), outcome, name)
-      metrics.answered(.log, outcome.status)
+    let result = executeOnLog(operation)
+    if result.status == .created {
+      writeAppended(connection, connections.reserve(connection, ResponseHead.maximumCount), result, name)
+      shard.metrics.answered(.log, result.status)
     } else {
-      respond(connection, entry, outcome)
+      respond(connection, entry, result)
     }
     return taken
   }
 
   /// Writes the answer to an append of one message.
   mutating func writeAppended(
-    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ outcome: Outcome,
+    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ result: OperationResult,
     _ name: UnsafeRawBufferPointer
   ) {
     let written = ResponseHead.writeAppended(
-      UInt64(littleEndian: outcome.value.loadUnaligned(as: UInt64.self)), outcome.revision, to: name,
+      UInt64(littleEndian: result.value.loadUnaligned(as: UInt64.self)), result.revision, to: name,
       into: chunk.bytes + Int(chunk.pointee.count),
-      date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
+      date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
     connections.advance(connection, chunk, written)
   }
 
   /// Keeps a head, if it is that of a plain append.
   mutating func learnAppend(_ request: LogRequest) {
-    guard !request.isEnveloped, request.position == nil, request.head.pointee.isPlainAppend, !logsRequests,
+    guard !request.isEnveloped, request.position == nil, request.head.pointee.isPlainAppend, !shard.logsRequests,
       connections.access.permitsTemplate(request.entry.connection, request.head, request.bytes),
       request.name.baseAddress == UnsafeRawPointer(request.bytes + Core.nameStart),
       request.head.pointee.headCount <= HeadTemplates.maximumTail, request.body.count <= limits.editedValue

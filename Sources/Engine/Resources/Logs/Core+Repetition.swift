@@ -14,11 +14,11 @@ extension Core {
     let concern = operation.pointee.options.concern
     let isPatient = concern != .majority && concern != .one
     if isPatient, operation.pointee.options.idempotencyKey.isEmpty {
-      let drawn = turn.chance.drawID()
-      operation.pointee.options.idempotencyKey = turn.scratch.copy(
+      let drawn = shard.turn.chance.drawID()
+      operation.pointee.options.idempotencyKey = shard.turn.scratch.copy(
         Array("\(UniqueID(high: drawn.high, low: drawn.low))".utf8))
     }
-    guard !operation.pointee.options.idempotencyKey.isEmpty, cluster.view != nil else { return }
+    guard !operation.pointee.options.idempotencyKey.isEmpty, shard.cluster.view != nil else { return }
     let asked = UInt64(operation.pointee.options.timeout)
     let patience = asked > 0 ? asked : isPatient ? .max / 2 : UInt64(limits.writeTimeout)
     gather.deadline = monotonicMilliseconds + patience
@@ -36,7 +36,7 @@ extension Core {
     if connection.pointee.hasHungUp {
       gather.deadline = min(gather.deadline, gather.entry.started / 1_000_000 + limits.waitAfterHangUp)
     }
-    return !gather.repetition.isEmpty && monotonicMilliseconds < gather.deadline && cluster.hasLease && !isShuttingDown
+    return !gather.repetition.isEmpty && monotonicMilliseconds < gather.deadline && shard.cluster.hasLease && !isShuttingDown
   }
 
   /// Has it repeated in a moment, if it may be.
@@ -73,7 +73,7 @@ extension Core {
         operation.pointee.options.timeout = UInt32(min(left, Core.attempt))
         submit(operation, gather)
       }
-      turn.scratch.reset()
+      shard.turn.scratch.reset()
     }
   }
 }

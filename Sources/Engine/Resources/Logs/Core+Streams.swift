@@ -34,13 +34,13 @@ extension Core {
     head.chunked = !gather.entry.isHTTP10
     head.contentTypeBytes = type.utf8Start
     head.contentTypeCount = type.utf8CodeUnitCount
-    let room = turn.scratch.take(ResponseHead.maximumCount + ResponseHead.sharedCount)
-    let count = head.write(into: room, date: UnsafePointer(turn.date.assumingMemoryBound(to: UInt8.self)))
+    let room = shard.turn.scratch.take(ResponseHead.maximumCount + ResponseHead.sharedCount)
+    let count = head.write(into: room, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
     let bytes = UnsafeRawBufferPointer(start: room, count: count)
     if defersHead, !gather.entry.isHead { gather.framing.head = [UInt8](bytes) } else { write(bytes, to: connection) }
     // A snapshot writes its own chunks.
     gather.framing.isChunked = head.chunked && gather.kind != .snapshot
-    metrics.answered(gather.entry.route, 200)
+    shard.metrics.answered(gather.entry.route, .ok)
     connection.pointee.isLast = true
     guard !gather.entry.isHead else { return }
     gather.stream = true
@@ -50,26 +50,26 @@ extension Core {
   }
 
   /// Writes what came; the next messages are asked for when that was sent.
-  mutating func goOn(_ gather: Gather, _ outcome: Outcome, _ page: LogPage?) {
+  mutating func goOn(_ gather: Gather, _ result: OperationResult, _ page: LogPage?) {
     guard let connection = connection(gather.connection), connection.pointee.state == .open else { return }
-    if outcome.status == 503, outcome.sentence.elementsEqual(Outcome(.overloaded).sentence) {
+    if result.status == .unavailable, result.message.elementsEqual(OperationResult(.overloaded).message) {
       return resources.watches.retry(stream: gather.id, now: monotonic)
     }
     guard let page else {
-      gather.rest.append(EventText(Array(": ".utf8) + outcome.sentence + [UInt8(ascii: "\n")]))
+      gather.rest.append(EventText(Array(": ".utf8) + result.message + [UInt8(ascii: "\n")]))
       _ = writeRest(gather, connection)
       return endStream(connection)
     }
     let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
     // A large message has a page to itself, and needs a copy unless it is in this core's log.
-    if let message = page.message(0), !outcome.isInPlace,
+    if let message = page.message(0), !result.isInPlace,
       !connections.hasCapacity(forResponse: message.value.count, limit: limits.collectedBytes),
       resources.watches.values.find(message, in: partition) == nil
     {
       return resources.watches.retry(stream: gather.id, now: monotonic)
     }
-    let text = gather.log.events(of: page, marksPositions: cluster.hasNodeWithoutCursors) {
-      LargeValues.value(of: $0, in: partition, isInLog: outcome.isInPlace, core: &self)
+    let text = gather.log.events(of: page, marksPositions: shard.cluster.hasNodeWithoutCursors) {
+      LargeValues.value(of: $0, in: partition, isInLog: result.isInPlace, core: &self)
     }
     gather.rest.append(text)
     _ = writeRest(gather, connection)
@@ -99,7 +99,7 @@ extension Core {
       } else if writeRest(gather, connection), gather.expected == 0, connection.pointee.output.isEmpty {
         if gather.log.remaining == 0 { endStream(connection) } else { readLog(gather) }
       }
-      turn.scratch.reset()
+      shard.turn.scratch.reset()
     }
   }
 
@@ -129,12 +129,12 @@ extension Core {
   mutating func writeRest(_ gather: Gather, _ connection: UnsafeMutablePointer<Connection>) -> Bool {
     guard !gather.rest.isEmpty else { return true }
     connection.pointee.isResting = false
-    var budget = turn.streamBudget
+    var budget = shard.turn.streamBudget
     gather.rest.drain(capacity: Core.unsentBytes - connection.pointee.output.unsent, budget: &budget) { bytes in
       gather.framing.write(bytes) { write($0, to: connection) }
       gather.spokeAt = monotonic
     }
-    turn.streamBudget = budget
+    shard.turn.streamBudget = budget
     if gather.rest.isEmpty { return true }
     // Otherwise it continues when a send completes.
     if connection.pointee.output.isEmpty, !gather.isYielding {

@@ -16,13 +16,13 @@ struct LogPage {
   var showsCursor = false
   private let records: UnsafeBufferPointer<RecordView>
 
-  /// Reads the value of an outcome; nil if it isn't whole.
-  init?(_ outcome: Outcome, life: UInt32, _ scratch: inout Scratch) {
-    guard let head = MessagePage(outcome.value) else { return nil }
+  /// Reads the value of a result; nil if it isn't whole.
+  init?(_ result: OperationResult, life: UInt32, _ scratch: inout Scratch) {
+    guard let head = MessagePage(result.value) else { return nil }
     self.head = head
     generation = LogGeneration(life: life, base: head.base)
-    let bytes = UnsafeRawBufferPointer(rebasing: outcome.value[MessagePage.headCount...])
-    if outcome.isInPlace {
+    let bytes = UnsafeRawBufferPointer(rebasing: result.value[MessagePage.headCount...])
+    if result.isInPlace {
       records = bytes.bindMemory(to: RecordView.self)
       return
     }

@@ -31,14 +31,14 @@ struct LogSettings: Equatable {
   var hasLimits: Bool { messages | age | bytes != 0 }
 
   /// The result of a read that finds nothing, and continues at the log's first message.
-  func startPage(_ scratch: inout Scratch) -> Outcome {
+  func startPage(_ scratch: inout Scratch) -> OperationResult {
     var page = MessagePage()
     (page.first, page.last, page.next, page.base) = (first - base, first - base - 1, first - base, base)
     let room = scratch.take(MessagePage.headCount)
     page.write(to: room)
-    var outcome = Outcome(status: 200)
-    outcome.value = UnsafeRawBufferPointer(start: room, count: MessagePage.headCount)
-    return outcome
+    var result = OperationResult(status: .ok)
+    result.value = UnsafeRawBufferPointer(start: room, count: MessagePage.headCount)
+    return result
   }
 
   // MARK: JSON
@@ -126,11 +126,11 @@ extension KeyRef {
 
 extension Problem {
   static var badLogSettings: Problem {
-    Problem(400, #"Say what the log keeps: {"keep":{"messages":1000000,"age":"1h","bytes":"1GiB"}}, each optional."#)
+    Problem(.invalid, #"Say what the log keeps: {"keep":{"messages":1000000,"age":"1h","bytes":"1GiB"}}, each optional."#)
   }
   static var logFull: Problem {
     Problem(
-      507,
+      .outOfMemory,
       """
       The node's memory is full. Say what the log keeps (PUT /v1/logs/{log} with keep), remove logs or keys, or raise \
       --memory.

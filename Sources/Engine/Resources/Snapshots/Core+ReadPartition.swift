@@ -61,37 +61,37 @@ extension Core {
   /// without messages, with the log's first position.
   ///
   /// With `read=committed` the answer waits until a majority has all that it shows. With `local` it comes from a copy.
-  mutating func readPartition(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard cluster.permits(.snapshots) else { return Outcome(.needs(.snapshots)) }
+  mutating func readPartition(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
     let question = operation.pointee.options.listing
-    let readsCopy = operation.pointee.options.readLevel == .local && partitions.contains(Int(question.partition))
-    guard readsCopy || mayTell(Int(question.partition)) else {
-      return operation.pointee.isRelayed ? wrongOwner(PartitionID(question.partition)) : Outcome(.noOwnerRead)
+    let readsCopy = operation.pointee.options.readLevel == .local && shard.partitions.contains(Int(question.partition))
+    guard readsCopy || shard.isSettledOwner(of: Int(question.partition)) else {
+      return operation.pointee.isRelayed ? wrongOwner(PartitionID(question.partition)) : OperationResult(.noOwnerRead)
     }
     var page = PartitionPage(question.partition)
-    page.last = store.nextOffset(of: PartitionID(question.partition)).rawValue - 1
+    page.last = shard.store.nextOffset(of: PartitionID(question.partition)).rawValue - 1
     var bytes = [UInt8](repeating: 0, count: PartitionPage.count)
     let key = operation.pointee.key.name
     let rest = UnsafeRawBufferPointer(rebasing: key[1...])
-    guard key[0] != PartitionPage.finalKeysMark || cluster.isClosing else { return Outcome(.noOwnerRead) }
+    guard key[0] != PartitionPage.finalKeysMark || shard.cluster.isClosing else { return OperationResult(.noOwnerRead) }
     switch key[0] {
     case Core.logsMark: readLog(behind: rest, &page, into: &bytes)
     case Core.changesMark, PartitionPage.resultsMark:
       let text = rest.bindMemory(to: UInt8.self)
       guard let known = text.baseAddress.flatMap({ Text.parseDecimal($0, text.count) }) else {
-        return Outcome(.badChanges)
+        return OperationResult(.badChanges)
       }
       if key[0] == Core.changesMark {
         readChanged(behind: known, &page, into: &bytes)
       } else {
-        SavedResult.read(operations.dedup, from: known, &page, into: &bytes, now: wall) { stillHas($0) }
+        SavedResult.read(operations.dedup, from: known, &page, into: &bytes, now: wall) { shard.stillHas($0) }
       }
     default: readKeys(from: question.tag, isFinal: key[0] == PartitionPage.finalKeysMark, &page, into: &bytes)
     }
     bytes.withUnsafeMutableBytes { page.write(to: $0.baseAddress!) }
-    var outcome = Outcome(status: 200)
-    outcome.value = turn.scratch.copy(bytes)
-    return outcome
+    var result = OperationResult(status: .ok)
+    result.value = shard.turn.scratch.copy(bytes)
+    return result
   }
 
   private mutating func readKeys(
@@ -101,7 +101,7 @@ extension Core {
     var records = RecordList()
     records.showsValues = true
     var isWhole = tag == 0
-    let next = store.listAll(
+    let next = shard.store.listAll(
       id, from: tag, maximumSlots: Core.sliceSlots, maximumBytes: Core.snapshotPage, now: wall, into: &records)
     bytes.reserveCapacity(2 * Core.snapshotPage)
     for index in 0..<records.count {
@@ -118,10 +118,10 @@ extension Core {
     }
     if let next { page.listing.tag = next } else { page.listing.partition += 1 }
     #if DEBUG
-      if configuration.mutation == .tearsSnapshots { return }
+      if shard.configuration.mutation == .tearsSnapshots { return }
     #endif
     guard !isWhole || next != nil, operations.maps.atomicPartitions.contains(Int(id.rawValue)),
-      mayTell(Int(id.rawValue))
+      shard.isSettledOwner(of: Int(id.rawValue))
     else { return }
     page.needsChanges = true
     holdRemovals(of: id)
@@ -132,20 +132,20 @@ extension Core {
   /// long value is left: that would be read later, and may be newer than the rest.
   private mutating func readChanged(behind known: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8]) {
     let id = PartitionID(page.listing.partition)
-    guard known <= page.last, known + 1 >= store.removalsKept(from: id).rawValue else {
+    guard known <= page.last, known + 1 >= shard.store.removalsKept(from: id).rawValue else {
       page.isForgotten = true
       return
     }
     var records = RecordList()
     var isOver = true
-    var next = store.scan(id, from: Offset(known + 1), maximumBytes: Core.changedLog, into: &records)
+    var next = shard.store.scan(id, from: Offset(known + 1), maximumBytes: Core.changedLog, into: &records)
     for index in 0..<records.count {
       let record = records[index]
       guard bytes.count < Core.snapshotPage else {
         next = record.offset
         break
       }
-      guard KeyRef.isAtomic(record.map), !record.isPut || store.isNeeded(record, of: id) else { continue }
+      guard KeyRef.isAtomic(record.map), !record.isPut || shard.store.isNeeded(record, of: id) else { continue }
       let hasValue = append(record, withValue: record.isPut, bareKind: record.isPut ? .remove : .expire, to: &bytes)
       isOver = isOver && hasValue == record.isPut
       page.listing.keys += 1
@@ -153,8 +153,8 @@ extension Core {
     if let next { page.last = next.rawValue - 1 }
     guard isOver, next == nil else { return holdRemovals(of: id) }
     page.listing.partition += 1
-    store.releaseRemovals(of: id)
-    keepRemovals(of: id)
+    shard.store.releaseRemovals(of: id)
+    shard.updateTombstoneFloor(of: id)
   }
 
   private mutating func readLog(
@@ -179,14 +179,14 @@ extension Core {
       guard last.lexicographicallyPrecedes(name), next.map(name.lexicographicallyPrecedes) ?? true else { return }
       next = name
     }
-    var log = store.firstLog(in: id)
+    var log = shard.store.firstLog(in: id)
     while let some = log {
       look(at: UnsafeRawBufferPointer(some.pointee.name))
       log = some.pointee.next
     }
     // One without messages may have settings.
     var records = RecordList()
-    _ = store.list(
+    _ = shard.store.list(
       map: UnsafeRawBufferPointer(start: KeyRef.logMark.utf8Start, count: 1),
       prefix: UnsafeRawBufferPointer(start: nil, count: 0), from: ListCursor(partition: id, tag: 0), maximumKeys: .max,
       maximumSlots: .max, before: id.rawValue + 1, now: wall, into: &records)
@@ -202,18 +202,18 @@ extension Core {
 
   /// Keeps removals until the reader, who asked now, should be gone.
   private mutating func holdRemovals(of id: PartitionID) {
-    store.holdRemovals(of: id, until: monotonic + 2 * UInt64(limits.sendTimeout) * 1_000_000)
-    keepRemovals(of: id)
+    shard.store.holdRemovals(of: id, until: monotonic + 2 * UInt64(limits.sendTimeout) * 1_000_000)
+    shard.updateTombstoneFloor(of: id)
     resources.nextSnapshot = min(resources.nextSnapshot, monotonic + Core.holdInterval)
   }
 
   /// Keeps no more removals for readers that are gone, or where there are too many. Answers when to look again.
   mutating func releaseRemovals() -> UInt64 {
-    for hold in store.removalHolds where hold.deadline <= monotonic || store.heldRemovals(of: hold.partition) == nil {
-      store.releaseRemovals(of: hold.partition)
-      keepRemovals(of: hold.partition)
+    for hold in shard.store.removalHolds where hold.deadline <= monotonic || shard.store.heldRemovals(of: hold.partition) == nil {
+      shard.store.releaseRemovals(of: hold.partition)
+      shard.updateTombstoneFloor(of: hold.partition)
     }
-    return store.removalHolds.isEmpty ? .max : monotonic + Core.holdInterval
+    return shard.store.removalHolds.isEmpty ? .max : monotonic + Core.holdInterval
   }
 }
 

@@ -7,40 +7,39 @@ extension Core {
     let connection = request.entry.connection
     try connections.access.checkAllMaps(connection, .write)
     // A node that another one has replaced as the restorer must not bring back what clients have removed since.
-    if request.head.pointee.field("kvd-node", in: request.bytes) != nil, !cluster.isRestoring {
-      throw Problem(409, "The cluster is not restoring a snapshot.")
+    if request.head.pointee.field("kvd-node", in: request.bytes) != nil, !shard.cluster.isRestoring {
+      throw Problem(.conflict, "The cluster is not restoring a snapshot.")
     }
     var replaces = false
     var epoch: Epoch?
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
       if word.equals("epoch") {
         guard let number = Text.parseSigned(value), 0...Topology.highestRestoredEpoch ~= number else {
-          throw Problem(400, "epoch is the middle number of a revision, at most 3221225472.")
+          throw Problem(.invalid, "epoch is the middle number of a revision, at most 3221225472.")
         }
         epoch = Epoch(UInt32(number))
         return
       }
       guard word.equals("replace") else { throw core.unknownWord(word, known: "replace and epoch") }
-      guard value.equals("true") || value.equals("false") else { throw Problem(400, "replace is true or false.") }
+      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "replace is true or false.") }
       replaces = value.equals("true")
     }
     let restore: SnapshotRestore
     do { restore = try SnapshotRestore(request.body, replaces: replaces) } catch {
-      turn.problemText = Array("Nothing was written: \(error.sentence).".utf8)
-      throw Problem(400, "")
+      throw shard.turn.problem(.invalid, "Nothing was written: \(error.sentence).")
     }
     var count = 0
     for block in restore.blocks { count += try check(block, restore) }
     guard count <= limits.batchOperations else { throw .tooManyOperations }
     // What takes an admin elsewhere does so here, too.
     if restore.isForAdmins { try connections.access.checkAllMaps(connection, .admin) }
-    if let epoch, let command = cluster.view?.topology?.command(toExceed: epoch) {
-      guard cluster.permits(.restarts) else { throw Problem(409, "epoch needs version 0.3.0 or later on all nodes.") }
-      let bytes = turn.logScratch.copy(command.encoded())
-      effects.append(.setMap(bytes.baseAddress!, count: bytes.count))
-      throw Problem(503, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
+    if let epoch, let command = shard.cluster.view?.topology?.command(toExceed: epoch) {
+      guard shard.cluster.permits(.restarts) else { throw Problem(.conflict, "epoch needs version 0.3.0 or later on all nodes.") }
+      let bytes = shard.turn.messages.copy(command.encoded())
+      shard.effects.append(.setMap(bytes.baseAddress!, count: bytes.count))
+      throw Problem(.unavailable, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
     }
-    guard !(0..<coreCount).contains(where: { isOverloaded($0) }) else { throw .overloaded }
+    guard !(0..<shard.coreCount).contains(where: { shard.isOverloaded($0) }) else { throw .overloaded }
     let gather = Gather(request.entry, kind: .settings, expected: 0)
     gather.restore = restore
     finishIfDone(gather)
@@ -51,13 +50,13 @@ extension Core {
   private mutating func check(_ block: SnapshotBlock, _ restore: SnapshotRestore) throws(Problem) -> Int {
     switch block {
     case .map(let name, let text):
-      try checkMapName(name)
+      try shard.checkMapName(name)
       var settings = try MapSettings(text)
       let isDefault = name.equals("default")
       let current = operations.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
       settings.version = current.version
       // With fewer copies than the map counts, writes wait for as many nodes as they would have.
-      if let copies = cluster.view?.topology?.copies { settings.replicas = min(settings.replicas, UInt16(copies)) }
+      if let copies = shard.cluster.view?.topology?.copies { settings.replicas = min(settings.replicas, UInt16(copies)) }
       if settings != current, current.version == 0 || restore.replaces {
         restore.maps.append(([UInt8](name), settings))
       }
@@ -65,7 +64,7 @@ extension Core {
     case .records(var records):
       var count = 0
       while let record = records.next() {
-        try checkMapName(KeyRef.unmarked(record.map))
+        try shard.checkMapName(KeyRef.unmarked(record.map))
         let key = record.key
         guard key.count <= limits.key else { throw .keyTooLong }
         guard Text.isUTF8(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count) else { throw .keyNotText }
@@ -74,7 +73,7 @@ extension Core {
       return count
     case .log(let piece):
       guard !piece.name.isEmpty else { throw .badLogName }
-      try checkMapName(turn.scratch.copy(piece.name))
+      try shard.checkMapName(shard.turn.scratch.copy(piece.name))
       restore.hasLogs = true
       return piece.count
     case .results(_, let bytes):
@@ -94,28 +93,28 @@ extension Core {
     guard gather.failure == nil else { return false }
     if let next = restore.maps.popLast() {
       do throws(Problem) {
-        try set(turn.scratch.copy(next.name), next.settings, gather)
+        try set(shard.turn.scratch.copy(next.name), next.settings, gather)
         return true
       } catch {
-        gather.failure = (error.status, [UInt8](refused(error).sentence), error)
+        gather.failure = (error.status, [UInt8](OperationResult(error).message), error)
         return false
       }
     }
-    let time = restore.origin.clusterTime(atMachineTime: cluster.machineTime(wall))
+    let time = restore.origin.clusterTime(atMachineTime: shard.cluster.machineTime(wall))
     let writes = restore.takeWrites(
-      at: time, maps: operations.maps, inRuns: cluster.permits(.restarts), withResults: cluster.isRestoring)
+      at: time, maps: operations.maps, inRuns: shard.cluster.permits(.restarts), withResults: shard.cluster.isRestoring)
     for var write in writes { submit(&write.operation, write.count, restore, gather) }
     gather.text = restore.text
     return gather.expected > 0
   }
 
   /// Writes a `RecordRun`, at the owner of its partition.
-  mutating func restoreRecords(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard var run = RecordRun(operation) else { return Outcome(.badRecordRun) }
+  mutating func restoreRecords(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    guard var run = RecordRun(operation) else { return OperationResult(.badRecordRun) }
     let partition = operation.pointee.key.partition
-    let problem = run.write(to: &store, results: &operations.dedup, now: wall, limits: limits)
-    if let first = run.firstResult, replication.parts != nil { replicateResult(first, in: partition) }
-    return problem.map { Outcome($0) } ?? run.outcome(basis(of: Outcome(status: 200), in: partition), &turn.scratch)
+    let problem = run.write(to: &shard.store, results: &operations.dedup, now: wall, limits: limits)
+    if let first = run.firstResult, shard.isReplicated { replicateResult(first, in: partition) }
+    return problem.map { OperationResult($0) } ?? run.result(basis(of: OperationResult(status: .ok), in: partition), &shard.turn.scratch)
   }
 
   /// - Parameter count: records that it is about.
@@ -125,13 +124,13 @@ extension Core {
     gather.expected += 1
     let connection = connection(gather.connection)
     withUnsafePointer(to: operation) { operation in
-      let place = Place(rawValue: place(of: operation))
+      let place = Destination(rawValue: destination(of: operation))
       if place.rawValue < 0, let connection { noteRelayed(connection, operation.pointee.key.hash) }
-      let outcome = submit(operation, at: place, over: connection, mayQueue: true) {
+      let result = submit(operation, at: place, over: connection, mayQueue: true) {
         $0.target(gather, element: count)
       }
-      guard let outcome else { return }
-      restore.note(outcome, count, gather)
+      guard let result else { return }
+      restore.note(result, count, gather)
       gather.expected -= 1
     }
   }

@@ -5,26 +5,26 @@ import Wire
 extension Core {
   /// Writes a `LogPiece`. Messages that the log has already are left out, so a piece may come again, and a restore that
   /// broke off may be repeated. A log that has others, or ends elsewhere, stays as it is.
-  mutating func restoreLog(_ operation: UnsafePointer<Operation>) -> Outcome {
-    guard cluster.permits(.snapshots) else { return Outcome(.needs(.snapshots)) }
-    guard let piece = LogPiece(operation.pointee.body) else { return Outcome(.badLogPiece) }
+  mutating func restoreLog(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
+    guard let piece = LogPiece(operation.pointee.body) else { return OperationResult(.badLogPiece) }
     let key = operation.pointee.key
-    guard store.hasRoomForMessages(piece.count, bytes: piece.records.count, name: key.keyCount, time: wall) else {
-      return Outcome(.logFull)
+    guard shard.store.hasRoomForMessages(piece.count, bytes: piece.records.count, name: key.keyCount, time: wall) else {
+      return OperationResult(.logFull)
     }
     do throws(StoreError) {
       let settings = try begin(piece, key)
-      let messages = RecordCursor(turn.scratch.copy(piece.records))
+      let messages = RecordCursor(shard.turn.scratch.copy(piece.records))
       return try append(messages, from: piece.position + settings.base, key, settings)
     } catch {
-      return Outcome(error == .full ? .logFull : Problem(error))
+      return OperationResult(error == .full ? .logFull : Problem(error))
     }
   }
 
   /// Has a log go on where the piece begins, if it is new or has to give way. Answers what is known of it then.
   private mutating func begin(_ piece: LogPiece, _ key: KeyRef) throws(StoreError) -> LogSettings {
     let old = logSettings(key)
-    let isNew = old == LogSettings() && store.messageLog(key.name, in: key.partition) == nil
+    let isNew = old == LogSettings() && shard.store.messageLog(key.name, in: key.partition) == nil
     guard isNew || piece.replaces else { return old }
     let end = end(of: key, old)
     var settings = LogSettings()
@@ -42,41 +42,41 @@ extension Core {
   /// Appends those messages that the log doesn't have yet.
   private mutating func append(
     _ messages: RecordCursor, from first: UInt64, _ key: KeyRef, _ settings: LogSettings
-  ) throws(StoreError) -> Outcome {
+  ) throws(StoreError) -> OperationResult {
     var (messages, place) = (messages, first)
-    var last = store.peek(key)?.revision(in: key.partition)
+    var last = shard.store.peek(key)?.revision(in: key.partition)
     while let message = messages.next() {
-      let log = store.messageLog(key.name, in: key.partition)
+      let log = shard.store.messageLog(key.name, in: key.partition)
       let end = end(of: key, settings)
       if place < end {
         // What the log doesn't keep any more can't be compared.
-        if let log, let known = store.message(at: place, of: log) {
+        if let log, let known = shard.store.message(at: place, of: log) {
           guard known.time == message.time, known.value.elementsEqual(message.value) else {
-            return Outcome(.otherMessages)
+            return OperationResult(.otherMessages)
           }
           last = known.revision(in: key.partition)
         }
       } else {
-        guard place == end else { return Outcome(.otherMessages) }
+        guard place == end else { return OperationResult(.otherMessages) }
         // Copies of the log let go of what it had as soon as that can't be taken back.
-        if let log, log.pointee.end != place, log.pointee.count > 0 { return Outcome(.logGivesWay) }
-        last = try store.appendMessage(
+        if let log, log.pointee.end != place, log.pointee.count > 0 { return OperationResult(.logGivesWay) }
+        last = try shard.store.appendMessage(
           message.value, message.contentType, to: key.name, at: place, in: key.partition, time: message.time)
       }
       place += 1
     }
     wakeReaders(key.partition)
     if settings.hasLimits { trim(key, settings) }
-    return last.map { Outcome(stored: 200, $0) } ?? Outcome(status: 200)
+    return last.map { OperationResult(stored: .ok, $0) } ?? OperationResult(status: .ok)
   }
 }
 
 extension Problem {
-  static var badLogPiece: Problem { Problem(400, "This isn't how messages of a log are restored.") }
+  static var badLogPiece: Problem { Problem(.invalid, "This isn't how messages of a log are restored.") }
   static var otherMessages: Problem {
-    Problem(409, "The log has other messages, or doesn't end where these begin. It was not changed.")
+    Problem(.conflict, "The log has other messages, or doesn't end where these begin. It was not changed.")
   }
   static var logGivesWay: Problem {
-    Problem(503, "The log is still removing what it had. Try again shortly.", passes: true)
+    Problem(.unavailable, "The log is still removing what it had. Try again shortly.", isTransient: true)
   }
 }

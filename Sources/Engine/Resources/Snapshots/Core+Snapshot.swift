@@ -6,8 +6,8 @@ extension Endpoint {
     path: "v1/snapshot", route: .list, takesBoth: true, concernsKeys: true,
     bodyLimit: { (1 << 20) + $0.editedValue }, advice: " kvd restore takes longer ones.",
     serve: { (core, request) throws(Problem) in
-      guard core.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
-      if core.cluster.gate == .refusesAll, !core.cluster.isClosed { throw core.seeking }
+      guard core.shard.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
+      if core.shard.cluster.gate == .refusesAll, !core.shard.cluster.isClosed { throw core.shard.noCluster }
       guard request.head.pointee.method == .post else { return try core.serveSnapshot(request) }
       try core.serveRestore(request)
     })
@@ -27,13 +27,13 @@ extension Core {
 
   fileprivate mutating func serveSnapshot(_ request: Endpoint.Request) throws(Problem) {
     try connections.access.checkAllMaps(request.entry.connection, .read)
-    var kind = cluster.isClosing ? SnapshotStream.Kind.final : .regular
+    var kind = shard.cluster.isClosing ? SnapshotStream.Kind.final : .regular
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
       guard word.equals("partial") else { throw core.unknownWord(word, known: "partial") }
-      guard value.equals("true") || value.equals("false") else { throw Problem(400, "partial is true or false.") }
+      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "partial is true or false.") }
       if value.equals("true") { kind = .partial }
     }
-    let isIncomplete = cluster.isCutOff(now: monotonic, limits) || cluster.view?.topology?.stalledCount ?? 0 > 0
+    let isIncomplete = shard.cluster.isCutOff(now: monotonic, limits) || shard.cluster.view?.topology?.stalledCount ?? 0 > 0
     guard kind == .partial || !isIncomplete else { throw .snapshotWithoutMajority }
     let gather = Gather(request.entry, kind: .snapshot, expected: 0)
     let isChunked = !request.entry.isHTTP10
@@ -41,8 +41,8 @@ extension Core {
     guard gather.stream else { return }
     var text: [UInt8] = []
     var origin = SnapshotOrigin(
-      time: wall, machineTime: cluster.machineTime(wall), isPartial: kind == .partial, hasResults: kind == .final)
-    if kind == .final, cluster.routes.entries.allSatisfy({ $0.losses == 0 }) { origin.logLife = cluster.logLife }
+      time: wall, machineTime: shard.cluster.machineTime(wall), isPartial: kind == .partial, hasResults: kind == .final)
+    if kind == .final, shard.cluster.routes.entries.allSatisfy({ $0.losses == 0 }) { origin.logLife = shard.cluster.logLife }
     var writer = SnapshotWriter(origin, to: &text)
     for entry in operations.maps.entries {
       var settings: [UInt8] = []
@@ -64,25 +64,25 @@ extension Core {
       guard monotonic >= snapshot.notBefore else { return wait(gather, snapshot) }
       guard let question = snapshot.question else { return end(snapshot, connection) }
       if snapshot.kind == .partial {
-        let route = cluster.routes.table[snapshot.partition]
-        snapshot.readsCopy = !cluster.hasLease || cluster.isStalled(PartitionID(UInt16(snapshot.partition)))
+        let route = shard.cluster.routes.table[snapshot.partition]
+        snapshot.readsCopy = !shard.cluster.hasLease || shard.cluster.isStalled(PartitionID(UInt16(snapshot.partition)))
         if snapshot.readsCopy, !route.isReadable {
           snapshot.nextPartition()
           continue
         }
       }
       gather.expected = 1
-      guard let outcome = ask(question, snapshot, gather) else { return }
+      guard let result = ask(question, snapshot, gather) else { return }
       gather.expected = 0
-      guard note(outcome, question, gather, snapshot, isHere: true) else { return }
+      guard note(result, question, gather, snapshot, isHere: true) else { return }
     }
     resources.readyStreams.append(gather.id)
   }
 
   /// An answer that was waited for.
-  mutating func continueSnapshot(_ gather: Gather, _ outcome: Outcome) {
+  mutating func continueSnapshot(_ gather: Gather, _ result: OperationResult) {
     guard let snapshot = gather.snapshot, let question = snapshot.question,
-      note(outcome, question, gather, snapshot, isHere: false)
+      note(result, question, gather, snapshot, isHere: false)
     else { return }
     // Else it goes on when the client has taken what was written.
     if connection(gather.connection)?.pointee.output.isEmpty == true { resources.readyStreams.append(gather.id) }
@@ -91,7 +91,7 @@ extension Core {
   /// Asks the owner of the partition; nil if the answer comes later.
   private mutating func ask(
     _ question: SnapshotStream.Question, _ snapshot: SnapshotStream, _ gather: Gather
-  ) -> Outcome? {
+  ) -> OperationResult? {
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     switch question {
     case .keys, .changes, .results, .log:
@@ -125,11 +125,11 @@ extension Core {
   }
 
   /// Asks for what a majority has; what isn't confirmed yet is waited for.
-  private mutating func ask(_ operation: inout Operation, _ gather: Gather) -> Outcome? {
+  private mutating func ask(_ operation: inout Operation, _ gather: Gather) -> OperationResult? {
     operation.hasOptions = true
     operation.options.readLevel = gather.snapshot?.readsCopy == true ? .local : .committed
     return withUnsafePointer(to: operation) { operation in
-      submit(operation, at: Place(rawValue: place(of: operation)), over: nil) { _ in
+      submit(operation, at: Destination(rawValue: destination(of: operation)), over: nil) { _ in
         ReplyTarget(connection: gather.connection, gap: nil, gather: gather.id, element: 0)
       }
     }
@@ -139,12 +139,12 @@ extension Core {
 
   /// Writes what came. False if the snapshot waits, since the partition has nobody who can tell.
   ///
-  /// - Parameter isHere: the outcome is of this core's own store.
+  /// - Parameter isHere: the result is of this core's own store.
   private mutating func note(
-    _ outcome: Outcome, _ question: SnapshotStream.Question, _ gather: Gather, _ snapshot: SnapshotStream, isHere: Bool
+    _ result: OperationResult, _ question: SnapshotStream.Question, _ gather: Gather, _ snapshot: SnapshotStream, isHere: Bool
   ) -> Bool {
     guard let connection = connection(gather.connection), connection.pointee.stream == gather.id else { return false }
-    guard isUseful(outcome, question), write(outcome, question, snapshot, connection, isHere: isHere) else {
+    guard isUseful(result, question), write(result, question, snapshot, connection, isHere: isHere) else {
       pause(gather, snapshot, connection)
       return false
     }
@@ -155,28 +155,28 @@ extension Core {
   }
 
   /// Whether the owner has answered. A value may be gone since its key was listed.
-  private func isUseful(_ outcome: Outcome, _ question: SnapshotStream.Question) -> Bool {
-    outcome.status == 200 || (question == .value && outcome.status == 404)
+  private func isUseful(_ result: OperationResult, _ question: SnapshotStream.Question) -> Bool {
+    result.status == .ok || (question == .value && result.status == .notFound)
   }
 
   /// Adds an answer to the snapshot; false if there is no room for it now, or it isn't one.
   private mutating func write(
-    _ outcome: Outcome, _ question: SnapshotStream.Question, _ snapshot: SnapshotStream,
+    _ result: OperationResult, _ question: SnapshotStream.Question, _ snapshot: SnapshotStream,
     _ connection: UnsafeMutablePointer<Connection>, isHere: Bool
   ) -> Bool {
     var text: [UInt8] = []
     switch question {
     case .keys:
-      guard snapshot.take(keys: outcome.value, life: cluster.life, now: monotonic, to: &text) else { return false }
+      guard snapshot.take(keys: result.value, life: shard.cluster.life, now: monotonic, to: &text) else { return false }
     case .changes:
-      guard snapshot.take(changes: outcome.value, life: cluster.life, now: monotonic, to: &text) else { return false }
-    case .results: guard snapshot.take(results: outcome.value, to: &text) else { return false }
-    case .log: return snapshot.take(log: outcome.value)
+      guard snapshot.take(changes: result.value, life: shard.cluster.life, now: monotonic, to: &text) else { return false }
+    case .results: guard snapshot.take(results: result.value, to: &text) else { return false }
+    case .log: return snapshot.take(log: result.value)
     case .messages:
-      guard snapshot.take(messages: outcome.value) else { return false }
+      guard snapshot.take(messages: result.value) else { return false }
       snapshot.writer.append(log: snapshot.log, to: &text)
     case .value:
-      let isWritten = outcome.status == 404 || writeValue(outcome, snapshot, connection, isHere: isHere)
+      let isWritten = result.status == .notFound || writeValue(result, snapshot, connection, isHere: isHere)
       if isWritten { snapshot.removeBareRecord() }
       return isWritten
     }
@@ -186,24 +186,24 @@ extension Core {
 
   /// Writes a long value, behind the start of its record.
   private mutating func writeValue(
-    _ given: Outcome, _ snapshot: SnapshotStream, _ connection: UnsafeMutablePointer<Connection>, isHere: Bool
+    _ given: OperationResult, _ snapshot: SnapshotStream, _ connection: UnsafeMutablePointer<Connection>, isHere: Bool
   ) -> Bool {
-    var outcome = given
+    var result = given
     // A value of another core's or node's is copied.
-    outcome.isInLog = given.isInLog && isHere
-    let count = outcome.value.count
-    guard outcome.isInLog || connections.collectedBytes + count <= limits.collectedBytes else { return false }
+    result.isInLog = given.isInLog && isHere
+    let count = result.value.count
+    guard result.isInLog || connections.collectedBytes + count <= limits.collectedBytes else { return false }
     let start = snapshot.bareRecords.last!.withUnsafeBytes { bare in
       let bare = RecordView(bare.baseAddress!)
       let head = RecordHead(
-        kind: .put, epoch: outcome.revision.epoch, offset: outcome.revision.offset, time: bare.time,
-        expiry: outcome.timeToLive == 0 ? 0 : wall &+ outcome.timeToLive, contentType: outcome.contentType)
-      return snapshot.writer.begin(record: head, map: bare.map, key: bare.key, value: outcome.value)
+        kind: .put, epoch: result.revision.epoch, offset: result.revision.offset, time: bare.time,
+        expiry: result.timeToLive == 0 ? 0 : wall &+ result.timeToLive, contentType: result.contentType)
+      return snapshot.writer.begin(record: head, map: bare.map, key: bare.key, value: result.value)
     }
     let padding = RecordLayout.padded(start.count + count) - start.count - count
     beginChunk(start.count + count + padding, snapshot, connection)
     start.withUnsafeBytes { write($0, to: connection) }
-    if count > 0 { attach(connection, connection.pointee.output.last!, outcome, .none) }
+    if count > 0 { attach(connection, connection.pointee.output.last!, result, .none) }
     snapshot.owed = [UInt8](repeating: 0, count: padding) + snapshot.owed
     return true
   }
@@ -237,7 +237,7 @@ extension Core {
       let first = UnsafeRawBufferPointer(rebasing: text.prefix(text.count > Chunk.capacity ? 8 : text.count))
       write(first, to: connection)
       guard first.count < text.count else { return }
-      var rest = Outcome(status: 200)
+      var rest = OperationResult(status: .ok)
       rest.value = UnsafeRawBufferPointer(rebasing: text[first.count...])
       attach(connection, connection.pointee.output.last!, rest, .none)
     }
@@ -273,8 +273,8 @@ extension Core {
     var line = Array("\"message\":\"a snapshot broke off: \(reason)\"".utf8)
     appendJSON(",\"type\":\"SNAPSHOT\",\"partition\":", to: &line)
     appendJSONInteger(Int64(snapshot.partition), to: &line)
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.warning, text.baseAddress!, count: text.count))
+    let text = shard.turn.messages.copy(line)
+    shard.effects.append(.log(.warning, text.baseAddress!, count: text.count))
     endStream(connection)
   }
 
@@ -295,7 +295,7 @@ extension Core {
 extension Problem {
   static var snapshotWithoutMajority: Problem {
     Problem(
-      503,
+      .unavailable,
       """
       A complete snapshot needs a majority of the cluster and of each partition's copies. To save what is left, use \
       kvd snapshot --partial, or ?partial=true.

@@ -85,10 +85,10 @@ struct RecordRun {
   /// The answer, which waits for replicas like that of any write.
   ///
   /// - Parameter last: the partition's last record. Keys that were kept may be from an attempt that no replica has yet.
-  func outcome(_ last: Revision, _ scratch: inout Scratch) -> Outcome {
-    var outcome = last.offset > .none ? Outcome(stored: 200, last) : Outcome(status: 200)
-    outcome.value = scratch.copy(counts.bytes)
-    return outcome
+  func result(_ last: Revision, _ scratch: inout Scratch) -> OperationResult {
+    var result = last.offset > .none ? OperationResult(stored: .ok, last) : OperationResult(status: .ok)
+    result.value = scratch.copy(counts.bytes)
+    return result
   }
 
   /// Joins records into runs, without copying them.
@@ -123,5 +123,5 @@ struct RecordRun {
 }
 
 extension Problem {
-  static var badRecordRun: Problem { Problem(400, "These are not records that a node restores from a snapshot.") }
+  static var badRecordRun: Problem { Problem(.invalid, "These are not records that a node restores from a snapshot.") }
 }

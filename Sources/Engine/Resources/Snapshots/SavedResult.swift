@@ -7,7 +7,7 @@ import Wire
 enum SavedResult {
   /// In place of the map's name. The result of an append has `KeyRef.appendMark` instead, as it has in the store.
   private static var mark: StaticString { "\u{06}" }
-  /// Bytes in front of the outcome's value: u64 fingerprint, u16 status, u16 form.
+  /// Bytes in front of the result's value: u64 fingerprint, u16 status, u16 form.
   private static var headCount: Int { 12 }
   /// Replicas don't keep longer values either.
   private static var longestValue: Int { 4 << 10 }
@@ -17,8 +17,8 @@ enum SavedResult {
     guard record.mapCount == 1, record.hasExpiry, 1...8 << 10 ~= record.keyCount else { return false }
     if record.isAppendResult {
       guard record.value.count == MemoryLayout<AppendResult>.size, !logName(of: record).isEmpty else { return false }
-      let result = record.value.loadUnaligned(as: AppendResult.self)
-      return result.count > 0 && (result.first | result.count) >> 49 == 0
+      let saved = record.value.loadUnaligned(as: AppendResult.self)
+      return saved.count > 0 && (saved.first | saved.count) >> 49 == 0
     }
     guard record.map.equals(mark), 0...longestValue ~= record.value.count - headCount else { return false }
     // An old value is a whole record, which nothing checks again.
@@ -33,7 +33,7 @@ enum SavedResult {
     UInt16(littleEndian: record.value.loadUnaligned(fromByteOffset: 8, as: UInt16.self))
   }
 
-  private static func form(of record: RecordView) -> Outcome.Form? { Outcome.Form(rawValue: record.value[10]) }
+  private static func form(of record: RecordView) -> OperationResult.Form? { OperationResult.Form(rawValue: record.value[10]) }
 
   // MARK: Appends
 
@@ -58,20 +58,20 @@ enum SavedResult {
   ) {
     var number = Int(min(first, 1 << 56))
     while bytes.count < Core.snapshotPage {
-      guard let result = results.next(&number, of: PartitionID(page.listing.partition), now: now) else {
+      guard let saved = results.next(&number, of: PartitionID(page.listing.partition), now: now) else {
         page.listing.partition += 1
         break
       }
-      let outcome = result.outcome
-      guard isValid(result.basis), outcome.value.count <= longestValue else { continue }
-      var value = withUnsafeBytes(of: result.fingerprint.value.littleEndian) { [UInt8]($0) }
-      withUnsafeBytes(of: outcome.status.littleEndian) { value += $0 }
-      value += [outcome.form.flags, 0]
-      value += outcome.value
+      let result = saved.result
+      guard isValid(saved.basis), result.value.count <= longestValue else { continue }
+      var value = withUnsafeBytes(of: saved.fingerprint.value.littleEndian) { [UInt8]($0) }
+      withUnsafeBytes(of: result.status.rawValue.littleEndian) { value += $0 }
+      value += [result.form.flags, 0]
+      value += result.value
       value.withUnsafeBytes { value in
         RecordHead.append(
-          name: UnsafeRawBufferPointer(start: mark.utf8Start, count: 1), key: result.key, value: value,
-          outcome.contentType, expiry: result.end, to: &bytes)
+          name: UnsafeRawBufferPointer(start: mark.utf8Start, count: 1), key: saved.key, value: value,
+          result.contentType, expiry: saved.end, to: &bytes)
       }
       page.listing.keys += 1
     }
@@ -83,15 +83,15 @@ enum SavedResult {
     _ record: RecordView, of partition: PartitionID, until end: UInt64, in results: inout Dedup, now: UInt64,
     _ limits: Limits
   ) -> Int {
-    var outcome = Outcome(status: status(of: record))
-    if outcome.status >= 400 { outcome.problem = Problem(outcome.status, "") }
-    outcome.form = form(of: record) ?? .value
-    outcome.contentType = record.contentType
-    outcome.value = UnsafeRawBufferPointer(rebasing: record.value[headCount...])
+    var result = OperationResult(status: Status(rawValue: status(of: record)))
+    if result.status.isError { result.problem = Problem(result.status) }
+    result.form = form(of: record) ?? .value
+    result.contentType = record.contentType
+    result.value = UnsafeRawBufferPointer(rebasing: record.value[headCount...])
     let fingerprint = Fingerprint(told: UInt64(littleEndian: record.value.loadUnaligned(as: UInt64.self)))
     let written = min(now, end - min(end, UInt64(limits.idempotencyWindow)))
     return results.remember(
-      record.key, partition, fingerprint, outcome,
+      record.key, partition, fingerprint, result,
       basis: Revision(partition: partition, epoch: Epoch(0), offset: .none), now: written, limits: limits)
   }
 }

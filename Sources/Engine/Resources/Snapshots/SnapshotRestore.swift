@@ -95,16 +95,16 @@ final class SnapshotRestore {
     return operation
   }
 
-  // MARK: Outcomes
+  // MARK: Results
 
   /// Notes what became of a write.
-  func note(_ outcome: Outcome, _ count: Int, _ gather: Gather) {
-    switch outcome.status {
-    case ..<300:
+  func note(_ result: OperationResult, _ count: Int, _ gather: Gather) {
+    switch result.status {
+    case _ where result.status.isSuccess:
       counts.written += count
-      if count == 0 { counts.add(outcome.value) }
-    case 409, 412: counts.kept += count
-    default: gather.failure = gather.failure ?? (outcome.status, [UInt8](outcome.sentence), outcome.problem)
+      if count == 0 { counts.add(result.value) }
+    case .conflict, .conditionFailed: counts.kept += count
+    default: gather.failure = gather.failure ?? (result.status, [UInt8](result.message), result.problem)
     }
   }
 

@@ -145,7 +145,7 @@ extension Core {
   private mutating func trim(_ subscription: Subscription) {
     let topic = subscription.reader.watch.topic
     let history = topic.map.withUnsafeBytes { operations.maps.settings(of: $0).history }
-    let wanted = max(Subscription.leastBytes, Int(clamping: min(history, UInt64(configuration.memoryLimit / 16))))
+    let wanted = max(Subscription.leastBytes, Int(clamping: min(history, UInt64(shard.configuration.memoryLimit / 16))))
     // Clients that are yet to be served in this round aren't slow.
     let bound = subscription.served < subscription.members.count ? 8 * wanted : wanted
     guard subscription.bytes > bound else { return }
@@ -182,7 +182,7 @@ extension Core {
       resources.watches.ready.removeFirst(ready.count)
       for reader in ready where resources.watches.readers[reader.id] != nil {
         watchOn(reader)
-        turn.scratch.reset()
+        shard.turn.scratch.reset()
       }
     }
     if resources.watches.isUnfinished {

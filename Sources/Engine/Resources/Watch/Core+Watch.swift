@@ -4,10 +4,10 @@ import Wire
 // reader of its own; then it gets what all clients get that watch the same.
 extension Core {
   mutating func serveWatch(_ request: Endpoint.Request) throws(Problem) {
-    if cluster.gate == .refusesAll { throw seeking }
-    guard cluster.permits(.messages) else { throw .needs(.messages) }
-    guard !cluster.isCutOff(now: monotonic, limits) else {
-      throw Problem(503, "This node can't reach a majority of its cluster, and sees no changes. Ask another node.")
+    if shard.cluster.gate == .refusesAll { throw shard.noCluster }
+    guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
+    guard !shard.cluster.isCutOff(now: monotonic, limits) else {
+      throw Problem(.unavailable, "This node can't reach a majority of its cluster, and sees no changes. Ask another node.")
     }
     var map: [UInt8] = []
     var prefix: [UInt8] = []
@@ -15,7 +15,7 @@ extension Core {
     var showsValues = true
     try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
       if word.equals("map") {
-        try core.checkMapName(value)
+        try core.shard.checkMapName(value)
         map = value.equals("default") ? [] : [UInt8](value)
       } else if word.equals("prefix") {
         guard value.count <= core.limits.key else { throw .keyTooLong }
@@ -23,7 +23,7 @@ extension Core {
       } else if word.equals("from") {
         from = [UInt8](value)
       } else if word.equals("values") {
-        guard value.equals("true") || value.equals("false") else { throw Problem(400, "values is true or false.") }
+        guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "values is true or false.") }
         showsValues = value.equals("true")
       } else {
         throw core.unknownWord(word, known: "map, prefix, from and values")
@@ -31,9 +31,9 @@ extension Core {
     }
     try connections.access.check(request.entry.connection, .read, map)
     let isCache = map.withUnsafeBytes { operations.maps.settings(of: $0).mode == .cache }
-    guard !isCache else { throw Problem(400, "A cache can't be watched: its values come and go on each node.") }
+    guard !isCache else { throw Problem(.invalid, "A cache can't be watched: its values come and go on each node.") }
     if operations.maps.hasModes { map = map.withUnsafeBytes { [UInt8](operations.maps.marked($0)) } }
-    var watch = Watch(WatchTopic(map: map, prefix: prefix, showsValues: showsValues), life: cluster.life)
+    var watch = Watch(WatchTopic(map: map, prefix: prefix, showsValues: showsValues), life: shard.cluster.life)
     if let last = request.head.pointee.field("last-event-id", in: request.bytes) { from = [UInt8](last) }
     var piece = WatchPiece()
     var isResumed = false
@@ -42,7 +42,7 @@ extension Core {
       watch.offsets = [UInt64](repeating: ChangePage.Place.end, count: partitionCount)
     } else if !from.isEmpty {
       guard let isKnown = from.withUnsafeBytes({ watch.resume($0) }) else {
-        throw Problem(400, "from is now, or the id of a mark.")
+        throw Problem(.invalid, "from is now, or the id of a mark.")
       }
       isResumed = isKnown
       if !isKnown { watch.reset(Array(0..<partitionCount), into: &piece) }
@@ -98,14 +98,14 @@ extension Core {
     while let partition = reader.watch.firstUntold(from: next) {
       next = partition + 1
       // All partitions of that owner, or of that core of this node; it says which of them it has.
-      let owner = cluster.routes.table[partition].owner
-      let isOwn = !cluster.routes.isRouted || owner == Routes.own
-      let place = isOwn ? core(of: PartitionID(UInt16(partition))) : Int(owner) + partitionCount
+      let owner = shard.cluster.routes.table[partition].owner
+      let isOwn = !shard.cluster.routes.isRouted || owner == Routes.own
+      let place = isOwn ? shard.core(of: PartitionID(UInt16(partition))) : Int(owner) + partitionCount
       guard tried.insert(place).inserted else { continue }
       let number = reader.watch.addSource(partition) { other in
-        guard isOwn else { return cluster.routes.table[other].owner == owner }
-        return (!cluster.routes.isRouted || cluster.routes.table[other].owner == Routes.own)
-          && core(of: PartitionID(UInt16(other))) == place
+        guard isOwn else { return shard.cluster.routes.table[other].owner == owner }
+        return (!shard.cluster.routes.isRouted || shard.cluster.routes.table[other].owner == Routes.own)
+          && shard.core(of: PartitionID(UInt16(other))) == place
       }
       guard let number else { return }
       ask(number, reader)
@@ -129,31 +129,31 @@ extension Core {
     let target = ReplyTarget(
       connection: ConnectionID(index: 0, generation: 0), gap: nil, gather: reader.id, element: UInt32(number))
     let (partition, timeout) = (PartitionID(UInt16(source.partition)), UInt32(page.wantsPlaces ? 0 : wait))
-    let outcome = reader.watch.topic.withOperation(page, partition, timeout: timeout) { operation in
-      submit(operation, at: Place(rawValue: place(of: operation)), over: nil) { _ in target }
+    let result = reader.watch.topic.withOperation(page, partition, timeout: timeout) { operation in
+      submit(operation, at: Destination(rawValue: destination(of: operation)), over: nil) { _ in target }
     }
-    if let outcome { noteChanges(outcome, number, reader) }
+    if let result { noteChanges(result, number, reader) }
   }
 
   /// What a source tells.
-  mutating func noteChanges(_ outcome: Outcome, _ number: Int, _ reader: WatchReader) {
+  mutating func noteChanges(_ result: OperationResult, _ number: Int, _ reader: WatchReader) {
     guard isWanted(reader) else {
       resources.watches.readers[reader.id] = nil
       return
     }
     reader.watch.setAsked(number, false)
-    guard !cluster.isCutOff(now: monotonic, limits), isCurrent(reader.watch.topic) else { return end(reader) }
+    guard !shard.cluster.isCutOff(now: monotonic, limits), isCurrent(reader.watch.topic) else { return end(reader) }
     var piece = WatchPiece()
-    guard reader.watch.life == cluster.life else {
+    guard reader.watch.life == shard.cluster.life else {
       // What copies had is lost for good: all that there is now replaces what clients know.
-      reader.watch.life = cluster.life
+      reader.watch.life = shard.cluster.life
       reader.watch.restart()
       reader.watch.reset(Array(0..<partitionCount), into: &piece)
       give(piece, to: reader)
       return resources.watches.retry(reader, now: monotonic)
     }
     let source = reader.watch.sources[number]
-    guard outcome.status == 200, let page = ChangePage(outcome.value), page.feed != 0 || source.isWhole else {
+    guard result.status == .ok, let page = ChangePage(result.value), page.feed != 0 || source.isWhole else {
       // Its partitions may have moved: who has them is asked again in a moment.
       reader.watch.lose(number)
       return retry(reader, after: source)
@@ -163,12 +163,12 @@ extension Core {
       reader.watch.restart(number)
       return resumeSoon(reader)
     }
-    let records = UnsafeRawBufferPointer(rebasing: outcome.value[min(page.recordsStart, outcome.value.count)...])
+    let records = UnsafeRawBufferPointer(rebasing: result.value[min(page.recordsStart, result.value.count)...])
     if reader.watch.topic.showsValues, let stub = page.stub(records),
       resources.watches.values.find(stub, in: PartitionID(hash: stub.hash)) == nil
     {
       reader.watch.setAsked(number, true)
-      return LargeValues.fetch(stub, page: outcome.value, for: reader, source: number, core: &self)
+      return LargeValues.fetch(stub, page: result.value, for: reader, source: number, core: &self)
     }
     let isTold = reader.watch.take(page, records, from: number, into: &piece) {
       LargeValues.value(of: $0, in: PartitionID(hash: $0.hash), isInLog: false, core: &self)
@@ -197,7 +197,7 @@ extension Core {
   private mutating func retry(_ reader: WatchReader, after source: Watch.Source) {
     let since = reader.failingSince ?? monotonic
     reader.failingSince = since
-    let missesNothing = reader.client == nil && cluster.isStalled(PartitionID(UInt16(source.partition)))
+    let missesNothing = reader.client == nil && shard.cluster.isStalled(PartitionID(UInt16(source.partition)))
     guard monotonic < since + Core.longestWait * 1_000_000 || missesNothing else { return end(reader) }
     resources.watches.retry(reader, now: monotonic)
   }

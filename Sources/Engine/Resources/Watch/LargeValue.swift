@@ -104,7 +104,7 @@ struct LargeValues {
   ) -> LargeValue {
     var kept = SharedBuffers.Reference(bytes: bytes, pin: pin)
     if pin.kind == .none, isInLog {
-      let pin = Pin(kind: .segment, core: UInt16(core.index), segment: core.store.pin(bytes))
+      let pin = Pin(kind: .segment, core: UInt16(core.index), segment: core.shard.store.pin(bytes))
       kept = SharedBuffers.Reference(bytes: bytes, pin: pin)
     } else if pin.kind == .none {
       kept = core.connections.share(bytes.heapCopy(), as: key)
@@ -119,7 +119,7 @@ struct LargeValues {
   static func release(_ core: inout Core) {
     while let (key, pin) = core.resources.watches.values.releases.pending.popLast() {
       if core.resources.watches.values.entries[key]?.value == nil { core.resources.watches.values.entries[key] = nil }
-      core.letGo(pin, Outcome(status: 200))
+      core.letGo(pin, OperationResult(status: .ok))
     }
   }
 
@@ -143,25 +143,25 @@ struct LargeValues {
     request.wantsRecord = true
     request.places = [ChangePage.Place(Int(partition.rawValue), stub.offset.rawValue)]
     let target = ReplyTarget(connection: ReplyTarget.nobody.connection, gap: nil, gather: id, element: 0)
-    let outcome = reader.watch.topic.withOperation(request, partition, timeout: transferTimeout) { operation in
-      core.submit(operation, at: Place(rawValue: core.place(of: operation)), over: nil) { _ in target }
+    let result = reader.watch.topic.withOperation(request, partition, timeout: transferTimeout) { operation in
+      core.submit(operation, at: Destination(rawValue: core.destination(of: operation)), over: nil) { _ in target }
     }
-    if let outcome { finishFetch(id, outcome, pin: .none, core: &core) }
+    if let result { finishFetch(id, result, pin: .none, core: &core) }
   }
 
   /// Milliseconds that a value may take to come from another node: the largest one at about 1 MB/s.
   private static var transferTimeout: UInt32 { 60_000 }
 
   /// Takes the result of a fetch, and its pin.
-  static func finishFetch(_ id: UInt32, _ outcome: Outcome, pin: Pin, core: inout Core) {
+  static func finishFetch(_ id: UInt32, _ result: OperationResult, pin: Pin, core: inout Core) {
     let fetch = core.resources.watches.values.fetches.removeValue(forKey: id)!
     core.resources.watches.values.fetchIDs[fetch.key] = nil
     // A link delivers the value alone.
-    let bytes = outcome.form.isRecord ? RecordView(outcome.value.baseAddress!).value : outcome.value
-    guard outcome.status == 200, outcome.hasRevision, outcome.revision == fetch.key.revision, bytes.count == fetch.count
+    let bytes = result.form.isRecord ? RecordView(result.value.baseAddress!).value : result.value
+    guard result.status == .ok, result.hasRevision, result.revision == fetch.key.revision, bytes.count == fetch.count
     else {
       // The value was replaced, or its owner can't send it now. The readers haven't advanced, and ask again.
-      core.letGo(pin, outcome)
+      core.letGo(pin, result)
       for waiter in fetch.waiters {
         waiter.reader.watch.setAsked(waiter.source, false)
         core.resources.watches.retry(waiter.reader, now: core.monotonic)
@@ -170,11 +170,11 @@ struct LargeValues {
     }
     let canKeep = pin.kind == .segment || pin.kind == .shared
     let value = insert(
-      bytes, fetch.key, pin: canKeep ? pin : .none, isInLog: outcome.isInLog, isJSON: fetch.isJSON, core: &core)
-    if !canKeep { core.letGo(pin, outcome) }
+      bytes, fetch.key, pin: canKeep ? pin : .none, isInLog: result.isInLog, isJSON: fetch.isJSON, core: &core)
+    if !canKeep { core.letGo(pin, result) }
     withExtendedLifetime(value) {
       for waiter in fetch.waiters {
-        var page = Outcome(status: 200)
+        var page = OperationResult(status: .ok)
         waiter.page.withUnsafeBytes {
           page.value = $0
           core.noteChanges(page, waiter.source, waiter.reader)

@@ -8,8 +8,8 @@ struct WatchTopic: Hashable {
 
   /// Calls `body` with an operation that sends a request for changes to the owner of a partition.
   func withOperation(
-    _ request: ChangePage, _ partition: PartitionID, timeout: UInt32, _ body: (UnsafePointer<Operation>) -> Outcome?
-  ) -> Outcome? {
+    _ request: ChangePage, _ partition: PartitionID, timeout: UInt32, _ body: (UnsafePointer<Operation>) -> OperationResult?
+  ) -> OperationResult? {
     ([UInt8(ascii: "/")] + prefix).withUnsafeBytes { key in
       map.withUnsafeBytes { map in
         request.bytes.withUnsafeBytes { bytes in

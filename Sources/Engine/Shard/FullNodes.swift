@@ -36,46 +36,25 @@ extension ClusterView {
   }
 }
 
-// Which node is full is what an operator needs to know of a write that was refused; any core may be asked.
-extension Core {
-  /// Looks which nodes can't take what is written.
-  mutating func noteFullNodes() {
-    // To be full is what a node is that evicts.
-    guard !store.isEvicting else { return }
-    if store.isShort { noteFull(ownID) }
-    for peer in replication.peers { if let peer, peer.pointee.isShort { noteFull(peer.pointee.node) } }
-  }
-
-  /// Notes that a node's memory is full, and tells the other cores; the first one logs it.
+// An operator needs to know which node caused a write to be refused, and may ask any core.
+extension Shard {
+  /// Notes that a node's memory is full, and notifies the other cores. Core 0 logs it.
   mutating func noteFull(_ node: NodeID, isMail: Bool = false) {
-    let (isDue, isNews) = resources.fullNodes.note(node, now: monotonicMilliseconds)
+    let (isDue, isNews) = fullNodes.note(node, now: monotonicMilliseconds)
     guard isDue else { return }
     if !isMail { for core in 0..<coreCount where core != index { outboxes[core].post(.full, node) } }
     guard isNews, index == 0 else { return }
-    var line: [UInt8] = []
-    appendJSON("\"message\":\"memory is full, writes are refused\",\"type\":\"MEMORY\",\"node\":", to: &line)
-    appendJSONString(name(ofFull: node), to: &line)
-    appendJSON(",\"help\":", to: &line)
-    appendJSONString(FullNodes.help, to: &line)
-    let text = turn.logScratch.copy(line)
-    effects.append(.log(.warning, text.baseAddress!, count: text.count))
+    let name = label(of: node)
+    log(.warning, "memory is full, writes are refused", type: "MEMORY") {
+      $0.add("node", name)
+      $0.add("help", FullNodes.help)
+    }
   }
 
-  /// The names of the nodes that are full, with commas between them; "" if there are none.
-  func fullNodeNames() -> String {
+  /// The names of the nodes that are full, separated by commas.
+  var fullNodeNames: String {
     var names: [String] = []
-    for node in resources.fullNodes.current(now: monotonicMilliseconds) { names.append(name(ofFull: node)) }
+    for node in fullNodes.current(now: monotonicMilliseconds) { names.append(label(of: node)) }
     return names.joined(separator: ", ")
-  }
-
-  private func name(ofFull node: NodeID) -> String {
-    node == ownID ? configuration.name : cluster.view?.topology?.member(node).map(\.label) ?? node.short
-  }
-
-  /// Puts the names of full nodes behind the sentence of a refusal.
-  mutating func nameFullNodes(behind sentence: inout UnsafeRawBufferPointer) {
-    let names = fullNodeNames()
-    guard !names.isEmpty else { return }
-    sentence = turn.scratch.copy(Array(sentence.prefix(300)) + Array(" Full: \(names).".utf8.prefix(150)))
   }
 }

@@ -1,0 +1,20 @@
+/// Buffers for outgoing frames. Up to 4 MiB of them are kept, because the allocator would map fresh memory each time.
+struct PagePool: ~Copyable {
+  private var free: [UnsafeMutableRawPointer] = []
+
+  static var pageBytes: Int { ReplicationPeer.frameCount }
+  private static var maximumFree: Int { 64 }
+
+  deinit {
+    for page in free { page.deallocate() }
+  }
+
+  mutating func take() -> UnsafeMutableRawPointer {
+    free.popLast() ?? UnsafeMutableRawPointer.allocate(byteCount: Self.pageBytes, alignment: 64)
+  }
+
+  mutating func give(_ page: UnsafeRawPointer?) {
+    guard let page = UnsafeMutableRawPointer(mutating: page) else { return }
+    if free.count < Self.maximumFree { free.append(page) } else { page.deallocate() }
+  }
+}

@@ -1,0 +1,147 @@
+import Wire
+
+/// The state that all parts of a core share: its partitions' data, its view of the cluster, and the current turn.
+///
+/// `Keyspace`, `Connections`, `Replicator` and the tasks get it as an argument. It knows none of them.
+struct Shard: ~Copyable {
+  let configuration: CoreConfiguration
+  var turn: Turn
+  var store: Store
+  var cluster: ClusterState
+  /// A read-only view of the `Replicator`'s state, by part. Nil while the node has never had other members.
+  var replicas: UnsafePointer<PartitionReplication>?
+  var metrics = Metrics()
+  var effects = EffectBuffer()
+  /// Mail for the other cores, by core.
+  var outboxes: [Outbox]
+  var pages = PagePool()
+  var fullNodes = FullNodes()
+  /// The node is stopping: it accepts no connections, and nothing starts to wait.
+  var isShuttingDown = false
+
+  init(_ configuration: CoreConfiguration) {
+    Metrics.checkInvariants()
+    self.configuration = configuration
+    store = Store(
+      processBase: configuration.memory, processBytes: configuration.memoryCount, range: configuration.memoryRange,
+      partitions: Shard.partitions(of: configuration.index, count: configuration.count),
+      settings: StoreSettings(
+        memory: configuration.memoryLimit, eviction: configuration.eviction, maximumValue: configuration.limits.value,
+        extents: configuration.extents, geometry: configuration.storeGeometry, quota: configuration.memoryQuota))
+    outboxes = (0..<configuration.count).map { _ in Outbox() }
+    cluster = ClusterState(node: UniqueID(high: configuration.nodeID.0, low: configuration.nodeID.1))
+    turn = Turn(Chance(seed: configuration.nodeID.0 &+ UInt64(configuration.index)))
+  }
+
+  deinit {
+    for outbox in outboxes { outbox.deallocate() }
+  }
+
+  /// This core's number, and the number of cores of the node.
+  @inline(__always) var index: Int { configuration.index }
+  @inline(__always) var coreCount: Int { configuration.count }
+  @inline(__always) var limits: Limits { configuration.limits }
+  /// Whether every request is logged.
+  @inline(__always) var logsRequests: Bool { configuration.logLevel <= .debug }
+
+  /// The time of this turn: the cluster's clock in milliseconds since 1970 (see `ClusterClock`), and the monotonic
+  /// clock in nanoseconds and in milliseconds.
+  @inline(__always) var wall: UInt64 { turn.wall }
+  @inline(__always) var monotonic: UInt64 { turn.monotonic }
+  @inline(__always) var monotonicMilliseconds: UInt64 { turn.monotonic / 1_000_000 }
+
+  // MARK: Partitions
+
+  /// The partitions of a core: a contiguous range, as equal in size as possible.
+  static func partitions(of core: Int, count: Int) -> Range<Int> {
+    (core * partitionCount / count)..<((core + 1) * partitionCount / count)
+  }
+
+  @inline(__always) var partitions: Range<Int> {
+    store.firstPartition..<(store.firstPartition &+ store.partitionTotal)
+  }
+
+  /// The core that has a partition.
+  @inline(__always) func core(of partition: PartitionID) -> Int {
+    coreCount == 1 ? 0 : ((Int(partition.rawValue) + 1) * coreCount - 1) / partitionCount
+  }
+
+  /// Whether this core has the partition of a key's hash.
+  @inline(__always) func isHere(_ hash: UInt64) -> Bool {
+    coreCount == 1 || core(of: PartitionID(hash: hash)) == index
+  }
+
+  /// A *part* is the index of a partition among those of this core.
+  @inline(__always) func part(_ partition: PartitionID) -> Int { Int(partition.rawValue) - store.firstPartition }
+  @inline(__always) func partition(_ part: Int) -> PartitionID { PartitionID(UInt16(part + store.firstPartition)) }
+
+  /// Whether so much mail waits for a core that it takes no more operations. A single turn can receive many times what
+  /// a mailbox holds.
+  @inline(__always) func isOverloaded(_ core: Int) -> Bool { outboxes[core].count > 16 &* limits.mailbox }
+
+  // MARK: Memory of the store
+
+  /// Keeps a value in this core's log from being reused until `unpin`.
+  @inline(__always)
+  mutating func pin(_ value: UnsafeRawBufferPointer) -> Pin {
+    Pin(kind: .segment, core: UInt16(index), segment: store.pin(value))
+  }
+
+  /// Releases a pinned segment of this core or of another one.
+  mutating func unpin(_ pin: Pin) {
+    precondition(pin.kind == .segment, "not a pin of the store")
+    if Int(pin.core) == index {
+      store.unpin(pin.segment)
+    } else {
+      outboxes[Int(pin.core)].post(.unpin, pin.segment)
+    }
+  }
+
+  /// Returns the pages of a staged value to the core that they came from.
+  mutating func discard(_ staged: StagedValue) {
+    store.abandon(staged)
+    releaseForeign()
+  }
+
+  /// Returns pages of other cores that this core's store no longer needs.
+  mutating func releaseForeign() {
+    for range in store.takeForeignFrees() {
+      // The extents of the cores are adjacent in the reservation; see `CoreConfiguration.extents`.
+      let extents = configuration.extents ?? configuration.memoryRange
+      let owner = (range.lowerBound - (extents.lowerBound - index * extents.count)) / extents.count
+      outboxes[owner].post(.release, MailRange(offset: range.lowerBound, count: range.count))
+    }
+  }
+
+  // MARK: Names and log lines
+
+  /// Names of maps and logs appear in paths, metrics and records, so they are limited to a few characters.
+  func checkMapName(_ map: UnsafeRawBufferPointer) throws(Problem) {
+    guard !map.isEmpty else { return }
+    guard map.count <= min(200, limits.mapName) else { throw .badMapName }
+    for (position, byte) in map.enumerated() {
+      let isLetter = (byte | 0x20) >= UInt8(ascii: "a") && (byte | 0x20) <= UInt8(ascii: "z")
+      let isDigit = byte >= UInt8(ascii: "0") && byte <= UInt8(ascii: "9")
+      let isMark = byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_") || byte == UInt8(ascii: ".")
+      guard isLetter || isDigit || (isMark && position > 0) else { throw .badMapName }
+    }
+  }
+
+  /// Logs a line with the given fields, if the level is enabled.
+  @inline(never)
+  mutating func log(_ level: LogLevel, _ message: String, type: String, _ fields: (inout JSONWriter) -> Void) {
+    guard configuration.logLevel <= level else { return }
+    var json = JSONWriter()
+    json.add("message", message)
+    json.add("type", type)
+    fields(&json)
+    let line = turn.messages.copy(json.bytes)
+    effects.append(.log(level, line.baseAddress!, count: line.count))
+  }
+
+  /// Proposes a change of the topology to the cluster.
+  mutating func propose(_ command: TopologyCommand) {
+    let bytes = turn.messages.copy(command.encoded())
+    effects.append(.setMap(bytes.baseAddress!, count: bytes.count))
+  }
+}
