@@ -150,7 +150,7 @@ extension Core {
     if shard.cluster.isClosing { return OperationResult(.closing) }
     let partition = operation.pointee.key.partition
     let mayKnowMore = shard.cluster.gate != .open || shard.cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
-    if operation.pointee.isRelayed && mayKnowMore { return wrongOwner(partition) }
+    if operation.pointee.isRelayed && mayKnowMore { return shard.wrongOwner(partition) }
     guard let view = shard.cluster.view, let topology = view.topology, !view.isForming else { return OperationResult(shard.noCluster) }
     guard shard.cluster.hasLease else { return OperationResult(shard.noLease) }
     let entry = topology.partitions[Int(partition.rawValue)]

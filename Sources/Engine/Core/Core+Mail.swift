@@ -150,9 +150,8 @@ extension Core {
           return PlainReply.post(record, staleness, for: request, to: &shard.outboxes[sender])
         }
       } else if !shard.isReplicated, shard.cluster.mayWrite(key.partition) {
-        let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: key, now: wall)
         do throws(StoreError) {
-          let stored = try putPlainly(operation, expiry: expiry, hint: hint)
+          let stored = try keyspace.putPlain(operation, hint: hint, &shard)
           return PlainReply.post(stored, for: request, to: &shard.outboxes[sender])
         } catch {
           return reply(to: sender, request.pointee.requester.reply, OperationResult(Problem(error)))

@@ -124,7 +124,7 @@ extension Core {
       shard.cluster.hasLease || shard.awaitsLease(isRelayed: waiter.isRelayed)
     else {
       let isDeposed = waiter.isRelayed && !shard.cluster.hasLease && !isShuttingDown
-      complete(waiter.token, isDeposed ? wrongOwner(waiter.partition) : refusal)
+      complete(waiter.token, isDeposed ? shard.wrongOwner(waiter.partition) : refusal)
       return drop(waiter)
     }
     keep(waiter)

@@ -11,7 +11,8 @@ package struct Core: ~Copyable {
   var shard: Shard
   /// The partitions' replication.
   var replication = ReplicationState()
-  /// Operations that wait, and the results of those that may be repeated.
+  var keyspace = Keyspace()
+  /// Operations that wait.
   var operations = OperationState()
   var connections: ConnectionTable
   /// The HTTP requests that are taken together.
@@ -63,7 +64,7 @@ package struct Core: ~Copyable {
     shard.store.checkInvariants() ?? shard.cluster.checkInvariants()
       ?? replication.checkInvariants { shard.store.nextOffset(of: PartitionID(UInt16($0 + shard.partitions.lowerBound))).previous }
       ?? operations.checkInvariants() ?? connections.checkInvariants() ?? links.checkInvariants()
-      ?? resources.checkInvariants()
+      ?? keyspace.checkInvariants() ?? resources.checkInvariants()
   }
 
   /// The block of partitions that belongs to a core: contiguous, as equal as can be.
@@ -139,7 +140,7 @@ package struct Core: ~Copyable {
   package var deadline: UInt64 {
     if shard.turn.hasMaintenance { return 0 }
     var next = min(connections.deadline, resources.deadline, operations.deadline(now: monotonic))
-    next = min(next, replication.deadline, links.deadline, shard.cluster.patience, shutdown.deadline)
+    next = min(next, replication.deadline, links.deadline, keyspace.deadline, shard.cluster.patience, shutdown.deadline)
     let expiry = min(shard.store.nextExpiry, shard.store.nextIdleLook)
     if expiry != .max {
       // A time to live may outlast what nanoseconds can count (584 years): a day at a time is soon enough to look

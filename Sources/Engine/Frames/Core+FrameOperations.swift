@@ -62,8 +62,8 @@ extension Core {
         connection: connection, id: frame.id, index: UInt16(truncatingIfNeeded: position), answer: answer, core: 0,
         operationsBefore: peer.pointee.operations))
     do {
-      try prepare(
-        view, record, valueCount: record.length &- record.valueStart, keepsKey: frame.isForwarded, into: operation)
+      try keyspace.decodeKey(
+        view, record, valueCount: record.length &- record.valueStart, keepsKey: frame.isForwarded, into: operation, shard)
       try connections.access.check(
         operation.pointee.kind, record.map, connection, peer, key: record.key, body: operation.pointee.body)
       operation.pointee.isRelayed = frame.isForwarded
@@ -73,7 +73,7 @@ extension Core {
         if isRepeatablePut(view, record), !operation.pointee.hasOptions {
           try prepareRepeatable(view, operation)
         } else {
-          try prepareTerms(view, record, operation)
+          try keyspace.decodeOptions(view, record, operation, &shard)
           // What another node relays has passed its checks, which may be those of an older version.
           if !frame.isForwarded { try operation.pointee.validate() }
         }
@@ -92,61 +92,6 @@ extension Core {
     frames.count &+= 1
     shard.store.goOn(behind: fetch)
     if isRare, !operation.pointee.options.isRepeatablePut { runBatch() }
-  }
-
-  /// Fills in everything of an operation but its terms: kind, key, content type and the `valueCount` bytes of its value
-  /// that are there.
-  ///
-  /// - Parameter keepsKey: a node of the cluster has written it. Whoever waits knows it by the partition that it had
-  ///   then, though its map may have become a cache since.
-  @inline(__always)
-  func prepare(
-    _ view: OperationView, _ record: RecordView, valueCount: Int, keepsKey: Bool,
-    into operation: UnsafeMutablePointer<Operation>
-  ) throws(Problem) {
-    operation.pointee.hasOptions = false
-    operation.pointee.isRelayed = false
-    operation.pointee.source = .max
-    operation.pointee.staged = nil
-    operation.pointee.contentType = RecordContentType()
-    operation.pointee.kind = OperationKind(view)
-    let key = record.key
-    if operation.pointee.kind.frameOperation.concernsLog {
-      operation.pointee.key = try checkLog(map: record.map, name: key)
-    } else if record.mapCount == 0 && key.count > 0 && key.count <= limits.key {
-      operation.pointee.key = KeyRef(key)
-    } else {
-      operation.pointee.key = try checkKey(map: record.map, key: key, keepsKey: keepsKey, operation)
-    }
-    let text = key.baseAddress.unsafelyUnwrapped.assumingMemoryBound(to: UInt8.self)
-    // A prefix may end inside a character.
-    guard Text.isShortASCII(text, key.count) || Text.isUTF8(text, key.count) || operation.pointee.kind.isListing else {
-      throw .frameKeyNotText
-    }
-    if record.contentTypeCode != 0 { operation.pointee.contentType = record.contentType }
-    operation.pointee.body = UnsafeRawBufferPointer(start: record.base + record.valueStart, count: valueCount)
-  }
-
-  @inline(never)
-  private func checkLog(map: UnsafeRawBufferPointer, name: UnsafeRawBufferPointer) throws(Problem) -> KeyRef {
-    guard map.isEmpty, !name.isEmpty else { throw .badLogName }
-    try shard.checkMapName(name)
-    return KeyRef.log(name)
-  }
-
-  @inline(never)
-  private func checkKey(
-    map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, keepsKey: Bool,
-    _ operation: UnsafeMutablePointer<Operation>
-  ) throws(Problem) -> KeyRef {
-    guard key.count > 0 else { throw .frameKeyEmpty }
-    guard key.count <= limits.key else { throw .keyTooLong }
-    // Nodes write the mark of a map's mode, too; nobody else may.
-    try shard.checkMapName(keepsKey ? KeyRef.unmarked(map) : map)
-    if map.isEmpty || map.equals("default") { return KeyRef(key) }
-    guard operations.maps.hasModes else { return KeyRef(map: map, key: key) }
-    noteCheck(map, operation)
-    return KeyRef(map: keepsKey ? map : operations.maps.marked(map), key: key)
   }
 
   /// A key of a cache, from a node or from a client.
@@ -178,107 +123,6 @@ extension Core {
     peer.pointee.slot =
       replication.peers.firstIndex { $0?.pointee.node == peer.pointee.node }.map(MemberSlot.init) ?? .max
     return peer.pointee.slot
-  }
-
-  /// Reads what makes an operation more than a plain one; texts go to scratch memory.
-  @inline(never)
-  mutating func prepareTerms(
-    _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>
-  ) throws(Problem) {
-    let isChecked = operation.pointee.hasOptions && operation.pointee.options.isChecked
-    operation.pointee.hasOptions = true
-    operation.pointee.options = OperationOptions()
-    defer { operation.pointee.options.isChecked = isChecked }
-    operation.pointee.options.timeToLive = record.expiry
-    if view.operation == .increment && record.value.count == 8 {
-      let bytes = record.value.baseAddress.unsafelyUnwrapped
-      operation.pointee.options.delta = Int64(littleEndian: bytes.loadUnaligned(as: Int64.self))
-    }
-    if let revision = view.revision {
-      if revision == FrameRevision.absent {
-        operation.pointee.options.ifNoneMatch = anyTag()
-      } else if revision == FrameRevision.present {
-        operation.pointee.options.ifMatch = anyTag()
-      } else {
-        operation.pointee.options.ifMatch = tag(revision)
-      }
-    }
-    if let minimum = view.minimum {
-      operation.pointee.options.minRevision = minimum
-      operation.pointee.options.hasMinRevision = true
-    }
-    if view.conditions > OperationLayout.idempotencyCondition { try prepareRareTerms(view, record, operation) }
-    if operation.pointee.kind.concernsJobs { placeJob(record, operation) }
-    operation.pointee.options.idempotencyKey = view.idempotencyKey
-    guard view.idempotencyKey.count <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
-    fingerprint(operation)
-  }
-
-  /// What nodes ask of each other for their HTTP clients.
-  private func prepareRareTerms(
-    _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>
-  ) throws(Problem) {
-    if let tags = view.match { operation.pointee.options.ifMatch = tags }
-    if let tags = view.noneMatch { operation.pointee.options.ifNoneMatch = tags }
-    if let pointer = view.pointer {
-      guard operation.pointee.kind != .increment || shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
-      operation.pointee.options.pointer = pointer
-    }
-    if let concern = view.concern {
-      operation.pointee.options.concern = concern.write
-      operation.pointee.options.readLevel = concern.read
-      operation.pointee.options.timeout = min(concern.timeout, 86_400_000)
-    }
-    operation.pointee.options.range = view.range
-    // What is new is known at once where the key is owned; a copy would have its readers wait, and others behind them.
-    if operation.pointee.isPatient, operation.pointee.options.readLevel == .local {
-      operation.pointee.options.readLevel = .committed
-    }
-    if let bounds = view.bounds {
-      guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
-      operation.pointee.options.bounds = bounds
-    }
-    guard operation.pointee.kind.isListing, let listing = view.listing else { return }
-    let key = record.key
-    operation.pointee.options.listing = FrameListing(
-      partition: listing.partition, end: listing.end, tag: listing.tag,
-      keys: min(listing.keys, UInt32(limits.listingKeys)), slots: min(listing.slots, UInt32(Core.sliceSlots)))
-    // The name with the mark of the map's mode.
-    let map = UnsafeRawBufferPointer(start: operation.pointee.key.map, count: operation.pointee.key.mapCount)
-    operation.pointee.key = Core.listingKey(map, key, PartitionID(listing.partition))
-  }
-
-  /// Sees to it that a job is finished where it came from, and that workers wait on the core of their connection.
-  private func placeJob(_ record: RecordView, _ operation: UnsafeMutablePointer<Operation>) {
-    switch operation.pointee.kind {
-    case .finishJob:
-      operation.pointee.key = Core.listingKey(record.map, record.key, operation.pointee.options.minRevision.partition)
-    case .takeJob:
-      operation.pointee.key = Core.listingKey(record.map, record.key, PartitionID(UInt16(shard.partitions.lowerBound)))
-    case .send where operation.pointee.options.timeout == 0: operation.pointee.options.timeout = Core.senderPatience
-    default: break
-    }
-  }
-
-  /// The key of a `list`: its bytes are a mark and the prefix, its hash names the partition.
-  static func listingKey(
-    _ map: UnsafeRawBufferPointer, _ key: UnsafeRawBufferPointer, _ partition: PartitionID
-  ) -> KeyRef {
-    let start = key.baseAddress!
-    let isDefault = map.isEmpty || map.equals("default")
-    return KeyRef(
-      map: map.baseAddress ?? start, mapCount: isDefault ? 0 : map.count, key: start, keyCount: key.count,
-      hash: UInt64(partition.rawValue) << 54)
-  }
-
-  private mutating func anyTag() -> UnsafeRawBufferPointer { shard.turn.scratch.copy([UInt8(ascii: "*")]) }
-
-  /// The revision as an ETag.
-  private mutating func tag(_ revision: Revision) -> UnsafeRawBufferPointer {
-    var text: [UInt8] = [UInt8(ascii: "\"")]
-    appendRevision(revision, to: &text)
-    text.append(UInt8(ascii: "\""))
-    return shard.turn.scratch.copy(text)
   }
 
   // MARK: The batch
@@ -342,8 +186,7 @@ extension Core {
     if shard.isReplicated { return putReplicated(operation, entry, hint: hint) }
     guard shard.cluster.mayWrite(partition) else { return run(operation, entry) }
     do {
-      let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
-      let stored = try putPlainly(operation, expiry: expiry, hint: hint)
+      let stored = try keyspace.putPlain(operation, hint: hint, &shard)
       shard.metrics.answered(.put, stored.status)
       if entry.pointee.answer.wantsResult(Status.ok.rawValue) { writeStored(stored, partition, entry) }
     } catch {

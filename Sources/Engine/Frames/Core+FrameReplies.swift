@@ -16,7 +16,7 @@ extension Core {
   @inline(never)
   private mutating func showTouched(_ result: inout OperationResult, _ key: KeyRef) {
     let start = RecordView.touchedPrefix(result.contentType) + key.mapCount + key.keyCount
-    result.value = copyAsWritten(RecordView(result.value.baseAddress! - start))
+    result.value = shard.turn.scratch.copyAsWritten(RecordView(result.value.baseAddress! - start))
     result.isInLog = false
     result.form = .value
   }

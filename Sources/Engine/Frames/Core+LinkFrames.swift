@@ -162,7 +162,7 @@ extension Core {
         break
       }
       show(record, &result)
-      if operations.maps.hasCaches {
+      if keyspace.maps.hasCaches {
         keepCopy(record.bytes, UnsafeRawBufferPointer(start: nil, count: 0), answer)
       }
       result.value = answer.pointee.target.reply.frame != 0 ? record.bytes : record.value
@@ -287,7 +287,7 @@ extension Core {
       result.staleness = value.staleness
       show(record, &result)
       let whole = UnsafeRawBufferPointer(start: block + value.lead, count: value.count)
-      if operations.maps.hasCaches { keepCopy(prefix, whole, answer) }
+      if keyspace.maps.hasCaches { keepCopy(prefix, whole, answer) }
       // Many clients may ask for the same value at once, as long polls do.
       let key = SharedBuffers.Key(revision: value.revision, variant: [hash, UInt64(record.checksum), UInt64(total)])
       connections.collectedBytes -= total

@@ -19,7 +19,7 @@ extension Core {
     do {
       let view = OperationView(copy + FrameLayout.headCount)
       let operation = frames.operations  // the batch is empty, so its first slot is free to try the operation out
-      try prepare(view, view.record, valueCount: 0, keepsKey: frame.isForwarded, into: operation)
+      try keyspace.decodeKey(view, view.record, valueCount: 0, keepsKey: frame.isForwarded, into: operation, shard)
       try connections.access.check(
         operation.pointee.kind, view.record.map, connection, peer, key: view.record.key, body: nil)
       if view.operation == .put {
@@ -112,7 +112,7 @@ extension Core {
   ) {
     let operation = frames.operations
     do throws(Problem) {
-      try prepare(view, view.record, valueCount: 0, keepsKey: isRelayed, into: operation)
+      try keyspace.decodeKey(view, view.record, valueCount: 0, keepsKey: isRelayed, into: operation, shard)
       let connection = entry.connection
       try connections.access.check(
         operation.pointee.kind, view.record.map, connection, connection.pointee.peer!, key: view.record.key,
@@ -122,7 +122,7 @@ extension Core {
       if isRelayed { operation.pointee.source = slot(of: entry.connection.pointee.peer!) }
       operation.pointee.staged = staged
       if staged == nil { operation.pointee.body = collected }
-      if view.conditions != 0 || view.record.hasExpiry { try prepareTerms(view, view.record, operation) }
+      if view.conditions != 0 || view.record.hasExpiry { try keyspace.decodeOptions(view, view.record, operation, &shard) }
       if !isRelayed { try operation.pointee.validate() }
     } catch {
       if let staged { shard.discard(staged) }

@@ -7,7 +7,7 @@ import Wire
 extension Core {
   /// Why an operation can't be relayed now, as its result; nil if it can. It is surely not executed then.
   mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult? {
-    if operation.pointee.isRelayed, !relaysOn { return wrongOwner(operation.pointee.key.partition) }
+    if operation.pointee.isRelayed, !relaysOn { return shard.wrongOwner(operation.pointee.key.partition) }
     let isCutOff = operation.pointee.kind.isWrite && !shard.cluster.hasLease
     let isRead = !operation.pointee.kind.isWrite
     // Behind one of its partition that waits, since it came later.
@@ -49,17 +49,6 @@ extension Core {
     if shard.cluster.hasLease { return true }
     return links[link].pointee.state == .up
       && monotonicMilliseconds < links[link].pointee.heard + 2 * UInt64(limits.linkPing)
-  }
-
-  /// What a node says of an operation that another one relayed to it by mistake: the epoch of the partition and the
-  /// version of the topology that it knows.
-  mutating func wrongOwner(_ partition: PartitionID) -> OperationResult {
-    shard.metrics.count(.wrongOwner)
-    var result = OperationResult(.wrongOwner)
-    result.hasRevision = true
-    let epoch = shard.cluster.routes.entries.isEmpty ? Epoch(0) : shard.cluster.routes.entries[Int(partition.rawValue)].epoch
-    result.revision = Revision(partition: partition, epoch: epoch, offset: Offset(shard.cluster.routes.version))
-    return result
   }
 
   /// Sends an operation over a link; `refusal` has let it through.
@@ -289,20 +278,15 @@ extension Core {
     into operation: UnsafeMutablePointer<Operation>
   ) throws(Problem) {
     let view = OperationView(bytes.baseAddress!)
-    let record = view.record
+    var hasValue = false
+    if case .inBytes = value { hasValue = true }
+    try keyspace.decode(view, hasValue: hasValue, into: operation, &shard)
     switch value {
-    case .inBytes:
-      try prepare(view, record, valueCount: record.length - record.valueStart, keepsKey: true, into: operation)
-    case .staged(let staged):
-      try prepare(view, record, valueCount: 0, keepsKey: true, into: operation)
-      operation.pointee.staged = staged
-    case .block(let block):
-      try prepare(view, record, valueCount: 0, keepsKey: true, into: operation)
-      operation.pointee.body = UnsafeRawBufferPointer(block)
+    case .inBytes: return
+    case .staged(let staged): operation.pointee.staged = staged
+    case .block(let block): operation.pointee.body = UnsafeRawBufferPointer(block)
     }
-    if view.conditions != 0 || record.hasExpiry || view.operation.isIncrement {
-      try prepareTerms(view, record, operation)
-    }
+    if operation.pointee.hasOptions { Fingerprint.assign(to: operation) }
   }
 
   /// The partition has become this node's in the meantime.

@@ -23,7 +23,7 @@ extension Core {
     operation.pointee.options.idempotencyKey = key
     guard key.count > 0 else { return }
     operation.pointee.options.isRepeatablePut = true
-    operation.pointee.options.idempotencyHash = operations.dedup.hash(key)
+    operation.pointee.options.idempotencyHash = keyspace.results.hash(key)
   }
 
   /// Executes the one at a position of the batch.
@@ -41,16 +41,17 @@ extension Core {
     let isUsual =
       !isLogged && fetch.pointee.partition != nil && entry.pointee.connection.pointee.state == .open
       && shard.cluster.hasExactFingerprints
-      && !operations.dedup.has(operation.pointee.options.idempotencyKey, hash, partition)
+      && !keyspace.results.has(operation.pointee.options.idempotencyKey, hash, partition)
     let body = operation.pointee.body
     let bodyHash = isUsual ? xxh3(body.baseAddress, count: body.count, seed: 0) : 0
     guard isUsual, let stored = putRepeatable(operation, entry, hint: fetch.pointee.slot, bodyHash: bodyHash) else {
-      fingerprint(operation)
+      Fingerprint.assign(to: operation)
       return run(operation, entry)
     }
-    operation.pointee.options.fingerprint = Fingerprint(told: fingerprint(ofPlainPut: operation, bodyHash: bodyHash))
+    operation.pointee.options.fingerprint = Fingerprint(told: Fingerprint.value(ofPlainPut: operation, bodyHash: bodyHash))
     let result = OperationResult(stored: stored.status, stored.revision(in: partition))
-    remember(result, of: operation, hash: hash)
+    keyspace.remember(result, of: operation, hash: hash, &shard)
+    drainKeyspace()
     if shard.isReplicated {
       expectRecord(of: operation)
       if !isHeld(result.revision, .majority) {
@@ -66,7 +67,7 @@ extension Core {
   @inline(__always)
   private func fetchResults(_ operation: UnsafePointer<Operation>) {
     guard operation.pointee.hasOptions, operation.pointee.options.isRepeatablePut else { return }
-    operations.dedup.prefetch(operation.pointee.options.idempotencyHash, operation.pointee.key.partition)
+    keyspace.results.prefetch(operation.pointee.options.idempotencyHash, operation.pointee.key.partition)
   }
 
   /// Stores what it brings; nil, and nothing changed, for what the long way has.
@@ -79,7 +80,6 @@ extension Core {
       return hasItsShare(entry.pointee.connection) ? nil : putReplicated(operation, hint: hint)
     }
     guard shard.cluster.mayWrite(operation.pointee.key.partition) else { return nil }
-    let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
-    return try? putPlainly(operation, expiry: expiry, hint: hint, valueHash: bodyHash)
+    return try? keyspace.putPlain(operation, hint: hint, valueHash: bodyHash, &shard)
   }
 }

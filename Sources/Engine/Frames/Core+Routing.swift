@@ -63,7 +63,7 @@ extension Core {
     let losses = topology.partitions.withUnsafeBufferPointer { $0.reduce(0) { $0 + Int($1.losses) } }
     shard.cluster.life = ClusterState.life(of: id, losses: losses)
     linkMembers(topology, me)
-    if operations.maps.replace(with: topology.maps) { resetFeed() }
+    if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
     tellRing()

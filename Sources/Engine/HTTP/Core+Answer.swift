@@ -121,7 +121,7 @@ extension Core {
       writeProblem(connection, chunk, style, result)
       return letGo(pin, result)
     }
-    if result.form.isRecord { showRecord(of: &result) }
+    if result.form.isRecord { result.unwrapRecord(now: wall) }
     var head = ResponseHead(HTTPStatus(result.status))
     head.keepAlive = style.keepAlive
     head.http10 = style.isHTTP10

@@ -262,9 +262,9 @@ extension Core {
         || words.hasTimeToLive)
     else { throw .sendNeedsPost }
     operation.pointee.kind = .send
-    if options.timeout == 0 { operation.pointee.options.timeout = Core.senderPatience }
+    if options.timeout == 0 { operation.pointee.options.timeout = JobOptions.defaultTimeout }
     if let answer = words.answer, answer != .reply {
-      operation.pointee.options.range = FrameRange(count: answer == .ack ? Core.acknowledged : Core.unanswered)
+      operation.pointee.options.range = FrameRange(count: answer == .ack ? JobOptions.acknowledged : JobOptions.unanswered)
     }
   }
 }
@@ -364,13 +364,5 @@ extension Text {
   static func parseRevision(_ bytes: UnsafeRawBufferPointer) -> Revision? {
     guard let base = bytes.baseAddress else { return nil }
     return parseRevision(base.assumingMemoryBound(to: UInt8.self), bytes.count)
-  }
-}
-
-extension EntityTagCondition {
-  /// `matches` over a buffer.
-  static func matches(_ bytes: UnsafeRawBufferPointer, current: Revision?, weak: Bool) -> Bool? {
-    guard let base = bytes.baseAddress else { return nil }
-    return matches(base.assumingMemoryBound(to: UInt8.self), bytes.count, current: current, weak: weak)
   }
 }

@@ -172,9 +172,8 @@ extension Core {
       finish(&place)
       return runAtLength(connection, operation, request)
     }
-    let expiry = operations.maps.isEmpty ? 0 : operations.maps.expiry(of: operation.pointee.key, now: wall)
     do {
-      let stored = try putPlainly(operation, expiry: expiry, hint: hint)
+      let stored = try keyspace.putPlain(operation, hint: hint, &shard)
       if place.end - place.at < PlainHead.maximumCount {
         let connection = place.connection.unsafelyUnwrapped
         finish(&place)
@@ -189,24 +188,6 @@ extension Core {
       request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
       respond(connection, request, OperationResult(Problem(error)))
     }
-  }
-
-  /// Stores what a plain put brings.
-  @inline(always)
-  mutating func putPlainly(
-    _ operation: UnsafePointer<Operation>, expiry: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
-  ) throws(StoreError) -> PutResult {
-    let none = UnsafeRawBufferPointer(start: nil, count: 0)
-    if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
-      // The same call with constants, so that the compiler leaves out what most puts don't need.
-      return try shard.store.put(
-        operation.pointee.key, operation.pointee.body, none, contentType: RecordContentType(), expiry: 0, flags: 0,
-        time: wall, hint: hint, valueHash: valueHash)
-    }
-    return try shard.store.put(
-      operation.pointee.key, operation.pointee.body, none,
-      contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: wall, hint: hint, valueHash: valueHash
-    )
   }
 
   // MARK: Replicated
@@ -242,10 +223,10 @@ extension Core {
   mutating func putReplicated(
     _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?
   ) -> PutResult? {
-    guard operations.maps.isEmpty, !operation.pointee.key.isCached, operations.postponed.count < limits.waitingAnswers,
+    guard keyspace.maps.isEmpty, !operation.pointee.key.isCached, operations.postponed.count < limits.waitingAnswers,
       mayPut(operation) || problem(of: operation) == nil, shard.cluster.mayWrite(operation.pointee.key.partition)
     else { return nil }
-    return try? putPlainly(operation, expiry: 0, hint: hint)
+    return try? keyspace.putPlain(operation, hint: hint, &shard)
   }
 
   /// Gives the answer to such a put, as `fillGap` does.

@@ -57,7 +57,7 @@ extension Core {
     }
     if operation.pointee.hasOptions {
       if operation.pointee.kind == .send { return dispatchSend(connection, head, bytes, body) }
-      fingerprint(operation)
+      Fingerprint.assign(to: operation)
     }
     request.pointee.route = operation.pointee.kind.route
     if shard.cluster.routes.isRouted && !operation.pointee.kind.isWrite && mustFollow(connection, operation.pointee.key.hash)
@@ -278,9 +278,9 @@ extension Core {
     guard Text.isUTF8(text, count) else { throw .keyNotText }
     let decoded = UnsafeRawBufferPointer(start: text, count: count)
     let name = UnsafeRawBufferPointer(start: room, count: mapCount)
-    guard operations.maps.hasModes else { return KeyRef(map: name, key: decoded) }
-    noteCheck(name, operation)
-    return KeyRef(map: operations.maps.marked(name), key: decoded)
+    guard keyspace.maps.hasModes else { return KeyRef(map: name, key: decoded) }
+    keyspace.maps.noteCheck(name, operation)
+    return KeyRef(map: keyspace.maps.marked(name), key: decoded)
   }
 
   func contentType(_ text: UnsafeRawBufferPointer) throws(Problem) -> RecordContentType {

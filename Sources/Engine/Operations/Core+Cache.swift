@@ -11,29 +11,6 @@ import Wire
 // A cached record is good in the epoch in which it was written, at the owner of that epoch: when the partition gets
 // another owner, its cached values are gone. Followers never get them; the streams leave gaps there.
 extension Core {
-  /// The key's record for whoever reads or writes it here.
-  @inline(__always)
-  func lookUp(_ key: KeyRef) -> RecordView? {
-    let record = shard.store.find(key, now: wall)
-    return key.mapCount == 0 ? record : visible(record, key)
-  }
-
-  @inline(never)
-  private func visible(_ record: RecordView?, _ key: KeyRef) -> RecordView? {
-    guard key.isCached else { return record }
-    guard shard.cluster.routes.owns(key.partition) else {
-      return replication.cachedCopies.find(key, monotonic: monotonic, wall: wall)
-    }
-    guard let record, record.epoch == shard.store.epoch(of: key.partition) else { return nil }
-    return record
-  }
-
-  /// Whether a record may be listed here.
-  func isListed(_ record: RecordView, in partition: PartitionID) -> Bool {
-    guard KeyRef.isCache(record.map) else { return true }
-    return shard.cluster.routes.owns(partition) && record.epoch == shard.store.epoch(of: partition)
-  }
-
   // MARK: At a reader
 
   /// Where a cached key is read: where the copy is, which only the partition's core of this node knows.
@@ -45,7 +22,7 @@ extension Core {
     let home = shard.core(of: partition)
     if home != index { return home }
     let isLocal = !operation.pointee.hasOptions || operation.pointee.options.readLevel == .local
-    if isLocal, replication.cachedCopies.find(operation.pointee.key, monotonic: monotonic, wall: wall) != nil {
+    if isLocal, keyspace.cachedCopies.find(operation.pointee.key, monotonic: monotonic, wall: wall) != nil {
       return index
     }
     return Destination(owner: owner).rawValue
@@ -80,7 +57,7 @@ extension Core {
       shard.core(of: partition) == index
     else { return }
     let lease = UInt64(limits.cacheLease) * 1_000_000
-    replication.cachedCopies.keep(
+    keyspace.cachedCopies.keep(
       prefix, value, record.hash, asked: since, until: since * 1_000_000 + lease - lease / 8, limit: limits.cacheBytes,
       monotonic: monotonic)
   }
@@ -89,10 +66,10 @@ extension Core {
   mutating func invalidate(_ section: SectionView, _ slot: MemberSlot) {
     #if DEBUG
       if shard.configuration.mutation != .keepsCopies {
-        replication.cachedCopies.invalidate(section.hash, now: monotonicMilliseconds)
+        keyspace.cachedCopies.invalidate(section.hash, now: monotonicMilliseconds)
       }
     #else
-      replication.cachedCopies.invalidate(section.hash, now: monotonicMilliseconds)
+      keyspace.cachedCopies.invalidate(section.hash, now: monotonicMilliseconds)
     #endif
     guard replication.peers[Int(slot)]?.pointee.isConnected == true else { return }
     makeRoom(24, Int(slot))

@@ -205,7 +205,7 @@ extension Core {
     page.feed = operations.feed.id
     page.next = request.next
     var bytes = 0
-    while page.next < operations.feed.next, bytes < Core.pageBytes {
+    while page.next < operations.feed.next, bytes < Keyspace.pageBytes {
       let change = operations.feed[page.next]
       page.next += 1
       guard change.map == map else { continue }
@@ -259,7 +259,7 @@ extension Core {
       if resets { (from, asOf) = (0, nil) }
       // Who reads it for the first time has nothing yet that was removed before.
       let removalsFrom = asOf ?? (from == 0 ? end : 0)
-      var isDone = left > 0 && bytes < Core.pageBytes
+      var isDone = left > 0 && bytes < Keyspace.pageBytes
       if isDone {
         records.removeAll()
         let next = shard.store.scan(id, from: Offset(from + 1), maximumBytes: min(left, 64 << 10), into: &records)
@@ -268,7 +268,7 @@ extension Core {
           let record = records[index]
           let offset = record.offset.rawValue
           guard offset <= end else { break }
-          guard bytes < Core.pageBytes else {
+          guard bytes < Keyspace.pageBytes else {
             isDone = false
             break
           }

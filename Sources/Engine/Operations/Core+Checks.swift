@@ -3,14 +3,6 @@ import Wire
 // Maps whose writes workers check (`{"mode":"checked"}`). The owner doesn't execute such a write, but keeps it as a
 // job: see `Core+Jobs`. If a worker agrees, the write is executed as it came, with all its terms.
 extension Core {
-  /// Notes that a write is to be checked, if its map wants that.
-  func noteCheck(_ map: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>) {
-    guard operation.pointee.kind.isCheckable, operations.maps.checks(map) else { return }
-    if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
-    operation.pointee.hasOptions = true
-    operation.pointee.options.isChecked = true
-  }
-
   /// Has a worker check a write; the result if none will, nil if it comes later.
   mutating func checkWrite(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester

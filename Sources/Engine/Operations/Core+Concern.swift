@@ -70,10 +70,10 @@ extension Core {
   /// than the map's settings say. A cached value is on its owner alone.
   func concern(of operation: UnsafePointer<Operation>) -> WriteConcern {
     let asked = operation.pointee.concern
-    guard !operations.maps.isEmpty else { return asked }
+    guard !keyspace.maps.isEmpty else { return asked }
     let key = operation.pointee.key
     if key.isCached { return .one }
-    let wanted = Int(operations.maps.settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).replicas)
+    let wanted = Int(keyspace.maps.settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).replicas)
     guard wanted > 0, asked == .majority || asked == .all, let owner = replication.parts?[shard.part(key.partition)].owner,
       wanted < Int(owner.replicationFactor)
     else { return asked }

@@ -24,12 +24,6 @@ extension Core {
 
   // MARK: Senders
 
-  /// What the count of a request's range says: its sender is answered as soon as it is accepted, or not at all.
-  static var acknowledged: UInt32 { 1 }
-  static var unanswered: UInt32 { 2 }
-  /// Milliseconds that a sender waits if it doesn't say how long.
-  static var senderPatience: UInt32 { 30_000 }
-
   /// Keeps a request, or a write that is to be checked, until a worker has served it.
   mutating func acceptJob(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
@@ -106,7 +100,7 @@ extension Core {
     let options = operation.pointee.options
     let partition = operation.pointee.key.partition
     guard options.idempotencyKey.count > 0,
-      let first = operations.dedup.find(options.idempotencyKey, partition, options.fingerprint, now: wall),
+      let first = keyspace.results.find(options.idempotencyKey, partition, options.fingerprint, now: wall),
       shard.stillHas(first.basis)
     else { return nil }
     var result = first.result
@@ -120,7 +114,7 @@ extension Core {
     _ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     let partition = operation.pointee.key.partition
-    let (basis, concern) = (basis(of: result, in: partition), operation.pointee.options.concern)
+    let (basis, concern) = (shard.basis(of: result, in: partition), operation.pointee.options.concern)
     guard shard.isReplicated, basis.offset > .none, !isHeld(basis, concern) else { return result }
     let token = operations.postponed.add(
       target(&self), .concern, operation.pointee.kind, partition, deadline: deadline(of: operation),
@@ -184,7 +178,7 @@ extension Core {
     }
     return job.operation.withUnsafeBytes { bytes in
       let sent = OperationView(bytes.baseAddress!).record
-      let current = lookUp(KeyRef(map: sent.map, key: sent.key))
+      let current = keyspace.lookUp(KeyRef(map: sent.map, key: sent.key), shard)
       if let current, current.value.count > limits.editedValue {
         end(number, OperationResult(.valueTooLargeForJob))
         return nil
@@ -201,7 +195,7 @@ extension Core {
       job.topic.type.withUnsafeBytes {
         RecordHead.append(name: $0, key: sent.key, value: sent.value, sent.contentType, to: &text)
       }
-      if let current { text += copyAsWritten(current) }
+      if let current { text += shard.turn.scratch.copyAsWritten(current) }
       return text
     }
   }
@@ -266,9 +260,9 @@ extension Core {
   ) throws(Problem) {
     let view = OperationView(bytes.baseAddress!)
     operation.initialize(to: Operation(kind: .send, key: KeyRef(view.record.key)))
-    try prepare(
-      view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation)
-    try prepareTerms(view, view.record, operation)
+    try keyspace.decodeKey(
+      view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation, shard)
+    try keyspace.decodeOptions(view, view.record, operation, &shard)
   }
 
   /// Writes what the worker of a job answered, or has agreed to, unless the key was changed since the worker was shown
@@ -284,7 +278,7 @@ extension Core {
     let job = operations.jobs[number]!
     if let refusal = refusalOfJob(write) { return holdOrRefuse(refusal, operation, target) }
     let isCheck = write.pointee.kind != .finishJob
-    if isCheck || answer.change != .none, lookUp(write.pointee.key)?.tag(in: job.partition) != job.revision {
+    if isCheck || answer.change != .none, keyspace.lookUp(write.pointee.key, shard)?.tag(in: job.partition) != job.revision {
       operations.jobs.takeBack(number)
       return OperationResult(.changedMeanwhile)
     }
@@ -305,57 +299,13 @@ extension Core {
   /// Ends a job with the result of its write, as soon as enough nodes hold that.
   private mutating func answerSender(of number: UInt64, _ result: OperationResult, _ concern: WriteConcern) {
     let job = operations.jobs[number]!
-    let basis = basis(of: result, in: job.partition)
+    let basis = shard.basis(of: result, in: job.partition)
     guard job.sender != .none, shard.isReplicated, basis.offset > .none, !isHeld(basis, concern) else {
       return end(number, result)
     }
     operations.jobs.remove(number)
     operations.postponed.change(job.sender, .concern, result)
     notify(job.sender, basis, concern)
-  }
-
-  /// Applies what a worker answered; the result is its reply.
-  mutating func applyAnswer(_ operation: UnsafePointer<Operation>, mapExpiry: UInt64) -> OperationResult {
-    let answer = JobAnswer(operation.pointee.body)!
-    let key = operation.pointee.key
-    let status = Status(rawValue: answer.status)
-    guard !status.isError else {
-      var result = OperationResult(Problem(status))
-      result.value = Core.sentence(answer.reply.value)
-      return result
-    }
-    var result = OperationResult(status: status)
-    var revision = lookUp(key)?.tag(in: key.partition)
-    do throws(StoreError) {
-      if let value = answer.value {
-        let stored = try shard.store.put(
-          key, value.value, contentType: value.contentType,
-          expiry: value.expiry > 0 ? wall &+ value.expiry : mapExpiry, time: wall)
-        revision = stored.revision(in: key.partition)
-      } else if answer.change == .removal {
-        revision = try shard.store.remove(key, time: wall)
-      }
-    } catch {
-      return OperationResult(Problem(error))
-    }
-    if let revision {
-      result.hasRevision = true
-      result.revision = revision
-    }
-    guard !answer.reply.value.isEmpty, status != .noContent else { return result }
-    result.form = .oldRecord
-    result.value = answer.reply.bytes
-    return result
-  }
-
-  /// As much of a worker's explanation as an error shows; nothing if it isn't text.
-  private static func sentence(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-    guard let start = text.baseAddress, Text.isUTF8(start.assumingMemoryBound(to: UInt8.self), text.count) else {
-      return UnsafeRawBufferPointer(start: nil, count: 0)
-    }
-    var count = min(text.count, 300)
-    while count > 0, count < text.count, text[count] & 0xC0 == 0x80 { count -= 1 }
-    return UnsafeRawBufferPointer(start: start, count: count)
   }
 
   // MARK: Time
@@ -401,7 +351,7 @@ extension Core {
         operation.pointee.options.timeout = UInt32(clamping: max(job.deadline, now + 1) - now)
         // The node that relayed it sends it again by itself.
         operation.pointee.isRelayed = job.isRelayed
-        let refusal = job.isRelayed ? wrongOwner(job.partition) : OperationResult(.ownerMoved)
+        let refusal = job.isRelayed ? shard.wrongOwner(job.partition) : OperationResult(.ownerMoved)
         guard mayHold(refusal, operation) else { return deliver(target, refusal) }
         hold(refusal, operation, target)
       }

@@ -44,13 +44,13 @@ extension Core {
       return operations.pacer.admitsMessages ? execute(operation) : OperationResult(.overloaded)
     }
     if let problem = refusalOfReading(partition) {
-      let refusal = operation.pointee.isRelayed ? wrongOwner(partition) : OperationResult(problem)
+      let refusal = operation.pointee.isRelayed ? shard.wrongOwner(partition) : OperationResult(problem)
       guard mayHold(refusal, operation) else { return refusal }
       hold(refusal, operation, target(&self))
       return nil
     }
     if operation.pointee.options.range?.from == .max {
-      return withUnsafePointer(to: readingOn(operation)) { readOrWait($0, target) }
+      return withUnsafePointer(to: keyspace.readingOn(operation, shard)) { readOrWait($0, target) }
     }
     guard let awaited = messagesUnderWay(operation) else {
       if !operations.pacer.admitsMessages {

@@ -32,7 +32,7 @@ extension Core {
     if !operations.held.isEmpty, operations.held.has(partition) { return OperationResult(.noOwnerRead) }
     let part = shard.part(partition)
     guard let owner = replication.parts![part].owner, owner.isActive else {
-      if operation.pointee.isRelayed { return wrongOwner(partition) }
+      if operation.pointee.isRelayed { return shard.wrongOwner(partition) }
       guard options.readLevel == .committed else { return OperationResult(.notConfirmable) }
       // The owner can't be asked; what this copy knows that a majority has is as good.
       let result = execute(operation)
@@ -62,17 +62,7 @@ extension Core {
   private func mustWaitForRevision(_ operation: UnsafePointer<Operation>) -> Bool {
     let options = operation.pointee.options
     guard options.hasMinRevision, options.minRevision.partition == operation.pointee.key.partition else { return false }
-    return !forgetsRevision && !shard.hasReached(options.minRevision)
-  }
-
-  /// A planted bug.
-  @inline(__always)
-  var forgetsRevision: Bool {
-    #if DEBUG
-      return shard.configuration.mutation == .forgetsRevision
-    #else
-      return false
-    #endif
+    return !shard.forgetsRevision && !shard.hasReached(options.minRevision)
   }
 
   /// Whether the result of a read has to wait.

@@ -47,6 +47,45 @@ extension Core {
     return nil
   }
 
+  /// Executes an operation now. The result's value is valid until the next operation or maintenance of this core.
+  mutating func execute(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    let key = operation.pointee.key
+    if operation.pointee.kind.isWrite {
+      return shard.cluster.mayWrite(key.partition) ? executeHere(operation) : refuseWrite(operation)
+    }
+    guard shard.isReplicated else { return executeHere(operation) }
+    if key.isCached, let problem = cacheRefusal(key.partition) { return OperationResult(problem) }
+    var result = executeHere(operation)
+    result.staleness = shard.staleness(of: key.partition)
+    guard key.isCached else { return result }
+    // A copy isn't in a log.
+    if !shard.cluster.routes.owns(key.partition) { result.isInLog = false }
+    if operation.pointee.isRelayed && operation.pointee.kind == .get && result.status == .ok {
+      lease(key.partition, to: operation.pointee.source)
+    }
+    return result
+  }
+
+  @inline(never)
+  private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    if operation.pointee.kind == .lost { return lost(operation) }
+    let result = keyspace.execute(operation, &shard)
+    drainKeyspace()
+    return result
+  }
+
+  /// Handles the keyspace's events.
+  @inline(__always)
+  mutating func drainKeyspace() {
+    while let event = keyspace.events.pop() {
+      switch event {
+      case .savedResult(let number, let partition): replicateResult(number, in: partition)
+      case .changedLog(let partition): wakeReaders(partition)
+      case .readMessages(let bytes): operations.pacer.charge(messages: bytes)
+      }
+    }
+  }
+
   /// Sends an operation to the node that owns its partition, or keeps it until that can be reached.
   @inline(never)
   private mutating func pass(

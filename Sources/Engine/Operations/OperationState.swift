@@ -1,9 +1,7 @@
 import Wire
 
-/// Operations that are postponed, for whatever reason, and the results of those that may be repeated.
+/// Operations that are postponed, for whatever reason.
 struct OperationState: ~Copyable {
-  /// Settings of maps.
-  var maps = MapTable()
   /// All that are postponed: whom each is for, what it waits for, and until when. What else some of them need is below,
   /// beside their tokens.
   var postponed = PostponedOperations()
@@ -20,8 +18,6 @@ struct OperationState: ~Copyable {
   var nextForget: UInt64 = 0
   /// Those who wait for another ring.
   var ringReaders: [WaitToken] = []
-  /// Results by idempotency key.
-  var dedup = Dedup()
   /// Requests that workers are to serve.
   var jobs = JobTable()
   /// Large reads that wait for a later turn.
@@ -29,7 +25,7 @@ struct OperationState: ~Copyable {
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
-    postponed.checkInvariants() ?? held.checkInvariants() ?? jobs.checkInvariants() ?? dedup.checkInvariants()
+    postponed.checkInvariants() ?? held.checkInvariants() ?? jobs.checkInvariants()
   }
 
   /// When a turn is wanted for any of them (monotonic nanoseconds). Inlined, as a call would get a copy of them all.

@@ -58,8 +58,7 @@ struct ReplicationPeer {
 
 /// A core's replication: its partitions' parts in it, and what goes to other members.
 struct ReplicationState: ~Copyable {
-  /// Copies of cached values of other nodes, and what is known of other nodes' copies.
-  var cachedCopies = CopyTable()
+  /// What is known of other nodes' copies of cached values.
   var caches = CacheState()
   /// By partition of this core; nil while the node was never one of several.
   var parts: UnsafeMutablePointer<PartitionReplication>?

@@ -32,7 +32,7 @@ extension Core {
     gather.isAtomic = true
     body.withUnsafeBytes { bytes in
       operation.body = bytes
-      fingerprint(&operation)
+      Fingerprint.assign(to: &operation)
       run(BatchItem(operation: operation), 0, gather, (0..<shard.coreCount).map { shard.isOverloaded($0) })
     }
     if shard.cluster.routes.isRouted {

@@ -6,7 +6,7 @@ extension Endpoint {
     path: "v1/batch", route: .batch, takesPost: true, concernsKeys: true, bodyLimit: { $0.batchBody },
     serve: { (core, request) throws(Problem) in
       let terms = try core.readBatchTerms(request.head, request.bytes)
-      try core.serveBatch(core.plainJSON(request.body), terms, request.entry)
+      try core.serveBatch(core.shard.turn.scratch.plainJSON(request.body), terms, request.entry)
     })
 }
 
@@ -142,7 +142,7 @@ extension Core {
       items[index].operation.options.idempotencyKey = shard.turn.scratch.copy(
         [UInt8](key) + [0x1F] + Array(String(index).utf8))
       items[index].operation.hasOptions = true
-      fingerprint(&items[index].operation)
+      Fingerprint.assign(to: &items[index].operation)
     }
     // More than a partition remembers would count again.
     guard counts.values.allSatisfy({ $0 <= limits.idempotencyKeys }) else {
@@ -178,10 +178,10 @@ extension Core {
     let given = try BatchOperation(element, options: options, scratch: &shard.turn.scratch)
     try shard.checkMapName(given.map)
     let isDefault = given.map.isEmpty || given.map.equals("default")
-    let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : operations.maps.marked(given.map)
+    let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : keyspace.maps.marked(given.map)
     var item = BatchItem(operation: try given.operation(in: map, scratch: &shard.turn.scratch))
     // A put needs the flag only where its map has a time to live; so it works at level 0 elsewhere.
-    if given.isLasting, given.kind != .put || operations.maps.settings(of: map).timeToLive > 0 {
+    if given.isLasting, given.kind != .put || keyspace.maps.settings(of: map).timeToLive > 0 {
       item.operation.options.bounds = item.operation.options.bounds ?? FrameBounds()
       item.operation.options.bounds?.isLasting = true
       item.operation.hasOptions = true
@@ -196,7 +196,7 @@ extension Core {
     } catch {
       item.problem = error
     }
-    if operations.maps.hasModes { noteCheck(map, &item.operation) }
+    if keyspace.maps.hasModes { keyspace.maps.noteCheck(map, &item.operation) }
     return item
   }
 
@@ -209,64 +209,12 @@ extension Core {
     let (inAnswer, onCore) = (limits.batchAnswer - gather.partBytes, limits.collectedBytes - connections.collectedBytes)
     let isShort = result.status.isError || result.value.count <= 20
     let room = isShort ? Int.max : min(inAnswer, onCore)
-    var part = result.value.count <= room ? batchAnswer(result) : []
+    var part = result.value.count <= room ? result.batchElement : []
     if part.isEmpty || part.count > room {  // as JSON it may be longer
-      part = batchAnswer(OperationResult(onCore < inAnswer ? .overloaded : .batchAnswerTooLarge))
+      part = OperationResult(onCore < inAnswer ? .overloaded : .batchAnswerTooLarge).batchElement
     }
     gather.parts[element] = part
     gather.partBytes += part.count
     connections.collectedBytes += part.count
-  }
-
-  /// The answer to one operation.
-  func batchAnswer(_ result: OperationResult) -> [UInt8] {
-    var text: [UInt8] = []
-    appendJSON("{\"status\":", to: &text)
-    appendJSONInteger(Int64(result.status.rawValue), to: &text)
-    if result.staleness != .none {
-      appendJSON(",\"stale\":\"", to: &text)
-      appendJSON(result.staleness.word, to: &text)
-      appendJSON("\"", to: &text)
-    }
-    if result.status.isError {
-      appendJSON(",\"detail\":", to: &text)
-      Wire.appendJSONString(result.message, to: &text)
-    } else {
-      if result.hasRevision {
-        appendJSON(",\"etag\":\"", to: &text)
-        appendRevision(result.revision, to: &text)
-        appendJSON("\"", to: &text)
-      }
-      if result.isInLog || result.value.count > 0 { appendValue(result.value, to: &text) }
-    }
-    appendJSON("}", to: &text)
-    return text
-  }
-
-  func appendValue(_ value: UnsafeRawBufferPointer, to text: inout [UInt8]) {
-    appendJSON(",\"value\":", to: &text)
-    if value.isEmpty {
-      appendJSON("\"\"", to: &text)
-    } else if Text.isUTF8(value.baseAddress!.assumingMemoryBound(to: UInt8.self), value.count) {
-      Wire.appendJSONString(value, to: &text)
-    } else {
-      appendJSON("\"", to: &text)
-      Base64.append(value, to: &text)
-      appendJSON("\",\"base64\":true", to: &text)
-    }
-  }
-
-  /// All answers in order.
-  func batchText(_ parts: [[UInt8]]) -> [UInt8] {
-    #if DEBUG
-      let parts = shard.configuration.mutation == .answersBackwards ? parts.reversed() : parts
-    #endif
-    var text: [UInt8] = [UInt8(ascii: "[")]
-    for (index, part) in parts.enumerated() {
-      if index > 0 { text.append(UInt8(ascii: ",")) }
-      text.append(contentsOf: part)
-    }
-    appendJSON("]\n", to: &text)
-    return text
   }
 }

@@ -40,7 +40,7 @@ extension Core {
     var reply = GatherReply(id: request.id, kind: request.kind)
     var text: [UInt8] = []
     switch Gather.Kind(rawValue: request.kind)! {
-    case .settings: if operations.maps.set(map, request.settings) { resetFeed() }
+    case .settings: if keyspace.maps.set(map, request.settings) { resetFeed() }
     case .metrics: appendMetrics(to: &text)
     case .cluster:
       appendMetrics(to: &text)
@@ -50,9 +50,9 @@ extension Core {
       reply.page = ListingPage(slots: 1, partition: request.listing.partition, tag: request.listing.tag)
     case .list:
       let end = prefix.count - Int(request.termsCount)
-      reply.page = listHere(
+      reply.page = keyspace.listHere(
         map: map, prefix: UnsafeRawBufferPointer(rebasing: prefix[..<end]), request.listing,
-        terms: UnsafeRawBufferPointer(rebasing: prefix[end...]), into: &text)
+        terms: UnsafeRawBufferPointer(rebasing: prefix[end...]), into: &text, &shard)
     case .lost: appendLost(LossPlace(text: prefix), request.listing.keys, to: &text)
     case .batch, .log, .watch, .snapshot: preconditionFailure("they travel as operations")
     }
@@ -127,7 +127,7 @@ extension Core {
     guard gather.expected == 0, !gather.stream else { return }
     if let restore = gather.restore, goOn(restore, gather) { return }
     if gather.kind == .batch {
-      if !gather.isAtomic { gather.text = batchText(gather.parts) }
+      if !gather.isAtomic { gather.text = shard.batchResponse(gather.parts) }
       connections.collectedBytes -= gather.partBytes
     }
     if gather.kind == .metrics { gather.text = metricsText(gather.values) }

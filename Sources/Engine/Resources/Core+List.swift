@@ -1,32 +1,16 @@
 import Wire
 
-/// What one core gave: where the listing goes on, and how many keys that were.
-struct ListingPage {
-  var keys: UInt32 = 0
-  var slots: UInt32 = 0
-  /// Behind the last one when the listing is through. Only the core that was asked knows where its part ends: other
-  /// nodes may have another number of cores.
-  var partition: UInt16 = 0
-  var tag: UInt32 = 0
-  var staleness = Staleness.none
-  /// Of keys in an order of their own: whether there are more behind the last one.
-  var isCut = false
-}
-
 // `GET /v1/maps/{map}`: keys in the order of partition and tag, which neither growth nor compaction changes; a cursor
 // is such a place. A page visits a bounded number of slots, in slices between which others are served, so it may be
 // short, or empty, and still have a next one.
 extension Core {
-  /// Bytes of keys one core puts into a page; keeps a page's mail well within a mailbox.
-  private static var pageBytes: Int { 128 << 10 }
-
   /// Starts a listing at the core that owns the cursor's partition.
   mutating func serveList(
     _ name: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
     _ entry: BatchEntry
   ) throws(Problem) {
     let gather = Gather(entry, kind: .list, expected: 1)
-    if !name.equals("default") { gather.map = [UInt8](operations.maps.marked(name)) }
+    if !name.equals("default") { gather.map = [UInt8](keyspace.maps.marked(name)) }
     gather.listing.keys = UInt32(min(1000, limits.listingKeys))
     gather.slotsLeft = limits.listingSlots
     var words = ListWords()
@@ -82,9 +66,6 @@ extension Core {
     gather.listing.tag = tag
   }
 
-  /// Slots one core visits before others have their turn: some tens of microseconds.
-  static var sliceSlots: Int { 4_096 }
-
   /// Goes on with the listings that made room for other work in the last turn.
   mutating func runDeferredLists() {
     let ready = resources.deferredLists
@@ -97,7 +78,7 @@ extension Core {
 
   /// Asks the core that owns the partition the listing has come to.
   private mutating func stepList(_ gather: Gather) {
-    gather.listing.slots = UInt32(min(Core.sliceSlots, gather.slotsLeft))
+    gather.listing.slots = UInt32(min(Keyspace.sliceSlots, gather.slotsLeft))
     gather.listing.end = UInt16(gather.scope.upperBound)
     if shard.cluster.routes.isRouted {
       let place = boundList(gather)
@@ -115,7 +96,7 @@ extension Core {
     let page = gather.map.withUnsafeBytes { map in
       gather.prefix.withUnsafeBytes { prefix in
         (gather.sorted?.terms.bytes ?? []).withUnsafeBytes {
-          listHere(map: map, prefix: prefix, gather.listing, terms: $0, into: &text)
+          keyspace.listHere(map: map, prefix: prefix, gather.listing, terms: $0, into: &text, &shard)
         }
       }
     }
@@ -133,7 +114,7 @@ extension Core {
       let mark = UnsafeRawBufferPointer(start: UnsafeRawPointer(operation), count: 1)
       func place(_ partition: UInt16) -> Destination {
         operation.initialize(
-          to: Operation(kind: .list, key: Core.listingKey(mark, mark, PartitionID(partition))))
+          to: Operation(kind: .list, key: KeyRef.listing(mark, mark, PartitionID(partition))))
         if isCache {
           operation.pointee.hasOptions = true
           operation.pointee.options.readLevel = .committed
@@ -158,7 +139,7 @@ extension Core {
     ([UInt8(ascii: "/")] + gather.prefix).withUnsafeBytes { key in
       gather.map.withUnsafeBytes { map in
         var operation = Operation(
-          kind: .list, key: Core.listingKey(map, key, PartitionID(gather.listing.partition)))
+          kind: .list, key: KeyRef.listing(map, key, PartitionID(gather.listing.partition)))
         operation.hasOptions = true
         operation.options.listing = gather.listing
         (gather.sorted?.terms.bytes ?? []).withUnsafeBytes { terms in
@@ -194,92 +175,6 @@ extension Core {
     continueList(gather, page, UnsafeRawBufferPointer(rebasing: result.value[FrameListing.count...]))
   }
 
-  /// This core's part of a page: quoted keys with commas between them; with terms, records.
-  mutating func listHere(
-    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing,
-    terms: UnsafeRawBufferPointer, into text: inout [UInt8]
-  ) -> ListingPage {
-    if let terms = ListingTerms(terms) { return listRecords(map: map, prefix: prefix, question, terms, into: &text) }
-    var page = ListingPage()
-    var cursor: ListCursor? = ListCursor(partition: PartitionID(question.partition), tag: question.tag)
-    var records = RecordList()
-    var sorted = 0
-    while let from = cursor, page.keys < question.keys, Int(page.slots) + sorted < question.slots,
-      text.count < Core.pageBytes
-    {
-      // Small steps, so that long keys fill a page no further than its bytes allow, though JSON may need six bytes for
-      // one.
-      let keys = min(64, Int(question.keys - page.keys))
-      records.removeAll()
-      cursor = shard.store.list(
-        map: map, prefix: prefix, from: from, maximumKeys: keys, maximumSlots: 512,
-        maximumBytes: (Core.pageBytes - text.count) / 6, before: question.end, now: wall, into: &records)
-      page.slots += UInt32(max(1, records.slots))
-      sorted += records.sortedSlots
-      for index in 0..<records.count {
-        guard isListed(records[index], in: PartitionID(hash: records[index].hash)) else { continue }
-        if !text.isEmpty { text.append(UInt8(ascii: ",")) }
-        Wire.appendJSONString(records[index].key, to: &text)
-      }
-      page.keys += UInt32(records.count)
-    }
-    finish(&page, question, cursor)
-    return page
-  }
-
-  /// Notes where this core's part of a page ends.
-  func finish(_ page: inout ListingPage, _ question: FrameListing, _ cursor: ListCursor?) {
-    if shard.isReplicated { page.staleness = staleness(of: question) }
-    page.partition = cursor?.partition.rawValue ?? min(question.end, UInt16(shard.partitions.upperBound))
-    page.tag = cursor?.tag ?? 0
-  }
-
-  /// Whether any of the partitions that a part of a listing is of has a newer copy elsewhere.
-  private func staleness(of question: FrameListing) -> Staleness {
-    var worst = Staleness.none
-    let first = Int(question.partition)
-    for partition in first..<max(first, min(Int(question.end), shard.partitions.upperBound)) {
-      let one = shard.staleness(of: PartitionID(UInt16(partition)))
-      if one.rawValue > worst.rawValue { worst = one }
-    }
-    return worst
-  }
-
-  /// The partition before which a listing must stop because this node has no copy of it: the page ends there, and
-  /// whoever goes on with it is sent to a node that has one.
-  private func endOfCopies(_ question: FrameListing, ownersOnly: Bool) -> UInt16 {
-    var end = question.partition + 1
-    while end < min(question.end, UInt16(partitionCount)) {
-      let route = shard.cluster.routes.table[Int(end)]
-      guard route.owner == Routes.own || (route.isReadable && !ownersOnly) else { break }
-      end += 1
-    }
-    return end
-  }
-
-  /// The same as an operation that came from another node: a page's head as `FrameListing`, and the keys.
-  mutating func list(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    if operation.pointee.kind == .listValues {
-      guard shard.cluster.permits(.listings) else { return OperationResult(.needs(.listings)) }
-      guard ListingTerms(operation.pointee.body) != nil else { return OperationResult(.badListing) }
-    }
-    let key = operation.pointee.key
-    let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
-    var text: [UInt8] = [UInt8](repeating: 0, count: FrameListing.count)
-    var keys: [UInt8] = []
-    var question = operation.pointee.options.listing
-    if shard.cluster.routes.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached) }
-    let page = listHere(
-      map: map, prefix: UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1), question,
-      terms: operation.pointee.body, into: &keys)
-    let head = FrameListing(
-      partition: page.partition, end: page.isCut ? 1 : 0, tag: page.tag, keys: page.keys, slots: page.slots)
-    text.withUnsafeMutableBytes { head.write(to: $0.baseAddress!) }
-    var result = OperationResult(status: .ok)
-    result.value = shard.turn.scratch.copy(text + keys)
-    return result
-  }
-
   /// Adds a core's part; goes on with the next core while there is room, else ends the page.
   mutating func continueList(_ gather: Gather, _ page: ListingPage, _ text: UnsafeRawBufferPointer) {
     gather.slotsLeft -= min(gather.slotsLeft, Int(page.slots))
@@ -294,7 +189,7 @@ extension Core {
     if !hasOrder { gather.listing.keys -= min(gather.listing.keys, page.keys) }
     var next = page.partition < gather.scope.upperBound ? (partition: page.partition, tag: page.tag) : nil
     if next == nil, hasOrder, startsAgain(gather) { next = (UInt16(gather.scope.lowerBound), 0) }
-    let mostBytes = gather.sorted == nil ? Core.pageBytes : Core.valuesBytes
+    let mostBytes = gather.sorted == nil ? Keyspace.pageBytes : Core.valuesBytes
     if let next, gather.listing.keys > 0, gather.slotsLeft > 0, gather.text.count < mostBytes {
       gather.listing.partition = next.partition
       gather.listing.tag = next.tag
@@ -316,7 +211,7 @@ extension Core {
       appendJSON("null", to: &gather.text)
     }
     appendJSON(",\"settings\":", to: &gather.text)
-    gather.map.withUnsafeBytes { operations.maps.settings(of: $0).append(to: &gather.text) }
+    gather.map.withUnsafeBytes { keyspace.maps.settings(of: $0).append(to: &gather.text) }
     appendJSON("}\n", to: &gather.text)
     gather.expected = 0
   }

@@ -68,7 +68,7 @@ extension Core {
     // A record's key isn't empty.
     (gather.prefix.isEmpty ? [UInt8(ascii: "-")] : gather.prefix).withUnsafeBytes { key in
       let none = UnsafeRawBufferPointer(start: nil, count: 0)
-      var operation = Operation(kind: .lost, key: Core.listingKey(none, key, PartitionID(UInt16(partition))))
+      var operation = Operation(kind: .lost, key: KeyRef.listing(none, key, PartitionID(UInt16(partition))))
       operation.hasOptions = true
       operation.options.listing = listing
       operation.options.timeout = UInt32(limits.linkGreeting)

@@ -14,7 +14,7 @@ extension Core {
     _ name: UnsafeRawBufferPointer, _ asked: MapSettings, _ gather: Gather
   ) throws(Problem) {
     let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
-    guard operations.maps.hasRoom(for: map) else {
+    guard keyspace.maps.hasRoom(for: map) else {
       throw Problem(.outOfMemory, "As many maps as a node takes have settings. Maps without settings need none.")
     }
     var settings = asked
@@ -28,7 +28,7 @@ extension Core {
     guard settings.replicas <= UInt16(topology.copies) else { throw .tooManyReplicas }
     guard shard.cluster.hasLease || shard.awaitsLease() else { throw shard.noLease }
     guard resources.pendingSettings.count < ClusterLimits.mapRequests else { throw .overloaded }
-    settings.version = operations.maps.settings(of: map).version
+    settings.version = keyspace.maps.settings(of: map).version
     gather.map = [UInt8](name)
     gather.expected = 1
     register(gather)
@@ -45,8 +45,8 @@ extension Core {
     _ map: UnsafeRawBufferPointer, _ name: UnsafeRawBufferPointer, _ asked: MapSettings, _ gather: Gather
   ) {
     var settings = asked
-    settings.version = operations.maps.nextVersion(on: index)
-    if operations.maps.set(map, settings) { resetFeed() }
+    settings.version = keyspace.maps.nextVersion(on: index)
+    if keyspace.maps.set(map, settings) { resetFeed() }
     gather.expected = shard.coreCount - 1
     gather.text = settingsText(name, settings)
     var request = GatherRequest()
@@ -61,7 +61,7 @@ extension Core {
     resources.pendingSettings = []
     for pending in all {
       pending.gather.expected = 0
-      let current = pending.entry.name.withUnsafeBytes { operations.maps.settings(of: $0) }
+      let current = pending.entry.name.withUnsafeBytes { keyspace.maps.settings(of: $0) }
       var wanted = pending.entry.settings
       wanted.version += 1
       if current.version == pending.entry.settings.version {

@@ -72,7 +72,7 @@ extension Core {
       } else if head.pointee.method == .put {
         entry.route = .settings
         try checkPlain(head, bytes)
-        try serveSettings(name, plainJSON(body), entry)
+        try serveSettings(name, shard.turn.scratch.plainJSON(body), entry)
       } else {
         throw .methodNotAllowed
       }
@@ -102,12 +102,12 @@ extension Core {
     if !resources.deferredLists.isEmpty { runDeferredLists() }
     if !resources.pendingSettings.isEmpty { finishSettings() }
     if resources.digests.part != nil { addDigests() }
-    if monotonic >= resources.nextSnapshot { resumeSnapshots() }
+    if monotonic >= min(resources.nextSnapshot, keyspace.nextHoldReview) { resumeSnapshots() }
     if !resources.readyStreams.isEmpty { resumeStreams() }
     if monotonic >= resources.watches.deadline { turnWatches() }
     if monotonic >= resources.nextRepetition { repeatAppends() }
-    if shard.store.hasLogs, resources.nextTrim == .max { resources.nextTrim = monotonic + 1_000_000_000 }
-    if monotonic >= resources.nextTrim { trimLogs() }
+    if shard.store.hasLogs, keyspace.nextTrim == .max { keyspace.nextTrim = monotonic + 1_000_000_000 }
+    if monotonic >= keyspace.nextTrim { keyspace.trimLogs(&shard) }
     if shard.isReplicated, replication.progress.isDue(now: monotonic) { reviewProgress() }
   }
 

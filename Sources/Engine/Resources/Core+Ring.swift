@@ -31,7 +31,7 @@ extension Core {
     var whole: KeyRef?
     if let key {
       // The map's name lies in front of the key, as everywhere.
-      if operations.maps.hasModes { map = map.withUnsafeBytes { [UInt8](operations.maps.marked($0)) } }
+      if keyspace.maps.hasModes { map = map.withUnsafeBytes { [UInt8](keyspace.maps.marked($0)) } }
       let room = shard.turn.scratch.copy(map + key)
       whole = KeyRef(
         map: UnsafeRawBufferPointer(rebasing: room[..<map.count]),

@@ -27,11 +27,7 @@ struct ListWords {
 // leave out what would come behind those. Where the answers have no room for as many keys as are wanted, the next ones
 // are looked for in another round.
 extension Core {
-  /// Bytes of records that one core puts into a page, and of the text that they make in all.
-  private var recordBytes: Int { limits.mailbox / 4 }
   static var valuesBytes: Int { 1 << 20 }
-  /// Bytes of the longest value that a listing shows.
-  private static var longestValue: Int { 64 << 10 }
   /// An ordered listing is answered at once or not at all, so it may visit more records than a page of another one.
   private var mostSorted: Int { 16 * limits.listingSlots }
 
@@ -63,89 +59,6 @@ extension Core {
       let number = text[..<slash].withUnsafeBytes({ ListingNumber($0) })
     else { throw Problem(.invalid, "after is the next of the page before, a number and a key: 42/name.") }
     return ListingTerms.Bound(number: number, key: [UInt8](text[(slash + 1)...]))
-  }
-
-  // MARK: One core's part
-
-  /// This core's part of a page: records behind each other.
-  mutating func listRecords(
-    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing, _ terms: ListingTerms,
-    into bytes: inout [UInt8]
-  ) -> ListingPage {
-    var page = ListingPage()
-    var cursor: ListCursor? = ListCursor(partition: PartitionID(question.partition), tag: question.tag)
-    var records = RecordList()
-    records.showsValues = terms.showsValues
-    var first = FirstRecords(terms, limit: Int(question.keys))
-    let isSorted = terms.order != .place
-    var sorted = 0
-    while let from = cursor, Int(page.slots) + sorted < question.slots,
-      isSorted || (page.keys < question.keys && bytes.count < recordBytes)
-    {
-      records.removeAll()
-      cursor = shard.store.list(
-        map: map, prefix: prefix, from: from, maximumKeys: isSorted ? 64 : min(64, Int(question.keys - page.keys)),
-        maximumSlots: 512, maximumBytes: isSorted ? .max : recordBytes - bytes.count, before: question.end, now: wall,
-        into: &records)
-      page.slots += UInt32(max(1, records.slots))
-      sorted += records.sortedSlots
-      for index in 0..<records.count {
-        let record = records[index]
-        guard isListed(record, in: PartitionID(hash: record.hash)) else { continue }
-        if isSorted {
-          first.add(record)
-        } else {
-          append(record, withValue: terms.showsValues, to: &bytes)
-          page.keys += 1
-        }
-      }
-    }
-    if isSorted {
-      page.isCut = first.isCut
-      for item in first.sorted {
-        guard bytes.count < recordBytes else {
-          page.isCut = true
-          break
-        }
-        append(item.record, withValue: terms.showsValues || terms.order == .number, to: &bytes)
-        page.keys += 1
-      }
-    }
-    finish(&page, question, cursor)
-    return page
-  }
-
-  /// Adds a record as it was written; without its value, one of the kind of a removal. Answers whether it has its
-  /// value.
-  @discardableResult
-  func append(
-    _ record: RecordView, withValue: Bool, bareKind: RecordKind = .remove, to bytes: inout [UInt8]
-  ) -> Bool {
-    // Of keys that agree in their tag all come, so there may be too many long values for a mailbox.
-    let hasRoom = record.value.count <= Core.longestValue && bytes.count <= 2 * recordBytes
-    if withValue && hasRoom && !record.isTouched {
-      bytes.append(contentsOf: record.bytes)
-    } else if withValue && hasRoom {
-      let count = RecordLayout.padded(record.writtenCount(hasValue: true))
-      withUnsafeTemporaryAllocation(byteCount: count, alignment: 8) { room in
-        record.writeAsWritten(to: room.baseAddress!, hasValue: true)
-        bytes.append(contentsOf: room)
-      }
-    } else {
-      let length = RecordLayout.headerCount + record.mapCount + record.keyCount
-      let tag = record.tag(in: PartitionID(0))
-      withUnsafeTemporaryAllocation(byteCount: length, alignment: 8) { room in
-        let target = room.baseAddress!
-        let head = RecordHead(kind: bareKind, epoch: tag.epoch, offset: tag.offset, time: record.time)
-        head.write(to: target, length: length, mapCount: record.mapCount, keyCount: record.keyCount)
-        (target + RecordLayout.headerCount).copyMemory(
-          from: record.map.baseAddress!, byteCount: record.mapCount + record.keyCount)
-        RecordLayout.seal(target, valueStart: length, valueHash: xxh3(nil, count: 0, seed: 0))
-        bytes.append(contentsOf: room)
-      }
-    }
-    while bytes.count % RecordLayout.alignment != 0 { bytes.append(0) }
-    return withValue && hasRoom
   }
 
   // MARK: Putting parts together
@@ -191,12 +104,14 @@ extension Core {
   private func item(_ record: RecordView, _ terms: ListingTerms) -> SortedListing.Item {
     var text: [UInt8] = []
     if terms.showsValues {
-      appendJSON("{\"key\":", to: &text)
-      Wire.appendJSONString(record.key, to: &text)
-      if record.isPut { appendValue(record.value, to: &text) } else { appendJSON(",\"value\":null", to: &text) }
-      appendJSON(",\"etag\":\"", to: &text)
-      appendRevision(record.revision(in: PartitionID(hash: record.hash)), to: &text)
-      appendJSON("\"}", to: &text)
+      var json = JSONWriter()
+      let (key, value) = (record.key, record.value)
+      json.object {
+        $0.add("key", utf8: key.bytes)
+        if record.isPut { $0.add(storedValue: value.bytes) } else { $0.add("value", nil) }
+        $0.add("etag", record.revision(in: PartitionID(hash: record.hash)))
+      }
+      text = json.bytes
     } else {
       Wire.appendJSONString(record.key, to: &text)
     }

@@ -18,9 +18,6 @@ struct ResourceState: ~Copyable {
   /// What the control plane sent and received, on the core that runs it.
   var datagrams = DatagramCounts()
 
-  /// When messages are looked for that are gone by their logs' settings (monotonic nanoseconds).
-  var nextTrim = UInt64.max
-
   /// Streams whose clients have taken what was written.
   var readyStreams: [UInt32] = []
   /// Snapshots that would be too fast, or wait for a partition's owner, and when the first one goes on (monotonic
@@ -62,7 +59,7 @@ struct ResourceState: ~Copyable {
   /// When a turn is wanted for any of them (monotonic nanoseconds). Inlined, as a call would get a copy of them all.
   @inline(__always) var deadline: UInt64 {
     if !deferredLists.isEmpty || digests.part != nil || !readyStreams.isEmpty { return 0 }
-    let next = min(nextTrim, nextRepetition, nextSnapshot, watches.deadline, pools.deadline)
+    let next = min(nextRepetition, nextSnapshot, watches.deadline, pools.deadline)
     return pendingSettings.isEmpty ? next : pendingSettings.reduce(next) { min($0, $1.deadline) }
   }
 }

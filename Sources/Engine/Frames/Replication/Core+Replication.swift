@@ -83,7 +83,7 @@ extension Core {
       // No commit will wake them here any more: they are routed again.
       operations.held.wake(id)
     }
-    if entry.epoch > epoch && operations.maps.hasCaches { replication.caches.leftovers.append(part) }
+    if entry.epoch > epoch && keyspace.maps.hasCaches { replication.caches.leftovers.append(part) }
     if change.becameOwner { replication.caches.quietUntil[part] = monotonic + UInt64(limits.cacheLease) * 1_000_000 }
     // Its followers are told all that is remembered, as streams begin.
     if change.becameOwner { replication.untold[part] = .max }
@@ -259,7 +259,7 @@ extension Core {
   /// Whether this core has a log, keys or remembered results of one of its partitions.
   package func holdsData(of partition: Int) -> Bool {
     let id = PartitionID(UInt16(partition))
-    return shard.store.nextOffset(of: id).previous > .none || shard.store.count(of: id) > 0 || operations.dedup.count(of: id) > 0
+    return shard.store.nextOffset(of: id).previous > .none || shard.store.count(of: id) > 0 || keyspace.results.count(of: id) > 0
   }
 
   /// Asks the owners of surplus copies for permission to drop them.
@@ -291,7 +291,7 @@ extension Core {
       bytes += shard.store.liveBytes(of: id)
       shard.store.reset(id)
       replication.parts![part].replica.reset()
-      operations.dedup.forget(id, limits: limits)
+      keyspace.results.forget(id, limits: limits)
       shard.updateTombstoneFloor(of: shard.partition(part))
     }
   }

@@ -305,7 +305,7 @@ extension Core {
       result.hasRevision = true
       result.revision = basis
     }
-    operations.dedup.remember(
+    keyspace.results.remember(
       section.resultKey, section.partition, Fingerprint(told: section.fingerprint), result, basis: basis,
       now: section.time, limits: limits)
   }

@@ -325,7 +325,7 @@ extension Core {
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ place: Int, _ slot: Int
   ) -> Bool {
     var oldest = 0
-    guard mayTake(slot) || operations.dedup.next(&oldest, of: id, now: wall) == nil else { return false }
+    guard mayTake(slot) || keyspace.results.next(&oldest, of: id, now: wall) == nil else { return false }
     let stream = replication.parts![part].owner!.followers[place].stream
     sendResults(from: 0, id, epoch, stream, slot)
     replication.parts![part].owner!.followers[place].lacksResults = false
@@ -336,7 +336,7 @@ extension Core {
   /// tell the follower nothing of that, and it may have another record there.
   private mutating func sendResults(from first: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int) {
     var number = first
-    while let saved = operations.dedup.next(&number, of: id, now: wall) {
+    while let saved = keyspace.results.next(&number, of: id, now: wall) {
       if shard.stillHas(saved.basis) { send(saved, id, epoch, stream, slot) }
     }
   }

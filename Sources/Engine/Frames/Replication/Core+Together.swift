@@ -13,9 +13,6 @@ struct ReadRecords {
 // Records that belong together, those of an atomic batch, on their way from log to log. They are in one section, which
 // a replica takes as a whole or not at all: so no log ends among them, and neither does what a majority has.
 extension Core {
-  /// Bytes that such records take in a log at most: they are copied into one frame.
-  static var atomicBytes: Int { ReplicationPeer.copiedRecord }
-
   /// Reads records to be sent into the list, which end with all that belong together.
   mutating func readRecords(of id: PartitionID, from: Offset, maximumBytes: Int) -> ReadRecords {
     replication.records.removeAll()
@@ -30,14 +27,14 @@ extension Core {
       return ReadRecords(from: from, count: replication.records.count, next: next)
     }
     // That is enough for those that were cut; where others are now, they come next time.
-    next = shard.store.scan(id, from: cut, maximumBytes: Core.atomicBytes, into: &replication.records)
+    next = shard.store.scan(id, from: cut, maximumBytes: AtomicBatch.maximumBytes, into: &replication.records)
     guard var end = next else { return ReadRecords(from: from, count: replication.records.count, next: nil) }
     var count = replication.records.count
     while replication.records.isCut(count, next: end) {
       count -= 1
       end = replication.records[count].offset
     }
-    precondition(count > 0, "records that belong together are longer than \(Core.atomicBytes) bytes")
+    precondition(count > 0, "records that belong together are longer than \(AtomicBatch.maximumBytes) bytes")
     return ReadRecords(from: from, count: count, next: end)
   }
 

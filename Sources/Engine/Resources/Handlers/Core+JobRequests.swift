@@ -28,10 +28,10 @@ extension Core {
       return respond(connection, entry, OperationResult(error))
     }
     operation.pointee.body = body
-    fingerprint(operation)
+    Fingerprint.assign(to: operation)
     let place = Destination(rawValue: destination(of: operation))
     if place.rawValue < 0 { noteRelayed(connection, operation.pointee.key.hash) }
-    if operation.pointee.options.range?.count == Core.unanswered {
+    if operation.pointee.options.range?.count == JobOptions.unanswered {
       _ = submit(operation, at: place, over: connection) { _ in .nobody }
       return respond(connection, entry, OperationResult(status: .accepted))
     }
@@ -91,7 +91,7 @@ extension Core {
     guard let ticket else {
       throw Problem(.invalid, "A worker finishes a job with POST /v1/maps/{map}?done={ticket}, with the job's ticket.")
     }
-    let answer = try readAnswer(plainJSON(body))
+    let answer = try readAnswer(shard.turn.scratch.plainJSON(body))
     let result = finishJob(ticket, map: map, answer, over: entry.connection) { $0.gap(of: entry) }
     if let result { respond(entry.connection, entry, result) }
   }

@@ -116,7 +116,7 @@ extension Core {
     let result: OperationResult? = pool.topic.type.withUnsafeBytes { type in
       pool.topic.map.withUnsafeBytes { map in
         let partition = PartitionID(UInt16(source.partition))
-        var operation = Operation(kind: .pullJob, key: Core.listingKey(map, type, partition))
+        var operation = Operation(kind: .pullJob, key: KeyRef.listing(map, type, partition))
         operation.hasOptions = true
         operation.options.listing = FrameListing(partition: partition.rawValue, keys: 1, slots: 1)
         operation.options.readLevel = .committed
@@ -190,7 +190,7 @@ extension Core {
     return map.withUnsafeBytes { map in
       answer.withUnsafeBytes { answer in
         let key = UnsafeRawBufferPointer(start: name.utf8Start, count: name.utf8CodeUnitCount)
-        var operation = Operation(kind: .finishJob, key: Core.listingKey(map, key, ticket.partition))
+        var operation = Operation(kind: .finishJob, key: KeyRef.listing(map, key, ticket.partition))
         operation.hasOptions = true
         operation.options.hasMinRevision = true
         operation.options.minRevision = ticket

@@ -68,7 +68,7 @@ extension Core {
       // What curl says of every body; a line isn't a form.
       if operation.pointee.contentType.code != 0 { operation.pointee.contentType = RecordContentType() }
     } else if request.isEnveloped {
-      let envelope = try MessageEnvelope(plainJSON(request.body))
+      let envelope = try MessageEnvelope(shard.turn.scratch.plainJSON(request.body))
       operation.pointee.body = envelope.data
       operation.pointee.contentType = RecordContentType(code: ContentType.json)
       if let concern = envelope.concern {
@@ -88,7 +88,7 @@ extension Core {
     }
     let gather = gather(request)
     makeRepeatable(operation, gather)
-    fingerprint(operation)
+    Fingerprint.assign(to: operation)
     submit(operation, gather)
   }
 
@@ -152,11 +152,11 @@ extension Core {
     }
     if !isRemoval {
       var settings = LogSettings()
-      try settings.read(plainJSON(request.body))
+      try settings.read(shard.turn.scratch.plainJSON(request.body))
     }
     prepare(operation, .setLog, request.name, isRemoval ? none : request.body)
     try readIdempotencyKey(request.head, request.bytes, operation)
-    fingerprint(operation)
+    Fingerprint.assign(to: operation)
     submit(operation, gather(request))
   }
 
@@ -173,7 +173,7 @@ extension Core {
         guard let number = Text.parseSigned(value), number > 0 else {
           throw Problem(.invalid, "limit is a number of messages from 1 on.")
         }
-        reader.range.count = UInt32(min(number, Int64(LogPage.maximumCount)))
+        reader.range.count = UInt32(min(number, Int64(MessagePage.maximumCount)))
         reader.remaining = UInt64(number)
       } else if word.equals("wait") {
         guard !isStream else { throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.") }
@@ -203,7 +203,7 @@ extension Core {
     if isLocal, reader.timeout == 0 { reader.source = .copy }
     if let position { (reader.range.from, reader.range.count) = (position, 1) }
     // All that there is, as the clients of such a log expect.
-    if gather.page == .data, !request.head.pointee.hasQuery { reader.range.count = UInt32(LogPage.maximumCount) }
+    if gather.page == .data, !request.head.pointee.hasQuery { reader.range.count = UInt32(MessagePage.maximumCount) }
     gather.log = reader
     readLog(gather)
   }

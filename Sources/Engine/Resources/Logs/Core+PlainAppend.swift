@@ -42,7 +42,8 @@ extension Core {
       return taken
     }
     operation.pointee.setPlain(.appendMessage, key, body, contentType: template.pointee.contentType)
-    let result = executeOnLog(operation)
+    let result = keyspace.executeOnLog(operation, &shard)
+    drainKeyspace()
     if result.status == .created {
       writeAppended(connection, connections.reserve(connection, ResponseHead.maximumCount), result, name)
       shard.metrics.answered(.log, result.status)

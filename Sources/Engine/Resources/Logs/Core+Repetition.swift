@@ -64,9 +64,9 @@ extension Core {
         let operation = frames.operations
         let view = OperationView(bytes.baseAddress!)
         do {
-          try prepare(
-            view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation)
-          try prepareTerms(view, view.record, operation)
+          try keyspace.decodeKey(
+            view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation, shard)
+          try keyspace.decodeOptions(view, view.record, operation, &shard)
         } catch {
           return
         }

@@ -5,9 +5,6 @@ struct LogPage {
   /// How a client wants it.
   enum Form: UInt64 { case none, one, data, list }
 
-  /// Messages and bytes of a page at most.
-  static var maximumCount: Int { 10_000 }
-  static var maximumBytes: Int { 4 << 20 }
 
   private var head: MessagePage
   let generation: LogGeneration
@@ -26,7 +23,7 @@ struct LogPage {
       records = bytes.bindMemory(to: RecordView.self)
       return
     }
-    guard head.count <= LogPage.maximumCount else { return nil }
+    guard head.count <= MessagePage.maximumCount else { return nil }
     let count = Int(head.count)
     let found = scratch.take(count * MemoryLayout<RecordView>.stride).bindMemory(to: RecordView.self, capacity: count)
     var rest = bytes

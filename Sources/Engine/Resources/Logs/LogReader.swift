@@ -49,7 +49,7 @@ struct LogReader {
   }
 
   /// `from` is 0 for the oldest message that is kept, and `.max` for the next one that is appended.
-  var range = FrameRange(from: 0, count: 100, bytes: UInt32(LogPage.maximumBytes))
+  var range = FrameRange(from: 0, count: 100, bytes: UInt32(MessagePage.maximumBytes))
   var source = Source.ownerOrCopy
   /// Milliseconds that the client waits for a message.
   var timeout: UInt64 = 0
@@ -90,7 +90,7 @@ struct LogReader {
   /// Makes it the reader of an event stream, which continues behind the client's last event if there is one.
   mutating func follow(after lastEvent: UnsafeRawBufferPointer?) throws(Problem) {
     (isStream, isProbing) = (true, true)
-    range.count = UInt32(min(UInt64(LogPage.maximumCount), remaining))
+    range.count = UInt32(min(UInt64(MessagePage.maximumCount), remaining))
     guard let lastEvent else { return }
     if let position = Text.parseSigned(lastEvent), position >= 0 {
       (range.from, generation, hasSeenPrevious) = (UInt64(position) + 1, nil, true)

@@ -53,7 +53,7 @@ extension Core {
       try shard.checkMapName(name)
       var settings = try MapSettings(text)
       let isDefault = name.equals("default")
-      let current = operations.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
+      let current = keyspace.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
       settings.version = current.version
       // With fewer copies than the map counts, writes wait for as many nodes as they would have.
       if let copies = shard.cluster.view?.topology?.copies { settings.replicas = min(settings.replicas, UInt16(copies)) }
@@ -102,19 +102,10 @@ extension Core {
     }
     let time = restore.origin.clusterTime(atMachineTime: shard.cluster.machineTime(wall))
     let writes = restore.takeWrites(
-      at: time, maps: operations.maps, inRuns: shard.cluster.permits(.restarts), withResults: shard.cluster.isRestoring)
+      at: time, maps: keyspace.maps, inRuns: shard.cluster.permits(.restarts), withResults: shard.cluster.isRestoring)
     for var write in writes { submit(&write.operation, write.count, restore, gather) }
     gather.text = restore.text
     return gather.expected > 0
-  }
-
-  /// Writes a `RecordRun`, at the owner of its partition.
-  mutating func restoreRecords(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    guard var run = RecordRun(operation) else { return OperationResult(.badRecordRun) }
-    let partition = operation.pointee.key.partition
-    let problem = run.write(to: &shard.store, results: &operations.dedup, now: wall, limits: limits)
-    if let first = run.firstResult, shard.isReplicated { replicateResult(first, in: partition) }
-    return problem.map { OperationResult($0) } ?? run.result(basis(of: OperationResult(status: .ok), in: partition), &shard.turn.scratch)
   }
 
   /// - Parameter count: records that it is about.

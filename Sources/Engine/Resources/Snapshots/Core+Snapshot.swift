@@ -44,7 +44,7 @@ extension Core {
       time: wall, machineTime: shard.cluster.machineTime(wall), isPartial: kind == .partial, hasResults: kind == .final)
     if kind == .final, shard.cluster.routes.entries.allSatisfy({ $0.losses == 0 }) { origin.logLife = shard.cluster.logLife }
     var writer = SnapshotWriter(origin, to: &text)
-    for entry in operations.maps.entries {
+    for entry in keyspace.maps.entries {
       var settings: [UInt8] = []
       entry.settings.append(to: &settings)
       writer.append(map: entry.name.isEmpty ? Array("default".utf8) : entry.name, settings: settings, to: &text)
@@ -97,14 +97,14 @@ extension Core {
     case .keys, .changes, .results, .log:
       let key =
         switch question {
-        case .changes: [Core.changesMark] + Array("\(snapshot.known!)".utf8)
+        case .changes: [Keyspace.changesMark] + Array("\(snapshot.known!)".utf8)
         case .results: [PartitionPage.resultsMark] + Array("\(snapshot.nextResult!)".utf8)
-        case .log: [Core.logsMark] + snapshot.log.name
-        default: [snapshot.kind == .final ? PartitionPage.finalKeysMark : Core.keysMark]
+        case .log: [Keyspace.logsMark] + snapshot.log.name
+        default: [snapshot.kind == .final ? PartitionPage.finalKeysMark : Keyspace.keysMark]
         }
       return key.withUnsafeBytes { key in
         var operation = Operation(
-          kind: .readPartition, key: Core.listingKey(none, key, PartitionID(UInt16(snapshot.partition))))
+          kind: .readPartition, key: KeyRef.listing(none, key, PartitionID(UInt16(snapshot.partition))))
         operation.options.listing = snapshot.listing
         return ask(&operation, gather)
       }
@@ -118,7 +118,7 @@ extension Core {
       return snapshot.log.name.withUnsafeBytes { name in
         var operation = Operation(kind: .readMessages, key: KeyRef.log(name))
         operation.options.range = FrameRange(
-          from: snapshot.nextMessage, count: UInt32(LogPage.maximumCount), bytes: UInt32(Core.snapshotPage))
+          from: snapshot.nextMessage, count: UInt32(MessagePage.maximumCount), bytes: UInt32(Keyspace.snapshotPage))
         return ask(&operation, gather)
       }
     }
@@ -286,7 +286,8 @@ extension Core {
 
   /// The time of one of them has come.
   mutating func resumeSnapshots() {
-    resources.nextSnapshot = releaseRemovals()
+    resources.nextSnapshot = .max
+    keyspace.releaseRemovals(&shard)
     resources.readyStreams += resources.pausedSnapshots
     resources.pausedSnapshots = []
   }

@@ -5,9 +5,6 @@ final class SnapshotRestore {
   /// An operation, and the number of records that it stands for. It is valid as long as the restore is.
   typealias Write = (operation: Operation, count: Int)
 
-  /// The longest time to live that a query may name, in milliseconds.
-  static var longestLife: UInt64 { 1_000_000_000_000_000 }
-
   /// The blocks, until `takeWrites`.
   private(set) var blocks: [SnapshotBlock] = []
   /// Whether what exists is replaced.
@@ -87,7 +84,7 @@ final class SnapshotRestore {
     operation.body = record.value
     operation.contentType = record.contentType
     operation.hasOptions = true
-    operation.options.timeToLive = record.hasExpiry ? min(record.expiry - time, SnapshotRestore.longestLife) : 0
+    operation.options.timeToLive = record.hasExpiry ? min(record.expiry - time, RecordRun.longestLife) : 0
     // What was kept for ever is, whatever its map says of new values.
     operation.options.bounds = FrameBounds()
     operation.options.bounds?.isLasting = true

@@ -144,7 +144,7 @@ extension Core {
   /// Lets go of events beyond what is kept, and of clients that didn't take them.
   private mutating func trim(_ subscription: Subscription) {
     let topic = subscription.reader.watch.topic
-    let history = topic.map.withUnsafeBytes { operations.maps.settings(of: $0).history }
+    let history = topic.map.withUnsafeBytes { keyspace.maps.settings(of: $0).history }
     let wanted = max(Subscription.leastBytes, Int(clamping: min(history, UInt64(shard.configuration.memoryLimit / 16))))
     // Clients that are yet to be served in this round aren't slow.
     let bound = subscription.served < subscription.members.count ? 8 * wanted : wanted
@@ -222,7 +222,7 @@ extension Core {
       }
       if subscription.deserted == 0 { subscription.deserted = monotonic }
       let map = subscription.reader.watch.topic.map
-      let hasHistory = map.withUnsafeBytes { operations.maps.settings(of: $0).history > 0 }
+      let hasHistory = map.withUnsafeBytes { keyspace.maps.settings(of: $0).history > 0 }
       if !hasHistory || monotonic >= subscription.deserted + Core.memory { resources.watches.remove(subscription) }
     }
     let isOver = resources.watches.subscriptions.isEmpty

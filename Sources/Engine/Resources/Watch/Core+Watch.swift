@@ -30,9 +30,9 @@ extension Core {
       }
     }
     try connections.access.check(request.entry.connection, .read, map)
-    let isCache = map.withUnsafeBytes { operations.maps.settings(of: $0).mode == .cache }
+    let isCache = map.withUnsafeBytes { keyspace.maps.settings(of: $0).mode == .cache }
     guard !isCache else { throw Problem(.invalid, "A cache can't be watched: its values come and go on each node.") }
-    if operations.maps.hasModes { map = map.withUnsafeBytes { [UInt8](operations.maps.marked($0)) } }
+    if keyspace.maps.hasModes { map = map.withUnsafeBytes { [UInt8](keyspace.maps.marked($0)) } }
     var watch = Watch(WatchTopic(map: map, prefix: prefix, showsValues: showsValues), life: shard.cluster.life)
     if let last = request.head.pointee.field("last-event-id", in: request.bytes) { from = [UInt8](last) }
     var piece = WatchPiece()
@@ -204,7 +204,7 @@ extension Core {
 
   /// Whether a topic's map still has the mode under which its keys are watched.
   private func isCurrent(_ topic: WatchTopic) -> Bool {
-    topic.map.withUnsafeBytes { operations.maps.marked(KeyRef.unmarked($0)).elementsEqual($0) }
+    topic.map.withUnsafeBytes { keyspace.maps.marked(KeyRef.unmarked($0)).elementsEqual($0) }
   }
 
   /// Ends the streams of a reader that can't keep them up to date. Their clients continue here or elsewhere.

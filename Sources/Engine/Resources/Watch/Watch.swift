@@ -13,7 +13,7 @@ struct WatchTopic: Hashable {
     ([UInt8(ascii: "/")] + prefix).withUnsafeBytes { key in
       map.withUnsafeBytes { map in
         request.bytes.withUnsafeBytes { bytes in
-          var operation = Operation(kind: .readChanges, key: Core.listingKey(map, key, partition))
+          var operation = Operation(kind: .readChanges, key: KeyRef.listing(map, key, partition))
           operation.hasOptions = true
           operation.options.listing = FrameListing(partition: partition.rawValue, keys: 1, slots: 1)
           operation.options.readLevel = .committed

@@ -28,6 +28,9 @@ struct RecordRun {
   /// Bytes of a run at most: few enough that it travels inside a mail or a frame.
   private static var maximumBytes: Int { 16_000 }
 
+  /// The longest time to live that a query may name, in milliseconds.
+  static var longestLife: UInt64 { 1_000_000_000_000_000 }
+
   private let records: UnsafeRawBufferPointer
   private let partition: PartitionID
   private let time: UInt64
@@ -58,7 +61,7 @@ struct RecordRun {
         if !isResult { counts.expired += 1 }
         continue
       }
-      let expiry = record.hasExpiry ? now + min(record.expiry - time, SnapshotRestore.longestLife) : 0
+      let expiry = record.hasExpiry ? now + min(record.expiry - time, RecordRun.longestLife) : 0
       if isResult, !record.isAppendResult {
         let number = SavedResult.remember(record, of: partition, until: expiry, in: &results, now: now, limits)
         firstResult = min(firstResult ?? number, number)
@@ -112,7 +115,7 @@ struct RecordRun {
         }
       }
       let noMap = UnsafeRawBufferPointer(start: nil, count: 0)
-      var operation = Operation(kind: .restoreRecords, key: Core.listingKey(noMap, time, partition))
+      var operation = Operation(kind: .restoreRecords, key: KeyRef.listing(noMap, time, partition))
       operation.body = UnsafeRawBufferPointer(start: record.base, count: record.room)
       operation.hasOptions = true
       operation.options.listing = FrameListing(partition: partition.rawValue, keys: 1, slots: 1)

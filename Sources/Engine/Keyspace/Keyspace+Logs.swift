@@ -2,32 +2,32 @@ import Wire
 
 // Ordered logs, at the node that owns their partition. All messages of a log are in one partition, whose log has them
 // in their order; positions are given here, and are the same in every copy since they are in the records.
-extension Core {
+extension Keyspace {
   /// Executes an operation on a log.
-  mutating func executeOnLog(_ operation: UnsafePointer<Operation>) -> OperationResult {
+  mutating func executeOnLog(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.messages) else { return OperationResult(.needs(.messages)) }
     switch operation.pointee.kind {
-    case .appendMessage: return appendMessages(operation)
-    case .setLog: return setLog(operation)
-    default: return readMessages(operation)
+    case .appendMessage: return appendMessages(operation, &shard)
+    case .setLog: return setLog(operation, &shard)
+    default: return readMessages(operation, &shard)
     }
   }
 
-  func logSettings(_ key: KeyRef) -> LogSettings {
+  func logSettings(_ key: KeyRef, _ shard: borrowing Shard) -> LogSettings {
     shard.store.peek(key).map { LogSettings($0.value) } ?? LogSettings()
   }
 
   /// The position that the next message gets.
-  func end(of key: KeyRef, _ settings: LogSettings) -> UInt64 {
+  func end(of key: KeyRef, _ settings: LogSettings, _ shard: borrowing Shard) -> UInt64 {
     max(shard.store.messageLog(key.name, in: key.partition)?.pointee.end ?? 0, settings.first)
   }
 
   // MARK: Appending
 
-  private mutating func appendMessages(_ operation: UnsafePointer<Operation>) -> OperationResult {
+  private mutating func appendMessages(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let key = operation.pointee.key
-    let settings = logSettings(key)
-    let start = end(of: key, settings)
+    let settings = logSettings(key, shard)
+    let start = end(of: key, settings, shard)
     let hasOptions = operation.pointee.hasOptions
     let isSplit = hasOptions && operation.pointee.options.range?.count == 1
     let body = operation.pointee.body
@@ -37,9 +37,9 @@ extension Core {
     if hasOptions, operation.pointee.options.idempotencyKey.count > 0 {
       let name = shard.turn.scratch.copy([UInt8](key.name) + [0] + operation.pointee.options.idempotencyKey)
       resultKey = KeyRef.append(name, to: key)
-      if let known = appended(resultKey!, operation, settings) { return known }
+      if let known = appended(resultKey!, operation, settings, &shard) { return known }
     }
-    guard shard.store.hasRoomForMessages(count, bytes: body.count, name: key.keyCount, time: wall) else {
+    guard shard.store.hasRoomForMessages(count, bytes: body.count, name: key.keyCount, time: shard.wall) else {
       return OperationResult(.logFull)
     }
     do {
@@ -47,7 +47,7 @@ extension Core {
       if let resultKey {
         let value = AppendResult(operation.pointee.options.fingerprint.value, start, count)
         _ = try withUnsafeBytes(of: value) { value throws(StoreError) in
-          try shard.store.put(resultKey, value, expiry: wall + UInt64(limits.idempotencyWindow), time: wall)
+          try shard.store.put(resultKey, value, expiry: shard.wall + UInt64(shard.limits.idempotencyWindow), time: shard.wall)
         }
       }
       let contentType = operation.pointee.contentType
@@ -57,22 +57,22 @@ extension Core {
         var place = start
         while let line = lines.next() {
           revision = try shard.store.appendMessage(
-            line, contentType, to: key.name, at: place, in: key.partition, time: wall)
+            line, contentType, to: key.name, at: place, in: key.partition, time: shard.wall)
           place += 1
         }
       } else {
-        revision = try shard.store.appendMessage(body, contentType, to: key.name, at: start, in: key.partition, time: wall)
+        revision = try shard.store.appendMessage(body, contentType, to: key.name, at: start, in: key.partition, time: shard.wall)
       }
-      if settings.hasLimits { trim(key, settings) }
-      wakeReaders(key.partition)
-      return appended(start - settings.base, count, isSplit, revision)
+      if settings.hasLimits { trim(key, settings, &shard) }
+      events.append(.changedLog(key.partition))
+      return appended(start - settings.base, count, isSplit, revision, &shard)
     } catch {
       return OperationResult(error == .full ? .logFull : Problem(error))
     }
   }
 
   /// What is answered: the first position, and the last one where lines were split.
-  private mutating func appended(_ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision) -> OperationResult {
+  private mutating func appended(_ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision, _ shard: inout Shard) -> OperationResult {
     var result = OperationResult(stored: .created, revision)
     let room = shard.turn.scratch.take(16)
     room.storeBytes(of: first.littleEndian, as: UInt64.self)
@@ -83,12 +83,12 @@ extension Core {
 
   /// The result of an append that was done before under the same idempotency key.
   private mutating func appended(
-    _ resultKey: KeyRef, _ operation: UnsafePointer<Operation>, _ settings: LogSettings
+    _ resultKey: KeyRef, _ operation: UnsafePointer<Operation>, _ settings: LogSettings, _ shard: inout Shard
   ) -> OperationResult? {
     #if DEBUG
       if shard.configuration.mutation == .repeatsMessages { return nil }
     #endif
-    guard let record = shard.store.find(resultKey, now: wall), record.value.count == MemoryLayout<AppendResult>.size else {
+    guard let record = shard.store.find(resultKey, now: shard.wall), record.value.count == MemoryLayout<AppendResult>.size else {
       return nil
     }
     let known = record.value.loadUnaligned(as: AppendResult.self)
@@ -104,16 +104,16 @@ extension Core {
       revision = message.revision(in: log.partition)
     }
     let isSplit = operation.pointee.options.range?.count == 1
-    return appended(known.first - min(settings.base, known.first), Int(known.count), isSplit, revision)
+    return appended(known.first - min(settings.base, known.first), Int(known.count), isSplit, revision, &shard)
   }
 
   // MARK: Reading
 
   /// A page of messages that a majority holds, in their order: `MessagePage`, then the records, or their places.
-  mutating func readMessages(_ operation: UnsafePointer<Operation>) -> OperationResult {
+  mutating func readMessages(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let key = operation.pointee.key
     let range = operation.pointee.options.range ?? FrameRange()
-    let settings = logSettings(key)
+    let settings = logSettings(key, shard)
     var page = MessagePage()
     page.base = settings.base
     var end = settings.first
@@ -124,22 +124,22 @@ extension Core {
       #if DEBUG
         if shard.configuration.mutation == .showsUncommitted { end = max(log.pointee.end, settings.first) }
       #endif
-      first = firstKept(log, settings, end: end)
+      first = firstKept(log, settings, end: end, shard)
     }
     page.first = first - settings.base
     page.last = end - 1 - settings.base
     let (from, overflow) = range.from.addingReportingOverflow(settings.base)
     let start = max(overflow ? .max : from, first)
-    let most = min(UInt64(max(1, range.count)), UInt64(LogPage.maximumCount))
+    let most = min(UInt64(max(1, range.count)), UInt64(MessagePage.maximumCount))
     let places = start..<max(start, min(end, start.addingReportingOverflow(most).partialValue))
     let room = shard.turn.scratch.take(MessagePage.headCount + places.count * MemoryLayout<RecordView>.stride)
     let records = (room + MessagePage.headCount).bindMemory(to: RecordView.self, capacity: places.count)
     var (count, bytes) = (0, 0)
     if let log, !places.isEmpty {
       (count, bytes) = shard.store.findMessages(
-        places, of: log, bytes: min(Int(range.bytes), LogPage.maximumBytes), to: records)
+        places, of: log, bytes: min(Int(range.bytes), MessagePage.maximumBytes), to: records)
     }
-    operations.pacer.charge(messages: bytes)
+    events.append(.readMessages(bytes))
     page.count = UInt64(count)
     page.next = start + page.count - settings.base
     var result = OperationResult(status: .ok)
@@ -158,19 +158,19 @@ extension Core {
 
   /// A question for messages that are yet to come becomes one for those from a position on: behind all that are there,
   /// even if a majority doesn't have them yet.
-  func readingOn(_ operation: UnsafePointer<Operation>) -> Operation {
+  func readingOn(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Operation {
     var question = operation.pointee
-    let settings = logSettings(question.key)
-    question.options.range?.from = end(of: question.key, settings) - settings.base
+    let settings = logSettings(question.key, shard)
+    question.options.range?.from = end(of: question.key, settings, shard) - settings.base
     return question
   }
 
   /// The first position that the log's limits leave.
-  private func firstKept(_ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64) -> UInt64 {
+  private func firstKept(_ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, _ shard: borrowing Shard) -> UInt64 {
     var first = max(settings.first, log.pointee.first)
     if settings.messages > 0, end > settings.messages { first = max(first, end - settings.messages) }
-    if settings.age > 0, wall > settings.age {
-      let oldest = wall - settings.age
+    if settings.age > 0, shard.wall > settings.age {
+      let oldest = shard.wall - settings.age
       first = max(first, shard.store.firstPosition(of: log) { $0.time >= oldest })
     }
     return min(first, end)
@@ -178,10 +178,10 @@ extension Core {
 
   // MARK: Settings
 
-  private mutating func setLog(_ operation: UnsafePointer<Operation>) -> OperationResult {
+  private mutating func setLog(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let key = operation.pointee.key
-    var settings = logSettings(key)
-    let end = end(of: key, settings)
+    var settings = logSettings(key, shard)
+    let end = end(of: key, settings, shard)
     let isRemoval = operation.pointee.body.isEmpty
     if isRemoval {
       guard settings != LogSettings() || end > 1 else { return OperationResult(Problem(.notFound, "There is no such log.")) }
@@ -189,17 +189,17 @@ extension Core {
       settings.first = end
       settings.base = end - 1
     } else {
-      do { try settings.read(plainJSON(operation.pointee.body)) } catch { return OperationResult(error) }
+      do { try settings.read(shard.turn.scratch.plainJSON(operation.pointee.body)) } catch { return OperationResult(error) }
     }
     do {
-      let stored = try put(settings, key)
+      let stored = try put(settings, key, &shard)
       var result = OperationResult(stored: isRemoval ? .noContent : .ok, stored.revision(in: key.partition))
       if isRemoval {
-        wakeReaders(key.partition)
+        events.append(.changedLog(key.partition))
       } else {
         result.value = shard.turn.scratch.copy(settings.text(key.name))
         result.contentType = RecordContentType(code: ContentType.json)
-        trim(key, settings)
+        trim(key, settings, &shard)
       }
       return result
     } catch {
@@ -208,18 +208,18 @@ extension Core {
   }
 
   @discardableResult
-  mutating func put(_ settings: LogSettings, _ key: KeyRef) throws(StoreError) -> PutResult {
+  mutating func put(_ settings: LogSettings, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> PutResult {
     let value = shard.turn.scratch.copy(settings.encoded())
     // It is what gives memory back.
     shard.store.isUrgent = true
     defer { shard.store.isUrgent = false }
-    return try shard.store.put(key, value, time: wall)
+    return try shard.store.put(key, value, time: shard.wall)
   }
 
   /// Notes that messages are gone which the log's limits don't leave, if it is worth a record.
-  mutating func trim(_ key: KeyRef, _ old: LogSettings) {
+  mutating func trim(_ key: KeyRef, _ old: LogSettings, _ shard: inout Shard) {
     guard let log = shard.store.messageLog(key.name, in: key.partition) else { return }
-    var first = firstKept(log, old, end: log.pointee.end)
+    var first = firstKept(log, old, end: log.pointee.end, shard)
     if old.bytes > 0, log.pointee.bytes > Int(clamping: old.bytes) {
       let surplus = log.pointee.bytes - Int(clamping: old.bytes)
       let average = max(1, log.pointee.bytes / max(1, log.pointee.count))
@@ -229,31 +229,31 @@ extension Core {
     guard first >= old.first + UInt64(step) else { return }
     var settings = old
     settings.first = first
-    _ = try? put(settings, key)
-    resources.nextTrim = 0
+    _ = try? put(settings, key, &shard)
+    nextTrim = 0
   }
 
   // MARK: Time
 
   /// Lets go of messages that are gone by a log's settings, as soon as these are never taken back: each copy does that
   /// by itself. Their owner looks at their age meanwhile.
-  mutating func trimLogs() {
-    resources.nextTrim = shard.store.hasLogs ? monotonic + 1_000_000_000 : .max
+  mutating func trimLogs(_ shard: inout Shard) {
+    nextTrim = shard.store.hasLogs ? shard.monotonic + 1_000_000_000 : .max
     var budget = 20_000
     for partition in shard.partitions where budget > 0 {
       let id = PartitionID(UInt16(partition))
       var log = shard.store.firstLog(in: id)
       while let some = log {
         let key = KeyRef.log(UnsafeRawBufferPointer(some.pointee.name))
-        let settings = logSettings(key)
-        if settings.age > 0, shard.cluster.mayWrite(id) { trim(key, settings) }
+        let settings = logSettings(key, shard)
+        if settings.age > 0, shard.cluster.mayWrite(id) { trim(key, settings, &shard) }
         if let record = shard.store.peek(key), shard.store.isCommitted(record, in: id) {
           budget -= shard.store.trim(some, in: id, before: LogSettings(record.value).first, count: budget)
         }
         log = some.pointee.next
       }
     }
-    if budget <= 0 { resources.nextTrim = 0 }
+    if budget <= 0 { nextTrim = 0 }
   }
 }
 
@@ -300,4 +300,10 @@ struct Lines {
     while lines.next() != nil { count += 1 }
     return count
   }
+}
+
+extension MessagePage {
+  /// Messages and bytes of a page at most.
+  static var maximumCount: Int { 10_000 }
+  static var maximumBytes: Int { 4 << 20 }
 }

@@ -7,7 +7,7 @@ struct PartitionPage {
   /// The last record of the partition's log that the answer knows of.
   var last: UInt64 = 0
 
-  /// In place of `Core.keysMark`: the keys are wanted only from an owner that refuses writes, since the cluster closes.
+  /// In place of `Keyspace.keysMark`: the keys are wanted only from an owner that refuses writes, since the cluster closes.
   static var finalKeysMark: UInt8 { UInt8(ascii: "!") }
 
   /// In the same place: the results of writes with an idempotency key are wanted, from the number that follows.
@@ -46,7 +46,7 @@ struct PartitionPage {
 // What a snapshot asks the owner of a partition for: pages of all keys that the partition has, in the order of their
 // tags, then what changed in atomic maps meanwhile, then its logs one by one, in the order of their names. All orders
 // are the same on all nodes, so another owner goes on where the last one ended.
-extension Core {
+extension Keyspace {
   /// Bytes of records in a page, or a little more: some tens of microseconds of work.
   static var snapshotPage: Int { 32 << 10 }
   /// Bytes of log that are looked through for a page of changes, or a little more.
@@ -61,12 +61,12 @@ extension Core {
   /// without messages, with the log's first position.
   ///
   /// With `read=committed` the answer waits until a majority has all that it shows. With `local` it comes from a copy.
-  mutating func readPartition(_ operation: UnsafePointer<Operation>) -> OperationResult {
+  mutating func readPartition(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
     let question = operation.pointee.options.listing
     let readsCopy = operation.pointee.options.readLevel == .local && shard.partitions.contains(Int(question.partition))
     guard readsCopy || shard.isSettledOwner(of: Int(question.partition)) else {
-      return operation.pointee.isRelayed ? wrongOwner(PartitionID(question.partition)) : OperationResult(.noOwnerRead)
+      return operation.pointee.isRelayed ? shard.wrongOwner(PartitionID(question.partition)) : OperationResult(.noOwnerRead)
     }
     var page = PartitionPage(question.partition)
     page.last = shard.store.nextOffset(of: PartitionID(question.partition)).rawValue - 1
@@ -75,18 +75,18 @@ extension Core {
     let rest = UnsafeRawBufferPointer(rebasing: key[1...])
     guard key[0] != PartitionPage.finalKeysMark || shard.cluster.isClosing else { return OperationResult(.noOwnerRead) }
     switch key[0] {
-    case Core.logsMark: readLog(behind: rest, &page, into: &bytes)
-    case Core.changesMark, PartitionPage.resultsMark:
+    case Keyspace.logsMark: readLog(behind: rest, &page, into: &bytes, &shard)
+    case Keyspace.changesMark, PartitionPage.resultsMark:
       let text = rest.bindMemory(to: UInt8.self)
       guard let known = text.baseAddress.flatMap({ Text.parseDecimal($0, text.count) }) else {
         return OperationResult(.badChanges)
       }
-      if key[0] == Core.changesMark {
-        readChanged(behind: known, &page, into: &bytes)
+      if key[0] == Keyspace.changesMark {
+        readChanged(behind: known, &page, into: &bytes, &shard)
       } else {
-        SavedResult.read(operations.dedup, from: known, &page, into: &bytes, now: wall) { shard.stillHas($0) }
+        SavedResult.read(results, from: known, &page, into: &bytes, now: shard.wall) { shard.stillHas($0) }
       }
-    default: readKeys(from: question.tag, isFinal: key[0] == PartitionPage.finalKeysMark, &page, into: &bytes)
+    default: readKeys(from: question.tag, isFinal: key[0] == PartitionPage.finalKeysMark, &page, into: &bytes, &shard)
     }
     bytes.withUnsafeMutableBytes { page.write(to: $0.baseAddress!) }
     var result = OperationResult(status: .ok)
@@ -95,15 +95,15 @@ extension Core {
   }
 
   private mutating func readKeys(
-    from tag: UInt32, isFinal: Bool, _ page: inout PartitionPage, into bytes: inout [UInt8]
+    from tag: UInt32, isFinal: Bool, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard
   ) {
     let id = PartitionID(page.listing.partition)
     var records = RecordList()
     records.showsValues = true
     var isWhole = tag == 0
     let next = shard.store.listAll(
-      id, from: tag, maximumSlots: Core.sliceSlots, maximumBytes: Core.snapshotPage, now: wall, into: &records)
-    bytes.reserveCapacity(2 * Core.snapshotPage)
+      id, from: tag, maximumSlots: Keyspace.sliceSlots, maximumBytes: Keyspace.snapshotPage, now: shard.wall, into: &records)
+    bytes.reserveCapacity(2 * Keyspace.snapshotPage)
     for index in 0..<records.count {
       let record = records[index]
       if isFinal, record.isAppendResult {
@@ -111,8 +111,8 @@ extension Core {
           name: record.map, key: record.key, value: record.value, record.contentType, expiry: record.expiry, to: &bytes)
         page.listing.keys += 1
       }
-      guard !record.isAppendResult, !record.isLogSettings, isListed(record, in: id) else { continue }
-      let hasValue = append(record, withValue: true, to: &bytes)
+      guard !record.isAppendResult, !record.isLogSettings, isListed(record, in: id, shard) else { continue }
+      let hasValue = append(record, withValue: true, to: &bytes, &shard)
       isWhole = isWhole && hasValue
       page.listing.keys += 1
     }
@@ -120,17 +120,17 @@ extension Core {
     #if DEBUG
       if shard.configuration.mutation == .tearsSnapshots { return }
     #endif
-    guard !isWhole || next != nil, operations.maps.atomicPartitions.contains(Int(id.rawValue)),
+    guard !isWhole || next != nil, maps.atomicPartitions.contains(Int(id.rawValue)),
       shard.isSettledOwner(of: Int(id.rawValue))
     else { return }
     page.needsChanges = true
-    holdRemovals(of: id)
+    holdRemovals(of: id, &shard)
   }
 
   /// What the keys of atomic maps have come to since the log ended at `known`. Removals are records of the kind
   /// `expire`, since those of the kind `remove` stand for long values. The end is reached where the log's is and no
   /// long value is left: that would be read later, and may be newer than the rest.
-  private mutating func readChanged(behind known: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8]) {
+  private mutating func readChanged(behind known: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard) {
     let id = PartitionID(page.listing.partition)
     guard known <= page.last, known + 1 >= shard.store.removalsKept(from: id).rawValue else {
       page.isForgotten = true
@@ -138,33 +138,33 @@ extension Core {
     }
     var records = RecordList()
     var isOver = true
-    var next = shard.store.scan(id, from: Offset(known + 1), maximumBytes: Core.changedLog, into: &records)
+    var next = shard.store.scan(id, from: Offset(known + 1), maximumBytes: Keyspace.changedLog, into: &records)
     for index in 0..<records.count {
       let record = records[index]
-      guard bytes.count < Core.snapshotPage else {
+      guard bytes.count < Keyspace.snapshotPage else {
         next = record.offset
         break
       }
       guard KeyRef.isAtomic(record.map), !record.isPut || shard.store.isNeeded(record, of: id) else { continue }
-      let hasValue = append(record, withValue: record.isPut, bareKind: record.isPut ? .remove : .expire, to: &bytes)
+      let hasValue = append(record, withValue: record.isPut, bareKind: record.isPut ? .remove : .expire, to: &bytes, &shard)
       isOver = isOver && hasValue == record.isPut
       page.listing.keys += 1
     }
     if let next { page.last = next.rawValue - 1 }
-    guard isOver, next == nil else { return holdRemovals(of: id) }
+    guard isOver, next == nil else { return holdRemovals(of: id, &shard) }
     page.listing.partition += 1
     shard.store.releaseRemovals(of: id)
     shard.updateTombstoneFloor(of: id)
   }
 
   private mutating func readLog(
-    behind last: UnsafeRawBufferPointer, _ page: inout PartitionPage, into bytes: inout [UInt8]
+    behind last: UnsafeRawBufferPointer, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard
   ) {
-    guard let name = nextLog(in: PartitionID(page.listing.partition), behind: last) else {
+    guard let name = nextLog(in: PartitionID(page.listing.partition), behind: last, &shard) else {
       page.listing.partition += 1
       return
     }
-    let settings = name.withUnsafeBytes { logSettings(KeyRef.log($0)) }
+    let settings = name.withUnsafeBytes { logSettings(KeyRef.log($0), shard) }
     var piece = LogPiece(name: name)
     piece.position = settings.first - settings.base
     piece.limits = (settings.messages, settings.age, settings.bytes)
@@ -173,7 +173,7 @@ extension Core {
   }
 
   /// The first of a partition's logs whose name is behind another one.
-  private mutating func nextLog(in id: PartitionID, behind last: UnsafeRawBufferPointer) -> [UInt8]? {
+  private mutating func nextLog(in id: PartitionID, behind last: UnsafeRawBufferPointer, _ shard: inout Shard) -> [UInt8]? {
     var next: UnsafeRawBufferPointer?
     func look(at name: UnsafeRawBufferPointer) {
       guard last.lexicographicallyPrecedes(name), next.map(name.lexicographicallyPrecedes) ?? true else { return }
@@ -189,31 +189,31 @@ extension Core {
     _ = shard.store.list(
       map: UnsafeRawBufferPointer(start: KeyRef.logMark.utf8Start, count: 1),
       prefix: UnsafeRawBufferPointer(start: nil, count: 0), from: ListCursor(partition: id, tag: 0), maximumKeys: .max,
-      maximumSlots: .max, before: id.rawValue + 1, now: wall, into: &records)
+      maximumSlots: .max, before: id.rawValue + 1, now: shard.wall, into: &records)
     for index in 0..<records.count { look(at: records[index].key) }
     return next.map { [UInt8]($0) }
   }
 }
 
 // Whoever reads a partition slowly must hear of all removals since it began.
-extension Core {
+extension Keyspace {
   /// Nanoseconds between two looks whether removals are still to be kept.
   private static var holdInterval: UInt64 { 1_000_000_000 }
 
   /// Keeps removals until the reader, who asked now, should be gone.
-  private mutating func holdRemovals(of id: PartitionID) {
-    shard.store.holdRemovals(of: id, until: monotonic + 2 * UInt64(limits.sendTimeout) * 1_000_000)
+  private mutating func holdRemovals(of id: PartitionID, _ shard: inout Shard) {
+    shard.store.holdRemovals(of: id, until: shard.monotonic + 2 * UInt64(shard.limits.sendTimeout) * 1_000_000)
     shard.updateTombstoneFloor(of: id)
-    resources.nextSnapshot = min(resources.nextSnapshot, monotonic + Core.holdInterval)
+    nextHoldReview = min(nextHoldReview, shard.monotonic + Keyspace.holdInterval)
   }
 
-  /// Keeps no more removals for readers that are gone, or where there are too many. Answers when to look again.
-  mutating func releaseRemovals() -> UInt64 {
-    for hold in shard.store.removalHolds where hold.deadline <= monotonic || shard.store.heldRemovals(of: hold.partition) == nil {
+  /// Keeps no more removals for readers that are gone, or where there are too many.
+  mutating func releaseRemovals(_ shard: inout Shard) {
+    for hold in shard.store.removalHolds where hold.deadline <= shard.monotonic || shard.store.heldRemovals(of: hold.partition) == nil {
       shard.store.releaseRemovals(of: hold.partition)
       shard.updateTombstoneFloor(of: hold.partition)
     }
-    return shard.store.removalHolds.isEmpty ? .max : monotonic + Core.holdInterval
+    nextHoldReview = shard.store.removalHolds.isEmpty ? .max : shard.monotonic + Keyspace.holdInterval
   }
 }
 

@@ -2,61 +2,43 @@ import Wire
 
 // What lets a client do in one request what would take two: more time for a value that it reads, and the old value of
 // one that it replaces or removes.
-extension Core {
+extension Keyspace {
   /// Gives the key's value another expiry. The log gets a record that repeats the value, since replicas know expiries
   /// by records alone; clients go on to know the value by its revision.
   ///
   /// - Parameter isKnown: the client has the value already, and gets 304.
-  mutating func touch(_ operation: UnsafePointer<Operation>, expiry: UInt64, isKnown: Bool = false) -> OperationResult {
+  mutating func touch(_ operation: UnsafePointer<Operation>, isKnown: Bool = false, _ shard: inout Shard) -> OperationResult {
     guard operation.pointee.hasOptions, operation.pointee.options.timeToLive > 0 else {
       return OperationResult(.touchNeedsTime)
     }
-    guard let record = lookUp(operation.pointee.key) else { return OperationResult(.notFound) }
+    guard let record = lookUp(operation.pointee.key, shard) else { return OperationResult(.notFound) }
     let isShown = operation.pointee.options.bounds?.returnsOld == true && !isKnown
-    guard record.value.count <= limits.editedValue else { return OperationResult(.touchTooLarge) }
-    if isShown, let problem = showProblem(record, operation) { return OperationResult(problem) }
+    guard record.value.count <= shard.limits.editedValue else { return OperationResult(.touchTooLarge) }
+    if isShown, let problem = showProblem(record, operation, shard) { return OperationResult(problem) }
     let room = shard.turn.scratch.take(256)
     guard let count = record.writeTouch(to: room) else { return OperationResult(.touchedTypeTooLong) }
     let partition = operation.pointee.key.partition
+    let expiry = expiry(of: operation, replacing: record.expiry, shard)
     let stored: PutResult
     do {
       stored = try shard.store.put(
         operation.pointee.key, record.value,
         contentType: RecordContentType(literal: UnsafeRawBufferPointer(start: room, count: count)), expiry: expiry,
-        flags: RecordLayout.isTouched, time: wall)
+        flags: RecordLayout.isTouched, time: shard.wall)
     } catch {
       return OperationResult(Problem(error))
     }
     var result = OperationResult(stored: isKnown ? .notModified : .ok, stored.revision(in: partition))
-    result.value = copyAsWritten(stored.record, hasValue: isShown)
+    result.value = shard.turn.scratch.copyAsWritten(stored.record, hasValue: isShown)
     result.form = .currentRecord
     return result
   }
 
-  /// A record's bytes in scratch memory, as if it had never been touched.
-  mutating func copyAsWritten(_ record: RecordView, hasValue: Bool = true) -> UnsafeRawBufferPointer {
-    let count = record.writtenCount(hasValue: hasValue)
-    let room = shard.turn.scratch.take(RecordLayout.padded(count))
-    record.writeAsWritten(to: room, hasValue: hasValue)
-    return UnsafeRawBufferPointer(start: room, count: count)
-  }
-
-  /// What HTTP answers of a result whose value is a whole record.
-  @inline(never)
-  func showRecord(of result: inout OperationResult) {
-    let record = RecordView(result.value.baseAddress.unsafelyUnwrapped)
-    result.contentType = record.contentType
-    result.value = record.value
-    guard result.form == .currentRecord else { return }
-    result.revision = record.revision(in: result.revision.partition)
-    result.timeToLive = max(1, record.expiry &- min(record.expiry, wall))
-  }
-
   /// Why a write can't answer with a value: as edits, it copies that; and a retry's answer is kept in memory.
-  func showProblem(_ record: RecordView, _ operation: UnsafePointer<Operation>) -> Problem? {
-    if record.value.count > limits.editedValue { return .shownTooLarge }
+  func showProblem(_ record: RecordView, _ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Problem? {
+    if record.value.count > shard.limits.editedValue { return .shownTooLarge }
     let isKept = operation.pointee.options.idempotencyKey.count > 0
-    return isKept && record.length + RecordView.touchRoom > limits.copiedValue ? .shownTooLargeToKeep : nil
+    return isKept && record.length + RecordView.touchRoom > shard.limits.copiedValue ? .shownTooLargeToKeep : nil
   }
 }
 
@@ -97,5 +79,28 @@ extension Problem {
       by default), key included. Read it, then send this without Prefer.
       """
     )
+  }
+}
+
+extension OperationResult {
+  /// Replaces a value that is a whole record by the record's value, for HTTP.
+  @inline(never)
+  mutating func unwrapRecord(now: UInt64) {
+    let record = RecordView(value.baseAddress.unsafelyUnwrapped)
+    contentType = record.contentType
+    value = record.value
+    guard form == .currentRecord else { return }
+    revision = record.revision(in: revision.partition)
+    timeToLive = max(1, record.expiry &- min(record.expiry, now))
+  }
+}
+
+extension Scratch {
+  /// A copy of a record as it was before it was touched.
+  mutating func copyAsWritten(_ record: RecordView, hasValue: Bool = true) -> UnsafeRawBufferPointer {
+    let count = record.writtenCount(hasValue: hasValue)
+    let copy = take(RecordLayout.padded(count))
+    record.writeAsWritten(to: copy, hasValue: hasValue)
+    return UnsafeRawBufferPointer(start: copy, count: count)
   }
 }

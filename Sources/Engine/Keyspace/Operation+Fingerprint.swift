@@ -1,9 +1,9 @@
 import Wire
 
-extension Core {
+extension Fingerprint {
   /// What makes two requests the same, for idempotency keys: everything that decides their effect. Not how long and for
   /// which nodes the answer waits, which a retry may say anew.
-  func fingerprint(_ operation: UnsafeMutablePointer<Operation>) {
+  static func assign(to operation: UnsafeMutablePointer<Operation>) {
     guard operation.pointee.options.idempotencyKey.count > 0 else { return }
     // The same for a body that came whole and for one that was staged as it came. The body of an increment is its delta
     // where it comes from another node, and nothing otherwise.
@@ -19,13 +19,13 @@ extension Core {
   }
 
   /// `Fingerprint.value` of a put that has no terms: its options aren't read.
-  func fingerprint(ofPlainPut operation: UnsafePointer<Operation>, bodyHash: UInt64) -> UInt64 {
+  static func value(ofPlainPut operation: UnsafePointer<Operation>, bodyHash: UInt64) -> UInt64 {
     HashedFields.hash(
       operation, FingerprintTerms(), bodyHash: bodyHash, bodyCount: operation.pointee.body.count)
   }
 
   /// The same as nodes of feature level 0 make it.
-  private func releasedFingerprint(
+  private static func releasedFingerprint(
     _ operation: UnsafePointer<Operation>, _ terms: FingerprintTerms, bodyHash: UInt64
   ) -> UInt64 {
     var hash = (operation.pointee.key.hash ^ UInt64(operation.pointee.kind.rawValue)) &* 31 &+ bodyHash

@@ -2,25 +2,25 @@ import Wire
 
 // Edits inside JSON values: the edited value is made beside the old one and then stored whole, so a failed edit changes
 // nothing.
-extension Core {
+extension Keyspace {
   /// The value at a JSON Pointer (RFC 6901), as it is written in the stored text.
-  mutating func pointerGet(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    guard let record = lookUp(operation.pointee.key) else { return OperationResult(.notFound) }
-    guard record.value.count <= limits.editedValue else { return OperationResult(.editTooLarge) }
+  mutating func pointerGet(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    guard let record = lookUp(operation.pointee.key, shard) else { return OperationResult(.notFound) }
+    guard record.value.count <= shard.limits.editedValue else { return OperationResult(.editTooLarge) }
     let value: JSONValue
     do {
       let pointer = try JSONPointer(operation.pointee.options.pointer)
       do {
-        let document = try JSONValue(validating: plainJSON(record.value))
+        let document = try JSONValue(validating: shard.turn.scratch.plainJSON(record.value))
         guard let found = document.value(at: pointer) else { return OperationResult(.pointerNotFound) }
         value = found
       } catch {
         return OperationResult(shard.turn.problem(.conflict, "The stored value is not JSON, at byte \(error.offset): \(error.reason.sentence)"))
       }
     } catch {
-      return failed(error, operation.pointee.kind)
+      return failed(error, operation.pointee.kind, &shard)
     }
-    var result = found(record, operation.pointee.key.partition)
+    var result = found(record, operation.pointee.key.partition, shard)
     result.value = value.bytes
     // What had to be decoded lies in scratch memory.
     result.isInLog = JSONEncoding(of: record.value).part(of: record.value) != nil
@@ -29,14 +29,14 @@ extension Core {
   }
 
   /// Adds to the number at a JSON Pointer; where there is nothing, that counts as 0.
-  mutating func incrementInside(_ operation: UnsafePointer<Operation>, expiry: UInt64) -> OperationResult {
-    let old = pointerGet(operation)
+  mutating func incrementInside(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let old = pointerGet(operation, &shard)
     guard old.status == .ok || old.status == .notFound else { return old }
     guard let number = old.status == .ok ? Text.parseSigned(old.value) : 0 else { return OperationResult(.notANumber) }
     var edited = operation.pointee
     edited.kind = .pointerSet
-    do { edited.body = try sum(number, operation) } catch { return OperationResult(error) }
-    var result = edit(&edited, expiry: expiry)
+    do { edited.body = try sum(number, operation, &shard) } catch { return OperationResult(error) }
+    var result = edit(&edited, &shard)
     if result.status.isSuccess {
       result.value = edited.body
       result.contentType = RecordContentType(code: ContentType.plainText)
@@ -45,40 +45,33 @@ extension Core {
   }
 
   /// Sets or removes at a pointer, or applies a patch.
-  mutating func edit(_ operation: UnsafePointer<Operation>, expiry: UInt64) -> OperationResult {
-    let record = lookUp(operation.pointee.key)
+  mutating func edit(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let record = lookUp(operation.pointee.key, shard)
     let kind = operation.pointee.kind
     if record == nil && (kind == .jsonPatch || kind == .pointerRemove) { return OperationResult(.notFound) }
-    if let record, record.value.count > limits.editedValue { return OperationResult(.editTooLarge) }
+    if let record, record.value.count > shard.limits.editedValue { return OperationResult(.editTooLarge) }
     var edited: [UInt8] = []
     let old = record?.value
     let encoding = old.map { JSONEncoding(of: $0) }
     do {
-      try apply(operation, to: old.map { plainJSON($0) }, into: &edited)
+      try apply(operation, to: old.map { shard.turn.scratch.plainJSON($0) }, into: &edited, &shard)
       if let old, let encoding, !encoding.isPlain {
         edited = encoding.encode(edited)
-        guard edited.count <= limits.editedValue || edited.count < old.count else { return OperationResult(.editTooLarge) }
+        guard edited.count <= shard.limits.editedValue || edited.count < old.count else { return OperationResult(.editTooLarge) }
       }
     } catch {
-      return failed(error, kind)
+      return failed(error, kind, &shard)
     }
     return replace(
-      operation, record, shard.turn.scratch.copy(edited), contentType: RecordContentType(code: ContentType.json),
-      expiry: expiry)
-  }
-
-  /// A JSON text as the scanner takes it, in scratch memory if it had to be decoded.
-  mutating func plainJSON(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-    let encoding = JSONEncoding(of: text)
-    return encoding.part(of: text) ?? shard.turn.scratch.copy(encoding.decode(text))
+      operation, record, shard.turn.scratch.copy(edited), contentType: RecordContentType(code: ContentType.json), &shard)
   }
 
   private mutating func apply(
-    _ operation: UnsafePointer<Operation>, to old: UnsafeRawBufferPointer?, into edited: inout [UInt8]
+    _ operation: UnsafePointer<Operation>, to old: UnsafeRawBufferPointer?, into edited: inout [UInt8], _ shard: inout Shard
   ) throws(JSONEditError) {
     var bounds = JSONLimits()
-    bounds.result = limits.editedValue
-    let body = plainJSON(operation.pointee.body)
+    bounds.result = shard.limits.editedValue
+    let body = shard.turn.scratch.plainJSON(operation.pointee.body)
     switch operation.pointee.kind {
     case .pointerSet:
       let pointer = try JSONPointer(operation.pointee.options.pointer)
@@ -92,7 +85,7 @@ extension Core {
   }
 
   /// The status of an edit that failed (RFC 5789 section 2.2): whose fault it is decides.
-  private mutating func failed(_ error: JSONEditError, _ kind: OperationKind) -> OperationResult {
+  private mutating func failed(_ error: JSONEditError, _ kind: OperationKind, _ shard: inout Shard) -> OperationResult {
     let status: Status =
       switch error.cause {
       case .request, .malformed: .invalid
@@ -102,5 +95,13 @@ extension Core {
       }
     guard let operation = error.operation else { return OperationResult(shard.turn.problem(status, error.sentence)) }
     return OperationResult(shard.turn.problem(status, "Operation \(operation) of the patch: \(error.sentence) Nothing was changed."))
+  }
+}
+
+extension Scratch {
+  /// JSON as UTF-8 without a byte order mark. It is copied only if it has to be decoded.
+  mutating func plainJSON(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+    let encoding = JSONEncoding(of: text)
+    return encoding.part(of: text) ?? copy(encoding.decode(text))
   }
 }

@@ -57,7 +57,7 @@ enum SavedResult {
     now: UInt64, isValid: (Revision) -> Bool
   ) {
     var number = Int(min(first, 1 << 56))
-    while bytes.count < Core.snapshotPage {
+    while bytes.count < Keyspace.snapshotPage {
       guard let saved = results.next(&number, of: PartitionID(page.listing.partition), now: now) else {
         page.listing.partition += 1
         break

@@ -108,3 +108,13 @@ extension KeyRef {
   /// Whether it is one of a map whose values are on their owner alone.
   @inline(__always) var isCached: Bool { mapCount > 0 && map.load(as: UInt8.self) == KeyRef.cacheMark }
 }
+
+extension MapTable {
+  /// Marks a write as one that a worker must check, if its map is in mode `checked`.
+  func noteCheck(_ map: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>) {
+    guard operation.pointee.kind.isCheckable, checks(map) else { return }
+    if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
+    operation.pointee.hasOptions = true
+    operation.pointee.options.isChecked = true
+  }
+}

@@ -1,0 +1,42 @@
+import Wire
+
+/// Why the conditions of an operation are not met.
+enum ConditionFailure {
+  case malformed
+  /// If-Match, of a key that has no value or another revision.
+  case missing, changed
+  /// If-None-Match names the current revision.
+  case excluded
+
+  var problem: Problem {
+    switch self {
+    case .malformed: .badEntityTags
+    case .missing: .nothingToMatch
+    case .changed: .preconditionFailed
+    case .excluded: .hasValue
+    }
+  }
+}
+
+extension OperationOptions {
+  /// Evaluates If-Match, then If-None-Match (RFC 9110, section 13.2.2). Returns nil if both hold.
+  ///
+  /// - Parameter current: nil if the key has no value.
+  func checkConditions(against current: Revision?) -> ConditionFailure? {
+    if !ifMatch.isEmpty {
+      guard let matches = EntityTagCondition.matches(ifMatch, current: current, weak: false) else { return .malformed }
+      if !matches { return current == nil ? .missing : .changed }
+    }
+    guard !ifNoneMatch.isEmpty else { return nil }
+    guard let matches = EntityTagCondition.matches(ifNoneMatch, current: current, weak: true) else { return .malformed }
+    return matches ? .excluded : nil
+  }
+}
+
+extension EntityTagCondition {
+  /// `matches` over a buffer.
+  static func matches(_ bytes: UnsafeRawBufferPointer, current: Revision?, weak: Bool) -> Bool? {
+    guard let base = bytes.baseAddress else { return nil }
+    return matches(base.assumingMemoryBound(to: UInt8.self), bytes.count, current: current, weak: weak)
+  }
+}

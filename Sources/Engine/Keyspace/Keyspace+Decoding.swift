@@ -1,0 +1,163 @@
+import Wire
+
+// Reads operations in the form that frames have: those of clients and nodes, and those that were kept to be retried.
+extension Keyspace {
+  /// Decodes an operation that a node of the cluster wrote. It points into `view` and into scratch memory.
+  ///
+  /// - Parameter hasValue: false if the value is kept elsewhere.
+  mutating func decode(
+    _ view: OperationView, hasValue: Bool = true, into operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
+  ) throws(Problem) {
+    let record = view.record
+    try decodeKey(
+      view, record, valueCount: hasValue ? record.length - record.valueStart : 0, keepsKey: true, into: operation, shard)
+    if view.conditions != 0 || record.hasExpiry || view.operation.isIncrement {
+      try decodeOptions(view, record, operation, &shard)
+    }
+  }
+
+  /// Fills in everything of an operation but its terms: kind, key, content type and the `valueCount` bytes of its value
+  /// that are there.
+  ///
+  /// - Parameter keepsKey: a node of the cluster has written it. Whoever waits knows it by the partition that it had
+  ///   then, though its map may have become a cache since.
+  @inline(__always)
+  func decodeKey(
+    _ view: OperationView, _ record: RecordView, valueCount: Int, keepsKey: Bool,
+    into operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
+  ) throws(Problem) {
+    operation.pointee.hasOptions = false
+    operation.pointee.isRelayed = false
+    operation.pointee.source = .max
+    operation.pointee.staged = nil
+    operation.pointee.contentType = RecordContentType()
+    operation.pointee.kind = OperationKind(view)
+    let key = record.key
+    if operation.pointee.kind.frameOperation.concernsLog {
+      operation.pointee.key = try checkLog(map: record.map, name: key, shard)
+    } else if record.mapCount == 0 && key.count > 0 && key.count <= shard.limits.key {
+      operation.pointee.key = KeyRef(key)
+    } else {
+      operation.pointee.key = try checkKey(map: record.map, key: key, keepsKey: keepsKey, operation, shard)
+    }
+    let text = key.baseAddress.unsafelyUnwrapped.assumingMemoryBound(to: UInt8.self)
+    // A prefix may end inside a character.
+    guard Text.isShortASCII(text, key.count) || Text.isUTF8(text, key.count) || operation.pointee.kind.isListing else {
+      throw .frameKeyNotText
+    }
+    if record.contentTypeCode != 0 { operation.pointee.contentType = record.contentType }
+    operation.pointee.body = UnsafeRawBufferPointer(start: record.base + record.valueStart, count: valueCount)
+  }
+
+  @inline(never)
+  private func checkLog(map: UnsafeRawBufferPointer, name: UnsafeRawBufferPointer, _ shard: borrowing Shard) throws(Problem) -> KeyRef {
+    guard map.isEmpty, !name.isEmpty else { throw .badLogName }
+    try shard.checkMapName(name)
+    return KeyRef.log(name)
+  }
+
+  @inline(never)
+  private func checkKey(
+    map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, keepsKey: Bool,
+    _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
+  ) throws(Problem) -> KeyRef {
+    guard key.count > 0 else { throw .frameKeyEmpty }
+    guard key.count <= shard.limits.key else { throw .keyTooLong }
+    // Nodes write the mark of a map's mode, too; nobody else may.
+    try shard.checkMapName(keepsKey ? KeyRef.unmarked(map) : map)
+    if map.isEmpty || map.equals("default") { return KeyRef(key) }
+    guard maps.hasModes else { return KeyRef(map: map, key: key) }
+    maps.noteCheck(map, operation)
+    return KeyRef(map: keepsKey ? map : maps.marked(map), key: key)
+  }
+
+  /// Reads what makes an operation more than a plain one; texts go to scratch memory.
+  @inline(never)
+  mutating func decodeOptions(
+    _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
+  ) throws(Problem) {
+    let isChecked = operation.pointee.hasOptions && operation.pointee.options.isChecked
+    operation.pointee.hasOptions = true
+    operation.pointee.options = OperationOptions()
+    defer { operation.pointee.options.isChecked = isChecked }
+    operation.pointee.options.timeToLive = record.expiry
+    if view.operation == .increment && record.value.count == 8 {
+      let bytes = record.value.baseAddress.unsafelyUnwrapped
+      operation.pointee.options.delta = Int64(littleEndian: bytes.loadUnaligned(as: Int64.self))
+    }
+    if let revision = view.revision {
+      if revision == FrameRevision.absent {
+        operation.pointee.options.ifNoneMatch = anyTag(&shard)
+      } else if revision == FrameRevision.present {
+        operation.pointee.options.ifMatch = anyTag(&shard)
+      } else {
+        operation.pointee.options.ifMatch = tag(revision, &shard)
+      }
+    }
+    if let minimum = view.minimum {
+      operation.pointee.options.minRevision = minimum
+      operation.pointee.options.hasMinRevision = true
+    }
+    if view.conditions > OperationLayout.idempotencyCondition { try decodeRareOptions(view, record, operation, shard) }
+    if operation.pointee.kind.concernsJobs { placeJob(record, operation, shard) }
+    operation.pointee.options.idempotencyKey = view.idempotencyKey
+    guard view.idempotencyKey.count <= shard.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
+    Fingerprint.assign(to: operation)
+  }
+
+  /// What nodes ask of each other for their HTTP clients.
+  private func decodeRareOptions(
+    _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
+  ) throws(Problem) {
+    if let tags = view.match { operation.pointee.options.ifMatch = tags }
+    if let tags = view.noneMatch { operation.pointee.options.ifNoneMatch = tags }
+    if let pointer = view.pointer {
+      guard operation.pointee.kind != .increment || shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
+      operation.pointee.options.pointer = pointer
+    }
+    if let concern = view.concern {
+      operation.pointee.options.concern = concern.write
+      operation.pointee.options.readLevel = concern.read
+      operation.pointee.options.timeout = min(concern.timeout, 86_400_000)
+    }
+    operation.pointee.options.range = view.range
+    // What is new is known at once where the key is owned; a copy would have its readers wait, and others behind them.
+    if operation.pointee.isPatient, operation.pointee.options.readLevel == .local {
+      operation.pointee.options.readLevel = .committed
+    }
+    if let bounds = view.bounds {
+      guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
+      operation.pointee.options.bounds = bounds
+    }
+    guard operation.pointee.kind.isListing, let listing = view.listing else { return }
+    let key = record.key
+    operation.pointee.options.listing = FrameListing(
+      partition: listing.partition, end: listing.end, tag: listing.tag,
+      keys: min(listing.keys, UInt32(shard.limits.listingKeys)), slots: min(listing.slots, UInt32(Keyspace.sliceSlots)))
+    // The name with the mark of the map's mode.
+    let map = UnsafeRawBufferPointer(start: operation.pointee.key.map, count: operation.pointee.key.mapCount)
+    operation.pointee.key = KeyRef.listing(map, key, PartitionID(listing.partition))
+  }
+
+  /// Sees to it that a job is finished where it came from, and that workers wait on the core of their connection.
+  private func placeJob(_ record: RecordView, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard) {
+    switch operation.pointee.kind {
+    case .finishJob:
+      operation.pointee.key = KeyRef.listing(record.map, record.key, operation.pointee.options.minRevision.partition)
+    case .takeJob:
+      operation.pointee.key = KeyRef.listing(record.map, record.key, PartitionID(UInt16(shard.partitions.lowerBound)))
+    case .send where operation.pointee.options.timeout == 0: operation.pointee.options.timeout = JobOptions.defaultTimeout
+    default: break
+    }
+  }
+
+  private mutating func anyTag(_ shard: inout Shard) -> UnsafeRawBufferPointer { shard.turn.scratch.copy([UInt8(ascii: "*")]) }
+
+  /// The revision as an ETag.
+  private mutating func tag(_ revision: Revision, _ shard: inout Shard) -> UnsafeRawBufferPointer {
+    var text: [UInt8] = [UInt8(ascii: "\"")]
+    appendRevision(revision, to: &text)
+    text.append(UInt8(ascii: "\""))
+    return shard.turn.scratch.copy(text)
+  }
+}

@@ -1,0 +1,303 @@
+import Wire
+
+// Operations on single keys.
+extension Keyspace {
+  /// Executes an operation. The result's value is valid until the next operation or maintenance of the store.
+  ///
+  /// - Precondition: the partition is this core's, and for a write this node owns it.
+  @inline(__always)
+  mutating func execute(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let partition = operation.pointee.key.partition
+    precondition(!operation.pointee.kind.isWrite || shard.cluster.mayWrite(partition), "a write without ownership")
+    if operation.pointee.hasOptions { return executeWithOptions(operation, &shard) }
+    if operation.pointee.kind == .get { return executeGet(operation, &shard) }
+    return executeUnconditionally(operation, current: nil, &shard)
+  }
+
+  @inline(__always)
+  private mutating func executeGet(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    guard let record = lookUp(operation.pointee.key, shard) else { return OperationResult(.notFound) }
+    return found(record, operation.pointee.key.partition, shard)
+  }
+
+  /// The result that shows a record's value.
+  @inline(__always)
+  func found(_ record: RecordView, _ partition: PartitionID, _ shard: borrowing Shard) -> OperationResult {
+    var result = OperationResult(status: .ok)
+    result.hasRevision = true
+    result.isInLog = true
+    result.revision = record.tag(in: partition)
+    if record.isTouched { result.form = .touchedValue }
+    result.contentType = record.contentType
+    result.value = record.value
+    let expiry = record.expiry
+    if expiry != 0 { result.timeToLive = expiry &- shard.wall }
+    return result
+  }
+
+  /// Stores `value` under the operation's key and content type.
+  @inline(__always)
+  private mutating func put(
+    _ operation: UnsafePointer<Operation>, _ value: UnsafeRawBufferPointer, expiry: UInt64, _ shard: inout Shard
+  ) -> OperationResult {
+    do {
+      if let staged = operation.pointee.staged { return try commit(staged, operation, expiry: expiry, &shard) }
+      let stored = try shard.store.put(
+        operation.pointee.key, value, contentType: operation.pointee.contentType, expiry: expiry, time: shard.wall)
+      return written(stored, operation.pointee.key.partition)
+    } catch {
+      return OperationResult(Problem(error))
+    }
+  }
+
+  /// Stores a value that was received straight into an extent of a log; if that fails the extent is given back.
+  @inline(never)
+  private mutating func commit(
+    _ staged: StagedValue, _ operation: UnsafePointer<Operation>, expiry: UInt64, _ shard: inout Shard
+  ) throws(StoreError) -> OperationResult {
+    do {
+      let stored = try shard.store.commit(staged, expiry: expiry, time: shard.wall)
+      return written(stored, operation.pointee.key.partition)
+    } catch {
+      shard.discard(staged)
+      throw error
+    }
+  }
+
+  @inline(__always)
+  private func written(_ stored: PutResult, _ partition: PartitionID) -> OperationResult {
+    OperationResult(stored: stored.status, stored.revision(in: partition))
+  }
+
+  // MARK: With options
+
+  @inline(never)
+  private mutating func executeWithOptions(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let partition = operation.pointee.key.partition
+    let isWrite = operation.pointee.kind.isWrite
+    if !shard.isReplicated && isWrite && operation.pointee.options.concern.nodes(copies: 1) > 1 {
+      return discardStaged(operation, OperationResult(.concernUnreachable), &shard)
+    }
+    if operation.pointee.options.hasMinRevision, !shard.forgetsRevision,
+      let problem = check(operation.pointee.options.minRevision, partition, shard)
+    {
+      return discardStaged(operation, OperationResult(problem), &shard)
+    }
+    if operation.pointee.kind == .restoreRecords { return restoreRecords(operation, &shard) }
+    let isRepeatable =
+      operation.pointee.options.idempotencyKey.count > 0 && isWrite && operation.pointee.kind != .appendMessage
+    if isRepeatable, let first = firstResult(of: operation, &shard) { return discardStaged(operation, first, &shard) }
+    let result = executeChecked(operation, &shard)
+    if isRepeatable && !result.status.isServerError { remember(result, of: operation, &shard) }
+    return result
+  }
+
+  /// What the first write with the same idempotency key was answered, as far as it still holds; nil if there was none.
+  private mutating func firstResult(of operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult? {
+    guard
+      let first = results.find(
+        operation.pointee.options.idempotencyKey, operation.pointee.key.partition,
+        operation.pointee.options.fingerprint, now: shard.wall),
+      shard.stillHas(first.basis)
+    else { return nil }
+    let hasLapsed = hasLapsed(first.result, operation, written: first.end - UInt64(shard.limits.idempotencyWindow), &shard)
+    var result = hasLapsed ? OperationResult(.lapsed) : first.result
+    if !hasLapsed { result.value = shard.turn.scratch.copy(first.result.value) }
+    result.isReplayed = result.status != Problem.keyReused.status
+    return result
+  }
+
+  /// Remembers what a write with an idempotency key was answered, here and where there are copies.
+  ///
+  /// - Parameter hash: of the key, if it is known.
+  mutating func remember(_ result: OperationResult, of operation: UnsafePointer<Operation>, hash: UInt64? = nil, _ shard: inout Shard) {
+    let partition = operation.pointee.key.partition
+    let number = results.remember(
+      operation.pointee.options.idempotencyKey, partition, operation.pointee.options.fingerprint, result,
+      basis: shard.basis(of: result, in: partition), now: shard.wall, limits: shard.limits, hash: hash)
+    if shard.isReplicated { events.append(.savedResult(number, partition)) }
+  }
+
+  /// Checks the conditions, then executes the operation.
+  private mutating func executeChecked(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let (kind, partition) = (operation.pointee.kind, operation.pointee.key.partition)
+    let current = lookUp(operation.pointee.key, shard)
+    let returnsOld = operation.pointee.options.bounds?.returnsOld == true
+    switch operation.pointee.options.checkConditions(against: current?.tag(in: partition)) {
+    case nil: break
+    case .excluded where kind == .touch && returnsOld: return touch(operation, isKnown: true, &shard)
+    case .excluded where !kind.isWrite:
+      var result = found(current!, partition, shard)
+      result.status = .notModified
+      result.value = UnsafeRawBufferPointer(start: nil, count: 0)
+      return result
+    case let failure?: return discardStaged(operation, OperationResult(failure.problem), &shard)
+    }
+    if let current, returnsOld, kind != .touch { return executeShowing(current, operation, &shard) }
+    return executeUnconditionally(operation, current: current, &shard)
+  }
+
+  /// - Parameter current: the key's record; only needed for a put with options.
+  @inline(__always)
+  private mutating func executeUnconditionally(
+    _ operation: UnsafePointer<Operation>, current: RecordView?, _ shard: inout Shard
+  ) -> OperationResult {
+    switch operation.pointee.kind {
+    case .get: executeGet(operation, &shard)
+    case .put: put(operation, operation.pointee.body, expiry: expiry(of: operation, replacing: current?.expiry, shard), &shard)
+    default: executeRare(operation, &shard)
+    }
+  }
+
+  /// A write whose answer is the value that it replaces or removes.
+  private mutating func executeShowing(
+    _ old: RecordView, _ operation: UnsafePointer<Operation>, _ shard: inout Shard
+  ) -> OperationResult {
+    if let problem = showProblem(old, operation, shard) { return discardStaged(operation, OperationResult(problem), &shard) }
+    let copy = shard.turn.scratch.copyAsWritten(old)
+    var result = executeUnconditionally(operation, current: old, &shard)
+    guard result.status.isSuccess else { return result }
+    result.status = .ok
+    result.value = copy
+    result.form = .oldRecord
+    return result
+  }
+
+  private func check(_ wanted: Revision, _ partition: PartitionID, _ shard: borrowing Shard) -> Problem? {
+    if wanted.partition != partition { return .revisionOfOtherPartition }
+    return shard.hasReached(wanted) ? nil : .revisionNotReached
+  }
+
+  /// A write that doesn't happen gives its staged value back.
+  private mutating func discardStaged(_ operation: UnsafePointer<Operation>, _ result: OperationResult, _ shard: inout Shard) -> OperationResult {
+    if let staged = operation.pointee.staged { shard.discard(staged) }
+    return result
+  }
+
+  // MARK: The other operations
+
+  @inline(never)
+  private mutating func executeRare(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let key = operation.pointee.key
+    switch operation.pointee.kind {
+    case .get, .put: preconditionFailure("handled by its own path")
+    case .delete:
+      if key.isCached, lookUp(key, shard) == nil { return OperationResult(.notFound) }
+      let revision: Revision?
+      do {
+        revision = try shard.store.remove(key, time: shard.wall)
+      } catch {
+        return OperationResult(Problem(error))
+      }
+      guard let revision else { return OperationResult(.notFound) }
+      var result = OperationResult(status: .noContent)
+      result.hasRevision = true
+      result.revision = revision
+      return result
+    case .increment: return increment(operation, &shard)
+    case .append: return append(operation, &shard)
+    case .pointerGet: return pointerGet(operation, &shard)
+    case .list, .listValues: return list(operation, &shard)
+    case .batch: return executeAtomically(operation, &shard)
+    case .lost: preconditionFailure("the replicator has the ledger")
+    case .appendMessage, .readMessages, .setLog: return executeOnLog(operation, &shard)
+    case .readChanges, .readRing: return OperationResult(.badChanges)
+    case .readPartition: return readPartition(operation, &shard)
+    case .restoreLog: return restoreLog(operation, &shard)
+    case .restoreRecords: preconditionFailure("it has options, and is handled before conditions are")
+    case .touch: return touch(operation, &shard)
+    case .finishJob: return applyAnswer(operation, &shard)
+    case .send, .takeJob, .pullJob: return OperationResult(.badJobAnswer)
+    case .pointerSet, .pointerRemove, .mergePatch, .jsonPatch: return edit(operation, &shard)
+    }
+  }
+
+  /// Adds `delta` to a decimal counter; a missing key counts as 0.
+  private mutating func increment(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    if operation.pointee.hasOptions, operation.pointee.options.pointer.count > 0 {
+      return incrementInside(operation, &shard)
+    }
+    let record = lookUp(operation.pointee.key, shard)
+    var number = Int64(0)
+    if let record {
+      guard let stored = Text.parseSigned(record.value) else { return OperationResult(.notANumber) }
+      number = stored
+    }
+    let value: UnsafeRawBufferPointer
+    do { value = try sum(number, operation, &shard) } catch { return OperationResult(error) }
+    var result = replace(
+      operation, record, value, contentType: RecordContentType(code: ContentType.plainText), &shard)
+    if result.status.isSuccess {
+      result.value = value
+      result.contentType = RecordContentType(code: ContentType.plainText)
+    }
+    return result
+  }
+
+  /// What a number comes to when it is counted up, in decimal; throws where it would leave its range or its bounds.
+  mutating func sum(
+    _ number: Int64, _ operation: UnsafePointer<Operation>, _ shard: inout Shard
+  ) throws(Problem) -> UnsafeRawBufferPointer {
+    let delta = operation.pointee.options.delta
+    let (sum, overflow) = number.addingReportingOverflow(delta)
+    if overflow { throw .counterOverflow }
+    if operation.pointee.hasOptions, let bounds = operation.pointee.options.bounds, !bounds.permit(sum, by: delta) {
+      throw .counterAtBound
+    }
+    let text = shard.turn.scratch.take(24).assumingMemoryBound(to: UInt8.self)
+    return UnsafeRawBufferPointer(start: text, count: Text.writeSigned(sum, to: text))
+  }
+
+  /// Puts the body behind the stored value; a missing key counts as empty.
+  private mutating func append(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let record = lookUp(operation.pointee.key, shard)
+    let old = record?.value ?? UnsafeRawBufferPointer(start: nil, count: 0)
+    guard old.count + operation.pointee.body.count <= shard.limits.editedValue else { return OperationResult(.editTooLarge) }
+    do {
+      let stored = try shard.store.put(
+        operation.pointee.key, old, operation.pointee.body,
+        contentType: record?.contentType ?? operation.pointee.contentType,
+        expiry: expiry(of: operation, replacing: record?.expiry, shard), time: shard.wall)
+      return written(stored, operation.pointee.key.partition)
+    } catch {
+      return OperationResult(Problem(error))
+    }
+  }
+
+  /// Stores a value made from the old one: content type and expiry stay unless the request says otherwise. The first
+  /// one lives as long as its map says.
+  mutating func replace(
+    _ operation: UnsafePointer<Operation>, _ record: RecordView?, _ value: UnsafeRawBufferPointer,
+    contentType: RecordContentType, _ shard: inout Shard
+  ) -> OperationResult {
+    do {
+      let stored = try shard.store.put(
+        operation.pointee.key, value, contentType: record?.contentType ?? contentType,
+        expiry: expiry(of: operation, replacing: record?.expiry, shard), time: shard.wall)
+      return written(stored, operation.pointee.key.partition)
+    } catch {
+      return OperationResult(Problem(error))
+    }
+  }
+}
+
+extension Keyspace {
+  /// The fast path of a put without options.
+  @inline(always)
+  mutating func putPlain(
+    _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil, _ shard: inout Shard
+  ) throws(StoreError) -> PutResult {
+    let expiry = defaultExpiry(of: operation.pointee.key, shard)
+    let none = UnsafeRawBufferPointer(start: nil, count: 0)
+    if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
+      // The same call with constants, so that the compiler leaves out what most puts don't need.
+      return try shard.store.put(
+        operation.pointee.key, operation.pointee.body, none, contentType: RecordContentType(), expiry: 0, flags: 0,
+        time: shard.wall, hint: hint, valueHash: valueHash)
+    }
+    return try shard.store.put(
+      operation.pointee.key, operation.pointee.body, none,
+      contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: shard.wall, hint: hint, valueHash: valueHash
+    )
+  }
+}

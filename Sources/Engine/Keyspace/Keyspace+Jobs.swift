@@ -1,0 +1,65 @@
+import Wire
+
+extension Keyspace {
+  /// Applies what a worker answered; the result is its reply.
+  mutating func applyAnswer(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    let answer = JobAnswer(operation.pointee.body)!
+    let key = operation.pointee.key
+    let status = Status(rawValue: answer.status)
+    guard !status.isError else {
+      var result = OperationResult(Problem(status))
+      result.value = Keyspace.message(answer.reply.value)
+      return result
+    }
+    var result = OperationResult(status: status)
+    var revision = lookUp(key, shard)?.tag(in: key.partition)
+    do throws(StoreError) {
+      if let value = answer.value {
+        let stored = try shard.store.put(
+          key, value.value, contentType: value.contentType,
+          expiry: value.expiry > 0 ? shard.wall &+ value.expiry : maps.expiry(of: key, now: shard.wall), time: shard.wall)
+        revision = stored.revision(in: key.partition)
+      } else if answer.change == .removal {
+        revision = try shard.store.remove(key, time: shard.wall)
+      }
+    } catch {
+      return OperationResult(Problem(error))
+    }
+    if let revision {
+      result.hasRevision = true
+      result.revision = revision
+    }
+    guard !answer.reply.value.isEmpty, status != .noContent else { return result }
+    result.form = .oldRecord
+    result.value = answer.reply.bytes
+    return result
+  }
+
+  /// As much of a worker's explanation as an error shows; nothing if it isn't text.
+  private static func message(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+    guard let start = text.baseAddress, Text.isUTF8(start.assumingMemoryBound(to: UInt8.self), text.count) else {
+      return UnsafeRawBufferPointer(start: nil, count: 0)
+    }
+    var count = min(text.count, 300)
+    while count > 0, count < text.count, text[count] & 0xC0 == 0x80 { count -= 1 }
+    return UnsafeRawBufferPointer(start: start, count: count)
+  }
+
+  /// Writes a `RecordRun`, at the owner of its partition.
+  mutating func restoreRecords(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    guard var run = RecordRun(operation) else { return OperationResult(.badRecordRun) }
+    let partition = operation.pointee.key.partition
+    let problem = run.write(to: &shard.store, results: &results, now: shard.wall, limits: shard.limits)
+    if let first = run.firstResult, shard.isReplicated { events.append(.savedResult(first, partition)) }
+    return problem.map { OperationResult($0) } ?? run.result(shard.lastRevision(in: partition), &shard.turn.scratch)
+  }
+}
+
+/// Options of a request that a worker serves.
+enum JobOptions {
+  /// As the count of its range: the sender gets a response as soon as the job is accepted, or doesn't wait at all.
+  static var acknowledged: UInt32 { 1 }
+  static var unanswered: UInt32 { 2 }
+  /// Milliseconds that a sender waits by default.
+  static var defaultTimeout: UInt32 { 30_000 }
+}

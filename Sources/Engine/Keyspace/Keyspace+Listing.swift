@@ -1,0 +1,257 @@
+import Wire
+
+/// What one core gave: where the listing goes on, and how many keys that were.
+struct ListingPage {
+  var keys: UInt32 = 0
+  var slots: UInt32 = 0
+  /// Behind the last one when the listing is through. Only the core that was asked knows where its part ends: other
+  /// nodes may have another number of cores.
+  var partition: UInt16 = 0
+  var tag: UInt32 = 0
+  var staleness = Staleness.none
+  /// Of keys in an order of their own: whether there are more behind the last one.
+  var isCut = false
+}
+
+// One core's part of a listing.
+extension Keyspace {
+  /// Bytes of keys one core puts into a page; keeps a page's mail well within a mailbox.
+  static var pageBytes: Int { 128 << 10 }
+
+  /// Slots one core visits before others have their turn: some tens of microseconds.
+  static var sliceSlots: Int { 4_096 }
+
+  /// Bytes of the longest value that a listing shows.
+  private static var longestValue: Int { 64 << 10 }
+
+  /// The same as an operation that came from another node: a page's head as `FrameListing`, and the keys.
+  mutating func list(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    if operation.pointee.kind == .listValues {
+      guard shard.cluster.permits(.listings) else { return OperationResult(.needs(.listings)) }
+      guard ListingTerms(operation.pointee.body) != nil else { return OperationResult(.badListing) }
+    }
+    let key = operation.pointee.key
+    let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
+    var text: [UInt8] = [UInt8](repeating: 0, count: FrameListing.count)
+    var keys: [UInt8] = []
+    var question = operation.pointee.options.listing
+    if shard.cluster.routes.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached, shard) }
+    let page = listHere(
+      map: map, prefix: UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1), question,
+      terms: operation.pointee.body, into: &keys, &shard)
+    let head = FrameListing(
+      partition: page.partition, end: page.isCut ? 1 : 0, tag: page.tag, keys: page.keys, slots: page.slots)
+    text.withUnsafeMutableBytes { head.write(to: $0.baseAddress!) }
+    var result = OperationResult(status: .ok)
+    result.value = shard.turn.scratch.copy(text + keys)
+    return result
+  }
+
+  /// This core's part of a page: quoted keys with commas between them; with terms, records.
+  mutating func listHere(
+    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing,
+    terms: UnsafeRawBufferPointer, into text: inout [UInt8], _ shard: inout Shard
+  ) -> ListingPage {
+    if let terms = ListingTerms(terms) { return listRecords(map: map, prefix: prefix, question, terms, into: &text, &shard) }
+    var page = ListingPage()
+    var cursor: ListCursor? = ListCursor(partition: PartitionID(question.partition), tag: question.tag)
+    var records = RecordList()
+    var sorted = 0
+    while let from = cursor, page.keys < question.keys, Int(page.slots) + sorted < question.slots,
+      text.count < Keyspace.pageBytes
+    {
+      // Small steps, so that long keys fill a page no further than its bytes allow, though JSON may need six bytes for
+      // one.
+      let keys = min(64, Int(question.keys - page.keys))
+      records.removeAll()
+      cursor = shard.store.list(
+        map: map, prefix: prefix, from: from, maximumKeys: keys, maximumSlots: 512,
+        maximumBytes: (Keyspace.pageBytes - text.count) / 6, before: question.end, now: shard.wall, into: &records)
+      page.slots += UInt32(max(1, records.slots))
+      sorted += records.sortedSlots
+      for index in 0..<records.count {
+        guard isListed(records[index], in: PartitionID(hash: records[index].hash), shard) else { continue }
+        if !text.isEmpty { text.append(UInt8(ascii: ",")) }
+        Wire.appendJSONString(records[index].key, to: &text)
+      }
+      page.keys += UInt32(records.count)
+    }
+    finish(&page, question, cursor, shard)
+    return page
+  }
+
+  /// Notes where this core's part of a page ends.
+  private func finish(_ page: inout ListingPage, _ question: FrameListing, _ cursor: ListCursor?, _ shard: borrowing Shard) {
+    if shard.isReplicated { page.staleness = staleness(of: question, shard) }
+    page.partition = cursor?.partition.rawValue ?? min(question.end, UInt16(shard.partitions.upperBound))
+    page.tag = cursor?.tag ?? 0
+  }
+
+  /// Whether any of the partitions that a part of a listing is of has a newer copy elsewhere.
+  private func staleness(of question: FrameListing, _ shard: borrowing Shard) -> Staleness {
+    var worst = Staleness.none
+    let first = Int(question.partition)
+    for partition in first..<max(first, min(Int(question.end), shard.partitions.upperBound)) {
+      let one = shard.staleness(of: PartitionID(UInt16(partition)))
+      if one.rawValue > worst.rawValue { worst = one }
+    }
+    return worst
+  }
+
+  /// The partition before which a listing must stop because this node has no copy of it: the page ends there, and
+  /// whoever goes on with it is sent to a node that has one.
+  private func endOfCopies(_ question: FrameListing, ownersOnly: Bool, _ shard: borrowing Shard) -> UInt16 {
+    var end = question.partition + 1
+    while end < min(question.end, UInt16(partitionCount)) {
+      let route = shard.cluster.routes.table[Int(end)]
+      guard route.owner == Routes.own || (route.isReadable && !ownersOnly) else { break }
+      end += 1
+    }
+    return end
+  }
+
+  /// This core's part of a page: records behind each other.
+  private mutating func listRecords(
+    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing, _ terms: ListingTerms,
+    into bytes: inout [UInt8], _ shard: inout Shard
+  ) -> ListingPage {
+    var page = ListingPage()
+    var cursor: ListCursor? = ListCursor(partition: PartitionID(question.partition), tag: question.tag)
+    var records = RecordList()
+    records.showsValues = terms.showsValues
+    var first = FirstRecords(terms, limit: Int(question.keys))
+    let isSorted = terms.order != .place
+    var sorted = 0
+    while let from = cursor, Int(page.slots) + sorted < question.slots,
+      isSorted || (page.keys < question.keys && bytes.count < shard.limits.listedBytes)
+    {
+      records.removeAll()
+      cursor = shard.store.list(
+        map: map, prefix: prefix, from: from, maximumKeys: isSorted ? 64 : min(64, Int(question.keys - page.keys)),
+        maximumSlots: 512, maximumBytes: isSorted ? .max : shard.limits.listedBytes - bytes.count, before: question.end, now: shard.wall,
+        into: &records)
+      page.slots += UInt32(max(1, records.slots))
+      sorted += records.sortedSlots
+      for index in 0..<records.count {
+        let record = records[index]
+        guard isListed(record, in: PartitionID(hash: record.hash), shard) else { continue }
+        if isSorted {
+          first.add(record)
+        } else {
+          append(record, withValue: terms.showsValues, to: &bytes, &shard)
+          page.keys += 1
+        }
+      }
+    }
+    if isSorted {
+      page.isCut = first.isCut
+      for item in first.sorted {
+        guard bytes.count < shard.limits.listedBytes else {
+          page.isCut = true
+          break
+        }
+        append(item.record, withValue: terms.showsValues || terms.order == .number, to: &bytes, &shard)
+        page.keys += 1
+      }
+    }
+    finish(&page, question, cursor, shard)
+    return page
+  }
+
+  /// Adds a record as it was written; without its value, one of the kind of a removal. Answers whether it has its
+  /// value.
+  @discardableResult
+  func append(
+    _ record: RecordView, withValue: Bool, bareKind: RecordKind = .remove, to bytes: inout [UInt8], _ shard: inout Shard
+  ) -> Bool {
+    // Of keys that agree in their tag all come, so there may be too many long values for a mailbox.
+    let hasRoom = record.value.count <= Keyspace.longestValue && bytes.count <= 2 * shard.limits.listedBytes
+    if withValue && hasRoom && !record.isTouched {
+      bytes.append(contentsOf: record.bytes)
+    } else if withValue && hasRoom {
+      let count = RecordLayout.padded(record.writtenCount(hasValue: true))
+      withUnsafeTemporaryAllocation(byteCount: count, alignment: 8) { room in
+        record.writeAsWritten(to: room.baseAddress!, hasValue: true)
+        bytes.append(contentsOf: room)
+      }
+    } else {
+      let length = RecordLayout.headerCount + record.mapCount + record.keyCount
+      let tag = record.tag(in: PartitionID(0))
+      withUnsafeTemporaryAllocation(byteCount: length, alignment: 8) { room in
+        let target = room.baseAddress!
+        let head = RecordHead(kind: bareKind, epoch: tag.epoch, offset: tag.offset, time: record.time)
+        head.write(to: target, length: length, mapCount: record.mapCount, keyCount: record.keyCount)
+        (target + RecordLayout.headerCount).copyMemory(
+          from: record.map.baseAddress!, byteCount: record.mapCount + record.keyCount)
+        RecordLayout.seal(target, valueStart: length, valueHash: xxh3(nil, count: 0, seed: 0))
+        bytes.append(contentsOf: room)
+      }
+    }
+    while bytes.count % RecordLayout.alignment != 0 { bytes.append(0) }
+    return withValue && hasRoom
+  }
+}
+
+extension Limits {
+  /// Bytes of records that one core puts into a page, so that it fits a mailbox.
+  fileprivate var listedBytes: Int { mailbox / 4 }
+}
+
+/// The first records of a part of a map in some order: a heap with the last of them on top.
+struct FirstRecords {
+  struct Item {
+    let number: ListingNumber
+    let record: RecordView
+  }
+
+  let terms: ListingTerms
+  let limit: Int
+  private var heap: [Item] = []
+  /// Whether some found no room.
+  private(set) var isCut = false
+
+  init(_ terms: ListingTerms, limit: Int) {
+    self.terms = terms
+    self.limit = limit
+  }
+
+  /// Takes a record if it is among the first ones.
+  mutating func add(_ record: RecordView) {
+    var number = ListingNumber(0)
+    if terms.order == .number {
+      guard let value = ListingNumber(record.value) else { return }
+      number = value
+    }
+    guard terms.isWithin(number, record.key) else { return }
+    let item = Item(number: number, record: record)
+    if heap.count < limit {
+      heap.append(item)
+      var place = heap.count - 1
+      while place > 0, isBefore(heap[(place - 1) / 2], heap[place]) {
+        heap.swapAt(place, (place - 1) / 2)
+        place = (place - 1) / 2
+      }
+      return
+    }
+    isCut = true
+    guard isBefore(item, heap[0]) else { return }
+    heap[0] = item
+    var place = 0
+    while true {
+      var last = place
+      for child in [2 * place + 1, 2 * place + 2] where child < heap.count && isBefore(heap[last], heap[child]) {
+        last = child
+      }
+      if last == place { break }
+      heap.swapAt(last, place)
+      place = last
+    }
+  }
+
+  /// They in their order.
+  var sorted: [Item] { heap.sorted { isBefore($0, $1) } }
+
+  private func isBefore(_ a: Item, _ b: Item) -> Bool {
+    terms.isBefore(a.number, a.record.key, b.number, b.record.key)
+  }
+}
