@@ -1,6 +1,13 @@
 import Wire
 
-/// One HTTP connection of a core, in a flat table indexed by `ConnectionID.index`.
+/// Which protocol a connection speaks.
+enum ClientProtocol: Equatable {
+  case http
+  /// The connection owns the state.
+  case frames(UnsafeMutablePointer<PeerState>)
+}
+
+/// One connection of a core, in a flat table indexed by `ConnectionID.index`.
 ///
 /// Input is parsed where the reactor received it; only what is incomplete at the end of a turn is copied to `input`.
 /// Output goes to chunks. A connection is `open`, then perhaps `draining` (its last answer is sent, the client may
@@ -55,8 +62,7 @@ struct Connection {
   var isSendAwaited = false
   var output = Output()
   var input = ByteQueue()
-  /// What makes it a connection of the `--peer` port; nil for HTTP.
-  var peer: UnsafeMutablePointer<PeerState>?
+  var client = ClientProtocol.http
   /// What its client may do, once it has shown a token; owned.
   var credential: UnsafeMutablePointer<Credential>?
   /// The request whose body is being received.
@@ -65,6 +71,14 @@ struct Connection {
   var lent: UnsafeMutableRawPointer?
   /// That staged value, if it was given up meanwhile.
   var orphan: UnsafeMutablePointer<StagedValue>?
+
+  /// The state of the frame protocol; nil for HTTP.
+  @inline(__always) var peer: UnsafeMutablePointer<PeerState>? {
+    switch client {
+    case .http: nil
+    case .frames(let peer): peer
+    }
+  }
 
   /// A slot without a tenant.
   static var free: Connection {

@@ -8,15 +8,6 @@ import Wire
 struct Chunk {
   var next: UnsafeMutablePointer<Chunk>?
   var isGap: Bool
-  /// For a gap: how to write the answer once it is there.
-  var isHead: Bool
-  var keepAlive: Bool
-  var isHTTP10: Bool
-  var route: Route
-  /// For the gap of a plain append: bytes of the log's name, which is where the answer will be.
-  var nameCount: UInt8 = 0
-  /// For a gap: see `BatchEntry.isLongPoll`.
-  var isLongPoll = false
   /// For a gap: see `Output.imminent`.
   var isImminent = false
   var count: Int32
@@ -27,8 +18,6 @@ struct Chunk {
   var pin: Pin
   /// Whose memory the tail is, if its pin says that it is a frame's.
   var frame: UnsafeMutablePointer<LinkFrame>?
-  /// Monotonic nanoseconds when the request came, for a gap.
-  var started: UInt64
 
   /// Bytes of a page and of the answers that fit into it; a batch of sixteen pipelined answers with 100-byte values
   /// takes about 4 KiB.
@@ -45,6 +34,9 @@ extension UnsafeMutablePointer where Pointee == Chunk {
   @inline(__always) var bytes: UnsafeMutableRawPointer {
     UnsafeMutableRawPointer(self) + Chunk.headerCount
   }
+
+  /// Where the next bytes go.
+  @inline(__always) var end: UnsafeMutableRawPointer { bytes + Int(pointee.count) }
 
   /// The room left behind the bytes.
   @inline(__always) var room: Int { Chunk.capacity &- Int(pointee.count) }
@@ -77,8 +69,8 @@ struct ChunkPool: ~Copyable {
     used &+= 1
     chunk.initialize(
       to: Chunk(
-        next: nil, isGap: false, isHead: false, keepAlive: true, isHTTP10: false, route: .other, count: 0, tail: nil,
-        tailCount: 0, tailSent: 0, pin: .none, frame: nil, started: 0))
+        next: nil, isGap: false, count: 0, tail: nil,
+        tailCount: 0, tailSent: 0, pin: .none, frame: nil))
     return chunk
   }
 

@@ -1,7 +1,7 @@
 import Wire
 
 /// Reference-counted heap buffers, so that all clients of a core that are sent the same large bytes share one copy.
-/// Each buffer counts once in `ConnectionTable.collectedBytes`.
+/// Each buffer counts once in `Connections.collectedBytes`.
 struct SharedBuffers: ~Copyable {
   /// Identifies the contents of a buffer: the record that it was made from, and whatever else its bytes depend on.
   struct Key: Hashable {
@@ -54,7 +54,7 @@ struct SharedBuffers: ~Copyable {
   }
 }
 
-extension ConnectionTable {
+extension Connections {
   /// Takes over a heap block that isn't counted yet. It is freed at once if a buffer with this key exists.
   mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference {
     if let existing = shared.retain(key) {

@@ -99,7 +99,7 @@ extension Core {
     shard.cluster.gate = .open
     shard.cluster.patience = .max
     shard.cluster.hasAskedForWrites = false
-    forEachConnection { core, connection in core.unblock(connection) }
+    forEachConnection { core, connection in core.connections.unblock(connection, &core.shard) }
   }
 
   /// Whether a request has to wait for the cluster.

@@ -19,40 +19,38 @@ extension Core {
     return connections.occupy(id, now: monotonicMilliseconds)
   }
 
-  /// The live connection of this id, or nil when it is gone.
-  @inline(__always)
-  func connection(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>? { connections.find(id) }
-
   /// The client sends no more: what it asked for is still answered.
   ///
   /// - Parameter hasUnread: it is the result of `Effect.probe`: more input may follow, and then `ended` again.
   package mutating func ended(_ id: ConnectionID, hasUnread: Bool = false) {
-    guard let connection = connection(id) else { return }
+    guard let connection = connections.find(id) else { return }
     connection.pointee.hasHungUp = true
     if hasUnread { return }
     runBatch()
-    endLoan(connection)
+    connections.endLoan(connection, &shard)
     if connection.pointee.state == .draining || connection.pointee.stream != 0 { return close(connection) }
     if link(of: connection) != nil { return close(connection) }
     connection.pointee.hasEnded = true
-    if connection.pointee.peer != nil { endFrames(connection) }
+    if case .frames = connection.pointee.client { endFrames(connection) }
     if connection.pointee.output.gaps > 0 { connections.schedule(monotonicMilliseconds + HangUps.interval) }
     connections.markDirty(connection)
   }
 
   /// The connection broke; nothing can be sent any more.
   package mutating func failed(_ id: ConnectionID) {
-    guard let connection = connection(id), connection.pointee.state != .closing else { return }
+    guard let connection = connections.find(id), connection.pointee.state != .closing else { return }
     runBatch()
     close(connection)
   }
 
   /// The reactor has nothing of this connection in flight any more; its memory is free.
   package mutating func closed(_ id: ConnectionID) {
-    guard let connection = connection(id) else { return }
+    guard let connection = connections.find(id) else { return }
     runBatch()
-    endLoan(connection)
-    releaseOutput(connection)
+    connections.endLoan(connection, &shard)
+    responses.forgetGaps(of: connection)
+    connections.releaseOutput(connection, &shard)
+    while let frame = connections.releasedFrames.pop() { drop(frame) }
     abandonBody(connection)
     if link(of: connection) != nil {
       unlink(connection)
@@ -78,7 +76,7 @@ extension Core {
       connections.hangUps.append(connection.pointee.id)
       connections.schedule(monotonicMilliseconds + HangUps.interval)
     }
-    if connection.pointee.peer != nil { unlink(connection) }
+    unlink(connection)
     if connection.pointee.stream != 0 { leaveStream(connection.pointee.stream) }
     abandonBody(connection)
     connection.pointee.input.removeAll()
@@ -96,12 +94,87 @@ extension Core {
   }
 }
 
+// The end of a turn.
 extension Core {
-  /// What connections need once per turn: to go on where a bound had stopped them, and time.
+  /// Resumes connections that were backed up, and ends those that have timed out.
   mutating func turnConnections() {
     if !connections.blocked.isEmpty { resumeBlocked() }
     if monotonicMilliseconds >= connections.nextSweep { sweepConnections() }
     guard connections.hangUps.isDue else { return }
     operations.shortenWaits(of: connections.hangUps.broadcast(from: index, to: &shard.outboxes), on: index, limits)
+  }
+
+  /// Deadlines are lazy: an active connection only notes the time. A sweep looks at all connections when the earliest
+  /// possible deadline has come, at most four times a second.
+  private mutating func sweepConnections() {
+    let now = monotonicMilliseconds
+    var next = UInt64.max
+    forEachConnection { core, connection in
+      if core.connections.probe(connection, &core.shard) { next = min(next, now + HangUps.interval) }
+      guard let deadline = core.connections.deadline(connection, core.shard) else { return }
+      guard now >= deadline else { return next = min(next, deadline) }
+      core.timeOut(connection)
+      if let later = core.connections.deadline(connection, core.shard) { next = min(next, max(later, now + 250)) }
+    }
+    connections.nextSweep = next == .max ? .max : max(next, now + 250)
+    connections.hangUps.isDue = !connections.hangUps.connections.isEmpty
+  }
+
+  /// The client had its time: an unfinished request is answered with 408, anything else is closed.
+  private mutating func timeOut(_ connection: UnsafeMutablePointer<Connection>) {
+    shard.metrics.count(.timeouts)
+    if connection.pointee.output.inFlight != nil { return abort(connection) }
+    guard connection.pointee.state == .open, connection.pointee.output.isEmpty, !connection.pointee.isLast else {
+      return close(connection)
+    }
+    switch connection.pointee.phase {
+    case .idle:
+      switch connection.pointee.client {
+      case .http: close(connection)
+      case .frames: refuse(connection, .idle)
+      }
+    case .head: fail(connection, .headTimeout, route: .other)
+    case .body: fail(connection, .bodyTimeout, route: .other)
+    }
+  }
+
+  /// Flushes every connection that has new output, and ends those that have sent their last response.
+  mutating func flushDirty() {
+    assert(!replies.isOpen, "a REPLY isn't sealed")
+    var position = 0
+    while position < connections.dirty.count {
+      let connection = connections.slots + Int(connections.dirty[position])
+      position += 1
+      connection.pointee.isDirty = false
+      guard connection.pointee.state == .open else { continue }
+      if connection.pointee.output.isEmpty { finishIfLast(connection) } else { connections.flush(connection, &shard) }
+    }
+    connections.dirty.removeAll(keepingCapacity: true)
+  }
+
+  /// The reactor has delivered the connection's send to the kernel.
+  package mutating func sent(_ id: ConnectionID) {
+    guard let connection = connections.find(id) else { return }
+    let isReady = connections.sent(connection, &shard)
+    while let frame = connections.releasedFrames.pop() { drop(frame) }
+    if isReady, connection.pointee.stream != 0, !connection.pointee.isResting {
+      resources.readyStreams.append(connection.pointee.stream)
+    }
+  }
+
+  private mutating func finishIfLast(_ connection: UnsafeMutablePointer<Connection>) {
+    if case .frames(let peer) = connection.pointee.client, !connection.pointee.isLast, !connection.pointee.hasEnded {
+      // Results may still come over a link. Other clients are told the last request that was executed.
+      if isShuttingDown && peer.pointee.link < 0 { leave(connection) }
+      return
+    }
+    let isIdle = connection.pointee.body == nil && connection.pointee.input.isEmpty
+    let isLast =
+      connection.pointee.isLast
+      || (!connection.pointee.isBlocked && (connection.pointee.hasEnded || (closesIdle && isIdle)))
+    guard isLast, connection.pointee.output.gaps == 0 else { return }
+    if connection.pointee.hasEnded { return close(connection) }
+    abandonBody(connection)
+    connections.beginDraining(connection, &shard)
   }
 }

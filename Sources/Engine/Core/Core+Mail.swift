@@ -70,9 +70,9 @@ extension Core {
     case .plainRequest: execute(plain: payload.assumingMemoryBound(to: PlainRequest.self), hint: fetch.pointee.slot)
     case .plainReply:
       let reply = payload.assumingMemoryBound(to: PlainReply.self)
-      guard let connection = connection(reply.pointee.connection) else { return }
-      PlainReply.fill(reply, connection, &connections, &requests.plainHead, &shard.metrics, now: shard.turn.monotonic)
-      unblock(connection)
+      guard let connection = connections.find(reply.pointee.connection) else { return }
+      PlainReply.fill(reply, connection, &connections, &responses.plainHead, &shard.metrics, now: shard.turn.monotonic)
+      connections.unblock(connection, &shard)
     case .unpin: shard.store.unpin(payload.load(as: UInt32.self))
     case .release:
       let range = payload.load(as: MailRange.self)
@@ -163,6 +163,19 @@ extension Core {
     }
   }
 
+  /// Gives a result to whoever waits for it on this core.
+  mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin) {
+    switch target {
+    case .nobody: connections.release(pin, of: result.value, &shard)
+    case .http(let id, let gap): responses.fill(gap, of: id, with: result, pin: pin, &connections, &shard)
+    case .frame(let id, let request, let element): finishFrame(id, request: request, element, result, pin: pin)
+    case .task(let id, let element, _):
+      if resources.watches.values.isFetching(id) { return LargeValues.finishFetch(id, result, pin: pin, core: &self) }
+      gathered(id, Int(element), result)
+      connections.release(pin, of: result.value, &shard)
+    }
+  }
+
   mutating func reply(to core: Int, _ target: ReplyTarget, _ result: OperationResult) {
     var reply = MailReply(target: target, pin: .none, result: result)
     if result.value.count > limits.copiedValue && result.isInLog {
@@ -200,21 +213,6 @@ extension Core {
       result.value = UnsafeRawBufferPointer(start: value, count: result.value.count)
     }
     finish(reply.target, result, pin: reply.pin)
-  }
-
-  /// Gives a result to whoever waits for it on this core.
-  mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin) {
-    if target.gather != 0 {
-      if resources.watches.values.isFetching(target.gather) {
-        return LargeValues.finishFetch(target.gather, result, pin: pin, core: &self)
-      }
-      gathered(target, result)
-      letGo(pin, result)
-    } else if target.frame != 0 {
-      finishFrame(target, result, pin: pin)
-    } else {
-      fillGap(target, result, pin: pin)
-    }
   }
 }
 

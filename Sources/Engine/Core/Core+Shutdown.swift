@@ -55,7 +55,7 @@ extension Core {
       guard connection.pointee.state == .open else { return }
       if connection.pointee.stream != 0 { return core.endStream(connection) }
       // What comes behind the last request that was executed is sent elsewhere by those who sent it.
-      if core.link(of: connection) == nil && connection.pointee.peer != nil { core.leave(connection) }
+      if core.link(of: connection) == nil && connection.pointee.client != .http { core.leave(connection) }
     }
   }
 
@@ -76,7 +76,7 @@ extension Core {
     shutdown.closesIdle = true
     shutdown.deadline = .max
     forEachConnection { core, connection in
-      guard connection.pointee.state == .open, connection.pointee.peer == nil else { return }
+      guard connection.pointee.state == .open, connection.pointee.client == .http else { return }
       let isIdle = connection.pointee.phase == .idle && connection.pointee.input.isEmpty
       if isIdle && connection.pointee.output.isEmpty { core.close(connection) }
     }
@@ -86,7 +86,7 @@ extension Core {
   private mutating func hasClients() -> Bool {
     var found = false
     forEachConnection { _, connection in
-      guard connection.pointee.state == .open, connection.pointee.peer == nil else { return }
+      guard connection.pointee.state == .open, connection.pointee.client == .http else { return }
       if !connection.pointee.isLast { found = true }
     }
     return found

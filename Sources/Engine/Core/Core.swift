@@ -14,11 +14,13 @@ package struct Core: ~Copyable {
   var keyspace = Keyspace()
   /// Operations that wait.
   var operations = OperationState()
-  var connections: ConnectionTable
+  var connections: Connections
   /// The HTTP requests that are taken together.
   var requests = RequestBatch()
+  var responses = ResponseWriter()
   /// The same of the binary protocol.
   var frames: FrameBatch
+  var replies = ReplyWriter()
   /// Connections to other nodes.
   var links = LinkTable()
   /// What resources other than keys keep between turns.
@@ -29,7 +31,7 @@ package struct Core: ~Copyable {
   /// Makes a core; `wall` is the time of its first turn, as that of `beginTurn`.
   package init(_ configuration: CoreConfiguration, wall: UInt64) {
     shard = Shard(configuration)
-    connections = ConnectionTable(capacity: configuration.limits.connections + 1024)
+    connections = Connections(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
     frames = FrameBatch(frame: configuration.limits.frame)
   }
@@ -94,7 +96,7 @@ package struct Core: ~Copyable {
     if second != shard.turn.dateSecond {
       shard.turn.dateSecond = second
       Text.writeHTTPDate(unixSeconds: Int64(second), to: shard.turn.date.assumingMemoryBound(to: UInt8.self))
-      requests.plainHead.setDate(shard.turn.date)
+      responses.plainHead.setDate(shard.turn.date)
     }
     shard.turn.messages.reset()
     shard.turn.streamBudget = StreamBuffer.turnBytes
@@ -114,10 +116,13 @@ package struct Core: ~Copyable {
     if !links.all.isEmpty { turnLinks() }
     if isShuttingDown && !closesIdle { lookForLast() }
     turnStore()
-    if !frames.ackDue.isEmpty { writeAcks() }
-    sealReply()  // what was answered since the batch; a flush would leave it behind
+    if replies.hasAcks {
+      runBatch()
+      replies.writeAcks(&connections, &shard)
+    }
+    replies.sealReply(&connections, &shard)  // what was answered since the batch; a flush would leave it behind
     flushDirty()
-    if !connections.borrowers.isEmpty { lendToBorrowers() }
+    if !connections.borrowers.isEmpty { connections.lendToBorrowers(&shard) }
     balanceMemory()
   }
 
@@ -125,7 +130,7 @@ package struct Core: ~Copyable {
   @inline(__always)
   mutating func runBatch() {
     if requests.count > 0 { runFullBatch() }
-    if frames.isBusy { runFrameBatch() }
+    if frames.count > 0 || replies.isOpen { runFrameBatch() }
   }
 
   /// Whether the turn answered requests, so that their latency wants the time at its end.

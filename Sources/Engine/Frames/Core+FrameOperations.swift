@@ -10,10 +10,10 @@ extension Core {
     var position = peer.pointee.resumeIndex
     let count = frame.count
     while position < count {
-      if frames.count == 0 && position > peer.pointee.resumeIndex && mustWait(connection) {
+      if frames.count == 0 && position > peer.pointee.resumeIndex && connections.isBackedUp(connection, shard) {
         peer.pointee.resumeOffset = at - frame.base
         peer.pointee.resumeIndex = position
-        block(connection)
+        connections.block(connection, &shard)
         return false
       }
       let view = OperationView(at)
@@ -40,7 +40,7 @@ extension Core {
     guard peer.pointee.hasAck else { return }
     peer.pointee.hasAck = false
     peer.pointee.wantedAck = id
-    frames.scheduleAck(connection, peer)
+    replies.scheduleAck(connection, peer)
   }
 
   /// Puts an operation into the batch.
@@ -163,7 +163,7 @@ extension Core {
       position &+= 1
     }
     shard.metrics.answered(.get, .ok, times: gets)
-    sealReply()
+    replies.sealReply(&connections, &shard)
     shard.turn.scratch.reset()
   }
 
@@ -176,7 +176,7 @@ extension Core {
     let partition = operation.pointee.key.partition
     if operation.pointee.kind == .get {
       guard !operation.pointee.key.isCached, let record = shard.store.find(operation.pointee.key, now: wall, hint: hint),
-        writeFound(record, partition, entry)
+        replies.writeFound(record, partition, entry, &connections, &shard)
       else {
         return run(operation, entry)
       }
@@ -188,7 +188,7 @@ extension Core {
     do {
       let stored = try keyspace.putPlain(operation, hint: hint, &shard)
       shard.metrics.answered(.put, stored.status)
-      if entry.pointee.answer.wantsResult(Status.ok.rawValue) { writeStored(stored, partition, entry) }
+      if entry.pointee.answer.wantsResult(Status.ok.rawValue) { replies.writeStored(stored, partition, entry, &connections, &shard) }
     } catch {
       let result = OperationResult(Problem(error))
       shard.metrics.answered(.put, result.status)
@@ -229,7 +229,7 @@ extension Core {
     guard var result = submit(operation, at: place, over: connection, { $0.wait(operation, entry, connection) }) else {
       return
     }
-    if operation.pointee.kind == .get { showRecord(&result, operation.pointee.key) }
+    if operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
     if result.isCopiedRead(operation.pointee.kind, pin: .none), connections.collectedBytes >= limits.collectedBytes {
       result = OperationResult(.overloaded)
     }
@@ -245,13 +245,11 @@ extension Core {
     let number = connection.pointee.peer!.pointee.pending.add(
       entry.pointee.id, operationsBefore: entry.pointee.operationsBefore, now: monotonic)
     connection.pointee.output.gaps += 1
-    var target = ReplyTarget(connection: connection.pointee.id, gap: nil, gather: 0, element: 0)
-    target.frame = number
     let kind = operation.pointee.kind
     let isLongPoll = operation.pointee.isPatient && !kind.isWrite
-    target.element =
-      FrameTarget(index: entry.pointee.index, answer: entry.pointee.answer, kind: kind, isLongPoll: isLongPoll).packed
-    return target
+    return .frame(
+      connection.pointee.id, request: number,
+      FrameTarget(index: entry.pointee.index, answer: entry.pointee.answer, kind: kind, isLongPoll: isLongPoll))
   }
 
   /// Writes the result of an operation if one was asked for, or is due because it failed.
@@ -261,9 +259,9 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ result: OperationResult
   ) {
     if entry.pointee.answer.wantsResult(result.status.rawValue) {
-      write(
+      replies.write(
         result, isRecord: operation.pointee.kind == .get, pin: .none, connection, id: entry.pointee.id,
-        index: Int(entry.pointee.index))
+        index: Int(entry.pointee.index), &connections, &shard)
     }
     if shard.configuration.logLevel <= .debug {
       let (id, place) = (entry.pointee.id, Int(entry.pointee.index))
@@ -278,62 +276,61 @@ extension Core {
     shard.metrics.count(.badRequests)
     shard.metrics.answered(operation.pointee.kind.route, problem.status)
     if entry.answer != .none {
-      write(
-        OperationResult(problem), isRecord: false, pin: .none, entry.connection, id: entry.id, index: Int(entry.index))
+      replies.write(
+        OperationResult(problem), isRecord: false, pin: .none, entry.connection, id: entry.id, index: Int(entry.index), &connections, &shard)
+    }
+  }
+
+  /// One line per operation at level debug. The key of an operation that waited is no longer known.
+  @inline(never)
+  private mutating func log(
+    _ kind: OperationKind, _ key: KeyRef?, _ result: OperationResult, _ id: UInt64, _ position: Int,
+    _ connection: UnsafeMutablePointer<Connection>
+  ) {
+    shard.log(.debug, "request", type: "FRAME") {
+      $0.add("operation", "\(kind)")
+      if let name = key?.name { $0.add("key", utf8: name.bytes) }
+      $0.add("request", id)
+      $0.add("index", position)
+      $0.add(result, kind.route, on: connection.pointee.id)
     }
   }
 
   // MARK: Other cores
 
-  /// Whether a connection of frames has as much under way as it may: answers that its client doesn't take, operations
-  /// on other cores, or any of these while much waits for some core. Its own answers from there let it go on.
-  func mustWaitForCores(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-    // Between nodes nobody waits: two that both waited for the other to take requests before they took results would
-    // wait forever, and so would parked writes whose acknowledgements lie behind requests. What a node sends is bounded
-    // at its sender (`limits.linkBytes`, `limits.waitingAnswers`).
-    let peer = connection.pointee.peer!
-    if peer.pointee.link >= 0 || peer.pointee.isNode { return false }
-    let output = connection.pointee.output
-    if output.unsent >= limits.unsentBytes || Int(output.gaps) >= limits.pendingOperations { return true }
-    guard output.gaps > 0 else { return false }
-    for outbox in shard.outboxes where outbox.count > limits.mailbox / 2 { return true }
-    return false
-  }
-
   /// Another core has executed an operation of a frame.
-  mutating func finishFrame(_ target: ReplyTarget, _ result: OperationResult, pin: Pin) {
-    guard let connection = connection(target.connection), let peer = connection.pointee.peer else {
-      return letGo(pin, result)
+  mutating func finishFrame(_ id: ConnectionID, request number: UInt64, _ element: FrameTarget, _ result: OperationResult, pin: Pin) {
+    guard let connection = connections.find(id), let peer = connection.pointee.peer else {
+      return connections.release(pin, of: result.value, &shard)
     }
-    let element = FrameTarget(packed: target.element)
     if result.isCopiedRead(element.kind, pin: pin), connections.collectedBytes >= limits.collectedBytes {
-      letGo(pin, result)
-      return finishFrame(target, OperationResult(.overloaded), pin: .none)
+      connections.release(pin, of: result.value, &shard)
+      return finishFrame(id, request: number, element, OperationResult(.overloaded), pin: .none)
     }
-    let request = peer.pointee.pending[target.frame]
+    let request = peer.pointee.pending[number]
     if result.isGrant {
       if connection.pointee.state == .open {
-        write(result, isRecord: false, pin: pin, connection, id: request.id, index: Int(element.index))
+        replies.write(result, isRecord: false, pin: pin, connection, id: request.id, index: Int(element.index), &connections, &shard)
       }
       return
     }
     let duration = element.isLongPoll ? 0 : monotonic &- request.started
     shard.metrics.answered(element.kind.route, result.status, nanoseconds: duration)
     if element.answer.wantsResult(result.status.rawValue) && connection.pointee.state == .open {
-      write(
-        result, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index))
+      replies.write(
+        result, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index), &connections, &shard)
     } else {
-      letGo(pin, result)
+      connections.release(pin, of: result.value, &shard)
     }
     if shard.configuration.logLevel <= .debug {
       log(element.kind, nil, result, request.id, Int(element.index), connection)
     }
     connection.pointee.output.gaps -= 1
-    if peer.pointee.pending.finish(target.frame) { frames.scheduleAck(connection, peer) }
+    if peer.pointee.pending.finish(number) { replies.scheduleAck(connection, peer) }
     if connection.pointee.output.gaps == 0 {
-      sealReply()
+      replies.sealReply(&connections, &shard)
       if connection.pointee.state == .open { writeFarewell(connection, peer) }
     }
-    unblock(connection)
+    connections.unblock(connection, &shard)
   }
 }

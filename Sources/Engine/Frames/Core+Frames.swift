@@ -7,8 +7,8 @@ extension Core {
     let peer = UnsafeMutablePointer<PeerState>.allocate(capacity: 1)
     peer.initialize(to: PeerState())
     peer.pointee.isAccepted = true
-    connection.pointee.peer = peer
-    enter(connection, .head)
+    connection.pointee.client = .frames(peer)
+    connections.enter(connection, .head, &shard)
   }
 
   /// The connection is gone.
@@ -20,7 +20,7 @@ extension Core {
     if peer.pointee.isNode, let place = frames.fromNodes.firstIndex(of: connection.pointee.id) {
       frames.fromNodes.remove(at: place)
     }
-    connection.pointee.peer = nil
+    connection.pointee.client = .http
     peer.deinitialize(count: 1)
     peer.deallocate()
   }
@@ -133,15 +133,15 @@ extension Core {
         refuse(connection, .goingDown)
         return count
       }
-      if mustWait(connection) || (shard.cluster.gate != .open && mustWaitForCluster(peer, bytes + used, count &- used)) {
-        block(connection)
+      if connections.isBackedUp(connection, shard) || (shard.cluster.gate != .open && mustWaitForCluster(peer, bytes + used, count &- used)) {
+        connections.block(connection, &shard)
         break
       }
       let limit = frameLimit(peer)
       switch FrameView.read(bytes + used, count &- used, limit: limit) {
       case .incomplete:
-        if used > 0 { enter(connection, .idle) }  // another frame than the one that was waited for
-        enter(connection, .head)
+        if used > 0 { connections.enter(connection, .idle, &shard) }  // another frame than the one that was waited for
+        connections.enter(connection, .head, &shard)
         return used
       case .refused(let reason):
         refuse(connection, peer.pointee.isGreeted ? reason : .noGreeting)
@@ -160,7 +160,7 @@ extension Core {
       guard isDone else { break }
       used &+= frame.length
     }
-    enter(connection, peer.pointee.isInValue ? .body : .idle)
+    connections.enter(connection, peer.pointee.isInValue ? .body : .idle, &shard)
     return used
   }
 
@@ -244,7 +244,7 @@ extension Core {
       let chunk = connections.reserve(connection, FrameLayout.headCount)
       FrameLayout.seal(
         chunk.end, length: FrameLayout.headCount, .pong, id: frame.id, peer.pointee.outgoing)
-      didWriteFrame(connection, chunk, FrameLayout.headCount)
+      connections.didWriteFrame(connection, chunk, FrameLayout.headCount, &shard)
     case .pong:
       guard frame.length == FrameLayout.headCount else { return refuse(connection, .malformed) }
     case .close:
@@ -306,15 +306,15 @@ extension Core {
       let bindings = handshake.bindings(welcome, key)
       peer.pointee.incoming = bindings.toNode
       peer.pointee.outgoing = bindings.back
-      return didWriteFrame(connection, chunk, Greeting.keyedWelcomeCount)  // and the PROOF is waited for
+      return connections.didWriteFrame(connection, chunk, Greeting.keyedWelcomeCount, &shard)  // and the PROOF is waited for
     }
     welcome.write(.welcome, to: chunk.end)
-    didWriteFrame(connection, chunk, Greeting.frameCount)
+    connections.didWriteFrame(connection, chunk, Greeting.frameCount, &shard)
     peer.pointee.isGreeted = true
     peer.pointee.isNode = isNode
     peer.pointee.incoming = welcome.incoming
     peer.pointee.outgoing = welcome.outgoing
-    enter(connection, .idle)
+    connections.enter(connection, .idle, &shard)
     if isNode { offer(connection, peer) }
   }
 
@@ -329,7 +329,7 @@ extension Core {
     peer.pointee.handshake = nil
     peer.pointee.isGreeted = true
     peer.pointee.isNode = true
-    enter(connection, .idle)
+    connections.enter(connection, .idle, &shard)
     offer(connection, peer)
   }
 
@@ -357,10 +357,10 @@ extension Core {
   ) {
     guard let reason = peer.pointee.farewell else { return }
     peer.pointee.farewell = nil
-    writeAck(connection, peer)
+    replies.writeAck(connection, peer, &connections, &shard)
     let chunk = connections.reserve(connection, CloseFrame.maximumCount)
     let count = CloseFrame.write(reason, lastID: peer.pointee.lastID, to: chunk.end, peer.pointee.outgoing)
-    didWriteFrame(connection, chunk, count)
+    connections.didWriteFrame(connection, chunk, count, &shard)
   }
 
   /// A connection of frames is told that the node goes down, unless it is in the middle of something: of a request that
@@ -391,9 +391,4 @@ extension Core {
 extension CloseReason {
   /// What a connection that ends for an HTTP reason is told.
   init(_ problem: Problem) { self = problem.status == .timedOut ? .timeout : .overloaded }
-}
-
-extension UnsafeMutablePointer where Pointee == Chunk {
-  /// Where the next bytes go.
-  @inline(__always) var end: UnsafeMutableRawPointer { bytes + Int(pointee.count) }
 }

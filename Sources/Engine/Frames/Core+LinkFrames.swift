@@ -59,7 +59,7 @@ extension Core {
     peer.pointee.session = welcome.session
     peer.pointee.ownSession = link.pointee.session
     peer.pointee.frameLimit = Int(welcome.frameLimit)
-    enter(connection, .idle)
+    connections.enter(connection, .idle, &shard)
     linked(link, peer)
   }
 
@@ -81,7 +81,7 @@ extension Core {
     peer.pointee.outgoing = bindings.toNode
     let chunk = connections.reserve(connection, ProofFrame.frameCount)
     ProofFrame.write(handshake.code(.proof, key), to: chunk.end, bindings.toNode)
-    didWriteFrame(connection, chunk, ProofFrame.frameCount)
+    connections.didWriteFrame(connection, chunk, ProofFrame.frameCount, &shard)
     return true
   }
 
@@ -165,7 +165,7 @@ extension Core {
       if keyspace.maps.hasCaches {
         keepCopy(record.bytes, UnsafeRawBufferPointer(start: nil, count: 0), answer)
       }
-      result.value = answer.pointee.target.reply.frame != 0 ? record.bytes : record.value
+      result.value = answer.pointee.target.reply.wantsRecord ? record.bytes : record.value
     case .mortalValue:
       guard reply.length >= 8 else { return false }
       result.timeToLive = UInt64(littleEndian: reply.body.baseAddress!.loadUnaligned(as: UInt64.self))
@@ -225,7 +225,7 @@ extension Core {
     {
       // Of a page, the record is only the wrapping.
       let kind = answer.pointee.kind
-      value.lead = kind.isWrite || kind == .get && answer.pointee.target.reply.frame != 0 ? start : 0
+      value.lead = kind.isWrite || kind == .get && answer.pointee.target.reply.wantsRecord ? start : 0
       value.block = .allocate(byteCount: max(1, value.lead + count), alignment: 16)
       if value.lead > 0 {
         prefix.withUnsafeBytes { value.block!.copyMemory(from: $0.baseAddress!, byteCount: start) }
@@ -275,14 +275,14 @@ extension Core {
       result.revision = value.revision
       result.value = UnsafeRawBufferPointer(start: block, count: total)
       let pin = Pin(kind: .counted, core: 0, segment: 0)
-      guard let answer = operations.postponed.find(value.token) else { return letGo(pin, result) }
+      guard let answer = operations.postponed.find(value.token) else { return connections.release(pin, of: result.value, &shard) }
       if answer.pointee.kind.isWrite {
         result.form = answer.pointee.kind == .touch ? .currentRecord : .oldRecord
         guard result.hasRevision, result.revision.partition == answer.pointee.partition else {
           return complete(value.token, result, pin: pin)
         }
         answerWhenCopied(value.token, result)
-        return letGo(pin, result)
+        return connections.release(pin, of: result.value, &shard)
       }
       result.staleness = value.staleness
       show(record, &result)

@@ -11,7 +11,7 @@ extension Core {
     let peer = UnsafeMutablePointer<PeerState>.allocate(capacity: 1)
     peer.initialize(to: PeerState())
     peer.pointee.link = link
-    connection.pointee.peer = peer
+    connection.pointee.client = .frames(peer)
     links.connectionCount += 1
     // Else the other node was faster, and this one is closed when it stands.
     if links[link].pointee.state == .dialing { links[link].pointee.connection = id }
@@ -25,7 +25,7 @@ extension Core {
 
   /// The connection stands: the node is greeted.
   package mutating func connected(_ id: ConnectionID) {
-    guard let connection = connection(id), let link = link(of: connection), connection.pointee.state == .open
+    guard let connection = connections.find(id), let link = link(of: connection), connection.pointee.state == .open
     else { return }
     guard links[link].pointee.connection == id, links[link].pointee.state == .dialing else { return close(connection) }
     links[link].pointee.state = .greeting
@@ -41,10 +41,10 @@ extension Core {
     if let key = shard.configuration.keys.first {
       hello.nonce = nonce(id, key)
       connection.pointee.peer!.pointee.handshake = hello.writeKeyedHello(to: chunk.end)
-      return didWriteFrame(connection, chunk, Greeting.keyedHelloCount)
+      return connections.didWriteFrame(connection, chunk, Greeting.keyedHelloCount, &shard)
     }
     hello.write(.hello, to: chunk.end)
-    didWriteFrame(connection, chunk, Greeting.frameCount)
+    connections.didWriteFrame(connection, chunk, Greeting.frameCount, &shard)
   }
 
   /// A number that this node gives to no other connection, and that tells the core.
@@ -101,7 +101,7 @@ extension Core {
     else { return }
     let dialed = link.pointee.connection
     link.pointee.connection = connection.pointee.id
-    if let dialed = dialed.flatMap({ self.connection($0) }) { close(dialed) }
+    if let dialed = dialed.flatMap({ connections.find($0) }) { close(dialed) }
     peer.pointee.link = link.pointee.index
     peer.pointee.wasShared = true
     links.connectionCount += 1
@@ -111,7 +111,7 @@ extension Core {
   /// Looks for a connection that the node has opened already.
   private mutating func findShared(_ link: UnsafeMutablePointer<Link>) {
     for id in frames.fromNodes.sorted(by: { $0.index < $1.index }) {
-      guard link.pointee.state == .waiting, let connection = connection(id), connection.pointee.state == .open,
+      guard link.pointee.state == .waiting, let connection = connections.find(id), connection.pointee.state == .open,
         !connection.pointee.isLast, let peer = connection.pointee.peer, peer.pointee.node == link.pointee.node
       else { continue }
       share(connection, peer, link)
@@ -129,7 +129,7 @@ extension Core {
   private mutating func release(_ connection: UnsafeMutablePointer<Connection>) {
     connection.pointee.peer!.pointee.link = -1
     links.connectionCount -= 1
-    enter(connection, connection.pointee.peer!.pointee.isInValue ? .body : .idle)
+    connections.enter(connection, connection.pointee.peer!.pointee.isInValue ? .body : .idle, &shard)
   }
 
   // MARK: Members
@@ -180,13 +180,13 @@ extension Core {
         return lose(link.pointee.index, .removed)
       }
       let last = max(link.pointee.heard, link.pointee.pinged)
-      guard now >= last + UInt64(limits.linkPing), let connection = connection(link.pointee.connection!),
+      guard now >= last + UInt64(limits.linkPing), let connection = connections.find(link.pointee.connection!),
         let peer = connection.pointee.peer
       else { return }
       link.pointee.pinged = now
       let chunk = connections.reserve(connection, FrameLayout.headCount)
       FrameLayout.seal(chunk.end, length: FrameLayout.headCount, .ping, id: now, peer.pointee.outgoing)
-      didWriteFrame(connection, chunk, FrameLayout.headCount)
+      connections.didWriteFrame(connection, chunk, FrameLayout.headCount, &shard)
     }
   }
 
@@ -251,7 +251,7 @@ extension Core {
       end(frame, isUnexecuted: executed.map { frame.pointee.id > $0 } ?? false)
     }
     for frame in queue { end(frame, isUnexecuted: true) }
-    guard let id, let connection = connection(id), connection.pointee.state != .closing else { return }
+    guard let id, let connection = connections.find(id), connection.pointee.state != .closing else { return }
     if loss == .removed, connection.pointee.peer!.pointee.isNode, !connection.pointee.isLast {
       // The node may still wait for answers over this connection, or ask.
       if isShuttingDown { return refuse(connection, .goingDown) }
@@ -337,7 +337,7 @@ extension Core {
 
   /// What links need once per turn: time, and their frames.
   mutating func turnLinks() {
-    sealReply()  // links' frames go behind it
+    replies.sealReply(&connections, &shard)  // links' frames go behind it
     if monotonicMilliseconds >= links.nextTick { tickLinks() }
     pumpLinks()
     if isShuttingDown { closeLinksAtEnd() }

@@ -79,7 +79,7 @@ extension Core {
     _ long: UnsafeMutablePointer<LongValue>
   ) {
     runBatch()  // operations of other connections may have filled it
-    enter(connection, .idle)
+    connections.enter(connection, .idle, &shard)
     let frame = FrameView(long.pointee.frame)
     let view = OperationView(frame.base + FrameLayout.headCount)
     let record = view.record
@@ -139,7 +139,7 @@ extension Core {
   ) {
     guard let long = peer.pointee.long else { return }
     peer.pointee.long = nil
-    if let staged = long.pointee.staged { discard(staged, of: connection) }
+    if let staged = long.pointee.staged { connections.discard(staged, of: connection, &shard) }
     if let collected = long.pointee.collected {
       let record = OperationView(long.pointee.frame + FrameLayout.headCount).record
       connections.collectedBytes -= record.length - record.valueStart

@@ -153,7 +153,7 @@ extension Core {
   }
 
   private mutating func pump(_ link: UnsafeMutablePointer<Link>) {
-    guard let connection = connection(link.pointee.connection!), connection.pointee.state == .open else { return }
+    guard let connection = connections.find(link.pointee.connection!), connection.pointee.state == .open else { return }
     var handed = 0
     while handed < link.pointee.queue.count, connection.pointee.output.unsent < limits.unsentBytes / 4 {
       let frame = link.pointee.queue[handed]
@@ -234,7 +234,7 @@ extension Core {
 
   /// Gives an answer that waits for another node, if anybody still waits for it.
   mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin = .none) {
-    guard let answer = operations.postponed.remove(token) else { return letGo(pin, result) }
+    guard let answer = operations.postponed.remove(token) else { return connections.release(pin, of: result.value, &shard) }
     give(answer, result, pin: pin)
   }
 

@@ -60,7 +60,7 @@ extension Core {
       }
     }
     shard.metrics.answered(.put, result.status)
-    if entry.pointee.answer.wantsResult(result.status.rawValue) { writeStored(stored, partition, entry) }
+    if entry.pointee.answer.wantsResult(result.status.rawValue) { replies.writeStored(stored, partition, entry, &connections, &shard) }
   }
 
   /// Fetches what a later one of the batch needs to be remembered.

@@ -13,29 +13,7 @@ struct FrameEntry {
   var operationsBefore: UInt64
 }
 
-/// How to answer an operation that another core executes: what a mail's 32 bits say beside the request's number.
-struct FrameTarget {
-  var index: UInt16
-  var answer: AnswerLevel
-  var kind: OperationKind
-  /// See `BatchEntry.isLongPoll`.
-  var isLongPoll: Bool
-}
-
-extension FrameTarget {
-  init(packed: UInt32) {
-    index = UInt16(truncatingIfNeeded: packed)
-    answer = AnswerLevel(rawValue: UInt8(truncatingIfNeeded: packed >> 16) & 0x7F)!
-    isLongPoll = packed >> 23 & 1 == 1
-    kind = OperationKind(rawValue: UInt8(truncatingIfNeeded: packed >> 24))!
-  }
-
-  var packed: UInt32 {
-    UInt32(index) | UInt32(answer.rawValue) << 16 | (isLongPoll ? 1 << 23 : 0) | UInt32(kind.rawValue) << 24
-  }
-}
-
-/// What a core needs for frames: the batch of operations, and the REPLY that is being written.
+/// What a core needs for frames: the batch of operations.
 struct FrameBatch: ~Copyable {
   let operations: UnsafeMutablePointer<Operation>
   let entries: UnsafeMutablePointer<FrameEntry>
@@ -44,18 +22,6 @@ struct FrameBatch: ~Copyable {
   let fetches: UnsafeMutablePointer<Fetch>
   /// The options of an operation that names none. They are copied, which takes less than to make them.
   let noOptions: UnsafeMutablePointer<OperationOptions>
-  /// The REPLY being written behind the bytes of a connection's last chunk, or behind those of the chunk's tail; it
-  /// belongs to the connection only when it is sealed. Nothing else may be written to the connection before.
-  var reply: UnsafeMutablePointer<Connection>?
-  var replyChunk: UnsafeMutablePointer<Chunk>?
-  /// Where it starts, the room there is, and the bytes it has.
-  var replyBase: UnsafeMutableRawPointer?
-  var replyRoom = 0
-  var replyID: UInt64 = 0
-  var replyCount = 0
-  var replyEnd = 0
-  /// Connections that get an ACK when the turn ends.
-  var ackDue: [UInt32] = []
   /// Those that other nodes have opened; more than these aren't looked for later.
   var fromNodes: [ConnectionID] = []
   static var mostFromNodes: Int { 1024 }
@@ -97,18 +63,5 @@ struct FrameBatch: ~Copyable {
   mutating func reuseBlock(_ input: inout ByteQueue) {
     guard let block = input.release(capacity: blockCount) else { return }
     if blocks.count < Self.keptBlocks { blocks.append(block) } else { block.deallocate() }
-  }
-
-  /// Whether there is something to run or to seal.
-  @inline(__always) var isBusy: Bool { count > 0 || reply != nil }
-
-  /// An ACK may be due when the turn ends.
-  @inline(__always)
-  mutating func scheduleAck(
-    _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
-  ) {
-    guard !peer.pointee.isAckDue, peer.pointee.wantedAck > peer.pointee.sentAck else { return }
-    peer.pointee.isAckDue = true
-    ackDue.append(connection.pointee.id.index)
   }
 }

@@ -25,7 +25,7 @@ extension Core {
         head: head.pointee, headBytes: headBytes, staged: plan.staged, limit: plan.limit,
         remaining: head.pointee.chunked ? 0 : head.pointee.contentLength, started: monotonic))
     connection.pointee.body = body
-    enter(connection, .body)
+    connections.enter(connection, .body, &shard)
     if head.pointee.expectContinue { writeContinue(connection) }
     return receiveBody(connection, UnsafeRawPointer(bytes + Int(head.pointee.headCount)), count)
   }
@@ -109,7 +109,7 @@ extension Core {
   ) {
     connection.pointee.body = nil
     runBatch()  // requests of other connections may have filled it
-    enter(connection, .idle)
+    connections.enter(connection, .idle, &shard)
     requests.head.pointee = body.pointee.head
     let bytes = UnsafePointer(body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
     if let staged = body.pointee.staged, staged.value.count >= limits.stagedBody {
@@ -141,7 +141,7 @@ extension Core {
   ) {
     connections.collectedBytes -= body.pointee.collected.count
     body.pointee.collected.removeAll()
-    if let staged = body.pointee.staged { discard(staged, of: connection) }
+    if let staged = body.pointee.staged { connections.discard(staged, of: connection, &shard) }
     body.pointee.headBytes.deallocate()
     body.deinitialize(count: 1)
     body.deallocate()
@@ -195,7 +195,7 @@ extension Core {
     switch Resource.route(path) {
     case .key(let map, let key):
       let operation = requests.operations  // the batch is empty, so its first slot is free to try the request out
-      try prepare(head, bytes, map: map, key: key, into: operation)
+      try KeyRequest.prepare(head, bytes, map: map, key: key, maps: keyspace.maps, into: operation, &shard)
       let limit = bodyLimit(operation.pointee.kind)
       guard head.pointee.contentLength <= limit.bytes else { throw tooLong(limit) }
       guard operation.pointee.kind == .put, head.pointee.chunked || head.pointee.contentLength >= limits.stagedBody

@@ -150,7 +150,7 @@ extension Core {
       finish(&place)
       start(&place, connection, PlainHead.maximumCount &+ value.count)
     }
-    place.at += requests.plainHead.writeFound(
+    place.at += responses.plainHead.writeFound(
       contentLength: value.count, contentType: record.contentTypeCode,
       revision: record.revision(in: operation.pointee.key.partition), to: place.at)
     if shard.isReplicated {
@@ -179,7 +179,7 @@ extension Core {
         finish(&place)
         start(&place, connection, PlainHead.maximumCount)
       }
-      place.at += requests.plainHead.writeStored(
+      place.at += responses.plainHead.writeStored(
         isNew: !stored.existed, revision: stored.revision(in: operation.pointee.key.partition), to: place.at)
       if stored.existed { place.replaced &+= 1 } else { place.created &+= 1 }
     } catch {
@@ -207,11 +207,11 @@ extension Core {
     let status: Status = stored.status
     let revision = stored.revision(in: operation.pointee.key.partition)
     if isHeld(revision, .majority) { return respond(connection, request, OperationResult(stored: status, revision)) }
-    let gap = openGap(connection, request)
+    let gap = responses.openGap(connection, request, &connections, &shard)
     shard.metrics.count(.parked)
     let token = operations.postponed.add(
       Requester(
-        reply: ReplyTarget(connection: connection.pointee.id, gap: gap, gather: 0, element: 0), core: index),
+        reply: ReplyTarget.http(connection.pointee.id, gap: gap), core: index),
       .concern, .put, revision.partition, deadline: monotonicMilliseconds + UInt64(limits.writeTimeout),
       now: monotonicMilliseconds, result: OperationResult(stored: status, revision), isPlain: true)
     notify(token, revision, .majority)
@@ -233,13 +233,14 @@ extension Core {
   @inline(__always)
   mutating func respondReplicated(_ token: WaitToken) {
     let (target, status, revision) = operations.postponed.removePlain(token)
-    guard let connection = connection(target.connection), let gap = target.gap else { return }
+    guard case .http(let id, let gap) = target, let connection = connections.find(id) else { return }
+    let started = gap.pending.pointee.started
     connection.pointee.output.close(gap)
-    let count = requests.plainHead.writeStored(
+    let count = responses.plainHead.writeStored(
       isNew: status == .created, revision: revision, to: gap.bytes + Int(gap.pointee.count))
-    shard.metrics.answered(.put, status, nanoseconds: monotonic &- gap.pointee.started)
+    shard.metrics.answered(.put, status, nanoseconds: monotonic &- started)
     connections.advance(connection, gap, count)
-    unblock(connection)
+    connections.unblock(connection, &shard)
   }
 
   // MARK: The place of answers

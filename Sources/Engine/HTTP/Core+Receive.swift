@@ -27,20 +27,19 @@ extension Core {
   /// Bytes came from a client; they stay unchanged until the turn ends.
   package mutating func receive(_ id: ConnectionID, _ bytes: UnsafeRawPointer, _ count: Int) {
     shard.metrics.count(.receivedBytes, count)
-    guard let connection = connection(id) else { return }
-    endLoan(connection)
+    guard let connection = connections.find(id) else { return }
+    connections.endLoan(connection, &shard)
     guard connection.pointee.state == .open else { return }
     connection.pointee.activity = monotonicMilliseconds
     guard !connection.pointee.isLast else { return }  // what follows the last request is nobody's
-    if connection.pointee.peer != nil {
-      receiveFrames(connection, bytes, count)
-    } else if connection.pointee.body == nil && connection.pointee.input.isEmpty && !connection.pointee.isBlocked {
+    switch connection.pointee.client {
+    case .frames: receiveFrames(connection, bytes, count)
+    case .http where connection.pointee.body == nil && connection.pointee.input.isEmpty && !connection.pointee.isBlocked:
       let used = receive(connection, bytes.assumingMemoryBound(to: UInt8.self), count)
       if used < count && !connection.pointee.isLast { connection.pointee.input.append(bytes + used, count - used) }
-    } else {
-      receiveSlowly(connection, bytes, count)
+    case .http: receiveSlowly(connection, bytes, count)
     }
-    boundInput(connection)
+    connections.boundInput(connection, &shard)
     if connection.pointee.phase == .body { connections.askForLoan(connection) }
   }
 
@@ -64,7 +63,7 @@ extension Core {
 
   /// Parses what was kept, as far as it goes, and answers it at once: its bytes don't outlive this call.
   mutating func receiveFromInput(_ connection: UnsafeMutablePointer<Connection>) {
-    if connection.pointee.peer != nil { return receiveKeptFrames(connection) }
+    if case .frames = connection.pointee.client { return receiveKeptFrames(connection) }
     runBatch()
     while connection.pointee.state == .open, !connection.pointee.isLast, let bytes = connection.pointee.input.bytes {
       let count = connection.pointee.input.count
@@ -87,8 +86,8 @@ extension Core {
   ) -> Int {
     var used = 0
     while used < count {
-      if mustWait(connection) {
-        block(connection)
+      if connections.isBackedUp(connection, shard) {
+        connections.block(connection, &shard)
         break
       }
       if requests.count == RequestBatch.capacity { runBatch() }
@@ -107,8 +106,8 @@ extension Core {
       }
       switch RequestParser.parse(bytes + used, count &- used, limit: limits.head, into: &requests.head.pointee) {
       case .incomplete:
-        if used > 0 { enter(connection, .idle) }  // another head than the one that was waited for
-        enter(connection, .head)
+        if used > 0 { connections.enter(connection, .idle, &shard) }  // another head than the one that was waited for
+        connections.enter(connection, .head, &shard)
         return used
       case .failed(let violation):
         runBatch()
@@ -119,7 +118,7 @@ extension Core {
         break
       }
       if shard.cluster.gate != .open && mustWaitForCluster(requests.head, bytes + used) {
-        block(connection)
+        connections.block(connection, &shard)
         break
       }
       learn(connection, requests.head, bytes + used)
@@ -137,37 +136,8 @@ extension Core {
       used = used &+ headCount &+ bodyCount
       if connection.pointee.isLast { return count }
     }
-    enter(connection, .idle)
+    connections.enter(connection, .idle, &shard)
     return used
-  }
-
-  /// Whether this connection has as many answers waiting as it may: few while another core doesn't keep up.
-  @inline(__always)
-  func mustWait(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-    if connection.pointee.peer != nil { return mustWaitForCores(connection) }
-    let gaps = Int(connection.pointee.output.gaps)
-    return gaps >= limits.pipelinedRequests || connection.pointee.output.unsent >= limits.unsentBytes
-      || gaps >= 16 && shard.outboxes.contains { $0.count > limits.mailbox }
-  }
-
-  /// Leaves the rest of the input for later, when answers have gone out.
-  mutating func block(_ connection: UnsafeMutablePointer<Connection>) {
-    guard !connection.pointee.isBlocked else { return }
-    connection.pointee.isBlocked = true
-    if connection.pointee.output.gaps > 0 { connections.schedule(monotonicMilliseconds + HangUps.interval) }
-    if !connection.pointee.isPaused {
-      connection.pointee.isPaused = true
-      shard.effects.append(.pause(connection.pointee.id))
-    }
-  }
-
-  /// An answer of a blocked connection went out or was made: it may go on at the end of this turn.
-  @inline(__always)
-  mutating func unblock(_ connection: UnsafeMutablePointer<Connection>) {
-    if connection.pointee.isBlocked && !mustWait(connection) {
-      connection.pointee.isBlocked = false
-      connections.blocked.append(connection.pointee.id.index)
-    }
   }
 
   /// Parses on for the connections whose answers have gone out.
@@ -186,30 +156,6 @@ extension Core {
         connection.pointee.isPaused = false
         shard.effects.append(.resume(connection.pointee.id))
       }
-    }
-  }
-
-  /// Input that can't be used yet is bounded: beyond it the client is made to wait.
-  @inline(__always)
-  private mutating func boundInput(_ connection: UnsafeMutablePointer<Connection>) {
-    if connection.pointee.input.count > limits.head + (64 << 10), connection.pointee.isBlocked,
-      !connection.pointee.isPaused
-    {
-      connection.pointee.isPaused = true
-      shard.effects.append(.pause(connection.pointee.id))
-    }
-  }
-
-  /// Notes what the connection waits for and when that began.
-  @inline(__always)
-  mutating func enter(_ connection: UnsafeMutablePointer<Connection>, _ phase: Connection.Phase) {
-    guard connection.pointee.phase != phase else { return }
-    connection.pointee.phase = phase
-    connection.pointee.phaseStart = monotonicMilliseconds
-    switch phase {
-    case .idle: connections.schedule(monotonicMilliseconds + UInt64(limits.idleTimeout))
-    case .head: connections.schedule(monotonicMilliseconds + UInt64(limits.headTimeout))
-    case .body: connections.schedule(monotonicMilliseconds + UInt64(limits.bodyTimeout))
     }
   }
 }

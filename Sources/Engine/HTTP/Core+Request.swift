@@ -33,7 +33,7 @@ extension Core {
     }
     let operation = requests.operations + requests.count
     do throws(Problem) {
-      try prepare(head, bytes, map: map, key: key, into: operation)
+      try KeyRequest.prepare(head, bytes, map: map, key: key, maps: keyspace.maps, into: operation, &shard)
       if operation.pointee.hasOptions {
         let kind = operation.pointee.kind
         if kind == .touch { try connections.access.checkTouch(connection, head, bytes, map) }
@@ -171,7 +171,7 @@ extension Core {
     if request.pointee.isPlainElsewhere, PlainRequest.fits(operation), !shard.isOverloaded(place.rawValue),
       operations.postponed.count == 0 || !hasItsShare(connection)
     {
-      let gap = openGap(connection, request)
+      let gap = responses.openGap(connection, request, &connections, &shard)
       if !shard.isReplicated || operation.pointee.kind == .get {
         connection.pointee.output.expectSoon(gap, now: monotonic)
       }
@@ -182,7 +182,7 @@ extension Core {
       return respond(connection, request, result)
     }
     let result = submit(operation, at: place, over: connection) { core in
-      ReplyTarget(connection: connection.pointee.id, gap: core.openGap(connection, request), gather: 0, element: 0)
+      ReplyTarget.http(connection.pointee.id, gap: core.responses.openGap(connection, request, &core.connections, &core.shard))
     }
     if let result { respond(connection, request, result) }
   }
@@ -216,94 +216,6 @@ extension Core {
     shard.metrics.count(.badRequests)
     respond(request.connection, request, OperationResult(problem))
     shard.turn.scratch.reset()
-  }
-
-  // MARK: Preparing
-
-  /// Fills in everything of an operation but its body: method, key, content type, options.
-  @inline(__always)
-  mutating func prepare(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, map: UnsafeRawBufferPointer,
-    key: UnsafeRawBufferPointer,
-    into operation: UnsafeMutablePointer<Operation>
-  ) throws(Problem) {
-    if !head.pointee.unserved.isNone { throw Problem(head.pointee.unserved) }
-    operation.pointee.hasOptions = false
-    operation.pointee.isRelayed = false
-    operation.pointee.staged = nil
-    operation.pointee.contentType = RecordContentType()
-    switch head.pointee.method {
-    case .get, .head: operation.pointee.kind = .get
-    case .put, .post:
-      operation.pointee.kind = .put
-      if RequestHead.isPresent(head.pointee.contentType) {
-        operation.pointee.contentType = try contentType(
-          UnsafeRawBufferPointer(start: bytes, slice: head.pointee.contentType))
-      }
-    case .delete: operation.pointee.kind = .delete
-    default: operation.pointee.kind = .mergePatch
-    }
-    // The parser lets only visible ASCII through, so a key without escapes is valid UTF-8 as it stands.
-    if map.isEmpty && !head.pointee.pathHasEscapes && key.count > 0 && key.count <= limits.key {
-      operation.pointee.key = KeyRef(key)
-    } else {
-      operation.pointee.key = try decodeKey(map: map, key: key, head, operation)
-    }
-    if head.pointee.hasQuery || RequestHead.isPresent(head.pointee.ifMatch)
-      || RequestHead.isPresent(head.pointee.ifNoneMatch)
-      || RequestHead.isPresent(head.pointee.idempotencyKey) || head.pointee.wantsOld
-    {
-      try prepareOptions(head, bytes, operation)
-    }
-    if operation.pointee.kind == .mergePatch { try preparePatch(head, bytes, operation) }
-  }
-
-  /// The key, decoded into scratch memory behind its map's name. Notes whether the operation is to be checked.
-  @inline(never)
-  private mutating func decodeKey(
-    map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>,
-    _ operation: UnsafeMutablePointer<Operation>
-  ) throws(Problem) -> KeyRef {
-    try shard.checkMapName(map)
-    let isDefault = map.isEmpty || map.equals("default")
-    let mapCount = isDefault ? 0 : map.count
-    guard key.count > 0 else { throw .keyEmpty }
-    guard key.count <= limits.key * 3 else { throw .keyTooLong }
-    let room = shard.turn.scratch.take(mapCount + key.count)
-    if mapCount > 0 { room.copyMemory(from: map.baseAddress!, byteCount: mapCount) }
-    let text = (room + mapCount).assumingMemoryBound(to: UInt8.self)
-    let count = Text.decodePercent(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count, into: text)
-    guard count >= 0 else { throw .badEscape }
-    guard count <= limits.key else { throw .keyTooLong }
-    guard Text.isUTF8(text, count) else { throw .keyNotText }
-    let decoded = UnsafeRawBufferPointer(start: text, count: count)
-    let name = UnsafeRawBufferPointer(start: room, count: mapCount)
-    guard keyspace.maps.hasModes else { return KeyRef(map: name, key: decoded) }
-    keyspace.maps.noteCheck(name, operation)
-    return KeyRef(map: keyspace.maps.marked(name), key: decoded)
-  }
-
-  func contentType(_ text: UnsafeRawBufferPointer) throws(Problem) -> RecordContentType {
-    guard text.count <= ContentType.maximumCount else { throw .contentTypeTooLong }
-    guard let base = text.baseAddress, text.count > 0 else { return RecordContentType() }
-    let code = ContentType.code(base.assumingMemoryBound(to: UInt8.self), text.count)
-    guard code == ContentType.literal else { return RecordContentType(code: code) }
-    for byte in text where byte < 0x20 || byte > 0x7E { throw .contentTypeNotText }
-    return RecordContentType(literal: text)
-  }
-
-  private func preparePatch(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>
-  ) throws(Problem) {
-    let type = bytes + Int(head.pointee.contentType.offset)
-    let count = Int(head.pointee.contentType.count)
-    if ContentType.isType(type, count, "application/merge-patch+json") {
-      operation.pointee.kind = .mergePatch
-    } else if ContentType.isType(type, count, "application/json-patch+json") {
-      operation.pointee.kind = .jsonPatch
-    } else {
-      throw .unknownPatch
-    }
   }
 }
 

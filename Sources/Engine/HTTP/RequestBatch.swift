@@ -18,11 +18,6 @@ struct RequestBatch: ~Copyable {
   /// Heads that clients repeat.
   let templates = HeadTemplates()
   let appends = HeadTemplates()
-  /// What the answers to plain requests are put together from.
-  var plainHead = PlainHead()
-  /// The requests of open gaps, kept only when requests are logged.
-  var logged: [UnsafeMutablePointer<Chunk>: LoggedRequest] = [:]
-
   init() {
     operations = .allocate(capacity: RequestBatch.capacity)
     entries = .allocate(capacity: RequestBatch.capacity)
@@ -36,6 +31,5 @@ struct RequestBatch: ~Copyable {
     entries.deallocate()
     Fetch.deallocate(fetches)
     head.deallocate()
-    plainHead.deallocate()
   }
 }

@@ -63,3 +63,11 @@ enum JobOptions {
   /// Milliseconds that a sender waits by default.
   static var defaultTimeout: UInt32 { 30_000 }
 }
+
+extension Shard {
+  /// A type is named as a map is.
+  func checkJobType(_ type: UnsafeRawBufferPointer) throws(Problem) {
+    guard !type.isEmpty else { throw .badJobType }
+    do { try checkMapName(type) } catch { throw .badJobType }
+  }
+}

@@ -104,3 +104,19 @@ extension Scratch {
     return UnsafeRawBufferPointer(start: copy, count: count)
   }
 }
+
+extension OperationResult {
+  /// Makes the value of a successful get its whole record, for frames. A touched record is shown as it was written.
+  @inline(__always)
+  mutating func wrapInRecord(_ key: KeyRef, _ scratch: inout Scratch) {
+    guard status == .ok, let start = value.baseAddress else { return }
+    let names = key.mapCount &+ key.keyCount
+    guard form != .touchedValue else {
+      value = scratch.copyAsWritten(RecordView(start - (RecordView.touchedPrefix(contentType) + names)))
+      (isInLog, form) = (false, .value)
+      return
+    }
+    let extras = (timeToLive > 0 ? 8 : 0) &+ contentType.count
+    value = RecordView(start - (RecordLayout.headerCount &+ extras &+ names)).bytes
+  }
+}

@@ -189,7 +189,7 @@ extension Core {
   private mutating func grantAnswer(
     _ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester
   ) -> Bool {
-    guard target.reply.frame != 0, operation.pointee.source != .max, result.value.count <= limits.copiedValue,
+    guard target.reply.wantsRecord, operation.pointee.source != .max, result.value.count <= limits.copiedValue,
       !result.isInLog, !result.isReplayed, result.status.isSuccess, shard.isReplicated
     else { return false }
     let part = shard.part(operation.pointee.key.partition)
@@ -264,7 +264,7 @@ extension Core {
       finish(target.reply, result, pin: pin)
     } else {
       reply(to: target.core, target.reply, result)
-      letGo(pin, result)
+      connections.release(pin, of: result.value, &shard)
     }
   }
 }

@@ -68,14 +68,8 @@ extension Core {
   private func formProblem(of operation: UnsafePointer<Operation>) -> Problem? {
     if operation.pointee.key.isCached { return .cacheHasNoJobs }
     let type = operation.pointee.options.pointer
-    do throws(Problem) { try checkJobType(type) } catch { return error }
+    do throws(Problem) { try shard.checkJobType(type) } catch { return error }
     return type.elementsEqual(JobTopic.check) ? .checkTypeIsTaken : nil
-  }
-
-  /// A type is named as a map is.
-  func checkJobType(_ type: UnsafeRawBufferPointer) throws(Problem) {
-    guard !type.isEmpty else { throw .badJobType }
-    do { try shard.checkMapName(type) } catch { throw .badJobType }
   }
 
   /// Why this core takes no job of a key now, as a write of it would be refused; nil if it does.
@@ -130,7 +124,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     let type = operation.pointee.key.name
-    do throws(Problem) { try checkJobType(type) } catch { return OperationResult(error) }
+    do throws(Problem) { try shard.checkJobType(type) } catch { return OperationResult(error) }
     let topic = topic(operation.pointee.key, type: type)
     let now = monotonicMilliseconds
     guard operations.jobs.hasWorkers(topic) || operations.jobs.topicCount < limits.jobs else {

@@ -91,7 +91,7 @@ extension Core {
     guard !mustWaitForRevision(operation) else { return waitForRevision(operation, target) }
     shard.metrics.count(.readsParked)
     var result = result
-    if target.reply.frame != 0 && operation.pointee.kind == .get { showRecord(&result, operation.pointee.key) }
+    if target.reply.wantsRecord && operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
     var pin = Pin.none
     if result.isInLog && result.value.baseAddress != nil {
       pin = shard.pin(result.value)

@@ -114,7 +114,7 @@ extension Core {
   mutating func execute(_ operation: UnsafePointer<Operation>, for target: Requester) {
     if relayCached(operation, for: target) { return }
     guard var result = perform(operation, { _ in target }) else { return }
-    if target.reply.frame != 0 && operation.pointee.kind == .get { showRecord(&result, operation.pointee.key) }
+    if target.reply.wantsRecord && operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
     deliver(target, result)
   }
 }

@@ -69,26 +69,13 @@ struct InPlaceChange {
   }
 
   /// The rest of the page: the value and its padding.
-  private var tail: UnsafeRawBufferPointer {
+  var tail: UnsafeRawBufferPointer {
     UnsafeRawBufferPointer(start: record.base + record.valueStart, count: record.room - record.valueStart)
   }
 
-  /// Writes the REPLY, with the value as the tail of its last chunk.
-  ///
-  /// - Parameter pin: of the record, if it is in the log of another core.
-  @inline(never)
-  func send(_ pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64, index: Int, core: inout Core) {
-    core.sealReply()
-    let peer = connection.pointee.peer!
-    let isWrapped = front.count + tail.count > FrameLayout.maximumBody
-    let reply = isWrapped ? wrapped(id, index, peer.pointee.outgoing) : whole(id, index, peer.pointee.outgoing)
-    reply.withUnsafeBytes { core.write($0, to: connection) }
-    core.shard.metrics.count(.framesSent)
-    var value = OperationResult(status: .ok)
-    value.value = tail
-    value.isInLog = true
-    peer.pointee.pageChunk = nil
-    core.attach(connection, connection.pointee.output.last!, value, pin)
+  /// The REPLY up to the tail.
+  func reply(id: UInt64, index: Int, _ binding: FrameBinding) -> [UInt8] {
+    front.count + tail.count > FrameLayout.maximumBody ? wrapped(id, index, binding) : whole(id, index, binding)
   }
 
   private static var headCount: Int { FrameLayout.headCount + ResultLayout.headCount }

@@ -1,20 +1,5 @@
 import Wire
 
-/// Who waits for an operation's result: a gap in a connection's output, or an element of a gather.
-struct ReplyTarget {
-  var connection: ConnectionID
-  var gap: UnsafeMutablePointer<Chunk>?
-  var gather: UInt32
-  var element: UInt32
-  /// The number of the frame that waits, or 0; `element` is then a `FrameTarget`.
-  var frame: UInt64 = 0
-
-  /// Whoever wants no answer.
-  static var nobody: ReplyTarget {
-    ReplyTarget(connection: ConnectionID(index: 0, generation: 0), gap: nil, gather: 0, element: 0)
-  }
-}
-
 /// An operation for the core that owns its key. The operation's pointers are set anew by the reader; the bytes follow
 /// in the order map, key, body, content type, If-Match, If-None-Match, pointer, idempotency key.
 struct MailRequest {

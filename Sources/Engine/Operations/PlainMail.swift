@@ -53,7 +53,7 @@ struct PlainRequest: BitwiseCopyable {
 
   /// Whom to answer if the result is not one that a `PlainReply` can tell.
   var requester: Requester {
-    Requester(reply: ReplyTarget(connection: connection, gap: gap, gather: 0, element: 0), core: Int(sender))
+    Requester(reply: ReplyTarget.http(connection, gap: gap), core: Int(sender))
   }
 }
 
@@ -96,9 +96,10 @@ struct PlainReply: BitwiseCopyable {
   @inline(__always)
   static func fill(
     _ reply: UnsafePointer<PlainReply>, _ connection: UnsafeMutablePointer<Connection>,
-    _ connections: inout ConnectionTable, _ head: inout PlainHead, _ metrics: inout Metrics, now: UInt64
+    _ connections: inout Connections, _ head: inout PlainHead, _ metrics: inout Metrics, now: UInt64
   ) {
     let (gap, count) = (reply.pointee.gap, Int(reply.pointee.valueCount))
+    let pending = gap.pending.pointee
     connection.pointee.output.close(gap)
     var at = gap.bytes
     if reply.pointee.isFound {
@@ -109,7 +110,7 @@ struct PlainReply: BitwiseCopyable {
     } else {
       at += head.writeStored(isNew: reply.pointee.isNew, revision: reply.pointee.revision, to: at)
     }
-    metrics.answered(gap.pointee.route, reply.pointee.isNew ? .created : .ok, nanoseconds: now &- gap.pointee.started)
+    metrics.answered(pending.route, reply.pointee.isNew ? .created : .ok, nanoseconds: now &- pending.started)
     connections.advance(connection, gap, at + count - gap.bytes)
   }
 }

@@ -154,7 +154,7 @@ struct PostponedOperations: ~Copyable {
       let deadline = entry.pointee.since + timeout + (entry.pointee.reason == .relay ? linkGrace : 0)
       // Requests with the default timeout are left alone, whatever they wait for by now.
       guard entry.pointee.since + timeout + linkGrace < entry.pointee.deadline,
-        connections.contains(entry.pointee.target.reply.connection)
+        entry.pointee.target.reply.connection.map(connections.contains) == true
       else { continue }
       let token = WaitToken(index: index, generation: entry.pointee.generation)
       postpone(token, to: deadline)
@@ -251,10 +251,9 @@ struct PostponedOperations: ~Copyable {
       capacity *= 2
     }
     used += 1
-    let nobody = ReplyTarget(connection: ConnectionID(index: 0, generation: 0), gap: nil, gather: 0, element: 0)
     (entries + used - 1).initialize(
       to: PostponedOperation(
-        target: Requester(reply: nobody, core: 0), reason: .concern, kind: .get, partition: PartitionID(0),
+        target: Requester(reply: .nobody, core: 0), reason: .concern, kind: .get, partition: PartitionID(0),
         deadline: 0, since: 0, result: OperationResult(status: .internalError), generation: 0, next: -1, previous: -1, isUsed: false))
     return used - 1
   }

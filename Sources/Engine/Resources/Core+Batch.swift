@@ -113,18 +113,18 @@ extension Core {
     }
     var operation = Operation(kind: .put, key: KeyRef(UnsafeRawBufferPointer(start: bytes, count: 1)))
     var isAtomic = false
-    try readQuery(head, bytes) { (core, name, value) throws(Problem) in
+    try shard.readQuery(head, bytes) { (shard, name, value) throws(Problem) in
       if name.equals("atomic") {
         guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "atomic is true or false.") }
         isAtomic = value.equals("true")
         return
       }
       guard name.equals("w") || name.equals("timeout") || name.equals("read") else {
-        throw core.unknownWord(name, known: "atomic, w, timeout and read; all else is said by each operation")
+        throw shard.unknownParameter(name, known: "atomic, w, timeout and read; all else is said by each operation")
       }
-      try core.read(clusterWord: name, value, &operation)
+      try KeyRequest.read(clusterWord: name, value, &operation, &shard)
     }
-    try readIdempotencyKey(head, bytes, &operation)
+    try KeyRequest.readIdempotencyKey(head, bytes, &operation, shard)
     let options = operation.options
     return BatchTerms(
       concern: options.concern, readLevel: options.readLevel, timeout: options.timeout,

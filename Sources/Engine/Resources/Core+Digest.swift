@@ -113,8 +113,8 @@ extension Core {
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ entry: BatchEntry
   ) throws(Problem) {
     var showsData = false
-    try readQuery(head, bytes) { (core, name, _) throws(Problem) in
-      guard name.equals("data") else { throw core.unknownWord(name, known: "data") }
+    try shard.readQuery(head, bytes) { (shard, name, _) throws(Problem) in
+      guard name.equals("data") else { throw shard.unknownParameter(name, known: "data") }
       showsData = true
     }
     startMetrics(entry, kind: .cluster, showsData: showsData)

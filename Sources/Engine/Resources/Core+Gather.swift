@@ -6,7 +6,7 @@ extension Core {
   mutating func register(_ gather: Gather) {
     guard gather.id == 0 else { return }
     gather.id = resources.number(gather)
-    gather.gap = withUnsafePointer(to: gather.entry) { openGap(gather.entry.connection, $0) }
+    gather.gap = withUnsafePointer(to: gather.entry) { responses.openGap(gather.entry.connection, $0, &connections, &shard) }
   }
 
   /// Asks one core; map and prefix are copied into the message.
@@ -87,29 +87,29 @@ extension Core {
   }
 
   /// An operation of a batch was executed by another core.
-  mutating func gathered(_ target: ReplyTarget, _ result: OperationResult) {
-    if let reader = resources.watches.readers[target.gather] {
-      return noteChanges(result, Int(target.element), reader)
+  mutating func gathered(_ id: UInt32, _ element: Int, _ result: OperationResult) {
+    if let reader = resources.watches.readers[id] {
+      return noteChanges(result, element, reader)
     }
-    if let pool = resources.pools[target.gather] {
-      return noteJob(result, WorkerPool.Question(packed: target.element), pool)
+    if let pool = resources.pools[id] {
+      return noteJob(result, WorkerPool.Question(packed: UInt32(element)), pool)
     }
-    guard let gather = resources.gathers[target.gather] else { return }
+    guard let gather = resources.gathers[id] else { return }
     gather.expected -= 1
     if gather.kind == .list {
       continueList(gather, result)
     } else if gather.kind == .log {
       noteMessages(result, gather)
     } else if gather.kind == .lost {
-      continueLost(gather, Int(target.element), result)
+      continueLost(gather, element, result)
     } else if gather.kind == .snapshot {
       return continueSnapshot(gather, result)
     } else if let restore = gather.restore {
-      restore.note(result, Int(target.element), gather)
-      connection(gather.connection)?.pointee.elements -= 1
+      restore.note(result, element, gather)
+      connections.find(gather.connection)?.pointee.elements -= 1
     } else {
-      note(result, Int(target.element), gather)
-      connection(gather.connection)?.pointee.elements -= 1
+      note(result, element, gather)
+      connections.find(gather.connection)?.pointee.elements -= 1
     }
     finishIfDone(gather)
   }
@@ -117,9 +117,8 @@ extension Core {
   /// Names a gather to the operations of a batch.
   mutating func target(_ gather: Gather, element: Int) -> ReplyTarget {
     register(gather)
-    if gather.kind == .batch || gather.restore != nil { connection(gather.connection)?.pointee.elements += 1 }
-    return ReplyTarget(
-      connection: gather.connection, gap: nil, gather: gather.id, element: UInt32(truncatingIfNeeded: element))
+    if gather.kind == .batch || gather.restore != nil { connections.find(gather.connection)?.pointee.elements += 1 }
+    return ReplyTarget.task(gather.id, element: UInt32(truncatingIfNeeded: element), client: gather.connection)
   }
 
   /// Answers when nothing more is to come.
@@ -176,8 +175,8 @@ extension Core {
       withUnsafePointer(to: gather.entry) { respond(gather.entry.connection, $0, result, pin: pin) }
     } else {
       resources.gathers[gather.id] = nil
-      let target = ReplyTarget(connection: gather.connection, gap: gather.gap, gather: 0, element: 0)
-      fillGap(target, result, pin: pin)
+      let target = ReplyTarget.http(gather.connection, gap: gather.gap!)
+      finish(target, result, pin: pin)
     }
   }
 }

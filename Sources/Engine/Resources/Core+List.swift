@@ -14,8 +14,8 @@ extension Core {
     gather.listing.keys = UInt32(min(1000, limits.listingKeys))
     gather.slotsLeft = limits.listingSlots
     var words = ListWords()
-    try readQuery(head, bytes) { (core, word, value) throws(Problem) in
-      try core.read(listWord: word, value, &words, gather)
+    try shard.readQuery(head, bytes) { (shard, word, value) throws(Problem) in
+      try Core.read(listWord: word, value, &words, gather, &shard)
     }
     if let name = gather.map.first, name == KeyRef.atomicMark {
       // All keys are in one partition, and so it costs little to sort them.
@@ -30,15 +30,15 @@ extension Core {
     finishIfDone(gather)
   }
 
-  private mutating func read(
-    listWord word: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ words: inout ListWords, _ gather: Gather
+  private static func read(
+    listWord word: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ words: inout ListWords, _ gather: Gather, _ shard: inout Shard
   ) throws(Problem) {
     if word.equals("prefix") {
       // It travels as a key behind one byte.
-      guard value.count < limits.key else { throw Problem(.invalid, "prefix is shorter than the longest key (limits.key).") }
+      guard value.count < shard.limits.key else { throw Problem(.invalid, "prefix is shorter than the longest key (limits.key).") }
       gather.prefix = [UInt8](value)
     } else if word.equals("limit") {
-      guard let limit = Text.parseSigned(value), limit >= 1, limit <= limits.listingKeys else {
+      guard let limit = Text.parseSigned(value), limit >= 1, limit <= shard.limits.listingKeys else {
         throw Problem(.invalid, "limit is a number from 1 to limits.listingKeys (10000 by default).")
       }
       gather.listing.keys = UInt32(limit)
@@ -52,7 +52,7 @@ extension Core {
     } else if word.equals("wait") {
       throw Problem(.invalid, "wait goes with handle. To see a map's changes, use GET /v1/watch.")
     } else {
-      throw unknownWord(word, known: "prefix, limit, after, values and order")
+      throw shard.unknownParameter(word, known: "prefix, limit, after, values and order")
     }
   }
 

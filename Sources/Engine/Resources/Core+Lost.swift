@@ -20,8 +20,8 @@ extension Core {
   ) throws(Problem) {
     let gather = Gather(entry, kind: .lost, expected: shard.coreCount - 1)
     gather.lost.limit = Core.usualLost
-    try readQuery(head, bytes) { (core, word, value) throws(Problem) in
-      try core.read(lostWord: word, value, gather)
+    try shard.readQuery(head, bytes) { (shard, word, value) throws(Problem) in
+      try Core.read(lostWord: word, value, gather, &shard)
     }
     gather.listing.keys = UInt32(gather.lost.limit)
     gather.lost.nodes = [shard.configuration.name]
@@ -37,8 +37,8 @@ extension Core {
     finishIfDone(gather)
   }
 
-  private mutating func read(
-    lostWord word: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ gather: Gather
+  private static func read(
+    lostWord word: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ gather: Gather, _ shard: inout Shard
   ) throws(Problem) {
     if word.equals("limit") {
       guard let limit = Text.parseSigned(value), limit >= 1, limit <= Core.maximumLost else {
@@ -49,7 +49,7 @@ extension Core {
       guard LossPlace(parsing: value) != nil else { throw Problem(.invalid, "after is the opaque next of the page before.") }
       gather.prefix = [UInt8](value)
     } else {
-      throw unknownWord(word, known: "after and limit")
+      throw shard.unknownParameter(word, known: "after and limit")
     }
   }
 

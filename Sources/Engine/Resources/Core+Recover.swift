@@ -17,13 +17,13 @@ extension Core {
   ) throws(Problem) {
     var names: [String] = []
     var concernsData = false
-    try readQuery(head, bytes, allowsRepeats: true) { (core, word, value) throws(Problem) in
+    try shard.readQuery(head, bytes, allowsRepeats: true) { (shard, word, value) throws(Problem) in
       if word.equals("data") {
         guard value.equals("true") else { throw Problem(.invalid, "data is true.") }
         concernsData = true
         return
       }
-      guard word.equals("lost") else { throw core.unknownWord(word, known: "lost and data") }
+      guard word.equals("lost") else { throw shard.unknownParameter(word, known: "lost and data") }
       names += String(decoding: value, as: UTF8.self).split(separator: ",").map(String.init)
     }
     if concernsData {

@@ -92,8 +92,8 @@ extension Core {
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
       throw Problem(.invalid, "A map's settings have no ETag for If-Match and If-None-Match: leave these out.")
     }
-    try readQuery(head, bytes) { (core, name, _) throws(Problem) in
-      throw core.unknownWord(name, known: "none; the settings are in the body")
+    try shard.readQuery(head, bytes) { (shard, name, _) throws(Problem) in
+      throw shard.unknownParameter(name, known: "none; the settings are in the body")
     }
   }
 

@@ -15,17 +15,17 @@ extension Core {
   ) throws(Problem) {
     var key: [UInt8]?
     var map: [UInt8] = []
-    try readQuery(head, bytes) { (core, name, value) throws(Problem) in
+    try shard.readQuery(head, bytes) { (shard, name, value) throws(Problem) in
       if name.equals("key") {
         guard !value.isEmpty else { throw .keyEmpty }
-        guard value.count <= core.limits.key else { throw .keyTooLong }
+        guard value.count <= shard.limits.key else { throw .keyTooLong }
         key = Array(value)
       } else if name.equals("map") {
         guard !value.isEmpty else { throw .badMapName }
-        try core.shard.checkMapName(value)
+        try shard.checkMapName(value)
         map = value.equals("default") ? [] : Array(value)
       } else {
-        throw core.unknownWord(name, known: "key, map")
+        throw shard.unknownParameter(name, known: "key, map")
       }
     }
     var whole: KeyRef?

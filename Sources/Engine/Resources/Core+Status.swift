@@ -140,8 +140,8 @@ extension Core {
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ entry: BatchEntry
   ) throws(Problem) {
     var isVerbose = false
-    try readQuery(head, bytes) { (core, name, _) throws(Problem) in
-      guard name.equals("verbose") else { throw core.unknownWord(name, known: "verbose") }
+    try shard.readQuery(head, bytes) { (shard, name, _) throws(Problem) in
+      guard name.equals("verbose") else { throw shard.unknownParameter(name, known: "verbose") }
       isVerbose = true
     }
     try respondReady(entry, isVerbose: isVerbose)

@@ -69,7 +69,7 @@ extension Core {
     }
     connections.advance(entry.connection, chunk, count)
     shard.metrics.answered(entry.route, Status(rawValue: status.rawValue))
-    if shard.logsRequests { withUnsafePointer(to: entry) { log($0, OperationResult(status: Status(rawValue: status.rawValue))) } }
+    if shard.logsRequests { LoggedRequest(entry).log(OperationResult(status: Status(rawValue: status.rawValue)), on: entry.connection.pointee.id, &shard) }
   }
 
   private func copy(_ bytes: UnsafeRawBufferPointer) -> UnsafeMutableRawPointer {

@@ -79,6 +79,9 @@ struct Shard: ~Copyable {
   /// a mailbox holds.
   @inline(__always) func isOverloaded(_ core: Int) -> Bool { outboxes[core].count > 16 &* limits.mailbox }
 
+  /// Whether more than so many bytes of mail wait for any core.
+  @inline(never) func hasMail(beyond bytes: Int) -> Bool { outboxes.contains { $0.count > bytes } }
+
   // MARK: Memory of the store
 
   /// Keeps a value in this core's log from being reused until `unpin`.

@@ -18,7 +18,7 @@ extension Core {
   ) {
     sendFrame(to: slot)
     guard let connection = replicationConnection(slot) else { return }
-    if frames.reply == connection { sealReply() }
+    if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
     let length = FrameLayout.headCount + SectionLayout.appendCount + record.valueStart
     let binding = connection.pointee.peer!.pointee.outgoing
     let isShort = length <= Chunk.capacity / 2
@@ -26,17 +26,17 @@ extension Core {
     if isShort {
       SectionLayout.writeLong(record, from: first, id, epoch, stream: stream, committed: committed, to: chunk.end)
       FrameLayout.seal(chunk.end, length: length, .replicate, isLong: true, count: 1, id: 0, binding)
-      didWriteFrame(connection, chunk, length)
+      connections.didWriteFrame(connection, chunk, length, &shard)
     } else {
       // A long key: what precedes the value fits no page.
       let page = UnsafeMutableRawPointer.allocate(byteCount: length, alignment: 16)
       SectionLayout.writeLong(record, from: first, id, epoch, stream: stream, committed: committed, to: page)
       FrameLayout.seal(page, length: length, .replicate, isLong: true, count: 1, id: 0, binding)
       chunk.end.copyMemory(from: page, byteCount: FrameLayout.headCount)
-      didWriteFrame(connection, chunk, FrameLayout.headCount)
+      connections.didWriteFrame(connection, chunk, FrameLayout.headCount, &shard)
       let rest = length - FrameLayout.headCount
       page.copyMemory(from: page + FrameLayout.headCount, byteCount: rest)
-      setTail(chunk, UnsafeRawBufferPointer(start: page, count: rest), .heap, connection)
+      connections.setTail(chunk, UnsafeRawBufferPointer(start: page, count: rest), .heap, connection)
     }
     sendValue(record, chunk, connection)
   }
@@ -57,18 +57,7 @@ extension Core {
     }
     guard value.count > 0 else { return }
     let pin = Pin(kind: .segment, core: UInt16(index), segment: shard.store.pin(record))
-    setTail(chunk, value, pin, connection)
-  }
-
-  /// Has bytes that lie elsewhere follow those of a chunk.
-  mutating func setTail(
-    _ chunk: UnsafeMutablePointer<Chunk>, _ bytes: UnsafeRawBufferPointer, _ pin: Pin,
-    _ connection: UnsafeMutablePointer<Connection>
-  ) {
-    chunk.pointee.tail = bytes.baseAddress
-    chunk.pointee.tailCount = bytes.count
-    chunk.pointee.pin = pin
-    connection.pointee.output.unsent += bytes.count
+    connections.setTail(chunk, value, pin, connection)
   }
 
   // MARK: Receiving
@@ -148,7 +137,7 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>,
     _ long: UnsafeMutablePointer<LongRecord>
   ) {
-    enter(connection, .idle)
+    connections.enter(connection, .idle, &shard)
     guard let staged = long.pointee.staged else { return abandonLongRecord(connection, peer) }
     let section = long.pointee.section
     let record = section.record
@@ -198,7 +187,7 @@ extension Core {
   ) {
     guard let long = peer.pointee.record else { return }
     peer.pointee.record = nil
-    if let staged = long.pointee.staged { discard(staged, of: connection) }
+    if let staged = long.pointee.staged { connections.discard(staged, of: connection, &shard) }
     replication.longRecordBytes -= long.pointee.counted
     long.pointee.frame.deallocate()
     long.deinitialize(count: 1)

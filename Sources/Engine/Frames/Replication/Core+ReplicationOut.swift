@@ -431,7 +431,7 @@ extension Core {
     }
     let link = shard.cluster.routes.linkOfSlot[slot]
     guard link >= 0, links[link].pointee.state == .up, let id = links[link].pointee.connection,
-      let connection = connection(id), connection.pointee.state == .open
+      let connection = connections.find(id), connection.pointee.state == .open
     else { return nil }
     return connection
   }
@@ -447,7 +447,7 @@ extension Core {
   mutating func sendFrame(to slot: Int) {
     guard let peer = replication.peers[slot], !peer.pointee.writer.pointee.isEmpty else { return }
     guard let connection = replicationConnection(slot) else { return peer.pointee.writer.pointee.removeAll() }
-    if frames.reply == connection { sealReply() }
+    if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
     let length = peer.pointee.writer.pointee.count
     let base = peer.pointee.writer.pointee.base
     FrameLayout.seal(
@@ -458,10 +458,10 @@ extension Core {
     let copied = length <= limits.copiedValue ? length : FrameLayout.headCount
     let chunk = connections.reserve(connection, copied)
     chunk.end.copyMemory(from: base, byteCount: copied)
-    didWriteFrame(connection, chunk, copied)
+    connections.didWriteFrame(connection, chunk, copied, &shard)
     guard copied < length else { return peer.pointee.writer.pointee.removeAll() }
     let rest = UnsafeRawBufferPointer(start: base + copied, count: length - copied)
-    setTail(chunk, rest, Pin(kind: .frameRest, core: 0, segment: 0), connection)
+    connections.setTail(chunk, rest, Pin(kind: .frameRest, core: 0, segment: 0), connection)
     peer.pointee.writer.pointee.move(to: shard.pages.take())
   }
 }

@@ -61,12 +61,14 @@ extension Core {
   /// Says that a write is done with the record itself, in the same frame: so both arrive together. False where that
   /// can't be, and a REPLY must do.
   mutating func grant(_ result: OperationResult, _ target: ReplyTarget, to slot: MemberSlot) -> Bool {
-    guard let peer = connection(target.connection)?.pointee.peer, peer.pointee.session > 0 else { return false }
+    guard case .frame(let id, let request, let element) = target, let peer = connections.find(id)?.pointee.peer,
+      peer.pointee.session > 0
+    else { return false }
     replication.foremost = Int(slot)
     makeRoom(SectionLayout.grantCount, Int(slot))
     replication.peers[Int(slot)]!.pointee.writer.pointee.grant(
-      result.revision, session: peer.pointee.session, request: peer.pointee.pending[target.frame].id,
-      index: Int(FrameTarget(packed: target.element).index), status: result.status.rawValue)
+      result.revision, session: peer.pointee.session, request: peer.pointee.pending[request].id,
+      index: Int(element.index), status: result.status.rawValue)
     return true
   }
 

@@ -20,7 +20,7 @@ extension Core {
     guard case .key(let map, let key) = Resource.route(path) else { preconditionFailure("it is a key's") }
     let operation = frames.operations  // the batch is empty
     do throws(Problem) {
-      try prepare(head, bytes, map: map, key: key, into: operation)
+      try KeyRequest.prepare(head, bytes, map: map, key: key, maps: keyspace.maps, into: operation, &shard)
       let limit = bodyLimit(.send)
       guard body.count <= limit.bytes else { throw tooLong(limit) }
     } catch {
@@ -43,8 +43,8 @@ extension Core {
 
   /// The place of an answer that comes later.
   private mutating func gap(of entry: BatchEntry) -> ReplyTarget {
-    let gap = withUnsafePointer(to: entry) { openGap(entry.connection, $0) }
-    return ReplyTarget(connection: entry.connection.pointee.id, gap: gap, gather: 0, element: 0)
+    let gap = withUnsafePointer(to: entry) { responses.openGap(entry.connection, $0, &connections, &shard) }
+    return ReplyTarget.http(entry.connection.pointee.id, gap: gap)
   }
 
   // MARK: Workers
@@ -61,12 +61,12 @@ extension Core {
     try connections.access.checkTouch(entry.connection, head, bytes, map)
     var type: [UInt8] = []
     var wait: UInt32 = 0
-    try readQuery(head, bytes) { (core, word, value) throws(Problem) in
+    try shard.readQuery(head, bytes) { (shard, word, value) throws(Problem) in
       if word.equals("handle") {
-        try core.checkJobType(value)
+        try shard.checkJobType(value)
         type = [UInt8](value)
       } else if word.equals("wait") {
-        wait = try Core.readWait(value)
+        wait = try KeyRequest.readWait(value)
       } else {
         throw Problem(.invalid, "handle goes with wait, and with no other word of the query.")
       }
@@ -84,8 +84,8 @@ extension Core {
     _ entry: BatchEntry
   ) throws(Problem) {
     var ticket: Revision?
-    try readQuery(head, bytes) { (core, word, value) throws(Problem) in
-      guard word.equals("done") else { throw core.unknownWord(word, known: "done") }
+    try shard.readQuery(head, bytes) { (shard, word, value) throws(Problem) in
+      guard word.equals("done") else { throw shard.unknownParameter(word, known: "done") }
       ticket = Text.parseRevision(value)
     }
     guard let ticket else {

@@ -11,7 +11,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     let type = operation.pointee.key.name
-    do throws(Problem) { try checkJobType(type) } catch { return OperationResult(error) }
+    do throws(Problem) { try shard.checkJobType(type) } catch { return OperationResult(error) }
     guard operations.postponed.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
     var none = OperationResult(status: .ok)
     none.value = shard.turn.scratch.copy(JobPage().head)
@@ -42,7 +42,7 @@ extension Core {
   /// Whether a worker still waits.
   private func isThere(_ worker: WorkerPool.Worker) -> Bool {
     guard let answer = operations.postponed.find(worker.token) else { return false }
-    return connection(answer.pointee.target.reply.connection)?.pointee.state == .open
+    return answer.pointee.target.reply.connection.flatMap { connections.find($0) }?.pointee.state == .open
   }
 
   /// What workers need once per turn.
@@ -124,8 +124,7 @@ extension Core {
         // The first answer says which partitions it is about, and so who else is to be asked.
         operation.options.timeout = takesOne || !source.isKnown ? 0 : UInt32(limits.jobTimeout / 2)
         return withUnsafePointer(to: operation) { operation in
-          let target = ReplyTarget(
-            connection: ReplyTarget.nobody.connection, gap: nil, gather: pool.id, element: question.packed)
+          let target = ReplyTarget.task(pool.id, element: question.packed, client: nil)
           return submit(operation, at: Destination(rawValue: destination(of: operation)), over: nil) { _ in target }
         }
       }
@@ -168,7 +167,7 @@ extension Core {
       // One that has hung up has probably gone, and its job would wait for `limits.jobTimeout`.
       let connected = pool.workers.firstIndex {
         guard let target = operations.postponed.find($0.token)?.pointee.target else { return false }
-        return connections.find(target.reply.connection)?.pointee.hasHungUp == false
+        return target.reply.connection.flatMap { connections.find($0) }?.pointee.hasHungUp == false
       }
       let worker = pool.workers.remove(at: connected ?? 0)
       guard isThere(worker) else { continue }

@@ -42,21 +42,21 @@ extension Core {
     let operation = frames.operations  // the batch is empty
     prepare(operation, .appendMessage, request.name, request.body)
     if RequestHead.isPresent(request.head.pointee.contentType) {
-      operation.pointee.contentType = try contentType(
+      operation.pointee.contentType = try KeyRequest.contentType(
         UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.contentType))
     }
-    try readIdempotencyKey(request.head, request.bytes, operation)
+    try KeyRequest.readIdempotencyKey(request.head, request.bytes, operation, shard)
     var (isSplit, hasConcern) = (false, false)
-    try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
+    try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("split") {
         guard value.equals("lines") else { throw Problem(.invalid, "split is lines.") }
         isSplit = true
       } else {
         guard word.equals("w") || word.equals("timeout") else {
-          throw core.unknownWord(word, known: "split, w and timeout")
+          throw shard.unknownParameter(word, known: "split, w and timeout")
         }
         if word.equals("w") { hasConcern = true }
-        try core.read(clusterWord: word, value, operation)
+        try KeyRequest.read(clusterWord: word, value, operation, &shard)
       }
     }
     if isSplit {
@@ -105,57 +105,29 @@ extension Core {
     let place = Destination(rawValue: destination(of: operation))
     let connection = entry.connection
     let result = submit(operation, at: place, over: connection) { core in
-      let gap = withUnsafePointer(to: entry) { core.openGap(connection, $0) }
-      gap.bytes.copyMemory(from: name.baseAddress!, byteCount: name.count)
-      gap.pointee.nameCount = UInt8(name.count)
-      return ReplyTarget(connection: connection.pointee.id, gap: gap, gather: 0, element: 0)
+      let gap = withUnsafePointer(to: entry) { core.responses.openGap(connection, $0, &core.connections, &core.shard) }
+      UnsafeMutableRawPointer(gap.pending + 1).copyMemory(from: name.baseAddress!, byteCount: name.count)
+      gap.pending.pointee.nameCount = UInt8(name.count)
+      return ReplyTarget.http(connection.pointee.id, gap: gap)
     }
     guard var result else { return }
-    if result.status == .created { showAppended(&result, name) }
+    if result.status == .created { result.describeAppend(to: name, &shard.turn.scratch) }
     respond(connection, entry, result)
-  }
-
-  /// Makes the result of an append what clients are told: where the message is, then JSON.
-  mutating func showAppended(_ result: inout OperationResult, _ name: UnsafeRawBufferPointer) {
-    func number(_ offset: Int) -> UInt64 {
-      UInt64(littleEndian: result.value.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
-    }
-    let room = shard.turn.scratch.take(name.count + 256).assumingMemoryBound(to: UInt8.self)
-    var at = Text.write("/v1/logs/", to: room)
-    UnsafeMutableRawPointer(room + at).copyMemory(from: name.baseAddress!, byteCount: name.count)
-    at += name.count
-    at += Text.write("/", to: room + at)
-    at += Text.writeDecimal(number(0), to: room + at)
-    result.locationCount = UInt8(at)
-    if result.value.count == 8 {
-      at += Text.write("{\"position\":", to: room + at)
-      at += Text.writeDecimal(number(0), to: room + at)
-    } else {
-      at += Text.write("{\"first\":", to: room + at)
-      at += Text.writeDecimal(number(0), to: room + at)
-      at += Text.write(",\"last\":", to: room + at)
-      at += Text.writeDecimal(number(8), to: room + at)
-    }
-    at += Text.write(",\"revision\":\"", to: room + at)
-    at += Text.writeRevision(result.revision, to: room + at)
-    at += Text.write("\"}\n", to: room + at)
-    result.value = UnsafeRawBufferPointer(start: room, count: at)
-    result.contentType = RecordContentType(code: ContentType.json)
   }
 
   private mutating func serveSettings(_ request: LogRequest) throws(Problem) {
     let operation = frames.operations
     let isRemoval = request.head.pointee.method == .delete
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
-    try readQuery(request.head, request.bytes) { (core, word, _) throws(Problem) in
-      throw core.unknownWord(word, known: "none; what the log keeps is in the body")
+    try shard.readQuery(request.head, request.bytes) { (shard, word, _) throws(Problem) in
+      throw shard.unknownParameter(word, known: "none; what the log keeps is in the body")
     }
     if !isRemoval {
       var settings = LogSettings()
       try settings.read(shard.turn.scratch.plainJSON(request.body))
     }
     prepare(operation, .setLog, request.name, isRemoval ? none : request.body)
-    try readIdempotencyKey(request.head, request.bytes, operation)
+    try KeyRequest.readIdempotencyKey(request.head, request.bytes, operation, shard)
     Fingerprint.assign(to: operation)
     submit(operation, gather(request))
   }
@@ -166,7 +138,7 @@ extension Core {
     var reader = LogReader()
     let isStream = position == nil && request.head.pointee.accepts("text/event-stream", in: request.bytes)
     var isLocal = false
-    try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
+    try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("from"), position == nil {
         try reader.start(from: value)
       } else if word.equals("limit"), position == nil {
@@ -177,7 +149,7 @@ extension Core {
         reader.remaining = UInt64(number)
       } else if word.equals("wait") {
         guard !isStream else { throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.") }
-        reader.timeout = UInt64(try Core.readWait(value))
+        reader.timeout = UInt64(try KeyRequest.readWait(value))
       } else if word.equals("read") {
         isLocal = value.equals("local")
         guard isLocal || value.equals("committed") else { throw Problem(.invalid, "For logs, read is local or committed.") }
@@ -186,7 +158,7 @@ extension Core {
         reader.hasCursorIDs = value.equals("cursor")
         guard reader.hasCursorIDs || value.equals("position") else { throw Problem(.invalid, "ids is position or cursor.") }
       } else {
-        throw core.unknownWord(word, known: "from, limit, wait, read and ids")
+        throw shard.unknownParameter(word, known: "from, limit, wait, read and ids")
       }
     }
     let gather = gather(request, isLongPoll: reader.timeout > 0)
@@ -318,7 +290,7 @@ extension Core {
   /// The answer to an append or to a change of settings.
   private mutating func noteAppended(_ result: OperationResult, _ gather: Gather) {
     var shown = result
-    if result.status == .created { gather.map.withUnsafeBytes { showAppended(&shown, $0) } }
+    if result.status == .created { gather.map.withUnsafeBytes { shown.describeAppend(to: $0, &shard.turn.scratch) } }
     gather.location = [UInt8](shown.value.prefix(Int(shown.locationCount)))
     gather.text = [UInt8](shown.value.dropFirst(Int(shown.locationCount)))
   }

@@ -45,24 +45,12 @@ extension Core {
     let result = keyspace.executeOnLog(operation, &shard)
     drainKeyspace()
     if result.status == .created {
-      writeAppended(connection, connections.reserve(connection, ResponseHead.maximumCount), result, name)
+      responses.writeAppended(connection, connections.reserve(connection, ResponseHead.maximumCount), result, name, &connections, &shard)
       shard.metrics.answered(.log, result.status)
     } else {
       respond(connection, entry, result)
     }
     return taken
-  }
-
-  /// Writes the answer to an append of one message.
-  mutating func writeAppended(
-    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ result: OperationResult,
-    _ name: UnsafeRawBufferPointer
-  ) {
-    let written = ResponseHead.writeAppended(
-      UInt64(littleEndian: result.value.loadUnaligned(as: UInt64.self)), result.revision, to: name,
-      into: chunk.bytes + Int(chunk.pointee.count),
-      date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
-    connections.advance(connection, chunk, written)
   }
 
   /// Keeps a head, if it is that of a plain append.

@@ -37,7 +37,7 @@ extension Core {
     let room = shard.turn.scratch.take(ResponseHead.maximumCount + ResponseHead.sharedCount)
     let count = head.write(into: room, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
     let bytes = UnsafeRawBufferPointer(start: room, count: count)
-    if defersHead, !gather.entry.isHead { gather.framing.head = [UInt8](bytes) } else { write(bytes, to: connection) }
+    if defersHead, !gather.entry.isHead { gather.framing.head = [UInt8](bytes) } else { connections.write(bytes.bytes, to: connection) }
     // A snapshot writes its own chunks.
     gather.framing.isChunked = head.chunked && gather.kind != .snapshot
     shard.metrics.answered(gather.entry.route, .ok)
@@ -51,7 +51,7 @@ extension Core {
 
   /// Writes what came; the next messages are asked for when that was sent.
   mutating func goOn(_ gather: Gather, _ result: OperationResult, _ page: LogPage?) {
-    guard let connection = connection(gather.connection), connection.pointee.state == .open else { return }
+    guard let connection = connections.find(gather.connection), connection.pointee.state == .open else { return }
     if result.status == .unavailable, result.message.elementsEqual(OperationResult(.overloaded).message) {
       return resources.watches.retry(stream: gather.id, now: monotonic)
     }
@@ -81,7 +81,7 @@ extension Core {
     resources.readyStreams.removeAll(keepingCapacity: true)
     for id in ready {
       guard let gather = resources.gathers[id] else { continue }
-      guard let connection = connection(gather.connection), connection.pointee.state == .open else {
+      guard let connection = connections.find(gather.connection), connection.pointee.state == .open else {
         if !gather.stream { resources.gathers[id] = nil }
         continue
       }
@@ -111,10 +111,10 @@ extension Core {
       subscription.reader.watch.asOf.isEmpty
     {
       // It goes on behind the last event, and not behind the last mark.
-      subscription.mark.bytes.withUnsafeBytes { client.framing.write($0) { write($0, to: connection) } }
+      subscription.mark.bytes.withUnsafeBytes { client.framing.write($0) { connections.write($0.bytes, to: connection) } }
     }
     if let client = resources.gathers[connection.pointee.stream] {
-      client.framing.finish(isInsideEvent: !client.rest.isEmpty) { write($0, to: connection) }
+      client.framing.finish(isInsideEvent: !client.rest.isEmpty) { connections.write($0.bytes, to: connection) }
     }
     leaveStream(connection.pointee.stream)
     connection.pointee.stream = 0
@@ -131,7 +131,7 @@ extension Core {
     connection.pointee.isResting = false
     var budget = shard.turn.streamBudget
     gather.rest.drain(capacity: Core.unsentBytes - connection.pointee.output.unsent, budget: &budget) { bytes in
-      gather.framing.write(bytes) { write($0, to: connection) }
+      gather.framing.write(bytes) { connections.write($0.bytes, to: connection) }
       gather.spokeAt = monotonic
     }
     shard.turn.streamBudget = budget
@@ -142,17 +142,5 @@ extension Core {
       resources.readyStreams.append(gather.id)
     }
     return false
-  }
-
-  /// Writes bytes that may be more than a page has room for.
-  mutating func write(_ bytes: UnsafeRawBufferPointer, to connection: UnsafeMutablePointer<Connection>) {
-    var rest = bytes
-    while !rest.isEmpty {
-      let chunk = connections.reserve(connection, min(rest.count, 64))
-      let count = min(rest.count, chunk.room)
-      chunk.end.copyMemory(from: rest.baseAddress!, byteCount: count)
-      connections.advance(connection, chunk, count)
-      rest = UnsafeRawBufferPointer(rebasing: rest[count...])
-    }
   }
 }

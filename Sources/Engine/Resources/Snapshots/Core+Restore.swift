@@ -12,7 +12,7 @@ extension Core {
     }
     var replaces = false
     var epoch: Epoch?
-    try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
+    try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("epoch") {
         guard let number = Text.parseSigned(value), 0...Topology.highestRestoredEpoch ~= number else {
           throw Problem(.invalid, "epoch is the middle number of a revision, at most 3221225472.")
@@ -20,7 +20,7 @@ extension Core {
         epoch = Epoch(UInt32(number))
         return
       }
-      guard word.equals("replace") else { throw core.unknownWord(word, known: "replace and epoch") }
+      guard word.equals("replace") else { throw shard.unknownParameter(word, known: "replace and epoch") }
       guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "replace is true or false.") }
       replaces = value.equals("true")
     }
@@ -113,7 +113,7 @@ extension Core {
     _ operation: inout Operation, _ count: Int, _ restore: SnapshotRestore, _ gather: Gather
   ) {
     gather.expected += 1
-    let connection = connection(gather.connection)
+    let connection = connections.find(gather.connection)
     withUnsafePointer(to: operation) { operation in
       let place = Destination(rawValue: destination(of: operation))
       if place.rawValue < 0, let connection { noteRelayed(connection, operation.pointee.key.hash) }

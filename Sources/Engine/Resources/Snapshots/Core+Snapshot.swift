@@ -28,8 +28,8 @@ extension Core {
   fileprivate mutating func serveSnapshot(_ request: Endpoint.Request) throws(Problem) {
     try connections.access.checkAllMaps(request.entry.connection, .read)
     var kind = shard.cluster.isClosing ? SnapshotStream.Kind.final : .regular
-    try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
-      guard word.equals("partial") else { throw core.unknownWord(word, known: "partial") }
+    try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
+      guard word.equals("partial") else { throw shard.unknownParameter(word, known: "partial") }
       guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "partial is true or false.") }
       if value.equals("true") { kind = .partial }
     }
@@ -60,7 +60,7 @@ extension Core {
   mutating func goOn(snapshot gather: Gather) {
     guard let snapshot = gather.snapshot, gather.expected == 0 else { return }
     for _ in 0..<Core.pagesTogether {
-      guard let connection = connection(gather.connection), connection.pointee.output.isEmpty else { return }
+      guard let connection = connections.find(gather.connection), connection.pointee.output.isEmpty else { return }
       guard monotonic >= snapshot.notBefore else { return wait(gather, snapshot) }
       guard let question = snapshot.question else { return end(snapshot, connection) }
       if snapshot.kind == .partial {
@@ -85,7 +85,7 @@ extension Core {
       note(result, question, gather, snapshot, isHere: false)
     else { return }
     // Else it goes on when the client has taken what was written.
-    if connection(gather.connection)?.pointee.output.isEmpty == true { resources.readyStreams.append(gather.id) }
+    if connections.find(gather.connection)?.pointee.output.isEmpty == true { resources.readyStreams.append(gather.id) }
   }
 
   /// Asks the owner of the partition; nil if the answer comes later.
@@ -130,7 +130,7 @@ extension Core {
     operation.options.readLevel = gather.snapshot?.readsCopy == true ? .local : .committed
     return withUnsafePointer(to: operation) { operation in
       submit(operation, at: Destination(rawValue: destination(of: operation)), over: nil) { _ in
-        ReplyTarget(connection: gather.connection, gap: nil, gather: gather.id, element: 0)
+        ReplyTarget.task(gather.id, element: 0, client: gather.connection)
       }
     }
   }
@@ -143,7 +143,7 @@ extension Core {
   private mutating func note(
     _ result: OperationResult, _ question: SnapshotStream.Question, _ gather: Gather, _ snapshot: SnapshotStream, isHere: Bool
   ) -> Bool {
-    guard let connection = connection(gather.connection), connection.pointee.stream == gather.id else { return false }
+    guard let connection = connections.find(gather.connection), connection.pointee.stream == gather.id else { return false }
     guard isUseful(result, question), write(result, question, snapshot, connection, isHere: isHere) else {
       pause(gather, snapshot, connection)
       return false
@@ -202,8 +202,8 @@ extension Core {
     }
     let padding = RecordLayout.padded(start.count + count) - start.count - count
     beginChunk(start.count + count + padding, snapshot, connection)
-    start.withUnsafeBytes { write($0, to: connection) }
-    if count > 0 { attach(connection, connection.pointee.output.last!, result, .none) }
+    start.withUnsafeBytes { connections.write($0.bytes, to: connection) }
+    if count > 0 { connections.attach(result.value, isInLog: result.isInLog, pin: .none, to: connection.pointee.output.last!, of: connection, &shard) }
     snapshot.owed = [UInt8](repeating: 0, count: padding) + snapshot.owed
     return true
   }
@@ -224,7 +224,7 @@ extension Core {
       text += Array((String(count, radix: 16) + "\r\n").utf8)
       snapshot.owed = Array("\r\n".utf8)
     }
-    text.withUnsafeBytes { write($0, to: connection) }
+    text.withUnsafeBytes { connections.write($0.bytes, to: connection) }
   }
 
   /// Writes a block, or several.
@@ -235,11 +235,11 @@ extension Core {
     text.withUnsafeBytes { text in
       // Few bytes are copied into the page, more of them into a block behind it: a page takes a send of its own.
       let first = UnsafeRawBufferPointer(rebasing: text.prefix(text.count > Chunk.capacity ? 8 : text.count))
-      write(first, to: connection)
+      connections.write(first.bytes, to: connection)
       guard first.count < text.count else { return }
       var rest = OperationResult(status: .ok)
       rest.value = UnsafeRawBufferPointer(rebasing: text[first.count...])
-      attach(connection, connection.pointee.output.last!, rest, .none)
+      connections.attach(rest.value, isInLog: rest.isInLog, pin: .none, to: connection.pointee.output.last!, of: connection, &shard)
     }
   }
 
@@ -249,7 +249,7 @@ extension Core {
     snapshot.writer.end(to: &text)
     send(text, snapshot, connection)
     // A chunk of no bytes is the last one.
-    (snapshot.owed + (snapshot.isChunked ? Array("0\r\n\r\n".utf8) : [])).withUnsafeBytes { write($0, to: connection) }
+    (snapshot.owed + (snapshot.isChunked ? Array("0\r\n\r\n".utf8) : [])).withUnsafeBytes { connections.write($0.bytes, to: connection) }
     endStream(connection)
   }
 

@@ -62,7 +62,7 @@ extension Core {
   }
 
   private func isThere(_ client: Gather) -> Bool {
-    connection(client.connection)?.pointee.stream == client.id && client.id != 0
+    connections.find(client.connection)?.pointee.stream == client.id && client.id != 0
   }
 
   /// A client is too slow: it reads the logs by itself, from where it is.
@@ -116,7 +116,7 @@ extension Core {
 
   /// Writes to a client what it has yet to get, as far as it takes it.
   mutating func feed(_ client: Gather, _ subscription: Subscription) {
-    guard let connection = connection(client.connection), connection.pointee.state == .open else { return }
+    guard let connection = connections.find(client.connection), connection.pointee.state == .open else { return }
     var isWritten = writeRest(client, connection)
     while isWritten, client.place < subscription.next {
       let number = client.place
@@ -211,7 +211,7 @@ extension Core {
         subscription.beat = (subscription.beat + 1) % count
         let client = subscription.members[subscription.beat]
         guard monotonic >= client.spokeAt + Core.heartbeat / 2, client.rest.isEmpty,
-          let connection = connection(client.connection), connection.pointee.output.isEmpty
+          let connection = connections.find(client.connection), connection.pointee.output.isEmpty
         else { continue }
         client.rest.append(.heartbeat)
         _ = writeRest(client, connection)

@@ -13,12 +13,12 @@ extension Core {
     var prefix: [UInt8] = []
     var from: [UInt8] = []
     var showsValues = true
-    try readQuery(request.head, request.bytes) { (core, word, value) throws(Problem) in
+    try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("map") {
-        try core.shard.checkMapName(value)
+        try shard.checkMapName(value)
         map = value.equals("default") ? [] : [UInt8](value)
       } else if word.equals("prefix") {
-        guard value.count <= core.limits.key else { throw .keyTooLong }
+        guard value.count <= shard.limits.key else { throw .keyTooLong }
         prefix = [UInt8](value)
       } else if word.equals("from") {
         from = [UInt8](value)
@@ -26,7 +26,7 @@ extension Core {
         guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "values is true or false.") }
         showsValues = value.equals("true")
       } else {
-        throw core.unknownWord(word, known: "map, prefix, from and values")
+        throw shard.unknownParameter(word, known: "map, prefix, from and values")
       }
     }
     try connections.access.check(request.entry.connection, .read, map)
@@ -67,13 +67,13 @@ extension Core {
     client.reader = reader
     resources.watches.readers[reader.id] = reader
     // It goes on when its client has taken what is under way.
-    connection(client.connection)?.pointee.isResting = false
+    connections.find(client.connection)?.pointee.isResting = false
     resumeWatch(client)
   }
 
   /// A client may have taken what was written.
   mutating func resumeWatch(_ client: Gather) {
-    guard let connection = connection(client.connection), connection.pointee.stream != 0 else { return }
+    guard let connection = connections.find(client.connection), connection.pointee.stream != 0 else { return }
     if let subscription = client.subscription { return feed(client, subscription) }
     guard writeRest(client, connection), connection.pointee.output.isEmpty, let reader = client.reader else { return }
     resources.watches.ready.append(reader)
@@ -126,8 +126,7 @@ extension Core {
     page.wantsPlaces = source.isWhole && source.wantsPlaces
     let wait = reader.hasNews || reader.wantsPlaces ? Core.quiet : Core.longestWait
     reader.watch.setAsked(number, true)
-    let target = ReplyTarget(
-      connection: ConnectionID(index: 0, generation: 0), gap: nil, gather: reader.id, element: UInt32(number))
+    let target = ReplyTarget.task(reader.id, element: UInt32(number), client: nil)
     let (partition, timeout) = (PartitionID(UInt16(source.partition)), UInt32(page.wantsPlaces ? 0 : wait))
     let result = reader.watch.topic.withOperation(page, partition, timeout: timeout) { operation in
       submit(operation, at: Destination(rawValue: destination(of: operation)), over: nil) { _ in target }
@@ -223,7 +222,7 @@ extension Core {
   /// Whether somebody still wants what a reader reads.
   private func isWanted(_ reader: WatchReader) -> Bool {
     guard let client = reader.client else { return reader.subscription != nil }
-    return client.reader === reader && connection(client.connection)?.pointee.stream == client.id
+    return client.reader === reader && connections.find(client.connection)?.pointee.stream == client.id
   }
 
   /// Whether clients are to be told where to go on from: when they know all there is for the first time, and after
@@ -250,7 +249,7 @@ extension Core {
   private mutating func give(_ piece: WatchPiece, to reader: WatchReader) {
     if let subscription = reader.subscription {
       if !piece.events.isEmpty || !piece.places.isEmpty { publish(piece, subscription) }
-    } else if let client = reader.client, let connection = connection(client.connection) {
+    } else if let client = reader.client, let connection = connections.find(client.connection) {
       if reader.needsStartID, let first = piece.events.first {
         reader.needsStartID = false
         // A line of the first event, unless that is a mark.
@@ -266,7 +265,7 @@ extension Core {
   private mutating func resumeSoon(_ reader: WatchReader) {
     guard let client = reader.client else { return resources.watches.ready.append(reader) }
     if reader.watch.isWhole { return join(reader) }
-    guard client.rest.isEmpty, connection(client.connection)?.pointee.output.isEmpty == true else { return }
+    guard client.rest.isEmpty, connections.find(client.connection)?.pointee.output.isEmpty == true else { return }
     resources.watches.ready.append(reader)
   }
 }

@@ -119,7 +119,7 @@ struct LargeValues {
   static func release(_ core: inout Core) {
     while let (key, pin) = core.resources.watches.values.releases.pending.popLast() {
       if core.resources.watches.values.entries[key]?.value == nil { core.resources.watches.values.entries[key] = nil }
-      core.letGo(pin, OperationResult(status: .ok))
+      core.connections.release(pin, of: OperationResult(status: .ok).value, &core.shard)
     }
   }
 
@@ -142,7 +142,7 @@ struct LargeValues {
     var request = ChangePage()
     request.wantsRecord = true
     request.places = [ChangePage.Place(Int(partition.rawValue), stub.offset.rawValue)]
-    let target = ReplyTarget(connection: ReplyTarget.nobody.connection, gap: nil, gather: id, element: 0)
+    let target = ReplyTarget.task(id, element: 0, client: nil)
     let result = reader.watch.topic.withOperation(request, partition, timeout: transferTimeout) { operation in
       core.submit(operation, at: Destination(rawValue: core.destination(of: operation)), over: nil) { _ in target }
     }
@@ -161,7 +161,7 @@ struct LargeValues {
     guard result.status == .ok, result.hasRevision, result.revision == fetch.key.revision, bytes.count == fetch.count
     else {
       // The value was replaced, or its owner can't send it now. The readers haven't advanced, and ask again.
-      core.letGo(pin, result)
+      core.connections.release(pin, of: result.value, &core.shard)
       for waiter in fetch.waiters {
         waiter.reader.watch.setAsked(waiter.source, false)
         core.resources.watches.retry(waiter.reader, now: core.monotonic)
@@ -171,7 +171,7 @@ struct LargeValues {
     let canKeep = pin.kind == .segment || pin.kind == .shared
     let value = insert(
       bytes, fetch.key, pin: canKeep ? pin : .none, isInLog: result.isInLog, isJSON: fetch.isJSON, core: &core)
-    if !canKeep { core.letGo(pin, result) }
+    if !canKeep { core.connections.release(pin, of: result.value, &core.shard) }
     withExtendedLifetime(value) {
       for waiter in fetch.waiters {
         var page = OperationResult(status: .ok)

@@ -1,5 +1,7 @@
-/// All connections of a core by their places, and those that want something when the turn ends.
-struct ConnectionTable: ~Copyable {
+/// The sockets of a core: their state, their output in order, back-pressure and timeouts. It parses and writes no
+/// protocol.
+struct Connections: ~Copyable {
+  private let anchor = Anchor()
   let slots: UnsafeMutablePointer<Connection>
   let capacity: Int
   /// Slots below this are initialised; those above have never been used.
@@ -23,6 +25,8 @@ struct ConnectionTable: ~Copyable {
   /// Large responses and values that several connections send.
   var shared = SharedBuffers()
   var hangUps = HangUps()
+  /// Frames of links that output no longer points into. The core drops its hold on each.
+  var releasedFrames = EventQueue<UnsafeMutablePointer<LinkFrame>>()
 
   init(capacity: Int) {
     self.capacity = capacity
@@ -115,6 +119,40 @@ struct ConnectionTable: ~Copyable {
     chunk.pointee.count &+= Int32(truncatingIfNeeded: count)
     connection.pointee.output.unsent &+= count
     markDirty(connection)
+  }
+
+  /// Copies bytes to the end of the output. They may span chunks.
+  mutating func write(_ bytes: RawSpan, to connection: UnsafeMutablePointer<Connection>) {
+    var offset = 0
+    while offset < bytes.byteCount {
+      let chunk = reserve(connection, min(bytes.byteCount - offset, 64))
+      let count = min(bytes.byteCount - offset, chunk.room)
+      bytes.withUnsafeBytes { chunk.end.copyMemory(from: $0.baseAddress! + offset, byteCount: count) }
+      advance(connection, chunk, count)
+      offset += count
+    }
+  }
+
+  /// Makes bytes follow those of a chunk without copying them. The chunk takes over the pin.
+  func setTail(
+    _ chunk: UnsafeMutablePointer<Chunk>, _ bytes: UnsafeRawBufferPointer, _ pin: Pin,
+    _ connection: UnsafeMutablePointer<Connection>
+  ) {
+    precondition(chunk.pointee.tail == nil, "a chunk has one tail")
+    chunk.pointee.tail = bytes.baseAddress
+    chunk.pointee.tailCount = bytes.count
+    chunk.pointee.pin = pin
+    connection.pointee.output.unsent += bytes.count
+  }
+
+  /// Reserves the position of a response that comes later. Nothing behind it is sent before `Output.close`.
+  @inline(__always)
+  mutating func openGap(_ connection: UnsafeMutablePointer<Connection>) -> UnsafeMutablePointer<Chunk> {
+    let gap = chunks.take()
+    gap.pointee.isGap = true
+    connection.pointee.output.append(gap)
+    connection.pointee.output.gaps += 1
+    return gap
   }
 
   /// Answers that were made one by one (behind gaps) leave in one send where they fit one page.

@@ -1,35 +1,51 @@
 import Wire
 
-// From results to REPLY, ACK and other frames.
-extension Core {
-  /// Makes the value of a get that found something its whole record.
+/// Turns results into REPLY and ACK frames. Consecutive results of one request share a frame.
+struct ReplyWriter: ~Copyable {
+  private let anchor = Anchor()
+  /// The REPLY being written behind the bytes of a connection's last chunk, or behind those of the chunk's tail; it
+  /// belongs to the connection only when it is sealed. Nothing else may be written to the connection before.
+  private var reply: UnsafeMutablePointer<Connection>?
+  private var replyChunk: UnsafeMutablePointer<Chunk>?
+  /// Where it starts, the room there is, and the bytes it has.
+  private var replyBase: UnsafeMutableRawPointer?
+  private var replyRoom = 0
+  private var replyID: UInt64 = 0
+  private var replyCount = 0
+  private var replyEnd = 0
+  /// Connections that get an ACK when the turn ends.
+  private var ackDue: [UInt32] = []
+
+  /// Whether a REPLY is yet to be sealed.
+  @inline(__always) var isOpen: Bool { reply != nil }
+  @inline(__always) var hasAcks: Bool { !ackDue.isEmpty }
+
+  func isOpen(on connection: UnsafeMutablePointer<Connection>) -> Bool { reply == connection }
+
+  /// An ACK may be due when the turn ends.
   @inline(__always)
-  mutating func showRecord(_ result: inout OperationResult, _ key: KeyRef) {
-    guard result.status == .ok, let value = result.value.baseAddress else { return }
-    if result.form == .touchedValue { return showTouched(&result, key) }
-    let extras = (result.timeToLive > 0 ? 8 : 0) &+ result.contentType.count
-    let start = RecordLayout.headerCount &+ extras &+ key.mapCount &+ key.keyCount
-    result.value = RecordView(value - start).bytes
+  mutating func scheduleAck(
+    _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
+  ) {
+    guard !peer.pointee.isAckDue, peer.pointee.wantedAck > peer.pointee.sentAck else { return }
+    peer.pointee.isAckDue = true
+    ackDue.append(connection.pointee.id.index)
   }
+}
 
-  /// The same of a touched record: clients get it as it was written.
-  @inline(never)
-  private mutating func showTouched(_ result: inout OperationResult, _ key: KeyRef) {
-    let start = RecordView.touchedPrefix(result.contentType) + key.mapCount + key.keyCount
-    result.value = shard.turn.scratch.copyAsWritten(RecordView(result.value.baseAddress! - start))
-    result.isInLog = false
-    result.form = .value
-  }
-
-  /// `count` bytes of a whole frame were written at the chunk's end.
+extension Connections {
+  /// Notes that a whole frame of `count` bytes was written at the chunk's end.
   @inline(__always)
   mutating func didWriteFrame(
-    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int
+    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int,
+    _ shard: inout Shard
   ) {
     shard.metrics.count(.framesSent)
-    connections.advance(connection, chunk, count)
+    advance(connection, chunk, count)
   }
+}
 
+extension ReplyWriter {
   // MARK: REPLY
 
   /// Appends a result to the REPLY that is being written, or starts one.
@@ -38,9 +54,9 @@ extension Core {
   @inline(__always)
   mutating func write(
     _ result: OperationResult, isRecord: Bool, pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64,
-    index position: Int
+    index position: Int, _ connections: inout Connections, _ shard: inout Shard
   ) {
-    if result.isInPlace { return InPlaceChange(result).send(pin, connection, id: id, index: position, core: &self) }
+    if result.isInPlace { return writeChange(InPlaceChange(result), pin, connection, id: id, index: position, &connections, &shard) }
     var body = result.value
     var kind = ResultBody.nothing
     if result.status.isError {
@@ -53,20 +69,20 @@ extension Core {
     }
     if result.timeToLive > 0 && (kind == .value || kind == .nothing) {
       kind = .mortalValue
-      body = mortal(result)
+      body = mortal(result, &connections, &shard)
     }
     var revision = result.hasRevision ? result.revision : FrameRevision.absent
     if result.form == .currentRecord, !connection.pointee.peer.unsafelyUnwrapped.pointee.isNode {
       revision = RecordView(body.baseAddress.unsafelyUnwrapped).revision(in: revision.partition)
     }
     let room = ResultLayout.headCount &+ FrameLayout.padded(body.count)
-    if FrameLayout.headCount &+ room > Chunk.capacity || (kind == .record && isLong(body)) {
+    if FrameLayout.headCount &+ room > Chunk.capacity || (kind == .record && isLong(body, shard)) {
       let large = LargeResult(
         id: id, index: position, status: result.status, kind: kind, revision: revision, body: body,
         isInLog: result.isInLog, pin: pin, staleness: result.staleness.rawValue)
-      return writeLarge(large, connection)
+      return writeLarge(large, connection, &connections, &shard)
     }
-    let at = reserveResult(connection, id, room)
+    let at = reserveResult(connection, id, room, &connections, &shard)
     let isReplayed = result.isReplayed && connection.pointee.peer.unsafelyUnwrapped.pointee.isNode
     ResultLayout.write(
       to: at, index: position, status: result.status.rawValue, kind, length: body.count, revision: revision,
@@ -76,12 +92,26 @@ extension Core {
       at.storeBytes(of: 0, toByteOffset: room &- 8, as: UInt64.self)
       (at + ResultLayout.headCount).copyMemory(from: body.baseAddress.unsafelyUnwrapped, byteCount: body.count)
     }
-    if pin.kind != .none { letGo(pin, result) }
+    if pin.kind != .none { connections.release(pin, of: result.value, &shard) }
+  }
+
+  /// Writes a page of changes, whose last value is sent from the log.
+  @inline(never)
+  private mutating func writeChange(
+    _ change: InPlaceChange, _ pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64, index: Int, _ connections: inout Connections, _ shard: inout Shard
+  ) {
+    sealReply(&connections, &shard)
+    let peer = connection.pointee.peer!
+    let reply = change.reply(id: id, index: index, peer.pointee.outgoing)
+    connections.write(reply.span.bytes, to: connection)
+    shard.metrics.count(.framesSent)
+    peer.pointee.pageChunk = nil
+    connections.attach(change.tail, isInLog: true, pin: pin, to: connection.pointee.output.last!, of: connection, &shard)
   }
 
   /// The value behind the time it has left.
   @inline(never)
-  private mutating func mortal(_ result: OperationResult) -> UnsafeRawBufferPointer {
+  private mutating func mortal(_ result: OperationResult, _ connections: inout Connections, _ shard: inout Shard) -> UnsafeRawBufferPointer {
     let piece = shard.turn.scratch.take(8 + result.value.count)
     piece.storeBytes(of: result.timeToLive.littleEndian, as: UInt64.self)
     if let value = result.value.baseAddress { (piece + 8).copyMemory(from: value, byteCount: result.value.count) }
@@ -90,23 +120,23 @@ extension Core {
 
   /// Whether a record's value is sent from the log instead of being copied.
   @inline(__always)
-  private func isLong(_ record: UnsafeRawBufferPointer) -> Bool {
-    guard record.count > limits.copiedValue else { return false }
-    return record.count &- RecordView(record.baseAddress.unsafelyUnwrapped).valueStart > limits.copiedValue
+  private func isLong(_ record: UnsafeRawBufferPointer, _ shard: borrowing Shard) -> Bool {
+    guard record.count > shard.limits.copiedValue else { return false }
+    return record.count &- RecordView(record.baseAddress.unsafelyUnwrapped).valueStart > shard.limits.copiedValue
   }
 
   /// Appends what a plain get found, its whole record, unless that is rather sent from the log.
   @inline(__always)
   mutating func writeFound(
-    _ record: RecordView, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>
+    _ record: RecordView, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>, _ connections: inout Connections, _ shard: inout Shard
   ) -> Bool {
     let count = record.length
     let room = ResultLayout.headCount &+ FrameLayout.padded(count)
     // Of the two bounds for what is copied, the first is below the second for all records but those of long keys.
-    guard count <= limits.copiedValue, FrameLayout.headCount &+ room <= Chunk.capacity, !record.isTouched else {
+    guard count <= shard.limits.copiedValue, FrameLayout.headCount &+ room <= Chunk.capacity, !record.isTouched else {
       return false
     }
-    let at = reserveResult(entry.pointee.connection, entry.pointee.id, room)
+    let at = reserveResult(entry.pointee.connection, entry.pointee.id, room, &connections, &shard)
     ResultLayout.write(
       to: at, index: Int(entry.pointee.index), status: Status.ok.rawValue, .record, length: count,
       revision: record.revision(in: partition), staleness: shard.isReplicated ? shard.staleness(of: partition).rawValue : 0)
@@ -117,8 +147,8 @@ extension Core {
 
   /// Appends what became of a plain put.
   @inline(__always)
-  mutating func writeStored(_ stored: PutResult, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>) {
-    let at = reserveResult(entry.pointee.connection, entry.pointee.id, ResultLayout.headCount)
+  mutating func writeStored(_ stored: PutResult, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>, _ connections: inout Connections, _ shard: inout Shard) {
+    let at = reserveResult(entry.pointee.connection, entry.pointee.id, ResultLayout.headCount, &connections, &shard)
     ResultLayout.write(
       to: at, index: Int(entry.pointee.index), status: stored.status.rawValue, .nothing, length: 0,
       revision: stored.revision(in: partition))
@@ -127,44 +157,44 @@ extension Core {
   /// Room for a result in a REPLY to this request.
   @inline(__always)
   private mutating func reserveResult(
-    _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ room: Int
+    _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ room: Int, _ connections: inout Connections, _ shard: inout Shard
   ) -> UnsafeMutableRawPointer {
-    if frames.reply == connection && frames.replyID == id,
-      frames.replyEnd &+ room <= frames.replyRoom, frames.replyCount < Int(UInt16.max)
+    if reply == connection && replyID == id,
+      replyEnd &+ room <= replyRoom, replyCount < Int(UInt16.max)
     {
-      let at = frames.replyBase.unsafelyUnwrapped + frames.replyEnd
-      frames.replyEnd &+= room
-      frames.replyCount &+= 1
+      let at = replyBase.unsafelyUnwrapped + replyEnd
+      replyEnd &+= room
+      replyCount &+= 1
       return at
     }
-    sealReply()
-    startReply(connection, FrameLayout.headCount &+ room)
-    frames.reply = connection
-    frames.replyID = id
-    frames.replyCount = 1
-    frames.replyEnd = FrameLayout.headCount &+ room
-    return frames.replyBase.unsafelyUnwrapped + FrameLayout.headCount
+    sealReply(&connections, &shard)
+    startReply(connection, FrameLayout.headCount &+ room, &connections, &shard)
+    reply = connection
+    replyID = id
+    replyCount = 1
+    replyEnd = FrameLayout.headCount &+ room
+    return replyBase.unsafelyUnwrapped + FrameLayout.headCount
   }
 
   /// Finds the place of a REPLY that begins with `count` bytes: the last chunk, the page behind it, a new page behind
   /// it if it is full, or a new chunk. A chunk and its page leave in one send.
   @inline(__always)
-  private mutating func startReply(_ connection: UnsafeMutablePointer<Connection>, _ count: Int) {
+  private mutating func startReply(_ connection: UnsafeMutablePointer<Connection>, _ count: Int, _ connections: inout Connections, _ shard: inout Shard) {
     if let last = connection.pointee.output.last, last.pointee.tail != nil || last.room < count {
-      return startInPage(connection, last, count)
+      return startInPage(connection, last, count, &connections, &shard)
     }
     let chunk = connections.reserve(connection, count)
-    frames.replyChunk = chunk
-    frames.replyBase = chunk.end
-    frames.replyRoom = chunk.room
+    replyChunk = chunk
+    replyBase = chunk.end
+    replyRoom = chunk.room
   }
 
   @inline(never)
   private mutating func startInPage(
-    _ connection: UnsafeMutablePointer<Connection>, _ last: UnsafeMutablePointer<Chunk>, _ count: Int
+    _ connection: UnsafeMutablePointer<Connection>, _ last: UnsafeMutablePointer<Chunk>, _ count: Int, _ connections: inout Connections, _ shard: inout Shard
   ) {
     let peer = connection.pointee.peer.unsafelyUnwrapped
-    frames.replyChunk = last
+    replyChunk = last
     if last.pointee.tail == nil {
       let page = shard.pages.take()
       last.pointee.tail = UnsafeRawPointer(page)
@@ -174,26 +204,26 @@ extension Core {
     } else if peer.pointee.pageChunk != last || last.pointee.tail != UnsafeRawPointer(peer.pointee.page)
       || PeerState.pageCount - last.pointee.tailCount < count
     {
-      frames.replyChunk = connections.reserve(connection, count)
-      frames.replyBase = frames.replyChunk!.end
-      frames.replyRoom = frames.replyChunk!.room
+      replyChunk = connections.reserve(connection, count)
+      replyBase = replyChunk!.end
+      replyRoom = replyChunk!.room
       return
     }
-    frames.replyBase = peer.pointee.page! + last.pointee.tailCount
-    frames.replyRoom = PeerState.pageCount - last.pointee.tailCount
+    replyBase = peer.pointee.page! + last.pointee.tailCount
+    replyRoom = PeerState.pageCount - last.pointee.tailCount
   }
 
   /// Completes the REPLY that is being written.
   @inline(__always)
-  mutating func sealReply() {
-    guard let connection = frames.reply, let chunk = frames.replyChunk else { return }
-    frames.reply = nil
-    frames.replyChunk = nil
-    let length = frames.replyEnd
+  mutating func sealReply(_ connections: inout Connections, _ shard: inout Shard) {
+    guard let connection = reply, let chunk = replyChunk else { return }
+    reply = nil
+    replyChunk = nil
+    let length = replyEnd
     let binding = connection.pointee.peer.unsafelyUnwrapped.pointee.outgoing
     FrameLayout.seal(
-      frames.replyBase.unsafelyUnwrapped, length: length, .reply, count: frames.replyCount, id: frames.replyID, binding)
-    if chunk.pointee.tail == nil { return didWriteFrame(connection, chunk, length) }
+      replyBase.unsafelyUnwrapped, length: length, .reply, count: replyCount, id: replyID, binding)
+    if chunk.pointee.tail == nil { return connections.didWriteFrame(connection, chunk, length, &shard) }
     shard.metrics.count(.framesSent)
     chunk.pointee.tailCount &+= length
     connection.pointee.output.unsent &+= length
@@ -215,12 +245,12 @@ extension Core {
 
   /// Writes a frame with one result. A long value is sent from the log, behind a copy of what precedes it.
   @inline(never)
-  private mutating func writeLarge(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
-    if large.kind == .value, large.body.count > FrameLayout.maximumBody { return writeWrapped(large, connection) }
-    sealReply()
+  private mutating func writeLarge(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections, _ shard: inout Shard) {
+    if large.kind == .value, large.body.count > FrameLayout.maximumBody { return writeWrapped(large, connection, &connections, &shard) }
+    sealReply(&connections, &shard)
     let body = large.body
     let valueStart = large.kind == .record ? RecordView(body.baseAddress!).valueStart : body.count
-    let isLong = body.count - valueStart > limits.copiedValue  // else it is a whole frame too long for a page
+    let isLong = body.count - valueStart > shard.limits.copiedValue  // else it is a whole frame too long for a page
     let copied = isLong ? valueStart : FrameLayout.padded(body.count)
     let count = FrameLayout.headCount + ResultLayout.headCount + copied
     let frame = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 16)
@@ -237,14 +267,14 @@ extension Core {
     shard.metrics.count(.framesSent)
     defer { frame.deallocate() }
     guard isLong else {
-      send(frame, count, connection)
+      send(frame, count, connection, &connections, &shard)
       var kept = OperationResult(status: large.status)
       kept.value = body
-      return letGo(large.pin, kept)
+      return connections.release(large.pin, of: kept.value, &shard)
     }
     // The frame's end goes into the page in front of the value, since a send starts with bytes of a page.
     let head = min(count, Chunk.capacity)
-    if count > head { send(frame, count - head, connection) }
+    if count > head { send(frame, count - head, connection, &connections, &shard) }
     let chunk = connections.reserve(connection, head)
     chunk.end.copyMemory(from: frame + (count - head), byteCount: head)
     connections.advance(connection, chunk, head)
@@ -253,34 +283,34 @@ extension Core {
     if pin.kind != .segment && large.isInLog {
       pin = shard.pin(value)
     }
-    if pin.kind == .segment || pin.kind == .shared { return attachTail(connection, chunk, value, pin) }
+    if pin.kind == .segment || pin.kind == .shared { return attachTail(connection, chunk, value, pin, &connections, &shard) }
     // The record is in scratch memory, or in a block that isn't the value's own.
     let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: value.count, alignment: 16)
     copy.copyMemory(from: value)
-    attachTail(connection, chunk, UnsafeRawBufferPointer(copy), .counted)
+    attachTail(connection, chunk, UnsafeRawBufferPointer(copy), .counted, &connections, &shard)
     var kept = OperationResult(status: large.status)
     kept.value = body
-    letGo(pin, kept)
+    connections.release(pin, of: kept.value, &shard)
   }
 
   /// Sends a page that no frame has room for as the long value of a record without a key.
-  private mutating func writeWrapped(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>) {
+  private mutating func writeWrapped(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections, _ shard: inout Shard) {
     var bytes: [UInt8] = []
     RecordHead.append(value: large.body, RecordContentType(), to: &bytes)
     var page = OperationResult(status: large.status)
     page.value = large.body
-    letGo(large.pin, page)
+    connections.release(large.pin, of: page.value, &shard)
     bytes.withUnsafeBytes {
       var wrapped = large
       (wrapped.kind, wrapped.body) = (.record, RecordView($0.baseAddress!).bytes)
       (wrapped.isInLog, wrapped.pin) = (false, .none)
-      writeLarge(wrapped, connection)
+      writeLarge(wrapped, connection, &connections, &shard)
     }
   }
 
   /// Sends a copy of bytes that are too many for a page: the first eight from a page, the rest from a block.
   private mutating func send(
-    _ block: UnsafeMutableRawPointer, _ count: Int, _ connection: UnsafeMutablePointer<Connection>
+    _ block: UnsafeMutableRawPointer, _ count: Int, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections, _ shard: inout Shard
   ) {
     let chunk = connections.chunks.take()
     connection.pointee.output.append(chunk)
@@ -288,13 +318,13 @@ extension Core {
     connections.advance(connection, chunk, 8)
     let rest = UnsafeMutableRawPointer.allocate(byteCount: count - 8, alignment: 16)
     rest.copyMemory(from: block + 8, byteCount: count - 8)
-    attachTail(connection, chunk, UnsafeRawBufferPointer(start: rest, count: count - 8), .counted)
+    attachTail(connection, chunk, UnsafeRawBufferPointer(start: rest, count: count - 8), .counted, &connections, &shard)
   }
 
   /// Makes bytes that aren't copied the end of a chunk.
   private mutating func attachTail(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>,
-    _ bytes: UnsafeRawBufferPointer, _ pin: Pin
+    _ bytes: UnsafeRawBufferPointer, _ pin: Pin, _ connections: inout Connections, _ shard: inout Shard
   ) {
     connection.pointee.peer!.pointee.pageChunk = nil
     chunk.pointee.tail = bytes.baseAddress
@@ -307,49 +337,26 @@ extension Core {
   // MARK: ACK
 
   /// Writes the ACKs of this turn, at most one per connection.
-  mutating func writeAcks() {
-    runBatch()
+  mutating func writeAcks(_ connections: inout Connections, _ shard: inout Shard) {
     var position = 0
-    while position < frames.ackDue.count {
-      let connection = connections.slots + Int(frames.ackDue[position])
+    while position < ackDue.count {
+      let connection = connections.slots + Int(ackDue[position])
       position += 1
       guard let peer = connection.pointee.peer, peer.pointee.isAckDue else { continue }
       peer.pointee.isAckDue = false
-      if connection.pointee.state == .open { writeAck(connection, peer) }
+      if connection.pointee.state == .open { writeAck(connection, peer, &connections, &shard) }
     }
-    frames.ackDue.removeAll(keepingCapacity: true)
+    ackDue.removeAll(keepingCapacity: true)
   }
 
   /// Writes an ACK if it covers an operation that wants one and isn't covered yet.
-  mutating func writeAck(_ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>) {
+  mutating func writeAck(_ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>, _ connections: inout Connections, _ shard: inout Shard) {
     let applied = peer.pointee.applied
     guard peer.pointee.wantedAck > peer.pointee.sentAck, applied.id > peer.pointee.sentAck else { return }
     peer.pointee.sentAck = applied.id
-    sealReply()
+    sealReply(&connections, &shard)
     let chunk = connections.reserve(connection, AckFrame.frameCount)
     AckFrame.write(id: applied.id, operations: applied.operations, to: chunk.end, peer.pointee.outgoing)
-    didWriteFrame(connection, chunk, AckFrame.frameCount)
-  }
-
-  // MARK: Logging
-
-  /// One line per operation at level debug; the key of one that another core executed is gone by then.
-  @inline(never)
-  mutating func log(
-    _ kind: OperationKind, _ key: KeyRef?, _ result: OperationResult, _ id: UInt64, _ position: Int,
-    _ connection: UnsafeMutablePointer<Connection>
-  ) {
-    var line: [UInt8] = []
-    appendJSON("\"message\":\"request\",\"type\":\"FRAME\",\"operation\":", to: &line)
-    appendJSONString("\(kind)", to: &line)
-    if let key {
-      appendJSON(",\"key\":", to: &line)
-      Wire.appendJSONString(UnsafeRawBufferPointer(start: key.key, count: key.keyCount), to: &line)
-    }
-    appendJSON(",\"request\":", to: &line)
-    appendJSONInteger(id, to: &line)
-    appendJSON(",\"index\":", to: &line)
-    appendJSONInteger(Int64(position), to: &line)
-    logAnswer(kind.route, result, connection.pointee.id, &line)
+    connections.didWriteFrame(connection, chunk, AckFrame.frameCount, &shard)
   }
 }

@@ -1,11 +1,97 @@
 import Wire
 
-// The query words and header fields that make an operation more than a plain one.
-extension Core {
+/// Reads an HTTP request for a key into an operation.
+enum KeyRequest {
+  /// Fills in everything of an operation but its body: method, key, content type, options.
+  @inline(__always)
+  static func prepare(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, map: UnsafeRawBufferPointer,
+    key: UnsafeRawBufferPointer,
+    maps: borrowing MapTable, into operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
+  ) throws(Problem) {
+    if !head.pointee.unserved.isNone { throw Problem(head.pointee.unserved) }
+    operation.pointee.hasOptions = false
+    operation.pointee.isRelayed = false
+    operation.pointee.staged = nil
+    operation.pointee.contentType = RecordContentType()
+    switch head.pointee.method {
+    case .get, .head: operation.pointee.kind = .get
+    case .put, .post:
+      operation.pointee.kind = .put
+      if RequestHead.isPresent(head.pointee.contentType) {
+        operation.pointee.contentType = try contentType(
+          UnsafeRawBufferPointer(start: bytes, slice: head.pointee.contentType))
+      }
+    case .delete: operation.pointee.kind = .delete
+    default: operation.pointee.kind = .mergePatch
+    }
+    // The parser lets only visible ASCII through, so a key without escapes is valid UTF-8 as it stands.
+    if map.isEmpty && !head.pointee.pathHasEscapes && key.count > 0 && key.count <= shard.limits.key {
+      operation.pointee.key = KeyRef(key)
+    } else {
+      operation.pointee.key = try decodeKey(map: map, key: key, head, operation, maps, &shard)
+    }
+    if head.pointee.hasQuery || RequestHead.isPresent(head.pointee.ifMatch)
+      || RequestHead.isPresent(head.pointee.ifNoneMatch)
+      || RequestHead.isPresent(head.pointee.idempotencyKey) || head.pointee.wantsOld
+    {
+      try prepareOptions(head, bytes, operation, &shard)
+    }
+    if operation.pointee.kind == .mergePatch { try preparePatch(head, bytes, operation) }
+  }
+
+  /// The key, decoded into scratch memory behind its map's name. Notes whether the operation is to be checked.
+  @inline(never)
+  private static func decodeKey(
+    map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>,
+    _ operation: UnsafeMutablePointer<Operation>, _ maps: borrowing MapTable, _ shard: inout Shard
+  ) throws(Problem) -> KeyRef {
+    try shard.checkMapName(map)
+    let isDefault = map.isEmpty || map.equals("default")
+    let mapCount = isDefault ? 0 : map.count
+    guard key.count > 0 else { throw .keyEmpty }
+    guard key.count <= shard.limits.key * 3 else { throw .keyTooLong }
+    let room = shard.turn.scratch.take(mapCount + key.count)
+    if mapCount > 0 { room.copyMemory(from: map.baseAddress!, byteCount: mapCount) }
+    let text = (room + mapCount).assumingMemoryBound(to: UInt8.self)
+    let count = Text.decodePercent(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count, into: text)
+    guard count >= 0 else { throw .badEscape }
+    guard count <= shard.limits.key else { throw .keyTooLong }
+    guard Text.isUTF8(text, count) else { throw .keyNotText }
+    let decoded = UnsafeRawBufferPointer(start: text, count: count)
+    let name = UnsafeRawBufferPointer(start: room, count: mapCount)
+    guard maps.hasModes else { return KeyRef(map: name, key: decoded) }
+    maps.noteCheck(name, operation)
+    return KeyRef(map: maps.marked(name), key: decoded)
+  }
+
+  static func contentType(_ text: UnsafeRawBufferPointer) throws(Problem) -> RecordContentType {
+    guard text.count <= ContentType.maximumCount else { throw .contentTypeTooLong }
+    guard let base = text.baseAddress, text.count > 0 else { return RecordContentType() }
+    let code = ContentType.code(base.assumingMemoryBound(to: UInt8.self), text.count)
+    guard code == ContentType.literal else { return RecordContentType(code: code) }
+    for byte in text where byte < 0x20 || byte > 0x7E { throw .contentTypeNotText }
+    return RecordContentType(literal: text)
+  }
+
+  private static func preparePatch(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>
+  ) throws(Problem) {
+    let type = bytes + Int(head.pointee.contentType.offset)
+    let count = Int(head.pointee.contentType.count)
+    if ContentType.isType(type, count, "application/merge-patch+json") {
+      operation.pointee.kind = .mergePatch
+    } else if ContentType.isType(type, count, "application/json-patch+json") {
+      operation.pointee.kind = .jsonPatch
+    } else {
+      throw .unknownPatch
+    }
+  }
+
   /// Reads query and conditional fields into the operation, which may change its kind.
   @inline(never)
-  mutating func prepareOptions(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>
+  private static func prepareOptions(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
   ) throws(Problem) {
     let isChecked = operation.pointee.hasOptions && operation.pointee.options.isChecked
     operation.pointee.hasOptions = true
@@ -19,14 +105,14 @@ extension Core {
       operation.pointee.options.ifNoneMatch = try head.pointee.entityTags(
         "if-none-match", first: head.pointee.ifNoneMatch, bytes, &shard.turn.scratch)
     }
-    try readIdempotencyKey(head, bytes, operation)
+    try readIdempotencyKey(head, bytes, operation, shard)
     if head.pointee.hasQuery {
       var words = KeyWords()
-      try readQuery(head, bytes) { (core, name, value) throws(Problem) in
-        try core.read(word: name, value, into: &words, operation)
+      try shard.readQuery(head, bytes) { (shard, name, value) throws(Problem) in
+        try read(word: name, value, into: &words, operation, &shard)
       }
       guard !words.isSend || head.pointee.method == .post else { throw .sendNeedsPost }
-      try settle(words, operation)
+      try settle(words, operation, shard)
     }
     // The others have an answer of their own, or none that anybody could want.
     if head.pointee.wantsOld, operation.pointee.kind == .put || operation.pointee.kind == .delete {
@@ -39,48 +125,15 @@ extension Core {
     try operation.pointee.validate()
   }
 
-  func readIdempotencyKey(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>
+  static func readIdempotencyKey(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
   ) throws(Problem) {
     guard RequestHead.isPresent(head.pointee.idempotencyKey) else { return }
     guard !head.pointee.idempotencyKey.isEmpty else {
       throw Problem(.invalid, "Idempotency-Key is empty: give it a value.")
     }
-    guard Int(head.pointee.idempotencyKey.count) <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
+    guard Int(head.pointee.idempotencyKey.count) <= shard.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     operation.pointee.options.idempotencyKey = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.idempotencyKey)
-  }
-
-  /// Visits the decoded pairs of the query.
-  ///
-  /// - Parameter allowsRepeats: whether a parameter may come again with another value.
-  mutating func readQuery(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, allowsRepeats: Bool = false,
-    _ body: (inout Core, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
-  ) throws(Problem) {
-    guard head.pointee.hasQuery else { return }
-    let room = shard.turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
-    var query = QueryIterator(head.pointee.query)
-    var names = QueryNames(scratch: &shard.turn.scratch)
-    while true {
-      switch query.next(bytes, into: room) {
-      case .pair(let pair):
-        let name = UnsafeRawBufferPointer(start: room, slice: pair.name)
-        let value = UnsafeRawBufferPointer(start: room, slice: pair.value)
-        guard allowsRepeats || names.add(name, value) else {
-          let shown = String(decoding: name.prefix(64), as: UTF8.self)
-          throw shard.turn.problem(.invalid, "The query has \"\(shown)\" twice, with different values.")
-        }
-        try body(&self, name, value)
-      case .end: return
-      case .malformed: throw .badEscape
-      }
-    }
-  }
-
-  /// The refusal of a query word, which names the word and those that are known.
-  mutating func unknownWord(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
-    let shown = String(decoding: name.prefix(64), as: UTF8.self)
-    return shard.turn.problem(.invalid, "The query word \"\(shown)\" is not known here. Known: \(known).")
   }
 
   /// What the query said that decides only together with the method.
@@ -98,9 +151,9 @@ extension Core {
     var touch: UInt64?
   }
 
-  private mutating func read(
+  private static func read(
     word name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, into words: inout KeyWords,
-    _ operation: UnsafeMutablePointer<Operation>
+    _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
   ) throws(Problem) {
     if name.equals("send") {
       operation.pointee.options.pointer = value
@@ -140,18 +193,18 @@ extension Core {
       operation.pointee.options.delta = delta
       words.hasDelta = true
     } else if name.equals("min") || name.equals("max") || name.equals("renew") {
-      try read(bound: name, value, operation)
+      try read(bound: name, value, operation, &shard)
     } else if name.equals("wait") {
       guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
-      words.wait = try Core.readWait(value)
+      words.wait = try KeyRequest.readWait(value)
     } else {
-      try read(clusterWord: name, value, operation)
+      try read(clusterWord: name, value, operation, &shard)
     }
   }
 
   /// What a counter may come to, and whether a key that has a value gets a new time to live.
-  private func read(
-    bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>
+  private static func read(
+    bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
   ) throws(Problem) {
     guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
     var bounds = operation.pointee.options.bounds ?? FrameBounds()
@@ -174,9 +227,9 @@ extension Core {
   }
 
   /// The words that matter between nodes: write concern and read level.
-  mutating func read(
+  static func read(
     clusterWord name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer,
-    _ operation: UnsafeMutablePointer<Operation>
+    _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
   ) throws(Problem) {
     if name.equals("w") {
       guard let concern = WriteConcern(text: value) else { throw .badConcern }
@@ -201,7 +254,7 @@ extension Core {
       guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "redirect is true or false.") }
       operation.pointee.options.redirects = value.equals("true")
     } else {
-      throw unknownWord(
+      throw shard.unknownParameter(
         name,
         known:
           "at, op, by, min, max, ttl, touch, renew, w, timeout, wait, read, min-revision, redirect, send and answer")
@@ -209,7 +262,7 @@ extension Core {
   }
 
   /// What method and query mean together.
-  private func settle(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>) throws(Problem) {
+  private static func settle(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard) throws(Problem) {
     // These share fields with other parameters, so they are applied last, whatever the order of the query.
     if let wait = words.wait {
       operation.pointee.options.timeout = wait
@@ -226,7 +279,7 @@ extension Core {
       operation.pointee.options.bounds = bounds
       operation.pointee.options.timeToLive = touch
     }
-    if words.isSend { return try settleSend(words, operation) }
+    if words.isSend { return try settleSend(words, operation, shard) }
     if words.answer != nil { throw Problem(.invalid, "answer goes with send.") }
     if words.hasPointer && words.isIncrement {
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
@@ -254,7 +307,7 @@ extension Core {
   }
 
   /// The same of a request that a worker is to serve.
-  private func settleSend(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>) throws(Problem) {
+  private static func settleSend(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard) throws(Problem) {
     guard shard.cluster.permits(.handlers) else { throw .needs(.handlers) }
     let options = operation.pointee.options
     guard operation.pointee.kind == .put, options.bounds == nil, options.range == nil, !options.hasMinRevision,

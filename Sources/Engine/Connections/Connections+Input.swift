@@ -1,0 +1,159 @@
+import Wire
+
+// Large values are received where they stay: the reactor is lent the next bytes of the staged value for what comes next
+// (`Effect.receive`), so that nothing copies them but the kernel. A loan ends with the next bytes, which may also have
+// come elsewhere because they were on their way already, and then are copied. A value that is given up meanwhile keeps
+// its memory until the loan ends. Loans are made when the turn ends: until then more bytes may come.
+extension Connections {
+  /// Bytes of a value from which lending begins: fewer come with those that are on their way.
+  private static var lendingMinimum: Int { 64 << 10 }
+
+  /// Lends each borrower what the value it receives still lacks.
+  mutating func lendToBorrowers(_ shard: inout Shard) {
+    for index in borrowers {
+      slots[Int(index)].isBorrower = false
+      lend(slots + Int(index), &shard)
+    }
+    borrowers.removeAll(keepingCapacity: true)
+  }
+
+  /// Values that lack little aren't worth it, unless the reactor is at it already.
+  private mutating func lend(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    guard connection.pointee.state == .open, !connection.pointee.isLast, !connection.pointee.hasEnded,
+      connection.pointee.lent == nil, connection.pointee.input.isEmpty, let (room, remaining) = roomOfValue(connection, shard),
+      connection.pointee.wasLent || remaining >= Connections.lendingMinimum
+    else {
+      connection.pointee.wasLent = false
+      return
+    }
+    connection.pointee.wasLent = true
+    connection.pointee.lent = room
+    shard.effects.append(.receive(connection.pointee.id, into: room, count: remaining))
+  }
+
+  /// Where the next bytes of the value being received go, and how many bytes it lacks; nil if that isn't known.
+  private func roomOfValue(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> (UnsafeMutableRawPointer, Int)? {
+    if let long = connection.pointee.peer?.pointee.long {
+      return long.pointee.staged.map { ($0.writePointer, long.pointee.remaining) }
+    }
+    if let long = connection.pointee.peer?.pointee.record {
+      return long.pointee.staged.map { ($0.writePointer, long.pointee.remaining) }
+    }
+    guard let body = connection.pointee.body, !body.pointee.head.chunked else { return nil }
+    return body.pointee.staged.map { ($0.writePointer, body.pointee.remaining) }
+  }
+
+  /// Memory that was lent is the value's again.
+  @inline(__always)
+  mutating func endLoan(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    if connection.pointee.lent == nil { return }
+    connection.pointee.lent = nil
+    if connection.pointee.orphan != nil { discardOrphan(connection, &shard) }
+  }
+
+  @inline(never)
+  private mutating func discardOrphan(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    guard let orphan = connection.pointee.orphan else { return }
+    connection.pointee.orphan = nil
+    shard.discard(orphan.pointee)
+    orphan.deallocate()
+  }
+
+  /// Gives up a staged value whose memory may be lent.
+  mutating func discard(_ staged: StagedValue, of connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    guard connection.pointee.lent != nil else { return shard.discard(staged) }
+    precondition(connection.pointee.orphan == nil, "a loan is of one value")
+    let orphan = UnsafeMutablePointer<StagedValue>.allocate(capacity: 1)
+    orphan.initialize(to: staged)
+    connection.pointee.orphan = orphan
+  }
+}
+
+// Back-pressure and timeouts.
+extension Connections {
+  /// Whether a connection has so much pending that no more of its input is parsed.
+  @inline(__always)
+  func isBackedUp(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> Bool {
+    let (gaps, unsent) = (Int(connection.pointee.output.gaps), connection.pointee.output.unsent)
+    switch connection.pointee.client {
+    case .http:
+      return gaps >= shard.limits.pipelinedRequests || unsent >= shard.limits.unsentBytes
+        || gaps >= 16 && shard.hasMail(beyond: shard.limits.mailbox)
+    case .frames(let peer):
+      // Two nodes that each waited for the other to read would deadlock, and so would writes whose acknowledgements
+      // are behind requests. What a node sends is bounded at the sender (`limits.linkBytes`, `limits.waitingAnswers`).
+      if peer.pointee.link >= 0 || peer.pointee.isNode { return false }
+      return gaps >= shard.limits.pendingOperations || unsent >= shard.limits.unsentBytes
+        || gaps > 0 && shard.hasMail(beyond: shard.limits.mailbox / 2)
+    }
+  }
+
+  /// Leaves the rest of the input for later, when answers have gone out.
+  mutating func block(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    guard !connection.pointee.isBlocked else { return }
+    connection.pointee.isBlocked = true
+    if connection.pointee.output.gaps > 0 { schedule(shard.monotonicMilliseconds + HangUps.interval) }
+    if !connection.pointee.isPaused {
+      connection.pointee.isPaused = true
+      shard.effects.append(.pause(connection.pointee.id))
+    }
+  }
+
+  /// An answer of a blocked connection went out or was made: it may go on at the end of this turn.
+  @inline(__always)
+  mutating func unblock(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    if connection.pointee.isBlocked && !isBackedUp(connection, shard) {
+      connection.pointee.isBlocked = false
+      blocked.append(connection.pointee.id.index)
+    }
+  }
+
+  /// Input that can't be used yet is bounded: beyond it the client is made to wait.
+  @inline(__always)
+  mutating func boundInput(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    if connection.pointee.input.count > shard.limits.head + (64 << 10), connection.pointee.isBlocked,
+      !connection.pointee.isPaused
+    {
+      connection.pointee.isPaused = true
+      shard.effects.append(.pause(connection.pointee.id))
+    }
+  }
+
+  /// Notes what the connection waits for and when that began.
+  @inline(__always)
+  mutating func enter(_ connection: UnsafeMutablePointer<Connection>, _ phase: Connection.Phase, _ shard: inout Shard) {
+    guard connection.pointee.phase != phase else { return }
+    connection.pointee.phase = phase
+    connection.pointee.phaseStart = shard.monotonicMilliseconds
+    switch phase {
+    case .idle: schedule(shard.monotonicMilliseconds + UInt64(shard.limits.idleTimeout))
+    case .head: schedule(shard.monotonicMilliseconds + UInt64(shard.limits.headTimeout))
+    case .body: schedule(shard.monotonicMilliseconds + UInt64(shard.limits.bodyTimeout))
+    }
+  }
+
+  /// When this connection has waited long enough, in monotonic milliseconds; nil while it waits for us alone.
+  func deadline(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> UInt64? {
+    let state = connection.pointee.state
+    if state == .closing || state == .free { return nil }
+    if state == .draining { return connection.pointee.phaseStart + UInt64(shard.limits.lingerTimeout) }
+    if connection.pointee.output.inFlight != nil { return connection.pointee.sendStart + UInt64(shard.limits.sendTimeout) }
+    if connection.pointee.output.gaps > 0 { return nil }
+    switch connection.pointee.phase {
+    case .idle: return connection.pointee.activity + UInt64(shard.limits.idleTimeout)
+    case .head: return connection.pointee.phaseStart + UInt64(shard.limits.headTimeout)
+    case .body: return connection.pointee.activity + UInt64(shard.limits.bodyTimeout)
+    }
+  }
+
+  /// Checks whether the client of a connection with pending requests is still there. Returns whether to check again:
+  /// pipelined requests may begin to wait later, and a paused connection reports no end by itself.
+  mutating func probe(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) -> Bool {
+    guard connection.pointee.state == .open, connection.pointee.output.gaps > 0,
+      connection.pointee.hasHungUp || connection.pointee.isPaused
+    else { return false }
+    let id = connection.pointee.id
+    if connection.pointee.hasHungUp { hangUps.append(id) } else { shard.effects.append(.probe(id)) }
+    return true
+  }
+}

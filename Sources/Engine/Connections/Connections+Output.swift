@@ -1,0 +1,149 @@
+import Wire
+
+// From chunks to sends.
+extension Connections {
+  /// Hands the next chunk to the reactor, unless one is in flight or the first is a gap.
+  mutating func flush(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    guard connection.pointee.output.inFlight == nil else { return }
+    guard let first = connection.pointee.output.first else { return }
+    guard !first.pointee.isGap, !connection.pointee.output.awaitsImminent else { return }
+    mergeChunks(connection, first)
+    let chunk = connection.pointee.output.removeFirst()
+    connection.pointee.output.inFlight = chunk
+    let count = Int(chunk.pointee.count)
+    connection.pointee.output.unsent &-= count &+ chunk.pointee.tailCount
+    shard.metrics.count(.sentBytes, count &+ chunk.pointee.tailCount)
+    schedule(shard.monotonicMilliseconds + UInt64(shard.limits.sendTimeout))
+    connection.pointee.sendStart = shard.monotonicMilliseconds
+    let isAwaited = isAwaited(connection, chunk, shard)
+    connection.pointee.isSendAwaited = isAwaited
+    if let tail = chunk.pointee.tail {
+      let piece = min(chunk.pointee.tailCount, Chunk.tailPiece)
+      chunk.pointee.tailSent = piece
+      shard.effects.append(
+        .sendPair(
+          connection.pointee.id, UnsafeRawPointer(chunk.bytes), count: count, tail, tailCount: piece,
+          isAwaited: isAwaited))
+    } else {
+      shard.effects.append(
+        .send(connection.pointee.id, UnsafeRawPointer(chunk.bytes), count: count, isAwaited: isAwaited))
+      #if DEBUG
+        if shard.configuration.mutation == .sendsTwice { shard.effects.append(shard.effects[shard.effects.count - 1]) }
+      #endif
+    }
+  }
+
+  /// Bytes of a send at most whose end needn't be awaited: they fit the socket's buffer, or nearly always.
+  private static var shortSend: Int { 16 << 10 }
+
+  /// Whether something waits for the end of a send: more to send, a connection to go on with or to end, or memory that
+  /// isn't this core's. Otherwise its end isn't worth a turn of its own; one that comes for something else will do.
+  @inline(__always)
+  private func isAwaited(
+    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ shard: borrowing Shard
+  ) -> Bool {
+    if Int(chunk.pointee.count) &+ chunk.pointee.tailCount > Connections.shortSend { return true }
+    if chunk.pointee.pin.kind == .segment || shard.isShuttingDown { return true }
+    if let next = connection.pointee.output.first, !next.pointee.isGap { return true }
+    if connection.pointee.isResting, connection.pointee.stream != 0 { return false }
+    return connection.pointee.isBlocked || connection.pointee.isLast || connection.pointee.hasEnded
+  }
+
+  /// The kernel has taken the connection's send. Returns whether the connection is open and can send more.
+  @inline(__always)
+  mutating func sent(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) -> Bool {
+    guard let chunk = connection.pointee.output.inFlight else { return false }
+    // The end of a send that wasn't awaited is reported late, but it nearly always ended at once.
+    let taken = connection.pointee.isSendAwaited ? shard.monotonicMilliseconds : connection.pointee.sendStart
+    connection.pointee.activity = max(connection.pointee.activity, taken)
+    if chunk.pointee.tailSent < chunk.pointee.tailCount && connection.pointee.state == .open {
+      sendTail(connection, chunk, &shard)
+      return false
+    }
+    connection.pointee.output.inFlight = nil
+    release(chunk, &shard)
+    guard connection.pointee.state == .open else { return false }
+    unblock(connection, &shard)
+    let isEnding =
+      connection.pointee.isLast && connection.pointee.stream == 0 || connection.pointee.hasEnded || shard.isShuttingDown
+    if connection.pointee.output.first != nil || isEnding { markDirty(connection) }
+    return true
+  }
+
+  /// Hands the next piece of a large value to the reactor.
+  private mutating func sendTail(
+    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ shard: inout Shard
+  ) {
+    let piece = min(chunk.pointee.tailCount - chunk.pointee.tailSent, Chunk.tailPiece)
+    connection.pointee.sendStart = shard.monotonicMilliseconds
+    schedule(shard.monotonicMilliseconds + UInt64(shard.limits.sendTimeout))
+    shard.effects.append(
+      .send(connection.pointee.id, chunk.pointee.tail! + chunk.pointee.tailSent, count: piece, isAwaited: true))
+    chunk.pointee.tailSent += piece
+  }
+
+  /// Frees a chunk and what it pins.
+  mutating func release(_ chunk: UnsafeMutablePointer<Chunk>, _ shard: inout Shard) {
+    switch chunk.pointee.pin.kind {
+    case .none: break
+    case .segment: shard.unpin(chunk.pointee.pin)
+    case .heap: chunk.pointee.tail?.deallocate()
+    case .page: shard.pages.give(chunk.pointee.tail)
+    case .frameRest: shard.pages.give(chunk.pointee.tail.map { $0 - FrameLayout.headCount })
+    case .counted:
+      collectedBytes -= chunk.pointee.tailCount
+      chunk.pointee.tail?.deallocate()
+    case .frame: releasedFrames.append(chunk.pointee.frame!)
+    case .shared: release(shared: chunk.pointee.pin)
+    }
+    chunks.give(chunk)
+  }
+
+  /// Releases a value that won't be sent.
+  @inline(__always)
+  mutating func release(_ pin: Pin, of value: UnsafeRawBufferPointer, _ shard: inout Shard) {
+    switch pin.kind {
+    case .none: break
+    case .segment: shard.unpin(pin)
+    case .heap: value.baseAddress?.deallocate()
+    case .counted:
+      collectedBytes -= value.count
+      value.baseAddress?.deallocate()
+    case .shared: release(shared: pin)
+    case .page, .frame, .frameRest: preconditionFailure("pages and frames are never the value of a result")
+    }
+  }
+
+  /// Makes a large value the tail of a chunk. Without a pin, it is pinned if it is in this core's log, else copied.
+  mutating func attach(
+    _ value: UnsafeRawBufferPointer, isInLog: Bool, pin: Pin, to chunk: UnsafeMutablePointer<Chunk>,
+    of connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard
+  ) {
+    if pin.kind != .none { return setTail(chunk, value, pin, connection) }
+    if isInLog { return setTail(chunk, value, shard.pin(value), connection) }
+    collectedBytes += value.count
+    setTail(chunk, value.heapCopy(), .counted, connection)
+  }
+
+  /// Ends the sending half, and discards what the client still sends for a while. Closing with unread input would
+  /// reset the connection, which can destroy the last response (RFC 9112, section 9.6).
+  mutating func beginDraining(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    precondition(connection.pointee.output.isEmpty, "output is still to be sent")
+    connection.pointee.state = .draining
+    connection.pointee.phaseStart = shard.monotonicMilliseconds
+    connection.pointee.input.removeAll()
+    if connection.pointee.isPaused {
+      connection.pointee.isPaused = false
+      shard.effects.append(.resume(connection.pointee.id))
+    }
+    shard.effects.append(.shutdownWrite(connection.pointee.id))
+    schedule(shard.monotonicMilliseconds + UInt64(shard.limits.lingerTimeout))
+  }
+
+  /// Frees all output of a connection that is gone.
+  mutating func releaseOutput(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    if let chunk = connection.pointee.output.inFlight { release(chunk, &shard) }
+    while connection.pointee.output.first != nil { release(connection.pointee.output.removeFirst(), &shard) }
+    connection.pointee.output = Output()
+  }
+}

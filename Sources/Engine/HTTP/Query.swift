@@ -1,0 +1,62 @@
+import Wire
+
+/// The parameters of a query so far. One that is repeated with another value would make their order matter.
+struct QueryNames {
+  private typealias Pair = (name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
+
+  private let pairs: UnsafeMutablePointer<Pair>
+  private var count = 0
+
+  /// More than any resource knows.
+  private static var capacity: Int { 24 }
+
+  init(scratch: inout Scratch) {
+    pairs = scratch.take(Self.capacity * MemoryLayout<Pair>.stride).bindMemory(to: Pair.self, capacity: Self.capacity)
+  }
+
+  /// Records a parameter. Returns false if it had another value before.
+  mutating func add(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
+    for index in 0..<count where pairs[index].name.elementsEqual(name) {
+      return pairs[index].value.elementsEqual(value)
+    }
+    guard count < Self.capacity else { return true }
+    (pairs + count).initialize(to: (name, value))
+    count += 1
+    return true
+  }
+}
+
+extension Shard {
+  /// Visits the decoded pairs of the query.
+  ///
+  /// - Parameter allowsRepeats: whether a parameter may come again with another value.
+  mutating func readQuery(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, allowsRepeats: Bool = false,
+    _ body: (inout Shard, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
+  ) throws(Problem) {
+    guard head.pointee.hasQuery else { return }
+    let room = turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
+    var query = QueryIterator(head.pointee.query)
+    var names = QueryNames(scratch: &turn.scratch)
+    while true {
+      switch query.next(bytes, into: room) {
+      case .pair(let pair):
+        let name = UnsafeRawBufferPointer(start: room, slice: pair.name)
+        let value = UnsafeRawBufferPointer(start: room, slice: pair.value)
+        guard allowsRepeats || names.add(name, value) else {
+          let shown = String(decoding: name.prefix(64), as: UTF8.self)
+          throw turn.problem(.invalid, "The query has \"\(shown)\" twice, with different values.")
+        }
+        try body(&self, name, value)
+      case .end: return
+      case .malformed: throw .badEscape
+      }
+    }
+  }
+
+  /// The refusal of a query word, which names the word and those that are known.
+  mutating func unknownParameter(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
+    let shown = String(decoding: name.prefix(64), as: UTF8.self)
+    return turn.problem(.invalid, "The query word \"\(shown)\" is not known here. Known: \(known).")
+  }
+}
