@@ -35,8 +35,8 @@ extension Core {
   /// Of a partition's bytes those that the member which has most of them lacks. Records are counted for that, whatever
   /// their sizes; a node that isn't the owner doesn't know how far others are.
   private func untaken(_ bytes: Int, _ part: Int, _ stays: [Bool], _ isRoomShort: inout Bool) -> Int {
-    guard shard.isReplicated, let owner = replication.parts![part].owner else { return bytes }
-    let last = replication.parts![part].replica.last.rawValue
+    guard shard.isReplicated, let owner = shard.replicas![part].owner else { return bytes }
+    let last = shard.replicas![part].replica.last.rawValue
     var taken: UInt64 = 0
     for follower in owner.followers where Int(follower.slot) < stays.count && stays[Int(follower.slot)] {
       taken = max(taken, follower.acked.rawValue)

@@ -55,7 +55,7 @@ extension Core {
         if shard.isHere(hash) { shard.store.begin(fetch, hash, isWrite: request.pointee.operation.kind != .get) }
       }
       if let partition = fetch.pointee.partition, fetch.pointee.isWrite, shard.isReplicated {
-        replication.fetchOwner(partition - shard.store.partitions)
+        replicator.prefetchOwner(partition - shard.store.partitions)
       }
       offset &+= Int(header.length)
     }
@@ -86,7 +86,7 @@ extension Core {
     case .stalledCopies: resources.stalledCopies.note(payload.loadUnaligned(as: StallCounts.self))
     case .copyFailed:
       let failure = payload.load(as: CopyFailure.self)
-      replication.noteFailure(failure.reason, shard.part(PartitionID(failure.partition)))
+      replicator.noteFailure(failure.reason, shard.part(PartitionID(failure.partition)))
     case .replicate: receiveReplication(payload)
     case .replicateLong: receiveLongRecord(mail: payload)
     case .gather: receiveGather(payload)

@@ -9,8 +9,7 @@ import Wire
 /// and then each is answered, so that cache and TLB misses of independent requests overlap.
 package struct Core: ~Copyable {
   var shard: Shard
-  /// The partitions' replication.
-  var replication = ReplicationState()
+  var replicator = Replicator()
   var keyspace = Keyspace()
   /// Operations that wait.
   var operations = OperationState()
@@ -64,10 +63,13 @@ package struct Core: ~Copyable {
   /// What is wrong with the state of any module; nil if nothing is.
   package func checkInvariants() -> String? {
     shard.store.checkInvariants() ?? shard.cluster.checkInvariants()
-      ?? replication.checkInvariants { shard.store.nextOffset(of: PartitionID(UInt16($0 + shard.partitions.lowerBound))).previous }
+      ?? replicator.checkInvariants(shard)
       ?? operations.checkInvariants() ?? connections.checkInvariants() ?? links.checkInvariants()
       ?? keyspace.checkInvariants() ?? resources.checkInvariants()
   }
+
+  /// Whether this core has a log, keys or saved results of one of its partitions.
+  package func holdsData(of partition: Int) -> Bool { replicator.holdsData(of: partition, shard, keyspace.results) }
 
   /// The block of partitions that belongs to a core: contiguous, as equal as can be.
   package static func partitions(of core: Int, count: Int) -> Range<Int> {
@@ -145,7 +147,7 @@ package struct Core: ~Copyable {
   package var deadline: UInt64 {
     if shard.turn.hasMaintenance { return 0 }
     var next = min(connections.deadline, resources.deadline, operations.deadline(now: monotonic))
-    next = min(next, replication.deadline, links.deadline, keyspace.deadline, shard.cluster.patience, shutdown.deadline)
+    next = min(next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.patience, shutdown.deadline)
     let expiry = min(shard.store.nextExpiry, shard.store.nextIdleLook)
     if expiry != .max {
       // A time to live may outlast what nanoseconds can count (584 years): a day at a time is soon enough to look

@@ -110,18 +110,9 @@ extension Core {
   /// The member at the other end of a node's connection; `.max` if it is none that is known.
   @inline(__always)
   func slot(of peer: UnsafeMutablePointer<PeerState>) -> MemberSlot {
-    let known = Int(peer.pointee.slot)
-    if known < replication.peers.count, let member = replication.peers[known], member.pointee.node == peer.pointee.node
-    {
-      return peer.pointee.slot
+    if replicator.node(at: Int(peer.pointee.slot)) != peer.pointee.node {
+      peer.pointee.slot = replicator.slot(of: peer.pointee.node) ?? .max
     }
-    return findSlot(of: peer)
-  }
-
-  @inline(never)
-  private func findSlot(of peer: UnsafeMutablePointer<PeerState>) -> MemberSlot {
-    peer.pointee.slot =
-      replication.peers.firstIndex { $0?.pointee.node == peer.pointee.node }.map(MemberSlot.init) ?? .max
     return peer.pointee.slot
   }
 
@@ -133,7 +124,7 @@ extension Core {
     let count = frames.count
     frames.count = 0
     endFetches(frames.fetches + count)
-    if shard.isReplicated { fetchParts(frames.operations, frames.fetches, count) }
+    if shard.isReplicated { replicator.fetchParts(frames.operations, frames.fetches, count, shard) }
     var ahead = count
     if count < Fetch.distance {
       while ahead < count &+ Fetch.distance {
@@ -205,10 +196,10 @@ extension Core {
     let connection = entry.pointee.connection
     guard Int(entry.pointee.core) == index, !hasItsShare(connection), let stored = putReplicated(operation, hint: hint)
     else { return run(operation, entry) }
-    expectRecord(of: operation)
+    replicator.expectRecord(of: operation, &shard)
     let result = OperationResult(
       stored: stored.status, stored.revision(in: operation.pointee.key.partition))
-    if !isHeld(result.revision, .majority) {
+    if !replicator.isDurable(result.revision, .majority, &shard) {
       return park(result, operation, Requester(reply: wait(operation, entry, connection), core: index))
     }
     shard.metrics.answered(.put, result.status)

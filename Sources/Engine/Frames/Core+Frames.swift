@@ -373,18 +373,12 @@ extension Core {
 
   @inline(never)
   private mutating func logClose(_ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ reason: CloseReason) {
-    guard shard.configuration.logLevel <= .debug else { return }
-    var line: [UInt8] = []
-    appendJSON("\"message\":\"connection refused\",\"type\":\"FRAME\",\"reason\":", to: &line)
-    appendJSONString("\(reason)", to: &line)
-    appendJSON(",\"detail\":", to: &line)
-    appendJSONString("\(reason.sentence)", to: &line)
-    appendJSON(",\"request\":", to: &line)
-    appendJSONInteger(id, to: &line)
-    appendJSON(",\"connection\":", to: &line)
-    appendJSONInteger(Int64(connection.pointee.id.index), to: &line)
-    let text = shard.turn.messages.copy(line)
-    shard.effects.append(.log(.debug, text.baseAddress!, count: text.count))
+    shard.log(.debug, "connection refused", type: "FRAME") {
+      $0.add("reason", "\(reason)")
+      $0.add("detail", "\(reason.sentence)")
+      $0.add("request", id)
+      $0.add("connection", connection.pointee.id.index)
+    }
   }
 }
 

@@ -310,15 +310,12 @@ extension Core {
 
   @inline(never)
   private mutating func logClosed(_ frame: FrameView, _ link: UnsafeMutablePointer<Link>) {
-    guard shard.configuration.logLevel <= .info, let close = CloseFrame.read(frame) else { return }
-    var line: [UInt8] = []
-    appendJSON("\"message\":\"link closed by its node\",\"type\":\"LINK\",\"node\":", to: &line)
-    appendJSONString("\(link.pointee.node)", to: &line)
-    appendJSON(",\"reason\":", to: &line)
-    appendJSONInteger(Int64(close.reason), to: &line)
-    appendJSON(",\"detail\":", to: &line)
-    Wire.appendJSONString(close.sentence, to: &line)
-    let text = shard.turn.messages.copy(line)
-    shard.effects.append(.log(.info, text.baseAddress!, count: text.count))
+    guard let close = CloseFrame.read(frame) else { return }
+    let detail = close.sentence
+    shard.log(.info, "link closed by its node", type: "LINK") {
+      $0.add("node", "\(link.pointee.node)")
+      $0.add("reason", close.reason)
+      $0.add("detail", utf8: detail.bytes)
+    }
   }
 }

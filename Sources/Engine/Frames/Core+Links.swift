@@ -77,7 +77,7 @@ extension Core {
     link.pointee.since = monotonicMilliseconds
     link.pointee.heard = monotonicMilliseconds
     link.pointee.pinged = 0
-    replication.hasLinkNews = true
+    links.hasChanged = true
     if !operations.held.isEmpty { operations.held.nextTry = 0 }
     shard.metrics.count(.linksOpened)
     links.nextTick = min(links.nextTick, monotonicMilliseconds + UInt64(limits.linkPing))
@@ -233,7 +233,7 @@ extension Core {
     }
     link.pointee.connection = nil
     link.pointee.state = .waiting
-    replication.hasLinkNews = true
+    links.hasChanged = true
     link.pointee.since = monotonicMilliseconds
     link.pointee.retryAt = monotonicMilliseconds + backoff(link.pointee.failures)
     links.nextTick = min(links.nextTick, link.pointee.retryAt)
@@ -276,18 +276,13 @@ extension Core {
   /// Some that wait will be told that the outcome of what they asked is unknown: the log says why.
   @inline(never)
   private mutating func logLost(_ link: UnsafeMutablePointer<Link>, _ loss: LinkLoss) {
-    guard shard.configuration.logLevel <= .notice else { return }
-    var line: [UInt8] = []
-    appendJSON("\"message\":\"link lost with operations under way\",\"type\":\"LINK\",\"node\":", to: &line)
-    appendJSONString("\(link.pointee.node)", to: &line)
-    appendJSON(",\"reason\":", to: &line)
-    appendJSONString("\(loss)", to: &line)
-    appendJSON(",\"operations\":", to: &line)
-    appendJSONInteger(Int64(link.pointee.operations), to: &line)
-    appendJSON(",\"silent\":", to: &line)
-    appendJSONInteger(Int64(monotonicMilliseconds - min(link.pointee.heard, monotonicMilliseconds)), to: &line)
-    let text = shard.turn.messages.copy(line)
-    shard.effects.append(.log(.notice, text.baseAddress!, count: text.count))
+    let silence = monotonicMilliseconds - min(link.pointee.heard, monotonicMilliseconds)
+    shard.log(.notice, "link lost with operations under way", type: "LINK") {
+      $0.add("node", "\(link.pointee.node)")
+      $0.add("reason", "\(loss)")
+      $0.add("operations", link.pointee.operations)
+      $0.add("silent", silence)
+    }
   }
 
   /// Milliseconds before the next attempt: exponential with a cap, half of it by chance, so that nodes that lost each

@@ -53,8 +53,8 @@ extension Core {
     keyspace.remember(result, of: operation, hash: hash, &shard)
     drainKeyspace()
     if shard.isReplicated {
-      expectRecord(of: operation)
-      if !isHeld(result.revision, .majority) {
+      replicator.expectRecord(of: operation, &shard)
+      if !replicator.isDurable(result.revision, .majority, &shard) {
         let target = wait(operation, entry, entry.pointee.connection)
         return park(result, operation, Requester(reply: target, core: index))
       }

@@ -67,7 +67,9 @@ extension Core {
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
     tellRing()
-    replicate(by: topology, as: own, changed)
+    replicator.replicate(by: topology, as: own, changed, hasCaches: keyspace.maps.hasCaches, &shard)
+    links.hasChanged = true
+    drainReplicator()
   }
 
   /// Makes the links fit the members.

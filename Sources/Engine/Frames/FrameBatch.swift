@@ -25,6 +25,8 @@ struct FrameBatch: ~Copyable {
   /// Those that other nodes have opened; more than these aren't looked for later.
   var fromNodes: [ConnectionID] = []
   static var mostFromNodes: Int { 1024 }
+  /// Bytes of long replicated records that are being received.
+  var longRecordBytes = 0
   /// Connections greeted so far.
   var greeted: UInt64 = 0
   /// Nonces drawn so far.

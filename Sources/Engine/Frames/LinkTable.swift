@@ -6,6 +6,8 @@ struct LinkTable: ~Copyable {
   var all: [UnsafeMutablePointer<Link>] = []
   /// Connections that are links, or are becoming some.
   var connectionCount = 0
+  /// Whether a link came up or was lost, or the members changed, since the replicator was told.
+  var hasChanged = false
   /// When to look at them, in monotonic milliseconds.
   var nextTick = UInt64.max
 

@@ -206,7 +206,7 @@ extension Core {
     }
     let status: Status = stored.status
     let revision = stored.revision(in: operation.pointee.key.partition)
-    if isHeld(revision, .majority) { return respond(connection, request, OperationResult(stored: status, revision)) }
+    if replicator.isDurable(revision, .majority, &shard) { return respond(connection, request, OperationResult(stored: status, revision)) }
     let gap = responses.openGap(connection, request, &connections, &shard)
     shard.metrics.count(.parked)
     let token = operations.postponed.add(
@@ -227,6 +227,16 @@ extension Core {
       mayPut(operation) || problem(of: operation) == nil, shard.cluster.mayWrite(operation.pointee.key.partition)
     else { return nil }
     return try? keyspace.putPlain(operation, hint: hint, &shard)
+  }
+
+  /// Whether a plain put may be applied now. If not, `problem(of:)` says why, or finds that it may.
+  @inline(__always)
+  private func mayPut(_ operation: UnsafePointer<Operation>) -> Bool {
+    let gate = shard.cluster.gate
+    guard shard.cluster.hasLease, operations.held.isEmpty, !shard.store.isEvicting,
+      gate == .open || !(shard.cluster.isClosing || gate == .holdsWrites && operation.pointee.isRelayed)
+    else { return false }
+    return replicator.takesPuts(in: operation.pointee.key.partition, shard)
   }
 
   /// Gives the answer to such a put, as `fillGap` does.

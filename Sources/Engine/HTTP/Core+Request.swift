@@ -126,7 +126,7 @@ extension Core {
     let count = requests.count
     requests.count = 0
     endFetches(requests.fetches + count)
-    if shard.isReplicated { fetchParts(requests.operations, requests.fetches, count) }
+    if shard.isReplicated { replicator.fetchParts(requests.operations, requests.fetches, count, shard) }
     var ahead = count
     // The last requests' fetches go on while the first are executed, if there are enough of them.
     if count < Fetch.distance {

@@ -12,13 +12,6 @@ import Wire
 // All of it happens on the core that owns the partition. A token whose answer was given names nothing any more: to name
 // it again does nothing. A node that replicates nothing has `shard.isReplicated` false, and pays for no more than that.
 extension Core {
-  /// Nobody waits for this token any more.
-  private mutating func forget(_ token: WaitToken, _ partition: PartitionID) {
-    guard shard.isReplicated else { return }
-    replication.parts![shard.part(partition)].owner?.waiters.remove(token.rawValue)
-    replication.parts![shard.part(partition)].owner?.readers.removeAll { $0.token == token.rawValue }
-  }
-
   /// The write's concern is met: its answer is given. Whether there was one still.
   @discardableResult
   mutating func concernMet(_ token: WaitToken) -> Bool {
@@ -44,8 +37,8 @@ extension Core {
   mutating func executeReplicated(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if let problem = problem(of: operation) { return refuse(operation, problem) }
     if !operation.pointee.kind.isWrite { return executeRead(operation) }
-    expectRecord(of: operation)
-    if !operation.pointee.key.isCached, isUnsafe(concern(of: operation), operation.pointee.key.partition) {
+    replicator.expectRecord(of: operation, &shard)
+    if !operation.pointee.key.isCached, replicator.isUnsafe(concern(of: operation), operation.pointee.key.partition, shard) {
       return executeUnsafely(operation)
     }
     return execute(operation)
@@ -54,7 +47,7 @@ extension Core {
   /// A write that may be answered before a majority holds it: its record says so.
   @inline(never)
   private mutating func executeUnsafely(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    shard.store.writeFlags = Core.unsafelyAnswered
+    shard.store.writeFlags = Replicator.unsafelyAnswered
     defer { shard.store.writeFlags = 0 }
     return execute(operation)
   }
@@ -74,7 +67,7 @@ extension Core {
     let key = operation.pointee.key
     if key.isCached { return .one }
     let wanted = Int(keyspace.maps.settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).replicas)
-    guard wanted > 0, asked == .majority || asked == .all, let owner = replication.parts?[shard.part(key.partition)].owner,
+    guard wanted > 0, asked == .majority || asked == .all, let owner = shard.owner(of: key.partition),
       wanted < Int(owner.replicationFactor)
     else { return asked }
     return WriteConcern(rawValue: UInt16(asked.nodes(copies: wanted)))
@@ -84,7 +77,7 @@ extension Core {
   private func check(_ concern: WriteConcern, in operation: UnsafePointer<Operation>) -> Problem? {
     let asked = operation.pointee.concern
     if operation.pointee.key.isCached { return asked == .majority || asked == .one ? nil : .cacheConcern }
-    guard let owner = replication.parts?[shard.part(operation.pointee.key.partition)].owner else { return nil }
+    guard let owner = shard.owner(of: operation.pointee.key.partition) else { return nil }
     return owner.canReach(concern) ? nil : .notInStep
   }
 
@@ -102,13 +95,13 @@ extension Core {
       }
       // A copy that had no memory for it would hold up all behind it, removals too.
       if operation.pointee.kind != .delete, !operation.pointee.key.isCached,
-        replication.parts?[shard.part(partition)].owner?.hasShortCopy == true
+        shard.replicas?[shard.part(partition)].owner?.hasShortCopy == true
       {
         guard shard.store.isEvicting else { return .copyFull }
         hasShortCopy = true
       }
       let concern = concern(of: operation)
-      if let problem = refusal(of: concern, in: partition) { return problem }
+      if let problem = replicator.refusal(of: concern, in: partition, &shard) { return problem }
       if concern != operation.pointee.concern, let problem = check(concern, in: operation) { return problem }
     }
     guard operations.postponed.count < limits.waitingAnswers else {
@@ -149,10 +142,10 @@ extension Core {
   mutating func mustPark(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Bool {
     if result.isTransientFailure { return mayHold(result, operation) }
     guard operation.pointee.kind.isWrite else { return mustWait(result, operation) }
-    if operation.pointee.key.isCached { return mustInvalidate(result, operation.pointee.key.partition) }
-    if !result.status.isError { return result.hasRevision && !isHeld(result.revision, concern(of: operation)) }
+    if operation.pointee.key.isCached { return replicator.mustInvalidate(result, operation.pointee.key.partition, shard) }
+    if !result.status.isError { return result.hasRevision && !replicator.isDurable(result.revision, concern(of: operation), &shard) }
     guard let found = revisionFound(result, operation) else { return false }
-    return !isHeld(found, .majority)
+    return !replicator.isDurable(found, .majority, &shard)
   }
 
   /// The newest revision that a write may have been refused for: what it found must not be taken back once that was
@@ -162,7 +155,7 @@ extension Core {
       return nil
     }
     let partition = operation.pointee.key.partition
-    guard let owner = replication.parts![shard.part(partition)].owner else { return nil }
+    guard let owner = shard.owner(of: partition) else { return nil }
     return Revision(partition: partition, epoch: owner.epoch, offset: shard.store.nextOffset(of: partition).previous)
   }
 
@@ -192,9 +185,8 @@ extension Core {
     guard target.reply.wantsRecord, operation.pointee.source != .max, result.value.count <= limits.copiedValue,
       !result.isInLog, !result.isReplayed, result.status.isSuccess, shard.isReplicated
     else { return false }
-    let part = shard.part(operation.pointee.key.partition)
     let concern = concern(of: operation)
-    guard replication.parts![part].owner?.grant(result.revision.offset, concern, to: operation.pointee.source) == true
+    guard replicator.allowGrant(result.revision, concern, to: operation.pointee.source, &shard)
     else { return false }
     if result.value.isEmpty, target.core == index, grant(result, target.reply, to: operation.pointee.source) {
       return true
@@ -203,6 +195,13 @@ extension Core {
     early.isGrant = true
     deliver(target, early)
     return true
+  }
+
+  /// Has the token answered when enough nodes have the revision. Nobody awaits that if another node may answer by itself.
+  @inline(__always)
+  mutating func notify(_ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true) {
+    replicator.notify(token, revision, concern, isAwaited: isAwaited, &shard)
+    if !replicator.events.isEmpty { drainReplicator() }
   }
 
   /// Until when an operation may wait, in monotonic milliseconds.
@@ -228,7 +227,7 @@ extension Core {
         give(answer, answer.result)
         continue
       }
-      if answer.reason == .concern || answer.reason == .read { forget(token, answer.partition) }
+      if [.concern, .read, .copies].contains(answer.reason) { replicator.cancel(token, in: answer.partition, &shard) }
       if answer.kind.isWrite { shard.metrics.count(.unknown) }
       give(answer, OperationResult(problem(of: answer)))
     }

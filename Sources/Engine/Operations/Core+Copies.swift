@@ -39,7 +39,7 @@ extension Core {
 
   private func holds(_ revision: Revision) -> Bool {
     let part = shard.part(revision.partition)
-    return !replication.parts![part].leads && replication.parts![part].replica.holds(revision.epoch, revision.offset)
+    return !shard.replicas![part].leads && shard.replicas![part].replica.holds(revision.epoch, revision.offset)
   }
 
   /// Another core waits for this core's copy.

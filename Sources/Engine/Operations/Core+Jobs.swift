@@ -109,7 +109,7 @@ extension Core {
   ) -> OperationResult? {
     let partition = operation.pointee.key.partition
     let (basis, concern) = (shard.basis(of: result, in: partition), operation.pointee.options.concern)
-    guard shard.isReplicated, basis.offset > .none, !isHeld(basis, concern) else { return result }
+    guard shard.isReplicated, basis.offset > .none, !replicator.isDurable(basis, concern, &shard) else { return result }
     let token = operations.postponed.add(
       target(&self), .concern, operation.pointee.kind, partition, deadline: deadline(of: operation),
       now: monotonicMilliseconds, result: result)
@@ -294,7 +294,7 @@ extension Core {
   private mutating func answerSender(of number: UInt64, _ result: OperationResult, _ concern: WriteConcern) {
     let job = operations.jobs[number]!
     let basis = shard.basis(of: result, in: job.partition)
-    guard job.sender != .none, shard.isReplicated, basis.offset > .none, !isHeld(basis, concern) else {
+    guard job.sender != .none, shard.isReplicated, basis.offset > .none, !replicator.isDurable(basis, concern, &shard) else {
       return end(number, result)
     }
     operations.jobs.remove(number)
@@ -325,7 +325,7 @@ extension Core {
   mutating func moveJobs() {
     for number in operations.jobs.all {
       let job = operations.jobs[number]!
-      guard replication.parts?[shard.part(job.partition)].owner == nil else { continue }
+      guard shard.owner(of: job.partition) == nil else { continue }
       operations.jobs.remove(number)
       if job.sender == .none {
         move(job, for: Requester(reply: .nobody, core: index))

@@ -111,14 +111,14 @@ extension Core {
       HeldOperation(
         token: token, partition: partition, isRelayed: operation.pointee.isRelayed, bytes: bytes, wait: .message))
     operations.dropReaders(of: partition)
-    if revision != nil { replication.touch(shard.part(partition)) }
+    if revision != nil { replicator.touch(shard.part(partition)) }
     return nil
   }
 
   private func refusalOfReading(_ partition: PartitionID) -> Problem? {
     guard shard.isReplicated else { return nil }
     guard shard.cluster.hasLease else { return .readOnlyRead }
-    guard let owner = replication.parts![shard.part(partition)].owner, owner.isActive, owner.successor == nil else {
+    guard let owner = shard.owner(of: partition), owner.isActive, owner.successor == nil else {
       return shard.cluster.isStalled(partition) ? .stalledRead : .noOwnerRead
     }
     return nil

@@ -31,12 +31,12 @@ extension Core {
     // Behind a write that waits, since it came later.
     if !operations.held.isEmpty, operations.held.has(partition) { return OperationResult(.noOwnerRead) }
     let part = shard.part(partition)
-    guard let owner = replication.parts![part].owner, owner.isActive else {
+    guard let owner = shard.replicas![part].owner, owner.isActive else {
       if operation.pointee.isRelayed { return shard.wrongOwner(partition) }
       guard options.readLevel == .committed else { return OperationResult(.notConfirmable) }
       // The owner can't be asked; what this copy knows that a majority has is as good.
       let result = execute(operation)
-      if seen(result, partition) <= replication.parts![part].replica.committed { return result }
+      if seen(result, partition) <= shard.replicas![part].replica.committed { return result }
       return OperationResult(.notKnownCommitted(isTransient: !shard.cluster.isStalled(partition)))
     }
     if options.readLevel == .linearizable {
@@ -76,13 +76,7 @@ extension Core {
     let level = operation.pointee.options.readLevel
     // A refusal for its form shows nothing of the key.
     guard level != .local, !result.status.isError || result.status == .notFound else { return true }
-    let partition = operation.pointee.key.partition
-    let part = shard.part(partition)
-    let last = shard.store.nextOffset(of: partition).previous
-    replication.parts![part].appended(ifOwner: last)
-    guard replication.parts![part].isOwner else { return true }
-    let round = level == .linearizable ? replication.parts![part].owner!.beginRound() : 0
-    return replication.parts![part].owner!.maySee(shown(result, operation), round: round, last: last)
+    return replicator.mayShow(shown(result, operation), in: operation.pointee.key.partition, isLinearizable: level == .linearizable, &shard)
   }
 
   /// Keeps the result of a read until it may be shown, or the operation until it can be executed.
@@ -96,16 +90,11 @@ extension Core {
     if result.isInLog && result.value.baseAddress != nil {
       pin = shard.pin(result.value)
     }
-    let part = shard.part(partition)
     let isLinearizable = operation.pointee.options.readLevel == .linearizable
-    let round = isLinearizable ? replication.parts![part].owner!.beginRound() : 0
     let token = operations.postponed.add(
       target, .read, operation.pointee.kind, partition, deadline: deadline(of: operation), now: monotonicMilliseconds,
       result: result, pin: pin)
-    let reader = Reader(token: token.rawValue, round: round, offset: shown(result, operation))
-    replication.parts![part].owner!.readers.append(reader)
-    replication.parts![part].owner!.expect(reader.offset)
-    replication.touch(part)
+    replicator.notifyReader(token, shown(result, operation), in: partition, isLinearizable: isLinearizable, &shard)
   }
 
   // MARK: min-revision

@@ -61,14 +61,14 @@ extension Core {
     // A copy isn't in a log.
     if !shard.cluster.routes.owns(key.partition) { result.isInLog = false }
     if operation.pointee.isRelayed && operation.pointee.kind == .get && result.status == .ok {
-      lease(key.partition, to: operation.pointee.source)
+      replicator.lease(key.partition, to: operation.pointee.source, &shard)
     }
     return result
   }
 
   @inline(never)
   private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    if operation.pointee.kind == .lost { return lost(operation) }
+    if operation.pointee.kind == .lost { return replicator.lost(operation, &shard) }
     let result = keyspace.execute(operation, &shard)
     drainKeyspace()
     return result
@@ -79,7 +79,7 @@ extension Core {
   mutating func drainKeyspace() {
     while let event = keyspace.events.pop() {
       switch event {
-      case .savedResult(let number, let partition): replicateResult(number, in: partition)
+      case .savedResult(let number, let partition): replicator.replicateResult(number, in: partition, &shard)
       case .changedLog(let partition): wakeReaders(partition)
       case .readMessages(let bytes): operations.pacer.charge(messages: bytes)
       }

@@ -48,7 +48,7 @@ extension LossPlace {
 }
 
 /// A page of `/v1/lost` while the ledgers' parts of it come in: bounded by the number of ledgers times
-/// `Core.lostBytes`.
+/// `Replicator.lostBytes`.
 ///
 /// A part, from a core of this node's or of another's, is its head (`FrameListing`: `partition` is where the next core
 /// of that node begins, `end` 1 if older entries are left out, `tag` how many there ever were, `keys` those that are

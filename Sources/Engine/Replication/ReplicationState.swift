@@ -8,6 +8,8 @@ struct ReplicationPeer {
   var session: UInt64 = 0
   /// Whether its link is up.
   var isConnected = false
+  /// Bytes that wait to be sent on its link; nil if that takes nothing.
+  var unsent: Int?
   /// Bytes that followers of this member that are behind may still get, and when that was reckoned (monotonic
   /// nanoseconds).
   var credit = 0
@@ -77,8 +79,6 @@ struct ReplicationState: ~Copyable {
   var foremost = 0
   /// Whether this core's partitions have other owners than before.
   var hasOtherOwners = false
-  /// Whether a link came up or was lost, or members changed, since owners were told.
-  var hasLinkNews = false
   /// Partitions that have something to say when the turn ends.
   private var dirty = PartitionList()
   /// By partition: whether more happened than writes and their acknowledgements since it said something. Then those who
@@ -134,8 +134,6 @@ struct ReplicationState: ~Copyable {
   /// Partitions of other cores that are told nothing of their owners' writes, since a result was lost: see
   /// `Core.mayPass`.
   var deaf: Set<UInt16> = []
-  /// Bytes of long records that are being received.
-  var longRecordBytes = 0
   var ledger = LossLedger()
   /// Copies that are to be dropped, and when they are reviewed next (monotonic nanoseconds).
   var surplus = SurplusCopies()
@@ -161,6 +159,15 @@ struct ReplicationState: ~Copyable {
   static var patience: UInt64 { 1_000_000_000 }
   static var floorInterval: UInt64 { 1_000_000_000 }
   static var syncInterval: UInt64 { 5_000_000_000 }
+
+  /// A partition's state, by part.
+  ///
+  /// - Precondition: `begin` was called.
+  @inline(__always)
+  subscript(part: Int) -> PartitionReplication {
+    unsafeAddress { UnsafePointer(parts! + part) }
+    nonmutating unsafeMutableAddress { parts! + part }
+  }
 
   /// Begins to replicate `count` partitions.
   mutating func begin(_ count: Int) {

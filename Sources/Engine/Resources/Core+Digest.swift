@@ -36,7 +36,7 @@ extension Core {
   /// Where the partition's log ends: by equal ends two nodes mean the same history, and so should have the same data.
   private func logEnd(_ part: Int) -> LogEnd {
     let id = shard.partition(part)
-    if shard.isReplicated { return replication.parts![part].replica.end }
+    if shard.isReplicated { return shard.replicas![part].replica.end }
     let last = shard.store.nextOffset(of: id).previous
     return last == .none ? .empty : LogEnd(epoch: shard.store.epoch(of: id), offset: last)
   }
@@ -44,7 +44,7 @@ extension Core {
   /// Whether this node's copy of the partition counts.
   private func holds(_ part: Int) -> Bool {
     guard shard.isReplicated else { return true }
-    return replication.slot.map { replication.parts![part].entry.synced.contains($0) } ?? false
+    return replicator.state.slot.map { shard.replicas![part].entry.synced.contains($0) } ?? false
   }
 
   /// Has the data be looked at, if it isn't already.

@@ -53,7 +53,7 @@ extension Core {
       reply.page = keyspace.listHere(
         map: map, prefix: UnsafeRawBufferPointer(rebasing: prefix[..<end]), request.listing,
         terms: UnsafeRawBufferPointer(rebasing: prefix[end...]), into: &text, &shard)
-    case .lost: appendLost(LossPlace(text: prefix), request.listing.keys, to: &text)
+    case .lost: replicator.appendLost(LossPlace(text: prefix), request.listing.keys, to: &text, shard)
     case .batch, .log, .watch, .snapshot: preconditionFailure("they travel as operations")
     }
     let stride = MemoryLayout<GatherReply>.stride
@@ -66,7 +66,7 @@ extension Core {
   /// Whether another core routed a part of a listing here by an older topology, and a copy has been dropped since.
   private func spansDroppedCopy(_ listing: FrameListing) -> Bool {
     shard.partitions.clamped(to: Int(listing.partition)..<Int(max(listing.partition, listing.end))).contains {
-      replication.surplus.dropped.contains($0 - shard.partitions.lowerBound) && !shard.cluster.routes.table[$0].isReadable
+      replicator.hasDroppedCopy($0 - shard.partitions.lowerBound) && !shard.cluster.routes.table[$0].isReadable
     }
   }
 

@@ -51,7 +51,7 @@ extension Core {
   package func takesWrites(_ partition: Int) -> Bool {
     guard shard.cluster.owned[partition] != 0 else { return false }
     guard shard.isReplicated else { return true }
-    guard let owner = replication.parts![partition - shard.partitions.lowerBound].owner else { return false }
+    guard let owner = shard.replicas![partition - shard.partitions.lowerBound].owner else { return false }
     return owner.isActive && owner.successor == nil
   }
 
@@ -63,11 +63,11 @@ extension Core {
       return PartitionState(last: last, committed: last, epoch: Epoch(0), isOwner: false, lastEpoch: Epoch(0))
     }
     let part = partition - shard.partitions.lowerBound
-    let owner = replication.parts![part].owner
+    let owner = shard.replicas![part].owner
     return PartitionState(
-      last: last, committed: replication.parts![part].replica.committed,
-      epoch: owner?.epoch ?? replication.parts![part].replica.promised, isOwner: owner?.isActive == true,
-      lastEpoch: replication.parts![part].replica.end.epoch)
+      last: last, committed: shard.replicas![part].replica.committed,
+      epoch: owner?.epoch ?? shard.replicas![part].replica.promised, isOwner: owner?.isActive == true,
+      lastEpoch: shard.replicas![part].replica.end.epoch)
   }
 
   /// The latest record of a key of the map "default": its offset, and the revision that clients see. Nil if there is
@@ -82,7 +82,7 @@ extension Core {
 
   /// What its owner knows of the partition's copies, in words; nil at a node that doesn't own it.
   package func account(of partition: Int) -> String? {
-    guard shard.isReplicated, let owner = replication.parts![partition - shard.partitions.lowerBound].owner else {
+    guard shard.isReplicated, let owner = shard.replicas![partition - shard.partitions.lowerBound].owner else {
       return nil
     }
     let followers = owner.followers.map { "\($0.slot) \($0.phase) at \($0.acked.rawValue)" }.joined(separator: ", ")

@@ -13,8 +13,6 @@ extension Core {
   /// Entries of a page at most, and if the client doesn't say; bytes of one ledger's part of it.
   private static var maximumLost: Int64 { 1000 }
   private static var usualLost: Int { 100 }
-  static var lostBytes: Int { 128 << 10 }
-
   mutating func serveLost(
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ entry: BatchEntry
   ) throws(Problem) {
@@ -28,7 +26,7 @@ extension Core {
     gather.lost.partitions = shard.cluster.routes.entries
     gather.lost.restored = shard.cluster.view?.topology?.restoration?.json
     var own: [UInt8] = []
-    gather.prefix.withUnsafeBytes { appendLost(LossPlace(text: $0), gather.listing.keys, to: &own) }
+    gather.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), gather.listing.keys, to: &own, shard) }
     own.withUnsafeBytes { _ = gather.lost.add($0) }
     var request = GatherRequest()
     request.listing = gather.listing
@@ -91,70 +89,5 @@ extension Core {
   private func label(ofLink link: Int) -> String {
     let node = links[link].pointee.node
     return shard.cluster.view?.topology?.member(node).map(\.label) ?? node.short
-  }
-
-  // MARK: This core's ledger
-
-  /// Appends the part of a page that this core's ledger has: see `LostPage`.
-  func appendLost(_ place: LossPlace, _ limit: UInt32, to text: inout [UInt8]) {
-    let start = text.count
-    text.append(contentsOf: [UInt8](repeating: 0, count: FrameListing.count))
-    var count: UInt32 = 0
-    var isCut = false
-    for entry in replication.ledger.entries.sorted(by: { LossPlace($0) < LossPlace($1) }) where place < LossPlace(entry)
-    {
-      guard count < limit, text.count - start < Core.lostBytes else {
-        isCut = true
-        break
-      }
-      append(entry, to: &text)
-      count += 1
-    }
-    let head = FrameListing(
-      partition: UInt16(shard.partitions.upperBound), end: isCut ? 1 : 0, tag: UInt32(clamping: replication.ledger.total),
-      keys: count, slots: 0)
-    text.withUnsafeMutableBytes { head.write(to: $0.baseAddress! + start) }
-    // One of the node's cores says it for all.
-    if shard.partitions.lowerBound == 0 { Remnant.write(shard.cluster.view?.remnants ?? [], to: &text) }
-  }
-
-  /// The same as an operation that came from another node.
-  mutating func lost(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    var text: [UInt8] = []
-    let key = UnsafeRawBufferPointer(start: operation.pointee.key.key, count: operation.pointee.key.keyCount)
-    appendLost(LossPlace(text: key), operation.pointee.options.listing.keys, to: &text)
-    var result = OperationResult(status: .ok)
-    result.value = shard.turn.scratch.copy(text)
-    return result
-  }
-
-  private func append(_ entry: LossLedger.Entry, to text: inout [UInt8]) {
-    var json = JSONWriter()
-    let revision = entry.revision
-    json.object {
-      $0.add("revision", "\(revision.partition.rawValue)-\(revision.epoch.rawValue)-\(revision.offset.rawValue)")
-      $0.add("partition", revision.partition.rawValue)
-      $0.add("epoch", revision.epoch.rawValue)
-      $0.add("offset", revision.offset.rawValue)
-      $0.add("map", entry.map.isEmpty ? "default" : String(decoding: entry.map, as: UTF8.self))
-      $0.add("key", String(decoding: entry.key, as: UTF8.self))
-      $0.add("operation", entry.isRemoval ? "delete" : "put")
-      $0.add("written", entry.written)
-      $0.add("dropped", entry.dropped)
-      $0.add("node", shard.configuration.name)
-      $0.object("failover") {
-        $0.add("epoch", entry.failover.rawValue)
-        let member = shard.cluster.view?.topology?.member(entry.owner)
-        $0.add("owner", member.map(\.label) ?? (entry.owner == shard.cluster.node ? shard.configuration.name : entry.owner.short))
-      }
-    }
-    var head = [UInt8](repeating: 0, count: LostPage.entryHead)
-    head.withUnsafeMutableBytes { bytes in
-      bytes.storeBytes(of: entry.dropped.littleEndian, as: UInt64.self)
-      FrameRevision.write(revision, to: bytes.baseAddress! + 8)
-      bytes.storeBytes(of: UInt32(json.bytes.count).littleEndian, toByteOffset: 24, as: UInt32.self)
-    }
-    text.append(contentsOf: head)
-    text.append(contentsOf: json.bytes)
   }
 }

@@ -43,7 +43,7 @@ extension Core {
       shard.store.expiredTotal, shard.store.evictedTotal, written.reduce(0, +),
       links.count(isUp: true), links.count(isUp: false), operations.postponed.count,
       links.all.reduce(0) { $0 + $1.pointee.operations },
-      resources.commitCount.total, Int(replication.ledger.total),
+      resources.commitCount.total, replicator.lostWrites,
     ]
     gauges.withUnsafeBytes { text.append(contentsOf: $0) }
     resources.datagrams.append(to: &text)

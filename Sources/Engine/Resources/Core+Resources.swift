@@ -108,18 +108,12 @@ extension Core {
     if monotonic >= resources.nextRepetition { repeatAppends() }
     if shard.store.hasLogs, keyspace.nextTrim == .max { keyspace.nextTrim = monotonic + 1_000_000_000 }
     if monotonic >= keyspace.nextTrim { keyspace.trimLogs(&shard) }
-    if shard.isReplicated, replication.progress.isDue(now: monotonic) { reviewProgress() }
+    if replicator.isReviewDue(now: monotonic) { reviewProgress() }
   }
 
   /// Reports stalled copies to the other cores, and has core 0 log the node's warnings.
   private mutating func reviewProgress() {
-    guard let own = replication.slot else { return }
-    let isConnected = replication.peers.map { $0?.pointee.isConnected == true }
-    let parts = UnsafeBufferPointer(start: replication.parts, count: shard.partitions.count)
-    let isFull = shard.fullNodes.current(now: monotonicMilliseconds).contains(shard.cluster.node)
-    let counts = replication.progress.review(parts, own: own, core: index, isFull: isFull, now: monotonic) {
-      Int($0) < isConnected.count && isConnected[Int($0)]
-    }
+    guard let counts = replicator.reviewProgress(shard) else { return }
     if resources.stalledCopies.note(counts) {
       for core in 0..<shard.coreCount where core != index { shard.outboxes[core].post(.stalledCopies, counts) }
     }

@@ -176,7 +176,7 @@ package struct Store: ~Copyable {
   var hasLogs = false
   /// What is put gives memory back in the end: it may take from the reserve.
   var isUrgent = false
-  /// Flags of every record that is written, beside its own: see `Core.unsafelyAnswered`.
+  /// Flags of every record that is written, beside its own: see `Replicator.unsafelyAnswered`.
   var writeFlags: UInt8 = 0
   /// Partitions that got records since `takeTouched`, by index.
   var touched: [Int] = []

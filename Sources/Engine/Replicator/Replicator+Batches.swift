@@ -12,27 +12,27 @@ struct ReadRecords {
 
 // Records that belong together, those of an atomic batch, on their way from log to log. They are in one section, which
 // a replica takes as a whole or not at all: so no log ends among them, and neither does what a majority has.
-extension Core {
+extension Replicator {
   /// Reads records to be sent into the list, which end with all that belong together.
-  mutating func readRecords(of id: PartitionID, from: Offset, maximumBytes: Int) -> ReadRecords {
-    replication.records.removeAll()
+  mutating func readRecords(of id: PartitionID, from: Offset, maximumBytes: Int, _ shard: inout Shard) -> ReadRecords {
+    state.records.removeAll()
     #if DEBUG
       if shard.configuration.mutation == .splitsBatches {
-        let next = shard.store.scan(id, from: from, maximumBytes: 1, into: &replication.records)
-        return ReadRecords(from: from, count: replication.records.count, next: next)
+        let next = shard.store.scan(id, from: from, maximumBytes: 1, into: &state.records)
+        return ReadRecords(from: from, count: state.records.count, next: next)
       }
     #endif
-    var next = shard.store.scanNew(id, from: from, maximumBytes: maximumBytes, into: &replication.records)
-    guard let cut = next, replication.records.isCut(replication.records.count, next: cut) else {
-      return ReadRecords(from: from, count: replication.records.count, next: next)
+    var next = shard.store.scanNew(id, from: from, maximumBytes: maximumBytes, into: &state.records)
+    guard let cut = next, state.records.isCut(state.records.count, next: cut) else {
+      return ReadRecords(from: from, count: state.records.count, next: next)
     }
     // That is enough for those that were cut; where others are now, they come next time.
-    next = shard.store.scan(id, from: cut, maximumBytes: AtomicBatch.maximumBytes, into: &replication.records)
-    guard var end = next else { return ReadRecords(from: from, count: replication.records.count, next: nil) }
-    var count = replication.records.count
-    while replication.records.isCut(count, next: end) {
+    next = shard.store.scan(id, from: cut, maximumBytes: AtomicBatch.maximumBytes, into: &state.records)
+    guard var end = next else { return ReadRecords(from: from, count: state.records.count, next: nil) }
+    var count = state.records.count
+    while state.records.isCut(count, next: end) {
       count -= 1
-      end = replication.records[count].offset
+      end = state.records[count].offset
     }
     precondition(count > 0, "records that belong together are longer than \(AtomicBatch.maximumBytes) bytes")
     return ReadRecords(from: from, count: count, next: end)
@@ -40,7 +40,7 @@ extension Core {
 
   /// Appends the records at the start of a payload that belong together. Returns their bytes; nil if none of them is
   /// there, since there is no memory for all.
-  mutating func appendTogether(_ payload: UnsafeRawBufferPointer, _ part: Int) -> Int? {
+  mutating func appendTogether(_ payload: UnsafeRawBufferPointer, _ part: Int, _ shard: inout Shard) -> Int? {
     let id = shard.partition(part)
     let first = RecordView(payload.baseAddress!)
     var room = Store.RunRoom()
@@ -54,9 +54,9 @@ extension Core {
     // What cleaning left out before them isn't a part of what may be taken back.
     shard.store.cover(id, upTo: first.offset.previous)
     do throws(StoreError) {
-      try shard.store.reserve(room, in: id, for: .copy, time: wall)
+      try shard.store.reserve(room, in: id, for: .copy, time: shard.wall)
     } catch {
-      fallShort(of: first.offset, part, error)
+      fallShort(of: first.offset, part, error, &shard)
       return nil
     }
     let run = shard.store.begin(id)
@@ -64,15 +64,15 @@ extension Core {
     while at < room.bytes {
       let record = RecordView(payload.baseAddress! + at)
       do throws(StoreError) {
-        try shard.store.append(record, to: id, time: wall)
+        try shard.store.append(record, to: id, time: shard.wall)
       } catch {
         if shard.store.takeBack(run, of: id) {
-          fallShort(of: first.offset, part, error)
+          fallShort(of: first.offset, part, error, &shard)
         } else {
           // All is fetched again, as in `truncate`.
           shard.store.reset(id)
-          replication.parts![part].replica.reset()
-          replication.noteFailure(StallReason(error), part)
+          state[part].replica.reset()
+          state.noteFailure(StallReason(error), part)
         }
         return nil
       }

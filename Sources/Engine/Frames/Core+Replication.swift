@@ -1,0 +1,196 @@
+import Wire
+
+// Connects the replicator to links and to pending operations.
+extension Core {
+  /// Handles the replicator's events.
+  @inline(__always)
+  mutating func drainReplicator() {
+    while let event = replicator.events.pop() { handle(event) }
+  }
+
+  private mutating func handle(_ event: Replicator.Event) {
+    switch event {
+    case .frame(let slot, let page, let length, let sections): send(page, length: length, sections: sections, to: slot)
+    case .longRecord(let slot, let long): send(long, to: slot)
+    case .durable(let token): answerDurable(token)
+    case .deposed(let token): concernFailed(token, .ownerDeposed)
+    case .committed(let partition): wakeReaders(partition)
+    case .ownerChanged(let partition): operations.held.wake(partition)
+    case .ownersChanged:
+      resetFeed()
+      moveJobs()
+    case .granted(let section, let slot): receiveGrant(section, from: slot)
+    case .invalidated(let hash):
+      #if DEBUG
+        if shard.configuration.mutation == .keepsCopies { return }
+      #endif
+      keyspace.cachedCopies.invalidate(hash, now: monotonicMilliseconds)
+    }
+  }
+
+  @inline(__always)
+  private mutating func answerDurable(_ token: WaitToken) {
+    guard let pending = operations.postponed.find(token) else { return }
+    if pending.pointee.isPlain { return respondReplicated(token) }
+    // The node that relayed the write has the record and answers by itself, so the result can wait for other traffic.
+    if pending.pointee.grantee != .max, pending.pointee.target.core == index, !isShuttingDown,
+      replicator.isAcknowledged(pending.pointee.result.revision, by: pending.pointee.grantee, shard)
+    {
+      return operations.giveLater(token, due: monotonic + Replicator.patience)
+    }
+    concernMet(token)
+  }
+
+  /// Sends what the partitions have to send in this turn: one frame to each member, unless it would be too long.
+  mutating func turnReplication() {
+    for slot in 0..<replicator.slotCount {
+      if links.hasChanged { replicator.setLink(slot, session: link(to: slot)?.pointee.session, &shard) }
+      assert(replicator.linkSession(slot) == link(to: slot)?.pointee.session, "the replicator missed a link's change")
+      replicator.setUnsent(connection(to: slot)?.pointee.output.unsent, to: slot)
+    }
+    links.hasChanged = false
+    replicator.announce(&shard, &keyspace.results)
+    drainReplicator()
+    replicator.continueCatchUp(&shard)
+    drainReplicator()
+    let count = replicator.slotCount
+    for position in replicator.firstSlot..<replicator.firstSlot + count {
+      let slot = position < count ? position : position - count
+      replicator.endFrame(to: slot, isLinkBusy: replicator.hasFrame(for: slot) && isLinkBusy(slot), &shard)
+    }
+    drainReplicator()
+  }
+
+  /// What this core's partitions request of the control plane; nil if that hasn't changed. It is for
+  /// `ControlPlane.setPartitionRequests`, together with the requests of the other cores.
+  package mutating func takePartitionRequests() -> [PartitionRequest]? { replicator.takePartitionRequests() }
+
+  // MARK: Links
+
+  /// A member's link, if it is up.
+  @inline(__always)
+  private func link(to slot: Int) -> UnsafeMutablePointer<Link>? {
+    guard let node = replicator.node(at: slot), slot < shard.cluster.routes.linkOfSlot.count else { return nil }
+    let index = shard.cluster.routes.linkOfSlot[slot]
+    guard index >= 0, links[index].pointee.state == .up, links[index].pointee.node == node else { return nil }
+    return links[index]
+  }
+
+  private func connection(to slot: Int) -> UnsafeMutablePointer<Connection>? {
+    guard let id = link(to: slot)?.pointee.connection, replicator.linkSession(slot) != nil,
+      let connection = connections.find(id), connection.pointee.state == .open
+    else { return nil }
+    return connection
+  }
+
+  /// Whether something else goes to a member at the end of this turn.
+  private func isLinkBusy(_ slot: Int) -> Bool {
+    guard let connection = connection(to: slot) else { return true }
+    return connection.pointee.isDirty || !links[shard.cluster.routes.linkOfSlot[slot]].pointee.queue.isEmpty
+  }
+
+  // MARK: Sending
+
+  private mutating func send(_ page: UnsafeMutableRawPointer, length: Int, sections: Int, to slot: MemberSlot) {
+    guard let connection = connection(to: Int(slot)) else { return shard.pages.give(page) }
+    if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
+    FrameLayout.seal(
+      page, length: length, .replicate, count: min(sections, Int(UInt16.max)), id: 0,
+      connection.pointee.peer!.pointee.outgoing)
+    // A small frame is copied. Of a larger one only the head is, and the rest is sent from its page.
+    let copied = length <= limits.copiedValue ? length : FrameLayout.headCount
+    let chunk = connections.reserve(connection, copied)
+    chunk.end.copyMemory(from: page, byteCount: copied)
+    connections.didWriteFrame(connection, chunk, copied, &shard)
+    guard copied < length else { return shard.pages.give(page) }
+    let rest = UnsafeRawBufferPointer(start: page + copied, count: length - copied)
+    connections.setTail(chunk, rest, Pin(kind: .frameRest, core: 0, segment: 0), connection)
+  }
+
+  @inline(never)
+  private mutating func send(_ long: OutgoingRecord, to slot: MemberSlot) {
+    let pin = Pin(kind: .segment, core: UInt16(index), segment: long.segment)
+    guard let connection = connection(to: Int(slot)) else { return shard.unpin(pin) }
+    if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
+    let length = FrameLayout.headCount + SectionLayout.appendCount + long.record.valueStart
+    // With a long key, what precedes the value doesn't fit a chunk.
+    let isShort = length <= Chunk.capacity / 2
+    var chunk = connections.reserve(connection, isShort ? length : FrameLayout.headCount)
+    let frame = isShort ? chunk.end : .allocate(byteCount: length, alignment: 16)
+    SectionLayout.writeLong(
+      long.record, from: long.first, long.partition, long.epoch, stream: long.stream, committed: long.committed, to: frame)
+    FrameLayout.seal(
+      frame, length: length, .replicate, isLong: true, count: 1, id: 0, connection.pointee.peer!.pointee.outgoing)
+    if !isShort { chunk.end.copyMemory(from: frame, byteCount: FrameLayout.headCount) }
+    connections.didWriteFrame(connection, chunk, isShort ? length : FrameLayout.headCount, &shard)
+    var value = long.record.value
+    if !isShort {
+      let rest = length - FrameLayout.headCount
+      frame.copyMemory(from: frame + FrameLayout.headCount, byteCount: rest)
+      connections.setTail(chunk, UnsafeRawBufferPointer(start: frame, count: rest), .heap, connection)
+      // A send starts with bytes of a chunk.
+      let lead = UnsafeRawBufferPointer(rebasing: value.prefix(8))
+      connections.write(lead.bytes, to: connection)
+      chunk = connection.pointee.output.last!
+      value = UnsafeRawBufferPointer(rebasing: value[lead.count...])
+    }
+    if value.isEmpty { shard.unpin(pin) } else { connections.setTail(chunk, value, pin, connection) }
+  }
+
+  /// Sends the result of a relayed write together with its record. Returns false if a REPLY must do instead.
+  mutating func grant(_ result: OperationResult, _ target: ReplyTarget, to slot: MemberSlot) -> Bool {
+    guard case .frame(let id, let request, let element) = target, let peer = connections.find(id)?.pointee.peer,
+      peer.pointee.session > 0
+    else { return false }
+    replicator.grant(
+      result, session: peer.pointee.session, request: peer.pointee.pending[request].id, index: Int(element.index),
+      to: slot, &shard)
+    drainReplicator()
+    return true
+  }
+
+  // MARK: Receiving
+
+  /// Takes a REPLICATE frame whose checksum is correct. Returns false if it is malformed.
+  mutating func receiveReplication(_ frame: FrameView, from peer: UnsafeMutablePointer<PeerState>) -> Bool {
+    guard var cursor = try? SectionCursor(frame.payload) else { return false }
+    runBatch()
+    let slot = shard.isReplicated ? slot(of: peer) : .max
+    while slot != .max {
+      let sections = replicator.takeSections(&cursor, from: slot, &shard)
+      drainReplicator()
+      if sections.isEmpty { break }
+      for section in sections {
+        replicator.apply(section, from: slot, &shard, &keyspace.results)
+        drainReplicator()
+      }
+    }
+    return true
+  }
+
+  /// Takes a section that another core received.
+  mutating func receiveReplication(_ payload: UnsafeRawPointer) {
+    guard shard.isReplicated else { return }
+    let slot = MemberSlot(payload.load(as: UInt64.self))
+    replicator.apply(SectionView(checked: payload + 8), from: slot, &shard, &keyspace.results)
+    drainReplicator()
+  }
+
+  /// A write that this core sent on is done: its answer waits for the record alone. One that isn't known any more, or
+  /// contradicts itself, is left to the result proper.
+  private mutating func receiveGrant(_ section: SectionView, from slot: MemberSlot) {
+    guard let node = replicator.node(at: Int(slot)),
+      let link = links.all.first(where: { $0.pointee.session == section.session && $0.pointee.state == .up }),
+      link.pointee.node == node, let request = link.pointee.frame(section.request),
+      section.index < request.pointee.count, !request.pointee.entries[section.index].isDone
+    else { return }
+    let token = request.pointee.entries[section.index].token
+    guard let answer = operations.postponed.find(token), answer.pointee.kind.isWrite,
+      answer.pointee.partition == section.partition
+    else { return }
+    var result = OperationResult(status: Status(rawValue: section.status))
+    result.hasRevision = true
+    result.revision = section.granted
+    answerWhenHeld(token, result)
+  }
+}

@@ -1,0 +1,102 @@
+import Wire
+
+// The owner's side of cache coherence; `Core+Cache` describes the protocol.
+extension Replicator {
+  /// The owner of a key is about to answer a write of it.
+  mutating func invalidate(_ section: SectionView, _ slot: MemberSlot, _ shard: inout Shard) {
+    events.append(.invalidated(hash: section.hash))
+    guard state.peers[Int(slot)]?.pointee.isConnected == true else { return }
+    makeRoom(24, Int(slot), &shard)
+    state.peers[Int(slot)]!.pointee.writer.pointee.round(
+      .invalidated, section.partition, section.epoch, section.round)
+  }
+
+  /// A node is sent a value that it may keep a copy of.
+  mutating func lease(_ partition: PartitionID, to slot: MemberSlot, _ shard: inout Shard) {
+    let until = shard.monotonic + UInt64(shard.limits.cacheLease) * 1_000_000
+    // An operation that waited doesn't say who sent it: any of them may have.
+    let slots = slot == .max ? state.peers.indices.map { MemberSlot($0) } : [slot]
+    for slot in slots where state.peers[Int(slot)] != nil {
+      state.caches.leases[shard.part(partition), default: [:]][slot] = until
+    }
+  }
+
+  /// Those that may have copies of a partition's values, and until when an answer waits for them.
+  func readers(of part: Int, _ shard: borrowing Shard) -> (slots: [MemberSlot], until: UInt64) {
+    var slots: [MemberSlot] = []
+    var until = state.caches.quietUntil[part] ?? 0
+    for (slot, end) in state.caches.leases[part] ?? [:] where end > shard.monotonic {
+      slots.append(slot)
+      until = max(until, end)
+    }
+    return (slots, until)
+  }
+
+  /// Whether the answer to a write of a cached key has to wait for copies.
+  func mustInvalidate(_ result: OperationResult, _ partition: PartitionID, _ shard: borrowing Shard) -> Bool {
+    !result.status.isError && result.hasRevision && readers(of: shard.part(partition), shard).until > shard.monotonic
+  }
+
+  private mutating func sendInvalidation(_ invalidation: Invalidation, _ shard: inout Shard) {
+    let id = PartitionID(UInt16(invalidation.part + shard.partitions.lowerBound))
+    for slot in invalidation.slots {
+      guard Int(slot) < state.peers.count, state.peers[Int(slot)]?.pointee.isConnected == true else {
+        continue
+      }
+      makeRoom(32, Int(slot), &shard)
+      state.peers[Int(slot)]!.pointee.writer.pointee.invalidate(
+        id, shard.store.epoch(of: id), number: invalidation.number, hash: invalidation.hash)
+    }
+  }
+
+  /// A node has dropped its copy.
+  mutating func invalidated(_ number: UInt64, by slot: MemberSlot, _ shard: inout Shard) {
+    guard let index = state.caches.pending.firstIndex(where: { $0.number == number }) else { return }
+    state.caches.pending[index].slots.removeAll { $0 == slot }
+    let pending = state.caches.pending[index]
+    guard pending.slots.isEmpty, (state.caches.quietUntil[pending.part] ?? 0) <= shard.monotonic else { return }
+    state.caches.pending.remove(at: index)
+    events.append(.durable(pending.token))
+  }
+
+  /// Answers those whose leases are over, and asks the others again.
+  mutating func tickCaches(_ shard: inout Shard) {
+    // A few at a time: each is a pass over a partition's table.
+    for part in state.caches.leftovers.prefix(4) {
+      state.caches.leftovers.removeFirst()
+      let id = shard.partition(part)
+      if !shard.store.forgetCached(id, before: state[part].entry.epoch) {
+        state.caches.leftovers.append(part)
+      }
+    }
+    guard !state.caches.pending.isEmpty || !state.caches.leases.isEmpty else { return }
+    let all = state.caches.pending
+    state.caches.pending = []
+    for invalidation in all {
+      let isQuiet = (state.caches.quietUntil[invalidation.part] ?? 0) <= shard.monotonic
+      if invalidation.until <= shard.monotonic || (invalidation.slots.isEmpty && isQuiet) {
+        events.append(.durable(invalidation.token))
+      } else {
+        state.caches.pending.append(invalidation)
+        sendInvalidation(invalidation, &shard)
+      }
+    }
+    for (part, slots) in state.caches.leases {
+      let left = slots.filter { $0.value > shard.monotonic }
+      state.caches.leases[part] = left.isEmpty ? nil : left
+    }
+  }
+
+  /// Has the copies of a key dropped, and reports the token as durable when they are gone or their leases have ended.
+  mutating func notifyInvalidated(_ token: WaitToken, _ key: KeyRef, _ shard: inout Shard) {
+    let part = shard.part(key.partition)
+    let readers = readers(of: part, shard)
+    state.caches.number += 1
+    let invalidation = Invalidation(
+      part: part, number: state.caches.number, hash: key.hash, token: token, slots: readers.slots,
+      until: readers.until)
+    state.caches.pending.append(invalidation)
+    sendInvalidation(invalidation, &shard)
+    state.nextTick = min(state.nextTick, shard.monotonic + ReplicationState.tick)
+  }
+}

@@ -1,0 +1,341 @@
+import Wire
+
+// What comes from other members: sections for this core's partitions, or for another core's.
+extension Replicator {
+  /// Takes the next sections of a REPLICATE frame. Those of other cores are mailed there, and grants become events.
+  /// Returns the others, prefetched, for `apply`; they are valid until the next call, and none are left at the end.
+  mutating func takeSections(_ cursor: inout SectionCursor, from slot: MemberSlot, _ shard: inout Shard) -> UnsafeBufferPointer<SectionView> {
+    let sections = state.sections!
+    var count = 0
+    while count < ReplicationState.sectionsTogether, let section = cursor.take() {
+      let isGrant = section.kind == .grant
+      let core = isGrant ? Int(section.session % UInt64(shard.coreCount)) : shard.core(of: section.partition)
+      if core != shard.index {
+        guard mayPass(section, to: core, &shard) else { continue }
+        let payload = shard.outboxes[core].begin(.replicate, 8 + section.length)
+        payload.storeBytes(of: UInt64(slot), as: UInt64.self)
+        (payload + 8).copyMemory(from: section.base, byteCount: section.length)
+      } else if isGrant {
+        events.append(.granted(section, slot))
+      } else {
+        (sections + count).initialize(to: section)
+        count += 1
+      }
+    }
+    fetch(sections, count, shard)
+    return UnsafeBufferPointer(start: sections, count: count)
+  }
+
+  /// Whether a section may go to the core that has its partition. If that doesn't keep up, it may not; what is lost on
+  /// the way is asked for again. Records must not come without results that were lost before them: so none goes there
+  /// until its owner begins a new stream, in which all results come first.
+  mutating func mayPass(_ section: SectionView, to core: Int, _ shard: inout Shard) -> Bool {
+    let partition = section.partition.rawValue
+    if shard.outboxes[core].count > shard.limits.linkBytes {
+      shard.metrics.count(.overloaded)
+      if section.kind == .result { state.deaf.insert(partition) }
+      return false
+    }
+    guard !state.deaf.isEmpty else { return true }
+    if section.kind == .open { state.deaf.remove(partition) }
+    return !(section.kind == .append || section.kind == .result) || !state.deaf.contains(partition)
+  }
+
+  /// Fetches what sections will need: each follows some dependent loads, and theirs are independent of each other.
+  private func fetch(_ sections: UnsafeMutablePointer<SectionView>, _ count: Int, _ shard: borrowing Shard) {
+    guard count > 1 else { return }
+    for index in 0..<count {
+      let id = sections[index].partition
+      if sections[index].isAppend { state.fetchReplica(shard.part(id)) } else { state.fetchOwner(shard.part(id)) }
+      shard.store.prefetchReplicated(id)
+    }
+    for index in 0..<count {
+      let section = sections[index]
+      if section.isAppend {
+        state.hashes![index] = shard.store.prefetchAppend(section.partition, section.payload)
+      } else {
+        state.fetchFollowers(shard.part(section.partition))
+      }
+      shard.store.prefetchFirstVictim(section.partition)
+    }
+    for index in 0..<count {
+      let section = sections[index]
+      let replaces = section.isAppend && section.hasRecords
+      state.replaced![index] =
+        replaces ? shard.store.prefetchReplaced(section.partition, state.hashes![index]) : 0
+      if replaces { shard.store.forLaterHashes(in: section.payload) { _ = shard.store.prefetchReplaced(section.partition, $0) } }
+      shard.store.prefetchVictimPage(section.partition)
+    }
+    for index in 0..<count {
+      shard.store.prefetchSegment(state.replaced![index])
+      shard.store.prefetchVictimSegment(sections[index].partition)
+    }
+  }
+
+  /// Fetches what operations on replicated partitions of this core will need beside the store.
+  func fetchParts(_ operations: UnsafePointer<Operation>, _ fetches: UnsafePointer<Fetch>, _ count: Int, _ shard: borrowing Shard) {
+    guard shard.isReplicated, count > 1 else { return }
+    for index in 0..<count where fetches[index].partition != nil && operations[index].kind.isWrite {
+      state.fetchOwner(shard.part(operations[index].key.partition))
+    }
+    for index in 0..<count where fetches[index].partition != nil && operations[index].kind.isWrite {
+      state.fetchFollowers(shard.part(operations[index].key.partition))
+    }
+  }
+
+  /// Applies a section of one of this core's partitions.
+  mutating func apply(_ section: SectionView, from slot: MemberSlot, _ shard: inout Shard, _ results: inout Dedup) {
+    guard section.kind != .grant else { return events.append(.granted(section, slot)) }
+    let part = shard.part(section.partition)
+    let kind = section.kind
+    switch kind {
+    case .acknowledge: state.touchAcknowledged(part)
+    case .append, .result, .invalidate, .invalidated: state.touchWritten(part)
+    case .open, .truncate, .start, .position, .refuse, .confirm, .confirmed, .grant: state.touch(part)
+    }
+    if kind == .start || kind == .append && section.flags & SectionLayout.isUnawaited == 0 {
+      state.peers[Int(slot)]?.pointee.isAwaited = true
+    }
+    switch kind {
+    case .open:
+      state.surplus.cancel(part)
+      handle(.open, section, slot, part, &shard)
+    case .truncate:
+      handle(.truncate(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)
+    case .start:
+      let entries = (0..<section.epochCount).map {
+        EpochHistory.Entry(epoch: section.epoch($0).epoch, first: section.epoch($0).first)
+      }
+      guard let history = EpochHistory(entries) else { return }
+      let resets = section.flags & SectionLayout.resets != 0
+      let wasStarted = state[part].replica.isStarted
+      handle(.start(resets: resets, next: section.offset, history), section, slot, part, &shard)
+      if let forgotten = section.forgotten, !wasStarted, state[part].replica.isStarted {
+        shard.store.forget(upTo: forgotten, of: section.partition)
+      }
+    case .append:
+      handle(
+        .append(first: section.offset, end: section.end, committed: section.committed), section, slot, part, &shard)
+    case .position:
+      answered(.position(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)
+    case .acknowledge:
+      let isShort = section.flags & SectionLayout.isShort != 0
+      state.peers[Int(slot)]?.pointee.isShort = isShort
+      if state[part].leads {
+        state.owner(part).pointee.note(isShort: isShort, slot, section.epoch, stream: section.stream)
+      }
+      if state.peers[Int(slot)]?.pointee.pace.underWay ?? 0 > 0 {
+        state.peers[Int(slot)]!.pointee.pace.acknowledged(part, upTo: section.offset.rawValue, now: shard.monotonic)
+      }
+      answered(.acknowledge(section.offset), section, slot, part, &shard)
+    case .refuse: answered(.refuse(section.markEpoch), section, slot, part, &shard)
+    case .result: remember(section, slot, part, &shard, &results)
+    case .confirm: confirm(section, slot, part, &shard)
+    case .invalidate: invalidate(section, slot, &shard)
+    case .invalidated: invalidated(section.round, by: slot, &shard)
+    case .grant: preconditionFailure("a grant is a request's, not a partition's")
+    case .confirmed:
+      if let reply = SurplusCopies.Ticket(round: section.round) {
+        return state.surplus.receive(reply: reply, part)
+      }
+      guard state[part].owner?.epoch == section.epoch else { return }
+      if state[part].owner!.confirmed(section.round, by: slot) { settle(part, &shard) }
+    }
+  }
+
+  // MARK: As a replica
+
+  /// Whether the record is the next one of its partition, which belongs to this core.
+  func isExpected(_ section: SectionView, _ shard: borrowing Shard) -> Bool {
+    let part = shard.part(section.partition)
+    return state[part].replica.isListening(section.epoch, stream: section.stream)
+      && section.offset == state[part].replica.last.next
+  }
+
+  /// Applies a long record, whose value is staged.
+  mutating func applyLong(_ section: SectionView, _ staged: StagedValue, from slot: MemberSlot, _ shard: inout Shard) {
+    let part = shard.part(section.partition)
+    state.touch(part)
+    state.peers[Int(slot)]?.pointee.isAwaited = true
+    let message = ReplicationMessage.append(first: section.offset, end: section.end, committed: section.committed)
+    guard receive(message, section.epoch, section.stream, slot, part, &shard) == .append else { return shard.discard(staged) }
+    shard.store.commit(section.partition, upTo: min(section.committed, section.end))
+    do {
+      try shard.store.append(section.record, value: staged, to: section.partition, time: shard.wall)
+    } catch {
+      shard.discard(staged)
+      fallShort(of: section.end, part, error, &shard)
+    }
+  }
+
+  private mutating func handle(
+    _ message: ReplicationMessage, _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard
+  ) {
+    let action = receive(message, section.epoch, section.stream, slot, part, &shard)
+    guard action == .append else { return }
+    append(section.payload, upTo: section.end, committed: section.committed, part, &shard)
+  }
+
+  /// What a message of an owner means, and what it asks of the log but for records.
+  private mutating func receive(
+    _ message: ReplicationMessage, _ epoch: Epoch, _ stream: UInt32, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard
+  ) -> PartitionReplication.Action {
+    let id = shard.partition(part)
+    var deposed: [UInt64] = []
+    noteOwnRecords(part, &shard)
+    let wasStarted = state[part].replica.isStarted
+    let action = state[part].receive(message, epoch, stream: stream, from: slot) { deposed.append($0) }
+    for token in deposed { events.append(.deposed(WaitToken(rawValue: token))) }
+    if !state[part].leads { shard.store.setReplicated(id, isPassive: true) }
+    switch action {
+    case .nothing, .append: break
+    case .reset:
+      shard.store.reset(id)
+    case .truncate(let offset):
+      truncate(id, behind: offset, part, &shard)
+    }
+    // Not one that was ignored: a stream that goes on stays what it is.
+    if case .start(_, let next, _) = message, !wasStarted, state[part].replica.isStarted {
+      shard.store.beginStream(id, isCopy: next == Offset.none.next)
+    }
+    return action
+  }
+
+  private mutating func truncate(_ id: PartitionID, behind offset: Offset, _ part: Int, _ shard: inout Shard) {
+    let now = shard.wall
+    var ledger = LossLedger()
+    swap(&ledger, &state.ledger)
+    let before = ledger.total
+    let epoch = state[part].replica.promised
+    let owner = state[part].replica.source.flatMap { state.peers[Int($0)]?.pointee.node } ?? .none
+    let isDone = shard.store.truncate(id, behind: offset) { record in
+      if record.flags & Replicator.unsafelyAnswered != 0 { ledger.note(record, id, by: epoch, of: owner, now: now) }
+    }
+    swap(&ledger, &state.ledger)
+    for entry in state.ledger.newest(Int(min(state.ledger.total - before, 100))) {
+      shard.log(.warning, "acknowledged write lost", type: "LOST") {
+        $0.add("key", String(decoding: entry.key, as: UTF8.self))
+        $0.add("map", String(decoding: entry.map, as: UTF8.self))
+        $0.add("revision", entry.revision)
+        $0.add("written", entry.written)
+      }
+    }
+    // Without memory even for that: all is fetched again. The owner sees it by the position.
+    if !isDone {
+      shard.store.reset(id)
+      state[part].replica.reset()
+    }
+  }
+
+  /// The record flag of a write that was answered before a majority held it.
+  static var unsafelyAnswered: UInt8 { 0x08 }
+
+  /// Appends records that were accepted; if there is no memory for all of them, the log ends before.
+  private mutating func append(
+    _ payload: UnsafeRawBufferPointer, upTo end: Offset, committed: Offset, _ part: Int, _ shard: inout Shard
+  ) {
+    let id = shard.partition(part)
+    shard.store.commit(id, upTo: min(committed, end))
+    var rest = payload
+    while rest.count > 0 {
+      let record = RecordView(rest.baseAddress!)
+      if record.isContinued {
+        guard let taken = appendTogether(rest, part, &shard) else { return }
+        rest = UnsafeRawBufferPointer(rebasing: rest[taken...])
+        continue
+      }
+      do {
+        try shard.store.append(record, to: id, time: shard.wall)
+      } catch {
+        return fallShort(of: record.offset, part, error, &shard)
+      }
+      rest = UnsafeRawBufferPointer(rebasing: rest[record.room...])
+    }
+    shard.store.cover(id, upTo: end)
+  }
+
+  /// A record that was accepted could not be stored: the log ends before it. The owner hears nothing, and asks again.
+  mutating func fallShort(of offset: Offset, _ part: Int, _ error: StoreError, _ shard: inout Shard) {
+    shard.metrics.count(.overloaded)
+    // It has all before, also what cleaning left nothing of: the store must end where the replica does.
+    shard.store.cover(shard.partition(part), upTo: offset.previous)
+    state[part].replica.didTruncate(to: offset.previous)
+    state[part].replica.stopListening()
+    state.noteFailure(StallReason(error), part)
+  }
+
+  /// A member asks whether it may drop its copy. It asks again if it gets no reply.
+  private mutating func release(_ ticket: SurplusCopies.Ticket, _ section: SectionView, _ slot: MemberSlot, _ shard: inout Shard) {
+    guard state[shard.part(section.partition)].releases(slot, section.epoch, version: ticket.version),
+      state.isConnected(slot)
+    else { return }
+    makeRoom(24, Int(slot), &shard)
+    state.peers[Int(slot)]!.pointee.writer.pointee.round(
+      .confirmed, section.partition, section.epoch, ticket.grant)
+  }
+
+  /// An owner wants to know whether it still is one, for its readers.
+  private mutating func confirm(_ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard) {
+    if let ticket = SurplusCopies.Ticket(round: section.round) { return release(ticket, section, slot, &shard) }
+    var deposed: [UInt64] = []
+    noteOwnRecords(part, &shard)
+    let confirms = state[part].confirms(section.epoch) { deposed.append($0) }
+    for token in deposed { events.append(.deposed(WaitToken(rawValue: token))) }
+    if !state[part].leads { shard.store.setReplicated(section.partition, isPassive: true) }
+    guard confirms, state.peers[Int(slot)]?.pointee.isConnected == true else { return }
+    makeRoom(24, Int(slot), &shard)
+    state.peers[Int(slot)]!.pointee.writer.pointee.round(
+      .confirmed, section.partition, section.epoch, section.round)
+  }
+
+  /// The result of a write with an idempotency key, which comes before its record.
+  private mutating func remember(_ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard, _ results: inout Dedup) {
+    guard state[part].replica.isListening(section.epoch, stream: section.stream),
+      !section.resultKey.isEmpty
+    else { return }
+    var result = OperationResult(status: Status(rawValue: section.status))
+    if result.status.isError { result.problem = Problem(result.status) }
+    result.value = section.resultValue
+    if !result.value.isEmpty { result.form = OperationResult.Form(rawValue: section.flags) ?? .value }
+    // It may be older than the stream's epoch; the history tells, which came when the stream was started.
+    let epoch = state[part].replica.history.end(at: section.offset).epoch
+    let basis = Revision(partition: section.partition, epoch: epoch, offset: section.offset)
+    // A result from a snapshot is based on no record.
+    if section.offset != .none, !result.status.isError {
+      result.hasRevision = true
+      result.revision = basis
+    }
+    results.remember(
+      section.resultKey, section.partition, Fingerprint(told: section.fingerprint), result, basis: basis,
+      now: section.time, limits: shard.limits)
+  }
+
+  // MARK: As an owner
+
+  private mutating func answered(
+    _ message: ReplicationMessage, _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard
+  ) {
+    let id = section.partition
+    state[part].appended(ifOwner: shard.store.nextOffset(of: id).previous)
+    let moves = state[part].receive(
+      answer: message, section.epoch, stream: section.stream, from: slot, keepsFrom: shard.store.removalsKept(from: id),
+      now: shard.monotonic)
+    let committed = state[part].replica.committed
+    var mayAnswer = moves
+    // The second acknowledgement of a record that one was enough for changes nothing.
+    if moves, case .acknowledge(let offset) = message, offset <= committed {
+      mayAnswer = state.hasNews[part] || !state.owner(part).pointee.awaitsOthers
+    }
+    if mayAnswer {
+      settle(part, &shard)
+      if state[part].replica.committed > committed {
+        state.peers[Int(slot)]!.pointee.committedAt = shard.monotonic
+      }
+    }
+    // What it was promised by `removalsKept` must be there until it has it, also if cleaning comes by in this turn.
+    if case .position = message { shard.updateTombstoneFloor(of: shard.partition(part)) }
+    guard state[part].leads else { return }
+    let owner = state.owner(part)
+    if !owner.pointee.isActive || owner.pointee.successor != nil { updatePartitionRequest(part, &shard) }
+  }
+}

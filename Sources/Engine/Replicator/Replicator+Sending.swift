@@ -1,0 +1,440 @@
+import Wire
+
+// What goes to other members at the end of a turn: at most one frame to each, unless it would be too long.
+extension Replicator {
+  /// Bytes that may wait for a link before followers behind it are left behind.
+  private static var congestion: Int { 1 << 20 }
+  /// The same for those that are being brought in step: they leave room for what writes wait for.
+  private static var catchUpCongestion: Int { 256 << 10 }
+  /// Bytes of records that a follower which lags gets in one turn.
+  private static var catchUp: Int { 128 << 10 }
+  /// The same for one that is being brought in step, and what a turn without answers sends of it at all: as little as
+  /// is worth a turn, for a request that comes meanwhile waits until it went.
+  private static var catchUpPiece: Int { 16 << 10 }
+  /// What it takes to look at a partition, as if so many bytes of it were sent.
+  private static var catchUpLook: Int { 1 << 10 }
+
+  /// The first step at the end of a turn: does what is due, and writes what the changed partitions have to send.
+  mutating func announce(_ shard: inout Shard, _ results: inout Dedup) {
+    if shard.monotonic >= state.nextTick, !mayWait(since: state.nextTick, shard) { tick(&shard, &results) }
+    if shard.store.updateShortage(time: shard.wall) { tellShortage(&shard) }
+    var parts: [Int] = []
+    swap(&parts, &state.spareParts)
+    shard.store.takeTouched(&parts)
+    if !parts.isEmpty {
+      for part in parts { state.touchWritten(part) }
+      parts.removeAll(keepingCapacity: true)
+    }
+    if !state.backlog.isEmpty || !state.stalled.isEmpty { state.touchUnfinished() }
+    state.takeDirty(&parts)
+    for part in parts { say(part, &shard, &results) }
+    parts.removeAll(keepingCapacity: true)
+    swap(&parts, &state.spareParts)
+  }
+
+  /// The second step: feeds followers that are behind. The third is `endFrame` for each member.
+  @inline(__always)
+  mutating func continueCatchUp(_ shard: inout Shard) {
+    if state.isCatchingUp { catchUp(&shard) }
+    state.keptUntil = .max
+  }
+
+  /// Whether work that no client waits for is left to a turn that has no answers, lest they go out after it: for a
+  /// millisecond from when it was due, since a busy core has no such turn.
+  private func mayWait(since due: UInt64, _ shard: borrowing Shard) -> Bool { shard.metrics.hasTurn && shard.monotonic < due + ReplicationState.leave }
+
+  /// Tells the owners of all that is copied here that memory is short, or isn't any more: at once, since they send more
+  /// meanwhile.
+  private mutating func tellShortage(_ shard: inout Shard) {
+    for peer in state.peers { peer?.pointee.isAwaited = true }
+    for part in 0..<shard.partitions.count where !state[part].leads {
+      state[part].replica.acknowledgeAgain()
+      state.touch(part)
+    }
+  }
+
+  // MARK: Bringing in step
+
+  /// Sends to followers that are behind, one partition after the other, what links and credit allow. It takes turns, so
+  /// that the memory it needs and the time it takes are those of some frames, however much there is to send.
+  private mutating func catchUp(_ shard: inout Shard) {
+    reckonCredit(&shard)
+    var waits = false
+    defer { state.nextCatchUp = waits ? 0 : nextCatchUp(shard) }
+    let goesOn = state.catchUpRound > 0 || state.hasNewCatchUp
+    guard state.peers.indices.contains(where: { (goesOn || hasBehind($0)) && mayCatchUp($0) }) else { return }
+    if state.catchUpDue == 0 { state.catchUpDue = shard.monotonic }
+    waits = mayWait(since: state.catchUpDue, shard)
+    if waits { return }
+    state.catchUpDue = 0
+    // A round ends, so followers that nobody sends anything don't keep it going.
+    if state.catchUpRound == 0 {
+      for slot in state.peers.indices { state.peers[slot]?.pointee.hasBehind = false }
+      state.catchUpRound = state.catchingUpCount
+      state.hasNewCatchUp = false
+    }
+    // Where all turns have answers one takes all there is credit for: the next one that may is a millisecond away.
+    state.catchUpLeft = shard.metrics.hasTurn ? .max : Replicator.catchUpPiece
+    while state.catchUpRound > 0, state.catchUpLeft > 0,
+      state.peers.indices.contains(where: { mayCatchUp($0) })
+    {
+      state.catchUpRound -= 1
+      state.catchUpLeft -= Replicator.catchUpLook
+      let part = state.takeCatchingUp()
+      if bringInStep(part, &shard) { state.catchUpAgain(part) }
+    }
+  }
+
+  /// One partition's turn; whether it needs another one.
+  private mutating func bringInStep(_ part: Int, _ shard: inout Shard) -> Bool {
+    guard let owner = state[part].owner else { return false }
+    let id = shard.partition(part)
+    let last = state[part].replica.last
+    var isBehind = false
+    for (place, follower) in owner.followers.enumerated() where !owner.isUrgent(place) {
+      let slot = Int(follower.slot)
+      guard follower.phase == .streaming, slot < state.peers.count,
+        state.peers[slot]?.pointee.isConnected == true,
+        case .append(let stream, let from) = state[part].owner!.instruction(place, last: last)
+      else { continue }
+      if follower.lacksResults || !mayCatchUp(slot)
+        || sendPaced(part, id, owner.epoch, stream, place, slot, from: from, last: last, &shard)
+      {
+        state.peers[slot]!.pointee.hasBehind = true
+        isBehind = true
+      }
+    }
+    return isBehind
+  }
+
+  /// Sends records to a follower that is behind; whether some are left.
+  private mutating func sendPaced(
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ place: Int, _ slot: Int, from: Offset,
+    last: Offset, _ shard: inout Shard
+  ) -> Bool {
+    let credit = state.peers[slot]!.pointee.credit
+    var read: ReadRecords?
+    let isBehind = sendRecords(part, id, epoch, stream, place, slot, from: from, last: last, &read, isUrgent: false, &shard)
+    let end = state[part].owner!.followers[place].next.previous
+    let bytes = credit - state.peers[slot]!.pointee.credit
+    state.peers[slot]!.pointee.pace.sent(part, upTo: end.rawValue, bytes: bytes, now: shard.monotonic)
+    state.catchUpLeft -= bytes
+    return isBehind
+  }
+
+  /// Gives each member the credit of the time that went by, up to that of some milliseconds.
+  private mutating func reckonCredit(_ shard: inout Shard) {
+    for slot in state.peers.indices {
+      guard let peer = state.peers[slot], shard.monotonic > peer.pointee.creditAt else { continue }
+      state.peers[slot]!.pointee.pace.expire(now: shard.monotonic)
+      let microseconds = min(shard.monotonic - peer.pointee.creditAt, 1_000_000_000) / 1000
+      let earned = shard.limits.catchUpRate * Int(microseconds) / 1_000_000
+      guard earned > 0 else { continue }
+      state.peers[slot]!.pointee.credit = min(peer.pointee.credit + earned, Replicator.catchUp)
+      state.peers[slot]!.pointee.creditAt = shard.monotonic
+    }
+  }
+
+  private func hasBehind(_ slot: Int) -> Bool { state.peers[slot]?.pointee.hasBehind == true }
+
+  private func mayCatchUp(_ slot: Int) -> Bool {
+    guard let peer = state.peers[slot], peer.pointee.credit > 0, peer.pointee.pace.hasRoom,
+      let unsent = peer.pointee.unsent
+    else { return false }
+    return unsent < Replicator.catchUpCongestion
+  }
+
+  /// When followers that are behind get more: as soon as there is credit; a link that gets room makes a turn by itself.
+  private func nextCatchUp(_ shard: borrowing Shard) -> UInt64 {
+    guard state.isCatchingUp else { return .max }
+    var next = UInt64.max
+    let goesOn = state.catchUpRound > 0 || state.hasNewCatchUp
+    for slot in state.peers.indices where (goesOn || hasBehind(slot)) && state.peers[slot]?.pointee.unsent != nil {
+      if mayCatchUp(slot) { return 0 }
+      let peer = state.peers[slot]!
+      if peer.pointee.credit <= 0 {
+        // Rounded up: then there is credit, or this would ask for turns that have nothing to do.
+        let microseconds = ((1 - peer.pointee.credit) * 1_000_000 + shard.limits.catchUpRate - 1) / shard.limits.catchUpRate
+        next = min(next, peer.pointee.creditAt + UInt64(microseconds) * 1000)
+      }
+    }
+    return next
+  }
+
+  // MARK: What partitions say
+
+  private mutating func say(_ part: Int, _ shard: inout Shard, _ results: inout Dedup) {
+    let id = shard.partition(part)
+    let hasNews = state.takeNews(part)
+    guard state[part].leads else { return answer(part, id, &shard) }
+    let owner = state.owner(part)
+    let last = shard.store.nextOffset(of: id).previous
+    state[part].appended(upTo: last)
+    if hasNews || !owner.pointee.awaitsOthers {
+      settle(part, &shard)
+    } else {
+      assert(state.isSettled(part), "somebody waits who could be answered")
+    }
+    let epoch = owner.pointee.epoch
+    // Whoever has a record has its result, so results go first.
+    if state.untold[part] != .max { sendResults(part, id, epoch, &shard, &results) }
+    var isBehind = false
+    var isStalled = false
+    var place = 0
+    var nearest: Int?
+    var read: ReadRecords?
+    while place < owner.pointee.followers.count {
+      let follower = owner.pointee.followers[place]
+      let slot = Int(follower.slot)
+      defer { place += 1 }
+      guard slot < state.peers.count, let peer = state.peers[slot], peer.pointee.isConnected else {
+        continue
+      }
+      if let round = owner.pointee.question(place) {
+        makeRoom(24, slot, &shard)
+        peer.pointee.writer.pointee.round(.confirm, id, epoch, round)
+      }
+      if follower.lacksResults && follower.phase == .streaming && !sendRemembered(part, id, epoch, place, slot, &shard, &results) {
+        isStalled = true
+        continue
+      }
+      let instruction = owner.pointee.instruction(place, last: last)
+      switch instruction {
+      case .nothing: continue
+      case .open(let stream):
+        makeRoom(16, slot, &shard)
+        peer.pointee.writer.pointee.open(id, epoch, stream: stream)
+      case .truncate(let stream, let bound):
+        makeRoom(32, slot, &shard)
+        peer.pointee.writer.pointee.mark(.truncate, id, epoch, stream: stream, at: bound.epoch, bound.offset)
+      case .start(let stream, let resets, let next):
+        makeRoom(40 + 16 * EpochHistory.maximumCount, slot, &shard)
+        let epochs = state[part].replica.history.entries.map { (epoch: $0.epoch, first: $0.first) }
+        // From now on removals are kept until it was sent them.
+        shard.updateTombstoneFloor(of: shard.partition(part))
+        let forgotten = shard.cluster.permits(.messages) ? shard.store.removalsKept(from: id).previous : nil
+        peer.pointee.writer.pointee.start(
+          id, epoch, stream: stream, resets: resets, next: next, epochs: epochs, forgotten: forgotten)
+      case .append(let stream, let from):
+        guard owner.pointee.isUrgent(place) else {
+          state.catchUp(part)
+          continue
+        }
+        if nearest == nil { nearest = state.nearest(part) }
+        let isFirst = nearest! < 0 || nearest! == place || isRare(slot, &shard)
+        let isLeft = sendRecords(
+          part, id, epoch, stream, place, slot, from: from, last: last, &read, isUrgent: true, isFirst: isFirst, &shard)
+        if isLeft {
+          if mayTake(slot) { isBehind = true } else { isStalled = true }
+        }
+        continue
+      }
+      // What follows it needn't wait for the next turn.
+      if case .start = instruction { isBehind = true }
+    }
+    owner.pointee.closeRound()
+    shard.store.noteScanned(id)
+    if isBehind { state.backlog.append(part) }
+    if isStalled { state.stalled.append(part) }
+  }
+
+  /// Sends records to a follower; whether some are left. `read` are those that were read last in this turn of the
+  /// partition: most followers get the same.
+  private mutating func sendRecords(
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ place: Int, _ slot: Int, from: Offset,
+    last: Offset, _ read: inout ReadRecords?, isUrgent: Bool, isFirst: Bool = true, _ shard: inout Shard
+  ) -> Bool {
+    guard mayTake(slot) else { return true }
+    let owner = state.owner(part)
+    let isAwaited = !isUrgent || owner.pointee.isAwaited(from: from)
+    let committed = state[part].replica.committed
+    let most = isUrgent || shard.metrics.hasTurn ? Replicator.catchUp : Replicator.catchUpPiece
+    if read?.from != from { read = readRecords(of: id, from: from, maximumBytes: most, &shard) }
+    let (count, next) = (read!.count, read!.next)
+    var covered = from
+    var together = 0
+    for index in 0..<count {
+      let record = state.records[index]
+      if record.isContinued && index >= together {
+        let run = state.records.run(from: index)
+        // The last one asks for a section's head again.
+        makeRoom(2 * SectionLayout.appendCount + run.room, slot, isAwaited: isFirst, &shard)
+        together = run.end
+      }
+      guard shard.store.isNeeded(record, of: id) else { continue }
+      let length = record.length
+      if record.room > min(shard.store.largestShared, ReplicationPeer.copiedRecord) && index >= together {
+        sendLong(record, from: covered, id, epoch, stream, committed: committed, to: slot, &shard)
+        if !isUrgent { state.peers[slot]!.pointee.credit -= length }
+        covered = record.offset.next
+        owner.pointee.didSend(place, upTo: record.offset, now: shard.monotonic)
+        if record.offset < last, !(isUrgent ? mayTake(slot) : mayCatchUp(slot)) { return true }
+        continue
+      }
+      makeRoom(SectionLayout.appendCount + FrameLayout.padded(length), slot, isAwaited: isFirst, &shard)
+      state.peers[slot]!.pointee.writer.pointee.append(
+        record, from: covered, id, epoch, stream: stream, committed: committed, isAwaited: isAwaited)
+      covered = record.offset.next
+      if !isUrgent { state.peers[slot]!.pointee.credit -= length }
+    }
+    let end = next?.previous ?? last
+    if covered <= end {
+      makeRoom(SectionLayout.appendCount, slot, isAwaited: isFirst, &shard)
+      state.peers[slot]!.pointee.writer.pointee.cover(
+        from: covered, to: end, id, epoch, stream: stream, committed: committed, isAwaited: isAwaited)
+    }
+    owner.pointee.didSend(place, upTo: end, now: shard.monotonic)
+    if next == nil && !owner.pointee.followers[place].isKeptUp {
+      owner.pointee.followers[place].isKeptUp = true
+      state.wake(part)
+    }
+    return next != nil
+  }
+
+  /// Has followers remember the result of a write that had an idempotency key, so that a retry gets it after a
+  /// failover.
+  ///
+  /// - Parameter number: as `Dedup.remember` gives it.
+  mutating func replicateResult(_ number: Int, in partition: PartitionID, _ shard: inout Shard) {
+    let part = shard.part(partition)
+    guard state[part].leads else { return }
+    state.untold[part] = min(state.untold[part], number)
+    state.touchWritten(part)
+  }
+
+  /// Sends what was written in this turn; a follower whose link takes nothing now gets all that is remembered later.
+  private mutating func sendResults(_ part: Int, _ id: PartitionID, _ epoch: Epoch, _ shard: inout Shard, _ results: inout Dedup) {
+    let first = state.untold[part]
+    state.untold[part] = .max
+    for place in state[part].owner!.followers.indices {
+      let follower = state[part].owner!.followers[place]
+      guard follower.phase == .streaming, !follower.lacksResults else { continue }
+      if mayTake(Int(follower.slot)) {
+        sendResults(from: first, id, epoch, follower.stream, Int(follower.slot), &shard, &results)
+      } else {
+        state[part].owner!.followers[place].lacksResults = true
+      }
+    }
+  }
+
+  /// Sends all remembered results to a follower; false if its link takes nothing now.
+  private mutating func sendRemembered(
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ place: Int, _ slot: Int, _ shard: inout Shard, _ results: inout Dedup
+  ) -> Bool {
+    var oldest = 0
+    guard mayTake(slot) || results.next(&oldest, of: id, now: shard.wall) == nil else { return false }
+    let stream = state[part].owner!.followers[place].stream
+    sendResults(from: 0, id, epoch, stream, slot, &shard, &results)
+    state[part].owner!.followers[place].lacksResults = false
+    return true
+  }
+
+  /// Sends what is remembered from a number on. Not the results of writes that were taken back: an offset alone would
+  /// tell the follower nothing of that, and it may have another record there.
+  private mutating func sendResults(from first: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard, _ results: inout Dedup) {
+    var number = first
+    while let saved = results.next(&number, of: id, now: shard.wall) {
+      if shard.stillHas(saved.basis) { send(saved, id, epoch, stream, slot, &shard) }
+    }
+  }
+
+  /// What followers are told of a fingerprint: as long as one of them may be a released node, what that would make of a
+  /// retry.
+  private func told(_ fingerprint: Fingerprint, _ shard: borrowing Shard) -> UInt64 {
+    shard.cluster.hasExactFingerprints ? fingerprint.value : fingerprint.released
+  }
+
+  private mutating func send(
+    _ saved: ResultWindow.Entry, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard
+  ) {
+    let outcome = saved.result
+    guard outcome.value.count <= shard.limits.copiedValue else { return }
+    makeRoom(FrameLayout.padded(SectionLayout.resultCount + saved.key.count + outcome.value.count), slot, &shard)
+    state.peers[slot]!.pointee.writer.pointee.result(
+      id, epoch, stream: stream, offset: saved.basis.offset, fingerprint: told(saved.fingerprint, shard),
+      time: saved.end - UInt64(shard.limits.idempotencyWindow), status: outcome.status.rawValue, record: outcome.form.flags,
+      key: saved.key, value: outcome.value)
+  }
+
+  /// A replica's answer to its owner.
+  private mutating func answer(_ part: Int, _ id: PartitionID, _ shard: inout Shard) {
+    guard let source = state[part].replica.source, Int(source) < state.peers.count,
+      let peer = state.peers[Int(source)], peer.pointee.isConnected
+    else { return }
+    let (epoch, stream) = (state[part].replica.streamEpoch, state[part].replica.stream)
+    guard let reply = state[part].replica.takeReply() else { return }
+    makeRoom(32, Int(source), isAwaited: peer.pointee.isAwaited, &shard)
+    switch reply {
+    case .position(let end):
+      peer.pointee.isAwaited = true
+      peer.pointee.writer.pointee.mark(.position, id, epoch, stream: stream, at: end.epoch, end.offset)
+    case .acknowledge(let offset):
+      peer.pointee.writer.pointee.acknowledge(id, epoch, stream: stream, offset, isShort: shard.store.isShort)
+    case .refuse(let promised):
+      peer.pointee.isAwaited = true
+      peer.pointee.writer.pointee.refuse(id, epoch, stream: stream, promised: promised)
+    }
+  }
+
+  /// Answers those whose writes are held by enough members.
+  mutating func settle(_ part: Int, _ shard: inout Shard) {
+    guard state[part].leads else { return }
+    let owner = state.owner(part)
+    // Nearly always one waits, and needs no list.
+    if owner.pointee.waiters.count <= 1, owner.pointee.readers.isEmpty {
+      var answered = WaitToken.none
+      let moved = owner.pointee.settle(&state[part].replica) { answered = WaitToken(rawValue: $0) }
+      if moved { noteCommitted(part, &shard) }
+      if answered != .none { events.append(.durable(answered)) }
+      return
+    }
+    var answered: [UInt64] = []
+    swap(&answered, &state.spareTokens)
+    if state[part].settle({ answered.append($0) }) { noteCommitted(part, &shard) }
+    for token in answered { events.append(.durable(WaitToken(rawValue: token))) }
+    answered.removeAll(keepingCapacity: true)
+    swap(&answered, &state.spareTokens)
+  }
+
+  /// A majority has more of a partition's log than before.
+  private mutating func noteCommitted(_ part: Int, _ shard: inout Shard) {
+    let id = shard.partition(part)
+    if shard.store.commit(id, upTo: state[part].replica.committed) { tellCommittedSoon(part, &shard) }
+    events.append(.committed(id))
+  }
+
+  // MARK: Frames
+
+  /// Whether a member's link has capacity for more.
+  private func mayTake(_ slot: Int) -> Bool { state.peers[slot]?.pointee.unsent ?? .max < Replicator.congestion }
+
+  /// Ends the frame that is being written to a member, if it isn't empty, and hands over its page.
+  mutating func sendFrame(to slot: Int, _ shard: inout Shard) {
+    guard let peer = state.peers[slot], !peer.pointee.writer.pointee.isEmpty else { return }
+    let writer = peer.pointee.writer
+    peer.pointee.unsent? += writer.pointee.count
+    events.append(
+      .frame(MemberSlot(slot), page: writer.pointee.base, length: writer.pointee.count, sections: writer.pointee.sections))
+    writer.pointee.move(to: shard.pages.take())
+  }
+
+  /// Sends a record in a frame of its own, behind what was written to the member before. Its value is not copied.
+  private mutating func sendLong(
+    _ record: RecordView, from first: Offset, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, committed: Offset,
+    to slot: Int, _ shard: inout Shard
+  ) {
+    sendFrame(to: slot, &shard)
+    state.peers[slot]!.pointee.unsent? += FrameLayout.headCount + SectionLayout.appendCount + record.length
+    let long = OutgoingRecord(
+      record: record, first: first, committed: committed, epoch: epoch, stream: stream,
+      segment: shard.store.pin(record), partition: id)
+    events.append(.longRecord(MemberSlot(slot), long))
+  }
+
+  /// Sees to it that the frame being written has room for a section of `count` bytes, and leaves with this turn if that
+  /// is awaited.
+  mutating func makeRoom(_ count: Int, _ slot: Int, isAwaited: Bool = true, _ shard: inout Shard) {
+    if state.peers[slot]!.pointee.writer.pointee.room < count { sendFrame(to: slot, &shard) }
+    if isAwaited { state.peers[slot]!.pointee.isAwaited = true }
+  }
+}
