@@ -92,6 +92,13 @@ extension Core {
     return found
   }
 
+  /// Returns this core's data at risk while its node is leaving; nil if the last report is too recent.
+  package mutating func takeDeparture() -> Departure? {
+    guard shard.cluster.isLeaving, monotonic >= shutdown.nextReport else { return nil }
+    shutdown.nextReport = monotonic + Departure.interval
+    return Departure(shard, askedAt: shutdown.askedAt)
+  }
+
   /// Closes what is left when a shutdown has waited long enough.
   package mutating func closeAll() {
     shutdown.closesIdle = true

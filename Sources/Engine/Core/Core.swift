@@ -71,9 +71,6 @@ package struct Core: ~Copyable {
     Shard.partitions(of: core, count: count)
   }
 
-  /// Seconds since its first turn.
-  var uptime: UInt64 { (monotonic - (shard.turn.startedAt ?? monotonic)) / 1_000_000_000 }
-
   // MARK: The turn
 
   /// Starts a turn at this time.

@@ -60,11 +60,6 @@ struct LinkTable: ~Copyable {
     nextTick = 0
   }
 
-  /// The state of this core's link to a node, in a word; nil for a node that has none.
-  func state(of node: NodeID) -> String? {
-    all.first { $0.pointee.isWanted && $0.pointee.node == node }.map { "\($0.pointee.state)" }
-  }
-
   /// Links of this core that are up, or that should be.
   func count(isUp: Bool) -> Int {
     all.count { $0.pointee.isWanted && ($0.pointee.state == .up) == isUp }

@@ -41,10 +41,8 @@ extension Core {
     var text: [UInt8] = []
     switch Gather.Kind(rawValue: request.kind)! {
     case .settings: if operations.maps.set(map, request.settings) { resetFeed() }
-    case .metrics: appendMetrics(to: &text)
-    case .cluster:
-      appendMetrics(to: &text)
-      appendDigests(to: &text)
+    case .metrics: text = sampleMetrics(withDigests: false)
+    case .cluster: text = sampleMetrics(withDigests: true)
     case .list where spansDroppedCopy(request.listing):
       // An empty page makes the sender route this part again.
       reply.page = ListingPage(slots: 1, partition: request.listing.partition, tag: request.listing.tag)
@@ -79,7 +77,7 @@ extension Core {
     gather.expected -= 1
     switch gather.kind {
     case .settings, .batch, .log, .watch, .snapshot: break
-    case .metrics, .cluster: addMetrics(bytes, to: gather)
+    case .metrics, .cluster: gather.values!.add(bytes)
     case .list: continueList(gather, reply.page, bytes)
     case .lost: gather.lost.add(bytes)
     }
@@ -130,9 +128,9 @@ extension Core {
       if !gather.isAtomic { gather.text = batchText(gather.parts) }
       connections.collectedBytes -= gather.partBytes
     }
-    if gather.kind == .metrics { gather.text = metricsText(gather.values) }
+    if gather.kind == .metrics { gather.text = gather.values!.metricsText(report) }
     if gather.kind == .lost { gather.text = gather.lost.text() }
-    if gather.kind == .cluster { gather.text = clusterText(numbers(gather.values), showsData: gather.showsData) }
+    if gather.kind == .cluster { gather.text = gather.values!.clusterText(report, showsData: gather.showsData) }
     var result = OperationResult(status: gather.status)
     result.contentType = RecordContentType(code: gather.contentType)
     if let revision = gather.revision {

@@ -1,28 +1,24 @@
 import Wire
 
-// What checkers look at from outside: nothing here changes anything, and nothing in the engine calls it.
+// Read-only access for the simulator, the tests and the executable. The engine itself calls none of it.
 extension Core {
-  /// Bytes of memory that its data takes.
+  /// Bytes of memory used by this core's data.
   package var storedBytes: Int { shard.store.usedBytes }
+  /// The number of keys on this core.
   package var keyCount: Int { shard.store.count }
 
-  /// A core's part in a partition.
+  /// The state of a core's copy of a partition.
   package struct PartitionState: Equatable, Sendable {
     /// The end of its log.
     package var last: Offset
-    /// What is known to be held by a majority; all of it while the node replicates nothing.
+    /// The last offset known to be on a majority; equal to `last` if nothing is replicated.
     package var committed: Offset
-    /// The epoch it owns it in, or the one it promised.
+    /// The owner's epoch, or on a follower the promised epoch.
     package var epoch: Epoch
-    /// Whether it is the owner as the core knows it, lease aside.
+    /// Whether this node is the active owner, regardless of its lease.
     package var isOwner: Bool
     /// The epoch of the last record.
     package var lastEpoch: Epoch
-  }
-
-  /// The partition of a key of the map "default".
-  package static func partition(of key: String) -> Int {
-    Array(key.utf8).withUnsafeBytes { Int(KeyRef($0).partition.rawValue) }
   }
 
   /// The partition of an ordered log.
@@ -30,8 +26,9 @@ extension Core {
     Array(name.utf8).withUnsafeBytes { Int(KeyRef.log($0).partition.rawValue) }
   }
 
-  /// The partition of a key of a map in mode `cache`.
-  package static func partition(of key: String, inCache map: String) -> Int {
+  /// The partition of a key of the default map, or of the given map in mode `cache`.
+  package static func partition(of key: String, inCache map: String? = nil) -> Int {
+    guard let map else { return Array(key.utf8).withUnsafeBytes { Int(KeyRef($0).partition.rawValue) } }
     let name = [KeyRef.cacheMark] + Array(map.utf8)
     return name.withUnsafeBytes { map in
       Array(key.utf8).withUnsafeBytes { Int(KeyRef(map: map, key: $0).partition.rawValue) }
@@ -47,27 +44,27 @@ extension Core {
   /// Whether this core has a partition.
   package func executes(_ partition: Int) -> Bool { shard.partitions.contains(partition) }
 
-  /// Whether this core would take a write of one of its partitions, lease aside.
+  /// Whether this core would accept a write to one of its partitions, regardless of the lease.
   package func takesWrites(_ partition: Int) -> Bool {
     guard shard.cluster.owned[partition] != 0 else { return false }
     guard shard.isReplicated else { return true }
-    guard let owner = replication.parts![partition - shard.partitions.lowerBound].owner else { return false }
+    guard let owner = shard.owner(of: PartitionID(UInt16(partition))) else { return false }
     return owner.isActive && owner.successor == nil
   }
 
-  /// Where a partition of this core stands.
+  /// The state of one of this core's partitions.
   package func inspect(_ partition: Int) -> PartitionState {
     let id = PartitionID(UInt16(partition))
     let last = shard.store.nextOffset(of: id).previous
-    guard shard.isReplicated else {
+    guard let replicas = shard.replicas else {
       return PartitionState(last: last, committed: last, epoch: Epoch(0), isOwner: false, lastEpoch: Epoch(0))
     }
     let part = partition - shard.partitions.lowerBound
-    let owner = replication.parts![part].owner
+    let owner = replicas[part].owner
     return PartitionState(
-      last: last, committed: replication.parts![part].replica.committed,
-      epoch: owner?.epoch ?? replication.parts![part].replica.promised, isOwner: owner?.isActive == true,
-      lastEpoch: replication.parts![part].replica.end.epoch)
+      last: last, committed: replicas[part].replica.committed,
+      epoch: owner?.epoch ?? replicas[part].replica.promised, isOwner: owner?.isActive == true,
+      lastEpoch: replicas[part].replica.end.epoch)
   }
 
   /// The latest record of a key of the map "default": its offset, and the revision that clients see. Nil if there is
@@ -80,19 +77,16 @@ extension Core {
     }
   }
 
-  /// What its owner knows of the partition's copies, in words; nil at a node that doesn't own it.
+  /// Describes the owner's view of a partition's copies; nil if this node is not the owner.
   package func account(of partition: Int) -> String? {
-    guard shard.isReplicated, let owner = replication.parts![partition - shard.partitions.lowerBound].owner else {
-      return nil
-    }
+    guard let owner = shard.owner(of: PartitionID(UInt16(partition))) else { return nil }
     let followers = owner.followers.map { "\($0.slot) \($0.phase) at \($0.acked.rawValue)" }.joined(separator: ", ")
     return "last \(inspect(partition).last.rawValue), committed \(owner.committed.rawValue), acknowledged "
       + "\(owner.acknowledged.rawValue), \(owner.pending == nil ? "" : "asks for another set, ")"
       + "\(owner.successor.map { "hands over to \($0), " } ?? "")copies: \(followers)"
   }
 
-  /// Visits the records of a partition's log that are still there, in order from an offset on, each with a digest of
-  /// its bytes.
+  /// Visits the remaining records of a partition's log in order, starting at `first`, each with a digest of its bytes.
   package mutating func visitLog(
     of partition: Int, from first: Offset, _ visit: (Epoch, Offset, UInt64) -> Void
   ) {
@@ -108,7 +102,7 @@ extension Core {
     }
   }
 
-  /// A digest of what a partition's keys have now, the same for all copies that agree.
+  /// A digest of a partition's current keys and values. It is equal on copies that agree.
   package mutating func liveDigest(of partition: Int) -> UInt64 {
     var list = RecordList()
     let id = PartitionID(UInt16(partition))
@@ -126,6 +120,6 @@ extension Core {
 }
 
 extension KeyRef {
-  /// What the keys of a partition are sorted by in its table, and so in unsorted listings and in snapshots.
+  /// The sort key of a partition's table, and so the order of unsorted listings and snapshots.
   package var hashOrder: UInt64 { TableLayout.tag(hash) }
 }

@@ -101,7 +101,7 @@ extension Core {
   mutating func turnResources() {
     if !resources.deferredLists.isEmpty { runDeferredLists() }
     if !resources.pendingSettings.isEmpty { finishSettings() }
-    if resources.digests.part != nil { addDigests() }
+    if resources.digests.part != nil { resources.digests.advance(&shard) }
     if monotonic >= resources.nextSnapshot { resumeSnapshots() }
     if !resources.readyStreams.isEmpty { resumeStreams() }
     if monotonic >= resources.watches.deadline { turnWatches() }
@@ -124,9 +124,11 @@ extension Core {
       for core in 0..<shard.coreCount where core != index { shard.outboxes[core].post(.stalledCopies, counts) }
     }
     // Every core must notice that the node has become ready, not only those that happen to receive a probe.
-    if shard.cluster.view != nil, hasQuorum { _ = immaturity() }
+    var report = report
+    if report.view != nil { report.updateWasReady() }
+    shard.cluster.wasReady = report.wasReady
     guard index == 0 else { return }
-    let warnings = nodeWarnings
+    let warnings = report.nodeWarnings
     for line in resources.warningLog.lines(for: warnings, node: shard.configuration.name, now: monotonic)
     where shard.configuration.logLevel <= line.level {
       let text = shard.turn.messages.copy(line.text)

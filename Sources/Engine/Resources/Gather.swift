@@ -73,7 +73,7 @@ final class Gather {
   /// Of `/v1/cluster`: the numbers of all partitions' data are shown, too.
   var showsData = false
   /// Of `/metrics`: the sum so far.
-  var values: [UInt64] = []
+  var values: MetricsSum?
   /// Of `/v1/lost`: what the ledgers said so far.
   var lost = LostPage()
 

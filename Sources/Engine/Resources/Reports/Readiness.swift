@@ -17,7 +17,7 @@ struct Readiness {
 
   /// Partitions that the node should hold, and those whose synced set it is in.
   private(set) var wanted = 0
-  private(set) var inStep = 0
+  private(set) var inSync = 0
   /// Other members that own partitions, and those to which a link is up.
   private(set) var owners = 0
   private(set) var reachable = 0
@@ -35,7 +35,7 @@ struct Readiness {
     for entry in topology.partitions {
       if entry.replicas.contains(own) {
         wanted += 1
-        if entry.synced.contains(own) { inStep += 1 }
+        if entry.synced.contains(own) { inSync += 1 }
       }
       if let owner = entry.owner, entry.isActive { isOwner[Int(owner)] = true } else { ownerless += 1 }
     }
@@ -100,14 +100,15 @@ struct Readiness {
     return needed <= rest ? nil : .cannotTakeOver(from: largest.label)
   }
 
-  private var hasCopies: Bool { wanted > 0 && inStep == wanted }
+  private var hasCopies: Bool { wanted > 0 && inSync == wanted }
   private var reachesOwners: Bool { reachable == owners && ownerless == 0 }
 
   /// The response of `/readyz`; nil if the node is ready.
   var problem: Problem? {
     switch obstacle {
     case .tooSmall, .cannotTakeOver:
-      return Problem(.unavailable, "The node has too little memory for the data. Do not stop another node: see /readyz?verbose.")
+      return Problem(
+        .unavailable, "The node has too little memory for the data. Do not stop another node: see /readyz?verbose.")
     case _ where !hasCopies: return Problem(.unavailable, "The node is still receiving its copies of the data.")
     case _ where !reachesOwners: return Problem(.unavailable, "The node can't reach the owners of all partitions yet.")
     case .missingCopies: return Problem(.unavailable, "Other nodes still lack copies of the data: see /readyz?verbose.")
@@ -138,7 +139,7 @@ struct Readiness {
   /// The lines of `/readyz?verbose`.
   func text(wasReady: Bool) -> String {
     func line(_ isGood: Bool, _ text: String) -> String { "[\(isGood ? "+" : wasReady ? "!" : "-")]\(text)\n" }
-    return line(hasCopies, "replicas: \(inStep) of \(wanted) in step")
+    return line(hasCopies, "replicas: \(inSync) of \(wanted) in step")
       + line(
         reachesOwners,
         "owners: \(reachable) of \(owners) others reached"

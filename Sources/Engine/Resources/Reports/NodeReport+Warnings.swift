@@ -1,36 +1,43 @@
 import Wire
 
-extension Core {
-  /// All that the operator should know, for `/readyz?verbose`, `/v1/cluster` and so `kvd ls`. Each kind has a function
-  /// of its own, which returns nothing where nothing is the matter.
-  func warnings() -> [Warning] {
+extension NodeReport {
+  /// All warnings for the operator, as shown by `/readyz?verbose`, `/health`, `/v1/cluster` and `kvd ls`.
+  var warnings: [Warning] {
     let ofNode = memoryWarnings() + nodeWarnings.map(\.warning)
-    guard let view = shard.cluster.view else { return ofNode }
+    guard let view else { return ofNode }
     let ofMemory = ofNode + evictionWarnings(view)
     return ofMemory + waitingWarnings(view) + keyWarnings(view) + rivalWarnings(view) + quorumWarnings(view)
       + stallWarnings(view)
-      + copyWarnings(view) + roomWarnings(view) + replicaWarnings(view) + sizeWarnings(view) + departureWarnings(view)
+      + copyWarnings(view) + capacityWarnings(view) + replicaWarnings(view) + sizeWarnings(view)
+      + departureWarnings(view)
       + clockWarnings(view) + view.snapshotWarnings
   }
 
+  /// The warnings that only this node can detect.
+  var nodeWarnings: [NodeWarning] {
+    let unready = wasReady || !hasQuorum ? nil : readiness?.warning(node: nodeName)
+    return stalledCopies.warnings(node: nodeName, members: members)
+      + (unready.map { [$0] } ?? [])
+  }
+
   private func memoryWarnings() -> [Warning] {
-    let names = shard.fullNodeNames
+    let names = fullNodes.joined(separator: ", ")
     guard !names.isEmpty else { return [] }
     return [Warning(name: "memory", text: "Writes are refused: \(names) has no memory left. \(FullNodes.help)")]
   }
 
-  /// Those that wait for nodes, and what else helps.
-  private static func wayOut(_ names: [String]) -> String {
+  /// The end of a warning about missing nodes: their names, and what the operator can do.
+  private static func remedy(_ names: [String]) -> String {
     let nodes = names.isEmpty ? "their nodes" : names.sorted().joined(separator: ", ")
     return "waiting for \(nodes). If they won't come back, start new nodes at their addresses, or run kvd recover."
   }
 
   private func quorumWarnings(_ view: ClusterView) -> [Warning] {
-    guard let topology = view.topology, !view.isForming, !shard.cluster.hasLease, view.leader == nil else { return [] }
+    guard let topology = view.topology, !view.isForming, !hasLease, view.leader == nil else { return [] }
     let missing = view.health.filter { $0.state == .unhealthy }.compactMap { topology.member($0.id) }.map(\.label)
     guard !missing.isEmpty else { return [] }
     return [
-      Warning(name: "quorum", text: "Nothing can be written without a majority of the cluster: \(Core.wayOut(missing))")
+      Warning(name: "quorum", text: "Nothing can be written without a majority of the cluster: \(Self.remedy(missing))")
     ]
   }
 
@@ -45,11 +52,11 @@ extension Core {
       }
     }
     let names = missing.sorted().compactMap { topology.members[Int($0)] }.map(\.label)
-    let subject = count == 1 ? "1 partition takes" : "\(count) shard.partitions take"
+    let subject = count == 1 ? "1 partition takes" : "\(count) partitions take"
     return [
       Warning(
         name: "stalled",
-        text: "\(subject) no writes, since too few of the nodes that hold them are up: \(Core.wayOut(names))")
+        text: "\(subject) no writes, since too few of the nodes that hold them are up: \(Self.remedy(names))")
     ]
   }
 
@@ -60,7 +67,7 @@ extension Core {
       Warning(
         name: "clock",
         text:
-          "The clock of \(shard.configuration.name)'s machine is \(view.clockError.magnitude) s \(side) the cluster's time. "
+          "The clock of \(nodeName)'s machine is \(view.clockError.magnitude) s \(side) the cluster's time. "
           + "Values expire when they should all the same; see to the machine's time synchronisation.")
     ]
   }
@@ -78,7 +85,7 @@ extension Core {
   }
 }
 
-// Warnings that follow from the view alone.
+// MARK: Warnings that depend only on the view
 
 private func waitingWarnings(_ view: ClusterView) -> [Warning] {
   view.waiting.map { [Warning(name: "waiting", text: "This node waits for its cluster. \($0.sentence)")] } ?? []
@@ -105,30 +112,30 @@ private func evictionWarnings(_ view: ClusterView) -> [Warning] {
   ]
 }
 
-/// What the loss of one more node could stop, until the cluster has replaced what it lost.
+/// Warns while the loss of one more node could stop writes.
 private func copyWarnings(_ view: ClusterView) -> [Warning] {
   guard let topology = view.topology, topology.isWritten, !view.isForming else { return [] }
   let thin = topology.thinCount
   guard thin > 0 || topology.hasBrittleMajority else { return [] }
   let what =
-    thin > 0 ? "\(thin) of \(partitionCount) shard.partitions are short of copies" : "The cluster is short of voters"
+    thin > 0 ? "\(thin) of \(partitionCount) partitions are short of copies" : "The cluster is short of voters"
   return [Warning(name: "copies", text: what + ": until that is mended, the loss of another node may stop writes.")]
 }
 
-/// Who has too little memory for as many copies as are wanted.
-private func roomWarnings(_ view: ClusterView) -> [Warning] {
+/// Names the members that have too little memory for the configured number of copies.
+private func capacityWarnings(_ view: ClusterView) -> [Warning] {
   guard let topology = view.topology, !view.isForming, topology.reducedCount > 0 else { return [] }
   let names = topology.smallMembers.map(\.label).joined(separator: ", ")
   return [
     Warning(
       name: "memory",
       text:
-        "\(topology.reducedCount) of \(partitionCount) shard.partitions have fewer than \(topology.copies) copies, since "
+        "\(topology.reducedCount) of \(partitionCount) partitions have fewer than \(topology.copies) copies, since "
         + "there is too little memory for more on \(names): raise --memory there, or add a node.")
   ]
 }
 
-/// Who was told another number of copies than others, or than the cluster can take over.
+/// Warns if members disagree about `--replicas`, or if the cluster cannot adopt the value yet.
 private func replicaWarnings(_ view: ClusterView) -> [Warning] {
   guard let topology = view.topology, !view.isForming else { return [] }
   if let dispute = topology.copyDispute {
@@ -156,7 +163,7 @@ private func sizeWarnings(_ view: ClusterView) -> [Warning] {
   return [Warning(name: "size", text: "A cluster of two nodes can't fail over safely: add a third.")]
 }
 
-/// While the node leaves: what others have yet to take.
+/// While the node is leaving, reports the data that other members have yet to receive.
 private func departureWarnings(_ view: ClusterView) -> [Warning] {
   guard let departure = view.departure, !departure.isEmpty, view.topology?.isClosing != true else { return [] }
   return [Warning(name: "leaving", text: departure.sentence(hasLeader: view.leader != nil))]

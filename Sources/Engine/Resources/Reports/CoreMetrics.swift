@@ -1,0 +1,146 @@
+import Wire
+
+/// The counters and gauges of one core, or their sum over all cores, as 64-bit words.
+struct CoreMetrics {
+  /// The gauges, in the order in which they are stored.
+  enum Gauge: Int, CaseIterable {
+    /// The maximum over the cores, not the sum.
+    case longestTurn
+    case connections, keys, usedBytes, limitBytes, liveBytes, deadBytes, expired, evicted, commits
+    case linksUp, linksDown, waiting, relaying, committed, lost
+  }
+
+  /// The values of `Metrics`, then the gauges, then the `DatagramCounts`.
+  private var values = [UInt64](repeating: 0, count: CoreMetrics.wordCount)
+
+  static var wordCount: Int { Metrics.valueCount + Gauge.allCases.count + DatagramCounts.words }
+
+  /// All zeros.
+  init() {}
+
+  /// Samples a shard and its links. The caller sets `connections`, `waiting` and `lost`.
+  init(_ shard: borrowing Shard, _ links: borrowing LinkTable, _ datagrams: DatagramCounts, commits: inout CommitCount)
+  {
+    var datagramBytes: [UInt8] = []
+    datagrams.append(to: &datagramBytes)
+    let counters = UnsafeRawBufferPointer(start: shard.metrics.values, count: Metrics.valueCount * 8)
+    values.withUnsafeMutableBytes {
+      $0.copyMemory(from: counters)
+      UnsafeMutableRawBufferPointer(rebasing: $0.suffix(datagramBytes.count)).copyBytes(from: datagramBytes)
+    }
+    var written: [Int] = []
+    for partition in shard.partitions {
+      written.append(Int(shard.store.nextOffset(of: PartitionID(UInt16(partition))).rawValue) - 1)
+    }
+    commits.note(written)
+    set(.longestTurn, Int(shard.metrics.longestTurn))
+    set(.keys, shard.store.count)
+    set(.usedBytes, shard.store.usedBytes)
+    set(.limitBytes, shard.configuration.memoryLimit)
+    set(.liveBytes, shard.store.liveBytes)
+    set(.deadBytes, shard.store.deadBytes)
+    set(.expired, shard.store.expiredTotal)
+    set(.evicted, shard.store.evictedTotal)
+    set(.commits, written.reduce(0, +))
+    set(.linksUp, links.count(isUp: true))
+    set(.linksDown, links.count(isUp: false))
+    set(.relaying, links.all.reduce(0) { $0 + $1.pointee.operations })
+    set(.committed, commits.total)
+  }
+
+  subscript(gauge: Gauge) -> UInt64 { values[Metrics.valueCount + gauge.rawValue] }
+
+  mutating func set(_ gauge: Gauge, _ value: Int) {
+    values[Metrics.valueCount + gauge.rawValue] = UInt64(truncatingIfNeeded: value)
+  }
+
+  /// The encoding that `add` takes.
+  var bytes: [UInt8] { values.withUnsafeBytes { Array($0) } }
+
+  /// Adds the `bytes` of another core's metrics.
+  mutating func add(_ bytes: UnsafeRawBufferPointer) {
+    precondition(bytes.count == values.count * 8, "metrics of another layout")
+    for index in values.indices {
+      let value = bytes.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
+      let isMaximum = index == Metrics.valueCount + Gauge.longestTurn.rawValue
+      values[index] = isMaximum ? max(values[index], value) : values[index] &+ value
+    }
+  }
+
+  /// The body of `/metrics`.
+  func text(_ report: NodeReport) -> [UInt8] {
+    var text = MetricsText()
+    text.describe("kvd_requests_total", "counter", "Requests answered, by route and class of status.")
+    for route in Route.allCases {
+      for statusClass in 1...5 {
+        let count = values[Metrics.requestIndex(route, statusClass)]
+        if count > 0 || statusClass == 2 {
+          text.add("kvd_requests_total{route=\"\(route.name)\",code=\"\(statusClass)xx\"} \(count)")
+        }
+      }
+    }
+    appendLatencies(to: &text)
+    for (counter, name, help) in Metrics.described {
+      text.describe(name, "counter", help)
+      text.add("\(name) \(values[Metrics.counterIndex(counter)])")
+    }
+    let described: [(Gauge, String, String, String)] = [
+      (.connections, "kvd_connections", "gauge", "Open connections."),
+      (.keys, "kvd_keys", "gauge", "Keys stored."),
+      (.usedBytes, "kvd_memory_used_bytes", "gauge", "Bytes of memory in use for logs, tables and bodies."),
+      (.limitBytes, "kvd_memory_limit_bytes", "gauge", "Bytes of memory that --memory allows."),
+      (.liveBytes, "kvd_log_live_bytes", "gauge", "Bytes of records that are some key's."),
+      (.deadBytes, "kvd_log_dead_bytes", "gauge", "Bytes of records that compaction will reclaim."),
+      (.expired, "kvd_expired_total", "counter", "Keys that were removed because their time to live ran out."),
+      (.evicted, "kvd_evicted_total", "counter", "Keys that were evicted to make room."),
+      (.linksUp, "kvd_links_up", "gauge", "Links to other nodes that are up, over all cores."),
+      (.linksDown, "kvd_links_down", "gauge", "Links to other nodes that are being opened or wait to be."),
+      (.relaying, "kvd_relaying", "gauge", "Operations sent on to their owner whose result is not there yet."),
+      (.waiting, "kvd_answers_waiting", "gauge", "Answers that wait for other nodes."),
+      (.committed, "kvd_commits_total", "counter", "Writes that came into this node's logs, by its clients or others."),
+      (.lost, "kvd_lost_writes_total", "counter", "Writes that a failover dropped here; /v1/lost lists them."),
+    ]
+    for (gauge, name, type, help) in described {
+      text.describe(name, type, help)
+      text.add("\(name) \(self[gauge])")
+    }
+    text.describe("kvd_turn_max_cpu_seconds", "gauge", "The most CPU time that one turn of a core's loop has taken.")
+    text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(self[.longestTurn]))")
+    report.appendClusterMetrics(to: &text)
+    if report.view != nil { text.addDatagrams(values[(Metrics.valueCount + Gauge.allCases.count)...]) }
+    text.describe("kvd_info", "gauge", "Version and name of the node.")
+    text.add("kvd_info{version=\"\(report.version)\",name=\"\(MetricsText.escape(report.nodeName))\"} 1")
+    text.describe("kvd_uptime_seconds", "gauge", "Seconds since the node started.")
+    text.add("kvd_uptime_seconds \(report.uptime)")
+    return text.bytes
+  }
+
+  private func appendLatencies(to text: inout MetricsText) {
+    let name = "kvd_request_duration_seconds"
+    text.describe(name, "histogram", "From the receipt of a request to the hand-over of its answer, by route.")
+    for route in Route.allCases {
+      var count = UInt64(0)
+      for bucket in 0..<Metrics.bucketCount {
+        count += values[Metrics.bucketIndex(route, bucket)]
+        let bound =
+          bucket < Metrics.bounds.count ? MetricsText.seconds(Metrics.bounds[bucket]) : "+Inf"
+        text.add("\(name)_bucket{route=\"\(route.name)\",le=\"\(bound)\"} \(count)")
+      }
+      text.add("\(name)_sum{route=\"\(route.name)\"} \(MetricsText.seconds(values[Metrics.sumIndex(route)]))")
+      text.add("\(name)_count{route=\"\(route.name)\"} \(count)")
+    }
+  }
+}
+
+/// Counts the writes to a core's logs by comparing their lengths between samples. The total never decreases, even if a
+/// log is dropped or restarted.
+struct CommitCount {
+  private(set) var total = 0
+  /// The length of each partition's log at the last sample.
+  private var seen: [Int] = []
+
+  mutating func note(_ commits: [Int]) {
+    for (index, count) in commits.enumerated() { total += max(0, count - (index < seen.count ? seen[index] : 0)) }
+    seen = commits
+  }
+}

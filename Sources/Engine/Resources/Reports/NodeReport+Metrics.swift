@@ -1,0 +1,55 @@
+import Wire
+
+extension NodeReport {
+  /// Appends the cluster's part of `/metrics`.
+  func appendClusterMetrics(to text: inout MetricsText) {
+    text.describe("kvd_full_nodes", "gauge", "Nodes that refuse writes since their memory is full.")
+    text.add("kvd_full_nodes \(fullNodes.count)")
+    if let view { appendMetrics(of: view, to: &text) }
+    stalledCopies.appendMetrics(to: &text)
+    view?.appendSnapshotMetrics(to: &text)
+  }
+
+  private func appendMetrics(of view: ClusterView, to text: inout MetricsText) {
+    let gauges: [(String, String, UInt64)] = [
+      ("kvd_cluster_quorum", "Whether the node reaches a majority and may take writes.", hasQuorum ? 1 : 0),
+      ("kvd_cluster_leader", "Whether the node leads its cluster.", isLeader ? 1 : 0),
+      ("kvd_cluster_term", "The term of the control plane.", view.term.rawValue),
+      ("kvd_cluster_epoch", "The version of the topology.", view.topology?.version ?? 0),
+      ("kvd_cluster_rivals", "Other clusters of the same name that were heard lately.", UInt64(view.rivals.count)),
+      (
+        "kvd_cluster_partitions_owned", "Partitions that the node owns.",
+        UInt64((0..<partitionCount).count { view.topology?.owns(PartitionID(UInt16($0)), node) == true })
+      ),
+      (
+        "kvd_cluster_partitions_stalled", "Partitions without an owner that wait for nodes which are down.",
+        UInt64(view.topology?.stalledCount ?? 0)
+      ),
+      (
+        "kvd_cluster_partitions_short", "Partitions with fewer copies than --replicas asks for.",
+        UInt64(view.topology?.shortCount ?? 0)
+      ),
+      (
+        "kvd_cluster_partitions_lost", "How often partitions began anew, empty, since all that held them were gone.",
+        UInt64(view.topology?.partitions.reduce(0) { $0 + Int($1.losses) } ?? 0)
+      ),
+    ]
+    for (name, help, value) in gauges {
+      text.describe(name, "gauge", help)
+      text.add("\(name) \(value)")
+    }
+    text.describe("kvd_cluster_members", "gauge", "Members of the cluster by state.")
+    for state in [MemberState.joining, .active, .down, .leaving] {
+      let count = view.topology?.members.count { $0?.state == state } ?? 0
+      text.add("kvd_cluster_members{state=\"\(state)\"} \(count)")
+    }
+    text.describe("kvd_cluster_health", "gauge", "Other members by health as this node sees them.")
+    for state in [HealthState.healthy, .suspected, .unhealthy] {
+      text.add("kvd_cluster_health{status=\"\(state)\"} \(view.health.count { $0.state == state })")
+    }
+    text.describe("kvd_cluster_ignored_datagrams_total", "counter", "Datagrams that were ignored, by reason.")
+    for reason in IgnoredReason.allCases {
+      text.add("kvd_cluster_ignored_datagrams_total{reason=\"\(reason)\"} \(view.ignored[reason])")
+    }
+  }
+}
