@@ -45,7 +45,8 @@ struct Problem: Error, @unchecked Sendable {
     case .none: preconditionFailure("nothing is wrong")
     case .contentRange:
       self.init(
-        .invalid, "Content-Range: a part of a value can't be put. Send the whole value, or use op=append, at or a patch.")
+        .invalid,
+        "Content-Range: a part of a value can't be put. Send the whole value, or use op=append, at or a patch.")
     case .contentEncoding:
       self.init(
         .unsupportedType,
@@ -56,8 +57,10 @@ struct Problem: Error, @unchecked Sendable {
     case .condition:
       self.init(.invalid, "The request has a condition that isn't known here. Use If-Match or If-None-Match.")
     case .method:
-      self.init(.invalid, "A header field asks for another method than the request line. Send the request with that method.")
-    case .timeToLive: self.init(.invalid, "Kvd-TTL belongs to answers. Say how long the value lives in the query: ?ttl=30s.")
+      self.init(
+        .invalid, "A header field asks for another method than the request line. Send the request with that method.")
+    case .timeToLive:
+      self.init(.invalid, "Kvd-TTL belongs to answers. Say how long the value lives in the query: ?ttl=30s.")
     }
   }
 }
@@ -82,7 +85,8 @@ extension Problem {
     )
   }
   static var hasValue: Problem {
-    Problem(.conditionFailed, "The key has a value that If-None-Match rules out. Send If-Match with its ETag to replace it.")
+    Problem(
+      .conditionFailed, "The key has a value that If-None-Match rules out. Send If-Match with its ETag to replace it.")
   }
   static var badEntityTags: Problem {
     Problem(.invalid, "If-Match and If-None-Match take * or a list of quoted ETags, for example \"17-1-42\".")
@@ -98,53 +102,73 @@ extension Problem {
   }
   static var full: Problem {
     Problem(
-      .outOfMemory, "The node's memory is full. Delete keys, raise --memory, or start with --evict lru; reads still work.",
+      .outOfMemory,
+      "The node's memory is full. Delete keys, raise --memory, or start with --evict lru; reads still work.",
       isFull: true)
   }
   static var collision: Problem {
     Problem(.outOfMemory, "Too many keys share this key's hash; this looks like an attack. Choose another key.")
   }
-  static var valueTooLarge: Problem { Problem(.tooLarge, "The value is larger than the limit of this node (limits.value).") }
+  static var valueTooLarge: Problem {
+    Problem(.tooLarge, "The value is larger than the limit of this node (limits.value).")
+  }
   static var editTooLarge: Problem {
     Problem(.tooLarge, "Edits work on values up to limits.editedValue; replace larger values as a whole with PUT.")
   }
   static var batchAnswerTooLarge: Problem {
     Problem(.tooLarge, "With this value the batch's answer would be beyond limits.batchAnswer. Read the key by itself.")
   }
-  static var keyTooLong: Problem { Problem(.nameTooLong, "The key is longer than the limit of this node (limits.key).") }
-  static var keyEmpty: Problem { Problem(.invalid, "The key is empty. Put it after the map's name: /v1/maps/{map}/{key}.") }
-  static var keyNotText: Problem { Problem(.invalid, "The key must be valid UTF-8 once its percent escapes are decoded.") }
+  static var keyTooLong: Problem {
+    Problem(.nameTooLong, "The key is longer than the limit of this node (limits.key).")
+  }
+  static var keyEmpty: Problem {
+    Problem(.invalid, "The key is empty. Put it after the map's name: /v1/maps/{map}/{key}.")
+  }
+  static var keyNotText: Problem {
+    Problem(.invalid, "The key must be valid UTF-8 once its percent escapes are decoded.")
+  }
   static var frameKeyEmpty: Problem { Problem(.invalid, "The key is empty.") }
   static var frameKeyNotText: Problem { Problem(.invalid, "The key must be valid UTF-8.") }
   static var badEscape: Problem {
     Problem(.invalid, "A percent sign must be followed by two hexadecimal digits (RFC 3986).")
   }
   static var badMapName: Problem {
-    Problem(.invalid, "A map's name has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+    Problem(
+      .invalid, "A map's name has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
   }
   static var badLogName: Problem {
-    Problem(.invalid, "A log's name has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+    Problem(
+      .invalid, "A log's name has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
   }
   static var noSuchResource: Problem {
     Problem(.notFound, "There is no such resource under /v1/. Keys that collide live under /v1/maps/default/.")
   }
-  static var methodNotAllowed: Problem { Problem(.unsupportedMethod, "This resource does not take that method; see Allow.") }
-  static var contentTypeTooLong: Problem { Problem(.invalid, "Content-Type is longer than the 255 bytes that are kept.") }
+  static var methodNotAllowed: Problem {
+    Problem(.unsupportedMethod, "This resource does not take that method; see Allow.")
+  }
+  static var contentTypeTooLong: Problem {
+    Problem(.invalid, "Content-Type is longer than the 255 bytes that are kept.")
+  }
   static var contentTypeNotText: Problem {
     Problem(.invalid, "Content-Type has only visible ASCII characters and blanks, no tabs.")
   }
   static var needlessTimeToLive: Problem { Problem(.invalid, "ttl goes with a write that stores a value.") }
-  static var conditionTooLong: Problem { Problem(.fieldTooLarge, "If-Match and If-None-Match have at most 65535 bytes.") }
+  static var conditionTooLong: Problem {
+    Problem(.fieldTooLarge, "If-Match and If-None-Match have at most 65535 bytes.")
+  }
   static var pointerTooLong: Problem { Problem(.nameTooLong, "The pointer of at has at most 65535 bytes.") }
   static var unknownPatch: Problem {
-    Problem(.unsupportedType, "PATCH takes application/merge-patch+json (RFC 7396) or application/json-patch+json (RFC 6902).")
+    Problem(
+      .unsupportedType, "PATCH takes application/merge-patch+json (RFC 7396) or application/json-patch+json (RFC 6902)."
+    )
   }
   static var badConcern: Problem {
     Problem(.invalid, "w is majority, all, or the number of nodes that must hold the write, from 1 to 1024.")
   }
   static var badReadLevel: Problem { Problem(.invalid, "read is local, committed or linearizable.") }
   static var concernUnreachable: Problem {
-    Problem(.unavailable, "Not applied: the write concern asks for more nodes than this cluster has. Lower w or add nodes.")
+    Problem(
+      .unavailable, "Not applied: the write concern asks for more nodes than this cluster has. Lower w or add nodes.")
   }
   static var revisionOfOtherPartition: Problem {
     Problem(.invalid, "min-revision belongs to another partition than this key; pass a revision of the same key.")
@@ -162,10 +186,16 @@ extension Problem {
     Problem(.unavailable, "Not applied: this node has too much work waiting. Try again shortly.")
   }
   static var goingDown: Problem { Problem(.unavailable, "Not applied: this node is going down. Ask another one.") }
-  static var leaving: Problem { Problem(.unavailable, "Not applied: this node is leaving. Ask another one.", isTransient: true) }
+  static var leaving: Problem {
+    Problem(.unavailable, "Not applied: this node is leaving. Ask another one.", isTransient: true)
+  }
   static var tooManyConnections: Problem {
     Problem(.unavailable, "This node has as many connections as it takes (limits.connections). Try again shortly.")
   }
-  static var headTimeout: Problem { Problem(.timedOut, "The request's head did not arrive in time (limits.headTimeout).") }
-  static var bodyTimeout: Problem { Problem(.timedOut, "The request's body did not arrive in time (limits.bodyTimeout).") }
+  static var headTimeout: Problem {
+    Problem(.timedOut, "The request's head did not arrive in time (limits.headTimeout).")
+  }
+  static var bodyTimeout: Problem {
+    Problem(.timedOut, "The request's body did not arrive in time (limits.bodyTimeout).")
+  }
 }

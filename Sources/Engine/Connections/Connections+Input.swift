@@ -20,7 +20,8 @@ extension Connections {
   /// Values that lack little aren't worth it, unless the reactor is at it already.
   private mutating func lend(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     guard connection.pointee.state == .open, !connection.pointee.isLast, !connection.pointee.hasEnded,
-      connection.pointee.lent == nil, connection.pointee.input.isEmpty, let (room, remaining) = roomOfValue(connection, shard),
+      connection.pointee.lent == nil, connection.pointee.input.isEmpty,
+      let (room, remaining) = roomOfValue(connection, shard),
       connection.pointee.wasLent || remaining >= Connections.lendingMinimum
     else {
       connection.pointee.wasLent = false
@@ -32,7 +33,9 @@ extension Connections {
   }
 
   /// Where the next bytes of the value being received go, and how many bytes it lacks; nil if that isn't known.
-  private func roomOfValue(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> (UnsafeMutableRawPointer, Int)? {
+  private func roomOfValue(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> (
+    UnsafeMutableRawPointer, Int
+  )? {
     if let long = connection.pointee.peer?.pointee.long {
       return long.pointee.staged.map { ($0.writePointer, long.pointee.remaining) }
     }
@@ -137,7 +140,9 @@ extension Connections {
     let state = connection.pointee.state
     if state == .closing || state == .free { return nil }
     if state == .draining { return connection.pointee.phaseStart + UInt64(shard.limits.lingerTimeout) }
-    if connection.pointee.output.inFlight != nil { return connection.pointee.sendStart + UInt64(shard.limits.sendTimeout) }
+    if connection.pointee.output.inFlight != nil {
+      return connection.pointee.sendStart + UInt64(shard.limits.sendTimeout)
+    }
     if connection.pointee.output.gaps > 0 { return nil }
     switch connection.pointee.phase {
     case .idle: return connection.pointee.activity + UInt64(shard.limits.idleTimeout)

@@ -142,16 +142,21 @@ extension Core {
   @inline(never)
   mutating func refuseWrite(_ operation: UnsafePointer<Operation>) -> OperationResult {
     let result = refusalOfWrite(operation)
-    if let staged = operation.pointee.staged, !shard.isReplicated || !mayHold(result, operation) { shard.discard(staged) }
+    if let staged = operation.pointee.staged, !shard.isReplicated || !mayHold(result, operation) {
+      shard.discard(staged)
+    }
     return result
   }
 
   private mutating func refusalOfWrite(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if shard.cluster.isClosing { return OperationResult(.closing) }
     let partition = operation.pointee.key.partition
-    let mayKnowMore = shard.cluster.gate != .open || shard.cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
+    let mayKnowMore =
+      shard.cluster.gate != .open || shard.cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
     if operation.pointee.isRelayed && mayKnowMore { return shard.wrongOwner(partition) }
-    guard let view = shard.cluster.view, let topology = view.topology, !view.isForming else { return OperationResult(shard.noCluster) }
+    guard let view = shard.cluster.view, let topology = view.topology, !view.isForming else {
+      return OperationResult(shard.noCluster)
+    }
     guard shard.cluster.hasLease else { return OperationResult(shard.noLease) }
     let entry = topology.partitions[Int(partition.rawValue)]
     guard topology.takesWrites || topology.isRestoring else {

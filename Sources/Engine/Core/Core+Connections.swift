@@ -112,7 +112,10 @@ extension Core {
     forEachConnection { core, connection in
       if core.connections.probe(connection, &core.shard) { next = min(next, now + HangUps.interval) }
       guard let deadline = core.connections.deadline(connection, core.shard) else { return }
-      guard now >= deadline else { return next = min(next, deadline) }
+      guard now >= deadline else {
+        next = min(next, deadline)
+        return
+      }
       core.timeOut(connection)
       if let later = core.connections.deadline(connection, core.shard) { next = min(next, max(later, now + 250)) }
     }

@@ -93,7 +93,8 @@ extension Core {
     if place.rawValue == index, shard.isReplicated, mayWait(operation), !isPaced {
       // A read changes nothing: whether it can be answered is seen by trying.
       let refusal: OperationResult? =
-        operation.pointee.kind.isWrite ? problem(of: operation).map { OperationResult($0) } : executeReplicated(operation)
+        operation.pointee.kind.isWrite
+        ? problem(of: operation).map { OperationResult($0) } : executeReplicated(operation)
       if let refusal, refusal.isTransientFailure { return settle(refusal, waiter) }
     }
     runHere(operation, waiter.token, core: place.rawValue)

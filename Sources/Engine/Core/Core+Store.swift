@@ -3,7 +3,8 @@ extension Core {
   mutating func turnStore() {
     // Watchers hear of removals before these are cleaned away, and of what expires.
     if operations.feed.isUsed { advanceFeed() }
-    shard.turn.hasMaintenance = shard.store.maintain(now: wall, budget: 256 << 10) || shard.store.compactIfIdle(now: wall)
+    shard.turn.hasMaintenance =
+      shard.store.maintain(now: wall, budget: 256 << 10) || shard.store.compactIfIdle(now: wall)
     if operations.feed.isUsed { advanceFeed() }
     if shard.coreCount > 1 { shard.releaseForeign() }
   }

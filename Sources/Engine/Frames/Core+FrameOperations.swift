@@ -63,7 +63,8 @@ extension Core {
         operationsBefore: peer.pointee.operations))
     do {
       try keyspace.decodeKey(
-        view, record, valueCount: record.length &- record.valueStart, keepsKey: frame.isForwarded, into: operation, shard)
+        view, record, valueCount: record.length &- record.valueStart, keepsKey: frame.isForwarded, into: operation,
+        shard)
       try connections.access.check(
         operation.pointee.kind, record.map, connection, peer, key: record.key, body: operation.pointee.body)
       operation.pointee.isRelayed = frame.isForwarded
@@ -166,7 +167,8 @@ extension Core {
   ) {
     let partition = operation.pointee.key.partition
     if operation.pointee.kind == .get {
-      guard !operation.pointee.key.isCached, let record = shard.store.find(operation.pointee.key, now: wall, hint: hint),
+      guard !operation.pointee.key.isCached,
+        let record = shard.store.find(operation.pointee.key, now: wall, hint: hint),
         replies.writeFound(record, partition, entry, &connections, &shard)
       else {
         return run(operation, entry)
@@ -179,7 +181,9 @@ extension Core {
     do {
       let stored = try keyspace.putPlain(operation, hint: hint, &shard)
       shard.metrics.answered(.put, stored.status)
-      if entry.pointee.answer.wantsResult(Status.ok.rawValue) { replies.writeStored(stored, partition, entry, &connections, &shard) }
+      if entry.pointee.answer.wantsResult(Status.ok.rawValue) {
+        replies.writeStored(stored, partition, entry, &connections, &shard)
+      }
     } catch {
       let result = OperationResult(Problem(error))
       shard.metrics.answered(.put, result.status)
@@ -268,7 +272,8 @@ extension Core {
     shard.metrics.answered(operation.pointee.kind.route, problem.status)
     if entry.answer != .none {
       replies.write(
-        OperationResult(problem), isRecord: false, pin: .none, entry.connection, id: entry.id, index: Int(entry.index), &connections, &shard)
+        OperationResult(problem), isRecord: false, pin: .none, entry.connection, id: entry.id, index: Int(entry.index),
+        &connections, &shard)
     }
   }
 
@@ -290,7 +295,9 @@ extension Core {
   // MARK: Other cores
 
   /// Another core has executed an operation of a frame.
-  mutating func finishFrame(_ id: ConnectionID, request number: UInt64, _ element: FrameTarget, _ result: OperationResult, pin: Pin) {
+  mutating func finishFrame(
+    _ id: ConnectionID, request number: UInt64, _ element: FrameTarget, _ result: OperationResult, pin: Pin
+  ) {
     guard let connection = connections.find(id), let peer = connection.pointee.peer else {
       return connections.release(pin, of: result.value, &shard)
     }
@@ -301,7 +308,9 @@ extension Core {
     let request = peer.pointee.pending[number]
     if result.isGrant {
       if connection.pointee.state == .open {
-        replies.write(result, isRecord: false, pin: pin, connection, id: request.id, index: Int(element.index), &connections, &shard)
+        replies.write(
+          result, isRecord: false, pin: pin, connection, id: request.id, index: Int(element.index), &connections, &shard
+        )
       }
       return
     }
@@ -309,7 +318,8 @@ extension Core {
     shard.metrics.answered(element.kind.route, result.status, nanoseconds: duration)
     if element.answer.wantsResult(result.status.rawValue) && connection.pointee.state == .open {
       replies.write(
-        result, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index), &connections, &shard)
+        result, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index),
+        &connections, &shard)
     } else {
       connections.release(pin, of: result.value, &shard)
     }

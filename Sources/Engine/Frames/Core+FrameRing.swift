@@ -4,7 +4,8 @@ import Wire
 extension Core {
   /// The ring, if it isn't the one that is known; else nil, and the client waits for it.
   @inline(never)
-  mutating func readRing(_ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester) -> OperationResult? {
+  mutating func readRing(_ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester) -> OperationResult?
+  {
     let known = operation.pointee.options.range?.from ?? 0
     let timeout = UInt64(operation.pointee.options.timeout)
     guard known == ringVersion, timeout > 0, !isShuttingDown, operations.postponed.count < limits.waitingAnswers else {

@@ -133,7 +133,9 @@ extension Core {
         refuse(connection, .goingDown)
         return count
       }
-      if connections.isBackedUp(connection, shard) || (shard.cluster.gate != .open && mustWaitForCluster(peer, bytes + used, count &- used)) {
+      if connections.isBackedUp(connection, shard)
+        || (shard.cluster.gate != .open && mustWaitForCluster(peer, bytes + used, count &- used))
+      {
         connections.block(connection, &shard)
         break
       }

@@ -45,7 +45,9 @@ extension Core {
     peer.pointee.version = welcome.version
     guard welcome.role == .peer else { return refuse(connection, .role) }
     guard welcome.cluster == shard.cluster.id else { return refuse(connection, .cluster) }
-    guard welcome.sender == node, welcome.receiver == shard.cluster.node else { return refuse(connection, .destination) }
+    guard welcome.sender == node, welcome.receiver == shard.cluster.node else {
+      return refuse(connection, .destination)
+    }
     guard welcome.frameLimit >= UInt32(Link.leastFrameLimit) else { return refuse(connection, .malformed) }
     peer.pointee.incoming = welcome.outgoing
     peer.pointee.outgoing = welcome.incoming
@@ -218,7 +220,8 @@ extension Core {
     let count = record.length - start
     let prefix = [UInt8](UnsafeRawBufferPointer(start: record.base, count: start))
     var value = LinkValue(
-      token: token, status: Status(rawValue: UInt16(reply.status)), staleness: Staleness(rawValue: reply.staleness) ?? .replica,
+      token: token, status: Status(rawValue: UInt16(reply.status)),
+      staleness: Staleness(rawValue: reply.staleness) ?? .replica,
       revision: reply.revision, prefix: prefix, block: nil, lead: 0, count: count)
     if let answer = operations.postponed.find(token),
       connections.collectedBytes + start + count <= limits.collectedBytes
@@ -275,7 +278,9 @@ extension Core {
       result.revision = value.revision
       result.value = UnsafeRawBufferPointer(start: block, count: total)
       let pin = Pin(kind: .counted, core: 0, segment: 0)
-      guard let answer = operations.postponed.find(value.token) else { return connections.release(pin, of: result.value, &shard) }
+      guard let answer = operations.postponed.find(value.token) else {
+        return connections.release(pin, of: result.value, &shard)
+      }
       if answer.pointee.kind.isWrite {
         result.form = answer.pointee.kind == .touch ? .currentRecord : .oldRecord
         guard result.hasRevision, result.revision.partition == answer.pointee.partition else {

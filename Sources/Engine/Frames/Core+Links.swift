@@ -33,7 +33,8 @@ extension Core {
     links[link].pointee.session = newSession()
     let node = links[link].pointee.node
     var hello = Greeting(
-      version: Greeting.version(level: FeatureLevel.current), role: .peer, cluster: shard.cluster.id, sender: shard.cluster.node,
+      version: Greeting.version(level: FeatureLevel.current), role: .peer, cluster: shard.cluster.id,
+      sender: shard.cluster.node,
       receiver: node,
       session: links[link].pointee.session,
       frameLimit: UInt32(limits.frame), valueLimit: UInt32(limits.value), keyLimit: UInt32(limits.key))
@@ -58,7 +59,8 @@ extension Core {
   mutating func nonce(_ id: ConnectionID, _ key: BeaconKey) -> UniqueID {
     frames.nonces += 1
     let words = [
-      shard.cluster.node.high, shard.cluster.node.low, UInt64(index), UInt64(id.index) << 32 | UInt64(id.generation), monotonic,
+      shard.cluster.node.high, shard.cluster.node.low, UInt64(index), UInt64(id.index) << 32 | UInt64(id.generation),
+      monotonic,
       wall,
       frames.nonces, shard.turn.chance.next(),
     ]

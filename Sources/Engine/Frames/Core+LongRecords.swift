@@ -26,7 +26,9 @@ extension Core {
     let fits = frames.longRecordBytes == 0 || frames.longRecordBytes + count <= limits.longRecordBytes
     if !fits { shard.metrics.count(.overloaded) }
     let core = shard.core(of: section.partition)
-    if fits && slot != nil && (core != index || replicator.isExpected(section, shard)) { staged = stageValue(of: section, for: core) }
+    if fits && slot != nil && (core != index || replicator.isExpected(section, shard)) {
+      staged = stageValue(of: section, for: core)
+    }
     let long = UnsafeMutablePointer<LongRecord>.allocate(capacity: 1)
     long.initialize(to: LongRecord(frame: copy, slot: slot ?? 0, staged: staged, remaining: count))
     if staged != nil {
@@ -48,13 +50,15 @@ extension Core {
     do throws(StoreError) {
       // The owner may allow longer values than this node does, and a copy must accept them.
       guard count <= max(limits.value, limits.editedValue, shard.configuration.memoryLimit / 2) else { throw .full }
-      return try shard.store.stage(key, valueCapacity: count, contentType: record.storedContentType, for: .copy, time: wall)
+      return try shard.store.stage(
+        key, valueCapacity: count, contentType: record.storedContentType, for: .copy, time: wall)
     } catch {
       shard.metrics.count(.overloaded)
       if core == index {
         replicator.noteFailure(StallReason(error), shard.part(section.partition))
       } else if shard.outboxes[core].count <= limits.mailbox {
-        shard.outboxes[core].post(.copyFailed, CopyFailure(partition: section.partition.rawValue, reason: StallReason(error)))
+        shard.outboxes[core].post(
+          .copyFailed, CopyFailure(partition: section.partition.rawValue, reason: StallReason(error)))
       }
       return nil
     }
@@ -85,7 +89,9 @@ extension Core {
     guard sum == record.checksum else { return refuse(connection, .badChecksum) }
     let core = shard.core(of: section.partition)
     // Given up like any other section that can't go there.
-    guard core == index || replicator.mayPass(section, to: core, &shard) else { return abandonLongRecord(connection, peer) }
+    guard core == index || replicator.mayPass(section, to: core, &shard) else {
+      return abandonLongRecord(connection, peer)
+    }
     long.pointee.staged = nil  // the log's now, or another core's
     if core == index {
       replicator.applyLong(section, staged, from: long.pointee.slot, &shard)

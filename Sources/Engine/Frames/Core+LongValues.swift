@@ -122,7 +122,9 @@ extension Core {
       if isRelayed { operation.pointee.source = slot(of: entry.connection.pointee.peer!) }
       operation.pointee.staged = staged
       if staged == nil { operation.pointee.body = collected }
-      if view.conditions != 0 || view.record.hasExpiry { try keyspace.decodeOptions(view, view.record, operation, &shard) }
+      if view.conditions != 0 || view.record.hasExpiry {
+        try keyspace.decodeOptions(view, view.record, operation, &shard)
+      }
       if !isRelayed { try operation.pointee.validate() }
     } catch {
       if let staged { shard.discard(staged) }

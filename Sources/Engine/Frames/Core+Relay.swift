@@ -234,7 +234,9 @@ extension Core {
 
   /// Gives an answer that waits for another node, if anybody still waits for it.
   mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin = .none) {
-    guard let answer = operations.postponed.remove(token) else { return connections.release(pin, of: result.value, &shard) }
+    guard let answer = operations.postponed.remove(token) else {
+      return connections.release(pin, of: result.value, &shard)
+    }
     give(answer, result, pin: pin)
   }
 
@@ -304,20 +306,25 @@ extension Core {
 
 extension Problem {
   static var wrongOwner: Problem {
-    Problem(.wrongOwner, "Not applied: this node does not own the key's partition, and the request has been sent on before.")
+    Problem(
+      .wrongOwner, "Not applied: this node does not own the key's partition, and the request has been sent on before.")
   }
   static var noOwner: Problem {
-    Problem(.unavailable, "Not applied: the key's partition has no owner at the moment. Try again shortly.", isTransient: true)
+    Problem(
+      .unavailable, "Not applied: the key's partition has no owner at the moment. Try again shortly.", isTransient: true
+    )
   }
   static var ownerUnreachable: Problem {
     Problem(
-      .unavailable, "Not applied: the node that owns the key can't be reached from here. Try again shortly.", isTransient: true)
+      .unavailable, "Not applied: the node that owns the key can't be reached from here. Try again shortly.",
+      isTransient: true)
   }
   static var ownerBusy: Problem {
     Problem(.unavailable, "Not applied: too much waits for the node that owns the key. Try again shortly.")
   }
   static var ownerMoved: Problem {
-    Problem(.unavailable, "Not applied: the key's partition is moving to another node. Try again shortly.", isTransient: true)
+    Problem(
+      .unavailable, "Not applied: the key's partition is moving to another node. Try again shortly.", isTransient: true)
   }
   static var ownerMovedRead: Problem {
     Problem(.unavailable, "The key's partition is moving to another node. Try again shortly.", isTransient: true)

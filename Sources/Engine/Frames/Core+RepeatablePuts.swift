@@ -48,7 +48,8 @@ extension Core {
       Fingerprint.assign(to: operation)
       return run(operation, entry)
     }
-    operation.pointee.options.fingerprint = Fingerprint(told: Fingerprint.value(ofPlainPut: operation, bodyHash: bodyHash))
+    operation.pointee.options.fingerprint = Fingerprint(
+      told: Fingerprint.value(ofPlainPut: operation, bodyHash: bodyHash))
     let result = OperationResult(stored: stored.status, stored.revision(in: partition))
     keyspace.remember(result, of: operation, hash: hash, &shard)
     drainKeyspace()
@@ -60,7 +61,9 @@ extension Core {
       }
     }
     shard.metrics.answered(.put, result.status)
-    if entry.pointee.answer.wantsResult(result.status.rawValue) { replies.writeStored(stored, partition, entry, &connections, &shard) }
+    if entry.pointee.answer.wantsResult(result.status.rawValue) {
+      replies.writeStored(stored, partition, entry, &connections, &shard)
+    }
   }
 
   /// Fetches what a later one of the batch needs to be remembered.

@@ -118,7 +118,8 @@ extension Core {
     var chunk = connections.reserve(connection, isShort ? length : FrameLayout.headCount)
     let frame = isShort ? chunk.end : .allocate(byteCount: length, alignment: 16)
     SectionLayout.writeLong(
-      long.record, from: long.first, long.partition, long.epoch, stream: long.stream, committed: long.committed, to: frame)
+      long.record, from: long.first, long.partition, long.epoch, stream: long.stream, committed: long.committed,
+      to: frame)
     FrameLayout.seal(
       frame, length: length, .replicate, isLong: true, count: 1, id: 0, connection.pointee.peer!.pointee.outgoing)
     if !isShort { chunk.end.copyMemory(from: frame, byteCount: FrameLayout.headCount) }

@@ -38,8 +38,8 @@ extension Core {
 
   /// Another node that has all of the partition, for a read while its owner can't be asked.
   private func anyCopy(_ partition: PartitionID) -> Int {
-    for slot in shard.cluster.routes.entries[Int(partition.rawValue)].synced where Int(slot) < shard.cluster.routes.linkOfSlot.count
-    {
+    for slot in shard.cluster.routes.entries[Int(partition.rawValue)].synced
+    where Int(slot) < shard.cluster.routes.linkOfSlot.count {
       let link = shard.cluster.routes.linkOfSlot[Int(slot)]
       if link >= 0 && canAsk(link) { return Destination.link(link).rawValue }
     }

@@ -56,7 +56,9 @@ enum RelayedPoll {
       else { return false }
       operation.pointee.body = result.value
       return true
-    default: return result.status == .notModified || result.status == .notFound && operation.pointee.options.ifNoneMatch.isEmpty
+    default:
+      return result.status == .notModified
+        || result.status == .notFound && operation.pointee.options.ifNoneMatch.isEmpty
     }
   }
 }

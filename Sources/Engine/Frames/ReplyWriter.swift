@@ -56,7 +56,9 @@ extension ReplyWriter {
     _ result: OperationResult, isRecord: Bool, pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64,
     index position: Int, _ connections: inout Connections, _ shard: inout Shard
   ) {
-    if result.isInPlace { return writeChange(InPlaceChange(result), pin, connection, id: id, index: position, &connections, &shard) }
+    if result.isInPlace {
+      return writeChange(InPlaceChange(result), pin, connection, id: id, index: position, &connections, &shard)
+    }
     var body = result.value
     var kind = ResultBody.nothing
     if result.status.isError {
@@ -98,7 +100,8 @@ extension ReplyWriter {
   /// Writes a page of changes, whose last value is sent from the log.
   @inline(never)
   private mutating func writeChange(
-    _ change: InPlaceChange, _ pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64, index: Int, _ connections: inout Connections, _ shard: inout Shard
+    _ change: InPlaceChange, _ pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64, index: Int,
+    _ connections: inout Connections, _ shard: inout Shard
   ) {
     sealReply(&connections, &shard)
     let peer = connection.pointee.peer!
@@ -106,12 +109,15 @@ extension ReplyWriter {
     connections.write(reply.span.bytes, to: connection)
     shard.metrics.count(.framesSent)
     peer.pointee.pageChunk = nil
-    connections.attach(change.tail, isInLog: true, pin: pin, to: connection.pointee.output.last!, of: connection, &shard)
+    connections.attach(
+      change.tail, isInLog: true, pin: pin, to: connection.pointee.output.last!, of: connection, &shard)
   }
 
   /// The value behind the time it has left.
   @inline(never)
-  private mutating func mortal(_ result: OperationResult, _ connections: inout Connections, _ shard: inout Shard) -> UnsafeRawBufferPointer {
+  private mutating func mortal(_ result: OperationResult, _ connections: inout Connections, _ shard: inout Shard)
+    -> UnsafeRawBufferPointer
+  {
     let piece = shard.turn.scratch.take(8 + result.value.count)
     piece.storeBytes(of: result.timeToLive.littleEndian, as: UInt64.self)
     if let value = result.value.baseAddress { (piece + 8).copyMemory(from: value, byteCount: result.value.count) }
@@ -128,7 +134,8 @@ extension ReplyWriter {
   /// Appends what a plain get found, its whole record, unless that is rather sent from the log.
   @inline(__always)
   mutating func writeFound(
-    _ record: RecordView, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>, _ connections: inout Connections, _ shard: inout Shard
+    _ record: RecordView, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>,
+    _ connections: inout Connections, _ shard: inout Shard
   ) -> Bool {
     let count = record.length
     let room = ResultLayout.headCount &+ FrameLayout.padded(count)
@@ -139,7 +146,8 @@ extension ReplyWriter {
     let at = reserveResult(entry.pointee.connection, entry.pointee.id, room, &connections, &shard)
     ResultLayout.write(
       to: at, index: Int(entry.pointee.index), status: Status.ok.rawValue, .record, length: count,
-      revision: record.revision(in: partition), staleness: shard.isReplicated ? shard.staleness(of: partition).rawValue : 0)
+      revision: record.revision(in: partition),
+      staleness: shard.isReplicated ? shard.staleness(of: partition).rawValue : 0)
     at.storeBytes(of: 0, toByteOffset: room &- 8, as: UInt64.self)
     (at + ResultLayout.headCount).copyMemory(from: record.base, byteCount: count)
     return true
@@ -147,7 +155,10 @@ extension ReplyWriter {
 
   /// Appends what became of a plain put.
   @inline(__always)
-  mutating func writeStored(_ stored: PutResult, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>, _ connections: inout Connections, _ shard: inout Shard) {
+  mutating func writeStored(
+    _ stored: PutResult, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>, _ connections: inout Connections,
+    _ shard: inout Shard
+  ) {
     let at = reserveResult(entry.pointee.connection, entry.pointee.id, ResultLayout.headCount, &connections, &shard)
     ResultLayout.write(
       to: at, index: Int(entry.pointee.index), status: stored.status.rawValue, .nothing, length: 0,
@@ -157,7 +168,8 @@ extension ReplyWriter {
   /// Room for a result in a REPLY to this request.
   @inline(__always)
   private mutating func reserveResult(
-    _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ room: Int, _ connections: inout Connections, _ shard: inout Shard
+    _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ room: Int, _ connections: inout Connections,
+    _ shard: inout Shard
   ) -> UnsafeMutableRawPointer {
     if reply == connection && replyID == id,
       replyEnd &+ room <= replyRoom, replyCount < Int(UInt16.max)
@@ -179,7 +191,9 @@ extension ReplyWriter {
   /// Finds the place of a REPLY that begins with `count` bytes: the last chunk, the page behind it, a new page behind
   /// it if it is full, or a new chunk. A chunk and its page leave in one send.
   @inline(__always)
-  private mutating func startReply(_ connection: UnsafeMutablePointer<Connection>, _ count: Int, _ connections: inout Connections, _ shard: inout Shard) {
+  private mutating func startReply(
+    _ connection: UnsafeMutablePointer<Connection>, _ count: Int, _ connections: inout Connections, _ shard: inout Shard
+  ) {
     if let last = connection.pointee.output.last, last.pointee.tail != nil || last.room < count {
       return startInPage(connection, last, count, &connections, &shard)
     }
@@ -191,7 +205,8 @@ extension ReplyWriter {
 
   @inline(never)
   private mutating func startInPage(
-    _ connection: UnsafeMutablePointer<Connection>, _ last: UnsafeMutablePointer<Chunk>, _ count: Int, _ connections: inout Connections, _ shard: inout Shard
+    _ connection: UnsafeMutablePointer<Connection>, _ last: UnsafeMutablePointer<Chunk>, _ count: Int,
+    _ connections: inout Connections, _ shard: inout Shard
   ) {
     let peer = connection.pointee.peer.unsafelyUnwrapped
     replyChunk = last
@@ -245,8 +260,13 @@ extension ReplyWriter {
 
   /// Writes a frame with one result. A long value is sent from the log, behind a copy of what precedes it.
   @inline(never)
-  private mutating func writeLarge(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections, _ shard: inout Shard) {
-    if large.kind == .value, large.body.count > FrameLayout.maximumBody { return writeWrapped(large, connection, &connections, &shard) }
+  private mutating func writeLarge(
+    _ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections,
+    _ shard: inout Shard
+  ) {
+    if large.kind == .value, large.body.count > FrameLayout.maximumBody {
+      return writeWrapped(large, connection, &connections, &shard)
+    }
     sealReply(&connections, &shard)
     let body = large.body
     let valueStart = large.kind == .record ? RecordView(body.baseAddress!).valueStart : body.count
@@ -257,7 +277,8 @@ extension ReplyWriter {
     let at = frame + FrameLayout.headCount
     if !isLong { frame.storeBytes(of: 0, toByteOffset: count - 8, as: UInt64.self) }
     ResultLayout.write(
-      to: at, index: large.index, status: large.status.rawValue, large.kind, length: body.count, revision: large.revision,
+      to: at, index: large.index, status: large.status.rawValue, large.kind, length: body.count,
+      revision: large.revision,
       staleness: large.staleness)
     if let start = body.baseAddress {
       (at + ResultLayout.headCount).copyMemory(from: start, byteCount: min(copied, body.count))
@@ -283,7 +304,9 @@ extension ReplyWriter {
     if pin.kind != .segment && large.isInLog {
       pin = shard.pin(value)
     }
-    if pin.kind == .segment || pin.kind == .shared { return attachTail(connection, chunk, value, pin, &connections, &shard) }
+    if pin.kind == .segment || pin.kind == .shared {
+      return attachTail(connection, chunk, value, pin, &connections, &shard)
+    }
     // The record is in scratch memory, or in a block that isn't the value's own.
     let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: value.count, alignment: 16)
     copy.copyMemory(from: value)
@@ -294,7 +317,10 @@ extension ReplyWriter {
   }
 
   /// Sends a page that no frame has room for as the long value of a record without a key.
-  private mutating func writeWrapped(_ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections, _ shard: inout Shard) {
+  private mutating func writeWrapped(
+    _ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections,
+    _ shard: inout Shard
+  ) {
     var bytes: [UInt8] = []
     RecordHead.append(value: large.body, RecordContentType(), to: &bytes)
     var page = OperationResult(status: large.status)
@@ -310,7 +336,8 @@ extension ReplyWriter {
 
   /// Sends a copy of bytes that are too many for a page: the first eight from a page, the rest from a block.
   private mutating func send(
-    _ block: UnsafeMutableRawPointer, _ count: Int, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections, _ shard: inout Shard
+    _ block: UnsafeMutableRawPointer, _ count: Int, _ connection: UnsafeMutablePointer<Connection>,
+    _ connections: inout Connections, _ shard: inout Shard
   ) {
     let chunk = connections.chunks.take()
     connection.pointee.output.append(chunk)
@@ -350,7 +377,10 @@ extension ReplyWriter {
   }
 
   /// Writes an ACK if it covers an operation that wants one and isn't covered yet.
-  mutating func writeAck(_ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>, _ connections: inout Connections, _ shard: inout Shard) {
+  mutating func writeAck(
+    _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>,
+    _ connections: inout Connections, _ shard: inout Shard
+  ) {
     let applied = peer.pointee.applied
     guard peer.pointee.wantedAck > peer.pointee.sentAck, applied.id > peer.pointee.sentAck else { return }
     peer.pointee.sentAck = applied.id

@@ -206,7 +206,9 @@ extension Core {
     }
     let status: Status = stored.status
     let revision = stored.revision(in: operation.pointee.key.partition)
-    if replicator.isDurable(revision, .majority, &shard) { return respond(connection, request, OperationResult(stored: status, revision)) }
+    if replicator.isDurable(revision, .majority, &shard) {
+      return respond(connection, request, OperationResult(stored: status, revision))
+    }
     let gap = responses.openGap(connection, request, &connections, &shard)
     shard.metrics.count(.parked)
     let token = operations.postponed.add(

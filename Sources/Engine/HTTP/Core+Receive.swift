@@ -34,7 +34,8 @@ extension Core {
     guard !connection.pointee.isLast else { return }  // what follows the last request is nobody's
     switch connection.pointee.client {
     case .frames: receiveFrames(connection, bytes, count)
-    case .http where connection.pointee.body == nil && connection.pointee.input.isEmpty && !connection.pointee.isBlocked:
+    case .http
+    where connection.pointee.body == nil && connection.pointee.input.isEmpty && !connection.pointee.isBlocked:
       let used = receive(connection, bytes.assumingMemoryBound(to: UInt8.self), count)
       if used < count && !connection.pointee.isLast { connection.pointee.input.append(bytes + used, count - used) }
     case .http: receiveSlowly(connection, bytes, count)

@@ -60,7 +60,8 @@ extension Core {
       Fingerprint.assign(to: operation)
     }
     request.pointee.route = operation.pointee.kind.route
-    if shard.cluster.routes.isRouted && !operation.pointee.kind.isWrite && mustFollow(connection, operation.pointee.key.hash)
+    if shard.cluster.routes.isRouted && !operation.pointee.kind.isWrite
+      && mustFollow(connection, operation.pointee.key.hash)
     {
       readBehindWrites(operation)
     }
@@ -176,13 +177,15 @@ extension Core {
         connection.pointee.output.expectSoon(gap, now: monotonic)
       }
       shard.metrics.count(.forwarded)
-      return PlainRequest.post(operation, for: connection.pointee.id, gap, from: index, to: &shard.outboxes[place.rawValue])
+      return PlainRequest.post(
+        operation, for: connection.pointee.id, gap, from: index, to: &shard.outboxes[place.rawValue])
     }
     if place.rawValue < 0, let result = redirection(operation, request, place) {
       return respond(connection, request, result)
     }
     let result = submit(operation, at: place, over: connection) { core in
-      ReplyTarget.http(connection.pointee.id, gap: core.responses.openGap(connection, request, &core.connections, &core.shard))
+      ReplyTarget.http(
+        connection.pointee.id, gap: core.responses.openGap(connection, request, &core.connections, &core.shard))
     }
     if let result { respond(connection, request, result) }
   }

@@ -91,7 +91,8 @@ enum KeyRequest {
   /// Reads query and conditional fields into the operation, which may change its kind.
   @inline(never)
   private static func prepareOptions(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>,
+    _ shard: inout Shard
   ) throws(Problem) {
     let isChecked = operation.pointee.hasOptions && operation.pointee.options.isChecked
     operation.pointee.hasOptions = true
@@ -126,7 +127,8 @@ enum KeyRequest {
   }
 
   static func readIdempotencyKey(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>,
+    _ shard: borrowing Shard
   ) throws(Problem) {
     guard RequestHead.isPresent(head.pointee.idempotencyKey) else { return }
     guard !head.pointee.idempotencyKey.isEmpty else {
@@ -183,7 +185,9 @@ enum KeyRequest {
         throw Problem(.invalid, "op is incr, append or touch.")
       }
     } else if name.equals("touch") {
-      guard operation.pointee.kind == .get else { throw Problem(.invalid, "touch goes with GET; use op=touch&ttl=30m.") }
+      guard operation.pointee.kind == .get else {
+        throw Problem(.invalid, "touch goes with GET; use op=touch&ttl=30m.")
+      }
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard let milliseconds = Text.parseDuration(value), milliseconds > 0 else { throw .badTimeToLive }
       operation.pointee.kind = .touch
@@ -204,7 +208,8 @@ enum KeyRequest {
 
   /// What a counter may come to, and whether a key that has a value gets a new time to live.
   private static func read(
-    bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
+    bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>,
+    _ shard: inout Shard
   ) throws(Problem) {
     guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
     var bounds = operation.pointee.options.bounds ?? FrameBounds()
@@ -236,7 +241,8 @@ enum KeyRequest {
       operation.pointee.options.concern = concern
     } else if name.equals("timeout") {
       guard let milliseconds = Text.parseDuration(value), milliseconds > 0, milliseconds <= 86_400_000 else {
-        throw Problem(.invalid, "timeout is a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
+        throw Problem(
+          .invalid, "timeout is a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
       }
       operation.pointee.options.timeout = UInt32(milliseconds)
     } else if name.equals("read") {
@@ -262,7 +268,9 @@ enum KeyRequest {
   }
 
   /// What method and query mean together.
-  private static func settle(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard) throws(Problem) {
+  private static func settle(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard)
+    throws(Problem)
+  {
     // These share fields with other parameters, so they are applied last, whatever the order of the query.
     if let wait = words.wait {
       operation.pointee.options.timeout = wait
@@ -307,7 +315,9 @@ enum KeyRequest {
   }
 
   /// The same of a request that a worker is to serve.
-  private static func settleSend(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard) throws(Problem) {
+  private static func settleSend(
+    _ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
+  ) throws(Problem) {
     guard shard.cluster.permits(.handlers) else { throw .needs(.handlers) }
     let options = operation.pointee.options
     guard operation.pointee.kind == .put, options.bounds == nil, options.range == nil, !options.hasMinRevision,
@@ -317,7 +327,8 @@ enum KeyRequest {
     operation.pointee.kind = .send
     if options.timeout == 0 { operation.pointee.options.timeout = JobOptions.defaultTimeout }
     if let answer = words.answer, answer != .reply {
-      operation.pointee.options.range = FrameRange(count: answer == .ack ? JobOptions.acknowledged : JobOptions.unanswered)
+      operation.pointee.options.range = FrameRange(
+        count: answer == .ack ? JobOptions.acknowledged : JobOptions.unanswered)
     }
   }
 }

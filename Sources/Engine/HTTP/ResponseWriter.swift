@@ -35,7 +35,8 @@ extension ResponseWriter {
 
   /// Reserves the position of a response that comes later.
   mutating func openGap(
-    _ connection: UnsafeMutablePointer<Connection>, _ request: UnsafePointer<BatchEntry>, _ connections: inout Connections, _ shard: inout Shard
+    _ connection: UnsafeMutablePointer<Connection>, _ request: UnsafePointer<BatchEntry>,
+    _ connections: inout Connections, _ shard: inout Shard
   ) -> UnsafeMutablePointer<Chunk> {
     let gap = connections.openGap(connection)
     gap.pending.initialize(to: PendingResponse(request))
@@ -44,7 +45,10 @@ extension ResponseWriter {
   }
 
   /// Writes a response into its gap, unless the connection is gone.
-  mutating func fill(_ gap: UnsafeMutablePointer<Chunk>, of id: ConnectionID, with given: OperationResult, pin: Pin, _ connections: inout Connections, _ shard: inout Shard) {
+  mutating func fill(
+    _ gap: UnsafeMutablePointer<Chunk>, of id: ConnectionID, with given: OperationResult, pin: Pin,
+    _ connections: inout Connections, _ shard: inout Shard
+  ) {
     var result = given
     guard let connection = connections.find(id) else { return connections.release(pin, of: result.value, &shard) }
     let style = gap.pending.pointee
@@ -62,7 +66,8 @@ extension ResponseWriter {
     } else {
       write(connection, gap, style, result, pin: pin, &connections, &shard)
     }
-    shard.metrics.answered(style.route, result.status, nanoseconds: style.isLongPoll ? 0 : shard.monotonic &- style.started)
+    shard.metrics.answered(
+      style.route, result.status, nanoseconds: style.isLongPoll ? 0 : shard.monotonic &- style.started)
     if !logged.isEmpty { logged.removeValue(forKey: gap)?.log(result, on: id, &shard) }
     connections.unblock(connection, &shard)
   }

@@ -9,8 +9,12 @@ extension Keyspace {
   mutating func executeAtomically(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.atomicBatches) else { return OperationResult(.needs(.atomicBatches)) }
     guard operation.pointee.key.isAtomic else { return OperationResult(.notAtomic) }
-    guard !operation.pointee.hasOptions || operation.pointee.options.suitsBatch else { return OperationResult(.badBatch) }
-    guard let count = OperationView.count(in: operation.pointee.body), count > 0 else { return OperationResult(.badBatch) }
+    guard !operation.pointee.hasOptions || operation.pointee.options.suitsBatch else {
+      return OperationResult(.badBatch)
+    }
+    guard let count = OperationView.count(in: operation.pointee.body), count > 0 else {
+      return OperationResult(.badBatch)
+    }
     guard count <= shard.limits.batchOperations else { return OperationResult(.tooManyOperations) }
     let partition = operation.pointee.key.partition
     // Making room may evict what the batch has found: then it is tried again.
@@ -37,7 +41,9 @@ extension Keyspace {
   // MARK: Trying
 
   /// Finds out what each operation comes to; the result of the batch if one fails.
-  private mutating func tryOut(_ batch: UnsafePointer<Operation>, _ state: inout AtomicBatch, _ shard: inout Shard) -> OperationResult? {
+  private mutating func tryOut(_ batch: UnsafePointer<Operation>, _ state: inout AtomicBatch, _ shard: inout Shard)
+    -> OperationResult?
+  {
     let map = UnsafeRawBufferPointer(start: batch.pointee.key.map, count: batch.pointee.key.mapCount)
     return withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
       let operation = room.baseAddress!
@@ -60,7 +66,8 @@ extension Keyspace {
   }
 
   private mutating func read(
-    _ view: OperationView, _ map: UnsafeRawBufferPointer, into operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
+    _ view: OperationView, _ map: UnsafeRawBufferPointer, into operation: UnsafeMutablePointer<Operation>,
+    _ shard: inout Shard
   ) throws(Problem) {
     let record = view.record
     let known =
@@ -119,7 +126,8 @@ extension Keyspace {
   // MARK: Doing
 
   /// The results as JSON; nil if that is too long.
-  private func answer(_ batch: AtomicBatch, _ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> [UInt8]? {
+  private func answer(_ batch: AtomicBatch, _ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> [UInt8]?
+  {
     // A result that other nodes are told is short: see `replicateResult`.
     let isRepeatable = operation.pointee.hasOptions && operation.pointee.options.idempotencyKey.count > 0
     var left = isRepeatable ? shard.limits.copiedValue : min(shard.limits.batchAnswer, shard.limits.editedValue)
@@ -213,13 +221,15 @@ extension Problem {
     )
   }
   static var badBatch: Problem {
-    Problem(.invalid, "An atomic batch has get, put, delete and incr of one map, with if-match, if-none-match and bounds.")
+    Problem(
+      .invalid, "An atomic batch has get, put, delete and incr of one map, with if-match, if-none-match and bounds.")
   }
   static var tooManyOperations: Problem {
     Problem(.tooLarge, "The batch has more operations than this node takes (limits.batchOperations).")
   }
   static var batchTooLarge: Problem {
-    Problem(.tooLarge, "What an atomic batch writes takes at most 32 KiB. Divide it, or put large values by themselves.")
+    Problem(
+      .tooLarge, "What an atomic batch writes takes at most 32 KiB. Divide it, or put large values by themselves.")
   }
   static var atomicAnswerTooLarge: Problem {
     Problem(

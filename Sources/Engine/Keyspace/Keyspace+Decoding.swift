@@ -10,7 +10,8 @@ extension Keyspace {
   ) throws(Problem) {
     let record = view.record
     try decodeKey(
-      view, record, valueCount: hasValue ? record.length - record.valueStart : 0, keepsKey: true, into: operation, shard)
+      view, record, valueCount: hasValue ? record.length - record.valueStart : 0, keepsKey: true, into: operation, shard
+    )
     if view.conditions != 0 || record.hasExpiry || view.operation.isIncrement {
       try decodeOptions(view, record, operation, &shard)
     }
@@ -50,7 +51,9 @@ extension Keyspace {
   }
 
   @inline(never)
-  private func checkLog(map: UnsafeRawBufferPointer, name: UnsafeRawBufferPointer, _ shard: borrowing Shard) throws(Problem) -> KeyRef {
+  private func checkLog(map: UnsafeRawBufferPointer, name: UnsafeRawBufferPointer, _ shard: borrowing Shard)
+    throws(Problem) -> KeyRef
+  {
     guard map.isEmpty, !name.isEmpty else { throw .badLogName }
     try shard.checkMapName(name)
     return KeyRef.log(name)
@@ -146,12 +149,15 @@ extension Keyspace {
       operation.pointee.key = KeyRef.listing(record.map, record.key, operation.pointee.options.minRevision.partition)
     case .takeJob:
       operation.pointee.key = KeyRef.listing(record.map, record.key, PartitionID(UInt16(shard.partitions.lowerBound)))
-    case .send where operation.pointee.options.timeout == 0: operation.pointee.options.timeout = JobOptions.defaultTimeout
+    case .send where operation.pointee.options.timeout == 0:
+      operation.pointee.options.timeout = JobOptions.defaultTimeout
     default: break
     }
   }
 
-  private mutating func anyTag(_ shard: inout Shard) -> UnsafeRawBufferPointer { shard.turn.scratch.copy([UInt8(ascii: "*")]) }
+  private mutating func anyTag(_ shard: inout Shard) -> UnsafeRawBufferPointer {
+    shard.turn.scratch.copy([UInt8(ascii: "*")])
+  }
 
   /// The revision as an ETag.
   private mutating func tag(_ revision: Revision, _ shard: inout Shard) -> UnsafeRawBufferPointer {

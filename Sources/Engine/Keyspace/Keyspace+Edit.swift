@@ -15,7 +15,9 @@ extension Keyspace {
         guard let found = document.value(at: pointer) else { return OperationResult(.pointerNotFound) }
         value = found
       } catch {
-        return OperationResult(shard.turn.problem(.conflict, "The stored value is not JSON, at byte \(error.offset): \(error.reason.sentence)"))
+        return OperationResult(
+          shard.turn.problem(
+            .conflict, "The stored value is not JSON, at byte \(error.offset): \(error.reason.sentence)"))
       }
     } catch {
       return failed(error, operation.pointee.kind, &shard)
@@ -57,17 +59,21 @@ extension Keyspace {
       try apply(operation, to: old.map { shard.turn.scratch.plainJSON($0) }, into: &edited, &shard)
       if let old, let encoding, !encoding.isPlain {
         edited = encoding.encode(edited)
-        guard edited.count <= shard.limits.editedValue || edited.count < old.count else { return OperationResult(.editTooLarge) }
+        guard edited.count <= shard.limits.editedValue || edited.count < old.count else {
+          return OperationResult(.editTooLarge)
+        }
       }
     } catch {
       return failed(error, kind, &shard)
     }
     return replace(
-      operation, record, shard.turn.scratch.copy(edited), contentType: RecordContentType(code: ContentType.json), &shard)
+      operation, record, shard.turn.scratch.copy(edited), contentType: RecordContentType(code: ContentType.json), &shard
+    )
   }
 
   private mutating func apply(
-    _ operation: UnsafePointer<Operation>, to old: UnsafeRawBufferPointer?, into edited: inout [UInt8], _ shard: inout Shard
+    _ operation: UnsafePointer<Operation>, to old: UnsafeRawBufferPointer?, into edited: inout [UInt8],
+    _ shard: inout Shard
   ) throws(JSONEditError) {
     var bounds = JSONLimits()
     bounds.result = shard.limits.editedValue
@@ -94,7 +100,8 @@ extension Keyspace {
       case .limit: .tooLarge
       }
     guard let operation = error.operation else { return OperationResult(shard.turn.problem(status, error.sentence)) }
-    return OperationResult(shard.turn.problem(status, "Operation \(operation) of the patch: \(error.sentence) Nothing was changed."))
+    return OperationResult(
+      shard.turn.problem(status, "Operation \(operation) of the patch: \(error.sentence) Nothing was changed."))
   }
 }
 

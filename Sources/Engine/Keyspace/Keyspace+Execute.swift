@@ -72,7 +72,9 @@ extension Keyspace {
   // MARK: With options
 
   @inline(never)
-  private mutating func executeWithOptions(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+  private mutating func executeWithOptions(_ operation: UnsafePointer<Operation>, _ shard: inout Shard)
+    -> OperationResult
+  {
     let partition = operation.pointee.key.partition
     let isWrite = operation.pointee.kind.isWrite
     if !shard.isReplicated && isWrite && operation.pointee.options.concern.nodes(copies: 1) > 1 {
@@ -100,7 +102,8 @@ extension Keyspace {
         operation.pointee.options.fingerprint, now: shard.wall),
       shard.stillHas(first.basis)
     else { return nil }
-    let hasLapsed = hasLapsed(first.result, operation, written: first.end - UInt64(shard.limits.idempotencyWindow), &shard)
+    let hasLapsed = hasLapsed(
+      first.result, operation, written: first.end - UInt64(shard.limits.idempotencyWindow), &shard)
     var result = hasLapsed ? OperationResult(.lapsed) : first.result
     if !hasLapsed { result.value = shard.turn.scratch.copy(first.result.value) }
     result.isReplayed = result.status != Problem.keyReused.status
@@ -110,7 +113,9 @@ extension Keyspace {
   /// Remembers what a write with an idempotency key was answered, here and where there are copies.
   ///
   /// - Parameter hash: of the key, if it is known.
-  mutating func remember(_ result: OperationResult, of operation: UnsafePointer<Operation>, hash: UInt64? = nil, _ shard: inout Shard) {
+  mutating func remember(
+    _ result: OperationResult, of operation: UnsafePointer<Operation>, hash: UInt64? = nil, _ shard: inout Shard
+  ) {
     let partition = operation.pointee.key.partition
     let number = results.remember(
       operation.pointee.options.idempotencyKey, partition, operation.pointee.options.fingerprint, result,
@@ -144,7 +149,8 @@ extension Keyspace {
   ) -> OperationResult {
     switch operation.pointee.kind {
     case .get: executeGet(operation, &shard)
-    case .put: put(operation, operation.pointee.body, expiry: expiry(of: operation, replacing: current?.expiry, shard), &shard)
+    case .put:
+      put(operation, operation.pointee.body, expiry: expiry(of: operation, replacing: current?.expiry, shard), &shard)
     default: executeRare(operation, &shard)
     }
   }
@@ -153,7 +159,9 @@ extension Keyspace {
   private mutating func executeShowing(
     _ old: RecordView, _ operation: UnsafePointer<Operation>, _ shard: inout Shard
   ) -> OperationResult {
-    if let problem = showProblem(old, operation, shard) { return discardStaged(operation, OperationResult(problem), &shard) }
+    if let problem = showProblem(old, operation, shard) {
+      return discardStaged(operation, OperationResult(problem), &shard)
+    }
     let copy = shard.turn.scratch.copyAsWritten(old)
     var result = executeUnconditionally(operation, current: old, &shard)
     guard result.status.isSuccess else { return result }
@@ -169,7 +177,9 @@ extension Keyspace {
   }
 
   /// A write that doesn't happen gives its staged value back.
-  private mutating func discardStaged(_ operation: UnsafePointer<Operation>, _ result: OperationResult, _ shard: inout Shard) -> OperationResult {
+  private mutating func discardStaged(
+    _ operation: UnsafePointer<Operation>, _ result: OperationResult, _ shard: inout Shard
+  ) -> OperationResult {
     if let staged = operation.pointee.staged { shard.discard(staged) }
     return result
   }
@@ -252,7 +262,9 @@ extension Keyspace {
   private mutating func append(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let record = lookUp(operation.pointee.key, shard)
     let old = record?.value ?? UnsafeRawBufferPointer(start: nil, count: 0)
-    guard old.count + operation.pointee.body.count <= shard.limits.editedValue else { return OperationResult(.editTooLarge) }
+    guard old.count + operation.pointee.body.count <= shard.limits.editedValue else {
+      return OperationResult(.editTooLarge)
+    }
     do {
       let stored = try shard.store.put(
         operation.pointee.key, old, operation.pointee.body,
@@ -285,7 +297,8 @@ extension Keyspace {
   /// The fast path of a put without options.
   @inline(always)
   mutating func putPlain(
-    _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil, _ shard: inout Shard
+    _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil,
+    _ shard: inout Shard
   ) throws(StoreError) -> PutResult {
     let expiry = defaultExpiry(of: operation.pointee.key, shard)
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -297,7 +310,8 @@ extension Keyspace {
     }
     return try shard.store.put(
       operation.pointee.key, operation.pointee.body, none,
-      contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: shard.wall, hint: hint, valueHash: valueHash
+      contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: shard.wall, hint: hint,
+      valueHash: valueHash
     )
   }
 }

@@ -17,7 +17,8 @@ extension Keyspace {
       if let value = answer.value {
         let stored = try shard.store.put(
           key, value.value, contentType: value.contentType,
-          expiry: value.expiry > 0 ? shard.wall &+ value.expiry : maps.expiry(of: key, now: shard.wall), time: shard.wall)
+          expiry: value.expiry > 0 ? shard.wall &+ value.expiry : maps.expiry(of: key, now: shard.wall),
+          time: shard.wall)
         revision = stored.revision(in: key.partition)
       } else if answer.change == .removal {
         revision = try shard.store.remove(key, time: shard.wall)

@@ -11,7 +11,9 @@ extension Keyspace {
     _ result: OperationResult, _ operation: UnsafePointer<Operation>, written: UInt64, _ shard: inout Shard
   ) -> Bool {
     guard !result.status.isError else { return false }
-    if operation.pointee.kind == .batch { return hasLapsed(batch: operation, result.revision, written: written, &shard) }
+    if operation.pointee.kind == .batch {
+      return hasLapsed(batch: operation, result.revision, written: written, &shard)
+    }
     let options = operation.pointee.options
     guard options.timeToLive > 0, options.ifMatch.count + options.ifNoneMatch.count > 0 else { return false }
     if shard.wall >= written &+ options.timeToLive { return true }

@@ -52,7 +52,9 @@ extension Keyspace {
     map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing,
     terms: UnsafeRawBufferPointer, into text: inout [UInt8], _ shard: inout Shard
   ) -> ListingPage {
-    if let terms = ListingTerms(terms) { return listRecords(map: map, prefix: prefix, question, terms, into: &text, &shard) }
+    if let terms = ListingTerms(terms) {
+      return listRecords(map: map, prefix: prefix, question, terms, into: &text, &shard)
+    }
     var page = ListingPage()
     var cursor: ListCursor? = ListCursor(partition: PartitionID(question.partition), tag: question.tag)
     var records = RecordList()
@@ -81,7 +83,9 @@ extension Keyspace {
   }
 
   /// Notes where this core's part of a page ends.
-  private func finish(_ page: inout ListingPage, _ question: FrameListing, _ cursor: ListCursor?, _ shard: borrowing Shard) {
+  private func finish(
+    _ page: inout ListingPage, _ question: FrameListing, _ cursor: ListCursor?, _ shard: borrowing Shard
+  ) {
     if shard.isReplicated { page.staleness = staleness(of: question, shard) }
     page.partition = cursor?.partition.rawValue ?? min(question.end, UInt16(shard.partitions.upperBound))
     page.tag = cursor?.tag ?? 0
@@ -128,7 +132,8 @@ extension Keyspace {
       records.removeAll()
       cursor = shard.store.list(
         map: map, prefix: prefix, from: from, maximumKeys: isSorted ? 64 : min(64, Int(question.keys - page.keys)),
-        maximumSlots: 512, maximumBytes: isSorted ? .max : shard.limits.listedBytes - bytes.count, before: question.end, now: shard.wall,
+        maximumSlots: 512, maximumBytes: isSorted ? .max : shard.limits.listedBytes - bytes.count, before: question.end,
+        now: shard.wall,
         into: &records)
       page.slots += UInt32(max(1, records.slots))
       sorted += records.sortedSlots

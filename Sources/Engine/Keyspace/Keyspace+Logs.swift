@@ -47,7 +47,8 @@ extension Keyspace {
       if let resultKey {
         let value = AppendResult(operation.pointee.options.fingerprint.value, start, count)
         _ = try withUnsafeBytes(of: value) { value throws(StoreError) in
-          try shard.store.put(resultKey, value, expiry: shard.wall + UInt64(shard.limits.idempotencyWindow), time: shard.wall)
+          try shard.store.put(
+            resultKey, value, expiry: shard.wall + UInt64(shard.limits.idempotencyWindow), time: shard.wall)
         }
       }
       let contentType = operation.pointee.contentType
@@ -61,7 +62,8 @@ extension Keyspace {
           place += 1
         }
       } else {
-        revision = try shard.store.appendMessage(body, contentType, to: key.name, at: start, in: key.partition, time: shard.wall)
+        revision = try shard.store.appendMessage(
+          body, contentType, to: key.name, at: start, in: key.partition, time: shard.wall)
       }
       if settings.hasLimits { trim(key, settings, &shard) }
       events.append(.changedLog(key.partition))
@@ -72,7 +74,9 @@ extension Keyspace {
   }
 
   /// What is answered: the first position, and the last one where lines were split.
-  private mutating func appended(_ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision, _ shard: inout Shard) -> OperationResult {
+  private mutating func appended(
+    _ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision, _ shard: inout Shard
+  ) -> OperationResult {
     var result = OperationResult(stored: .created, revision)
     let room = shard.turn.scratch.take(16)
     room.storeBytes(of: first.littleEndian, as: UInt64.self)
@@ -88,7 +92,9 @@ extension Keyspace {
     #if DEBUG
       if shard.configuration.mutation == .repeatsMessages { return nil }
     #endif
-    guard let record = shard.store.find(resultKey, now: shard.wall), record.value.count == MemoryLayout<AppendResult>.size else {
+    guard let record = shard.store.find(resultKey, now: shard.wall),
+      record.value.count == MemoryLayout<AppendResult>.size
+    else {
       return nil
     }
     let known = record.value.loadUnaligned(as: AppendResult.self)
@@ -166,7 +172,9 @@ extension Keyspace {
   }
 
   /// The first position that the log's limits leave.
-  private func firstKept(_ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, _ shard: borrowing Shard) -> UInt64 {
+  private func firstKept(
+    _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, _ shard: borrowing Shard
+  ) -> UInt64 {
     var first = max(settings.first, log.pointee.first)
     if settings.messages > 0, end > settings.messages { first = max(first, end - settings.messages) }
     if settings.age > 0, shard.wall > settings.age {
@@ -184,12 +192,16 @@ extension Keyspace {
     let end = end(of: key, settings, shard)
     let isRemoval = operation.pointee.body.isEmpty
     if isRemoval {
-      guard settings != LogSettings() || end > 1 else { return OperationResult(Problem(.notFound, "There is no such log.")) }
+      guard settings != LogSettings() || end > 1 else {
+        return OperationResult(Problem(.notFound, "There is no such log."))
+      }
       settings = LogSettings()
       settings.first = end
       settings.base = end - 1
     } else {
-      do { try settings.read(shard.turn.scratch.plainJSON(operation.pointee.body)) } catch { return OperationResult(error) }
+      do { try settings.read(shard.turn.scratch.plainJSON(operation.pointee.body)) } catch {
+        return OperationResult(error)
+      }
     }
     do {
       let stored = try put(settings, key, &shard)

@@ -66,7 +66,8 @@ extension Keyspace {
     let question = operation.pointee.options.listing
     let readsCopy = operation.pointee.options.readLevel == .local && shard.partitions.contains(Int(question.partition))
     guard readsCopy || shard.isSettledOwner(of: Int(question.partition)) else {
-      return operation.pointee.isRelayed ? shard.wrongOwner(PartitionID(question.partition)) : OperationResult(.noOwnerRead)
+      return operation.pointee.isRelayed
+        ? shard.wrongOwner(PartitionID(question.partition)) : OperationResult(.noOwnerRead)
     }
     var page = PartitionPage(question.partition)
     page.last = shard.store.nextOffset(of: PartitionID(question.partition)).rawValue - 1
@@ -102,7 +103,8 @@ extension Keyspace {
     records.showsValues = true
     var isWhole = tag == 0
     let next = shard.store.listAll(
-      id, from: tag, maximumSlots: Keyspace.sliceSlots, maximumBytes: Keyspace.snapshotPage, now: shard.wall, into: &records)
+      id, from: tag, maximumSlots: Keyspace.sliceSlots, maximumBytes: Keyspace.snapshotPage, now: shard.wall,
+      into: &records)
     bytes.reserveCapacity(2 * Keyspace.snapshotPage)
     for index in 0..<records.count {
       let record = records[index]
@@ -130,7 +132,9 @@ extension Keyspace {
   /// What the keys of atomic maps have come to since the log ended at `known`. Removals are records of the kind
   /// `expire`, since those of the kind `remove` stand for long values. The end is reached where the log's is and no
   /// long value is left: that would be read later, and may be newer than the rest.
-  private mutating func readChanged(behind known: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard) {
+  private mutating func readChanged(
+    behind known: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard
+  ) {
     let id = PartitionID(page.listing.partition)
     guard known <= page.last, known + 1 >= shard.store.removalsKept(from: id).rawValue else {
       page.isForgotten = true
@@ -146,7 +150,8 @@ extension Keyspace {
         break
       }
       guard KeyRef.isAtomic(record.map), !record.isPut || shard.store.isNeeded(record, of: id) else { continue }
-      let hasValue = append(record, withValue: record.isPut, bareKind: record.isPut ? .remove : .expire, to: &bytes, &shard)
+      let hasValue = append(
+        record, withValue: record.isPut, bareKind: record.isPut ? .remove : .expire, to: &bytes, &shard)
       isOver = isOver && hasValue == record.isPut
       page.listing.keys += 1
     }
@@ -173,7 +178,9 @@ extension Keyspace {
   }
 
   /// The first of a partition's logs whose name is behind another one.
-  private mutating func nextLog(in id: PartitionID, behind last: UnsafeRawBufferPointer, _ shard: inout Shard) -> [UInt8]? {
+  private mutating func nextLog(in id: PartitionID, behind last: UnsafeRawBufferPointer, _ shard: inout Shard)
+    -> [UInt8]?
+  {
     var next: UnsafeRawBufferPointer?
     func look(at name: UnsafeRawBufferPointer) {
       guard last.lexicographicallyPrecedes(name), next.map(name.lexicographicallyPrecedes) ?? true else { return }
@@ -209,7 +216,8 @@ extension Keyspace {
 
   /// Keeps no more removals for readers that are gone, or where there are too many.
   mutating func releaseRemovals(_ shard: inout Shard) {
-    for hold in shard.store.removalHolds where hold.deadline <= shard.monotonic || shard.store.heldRemovals(of: hold.partition) == nil {
+    for hold in shard.store.removalHolds
+    where hold.deadline <= shard.monotonic || shard.store.heldRemovals(of: hold.partition) == nil {
       shard.store.releaseRemovals(of: hold.partition)
       shard.updateTombstoneFloor(of: hold.partition)
     }

@@ -9,7 +9,8 @@ extension Keyspace {
     guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
     guard let piece = LogPiece(operation.pointee.body) else { return OperationResult(.badLogPiece) }
     let key = operation.pointee.key
-    guard shard.store.hasRoomForMessages(piece.count, bytes: piece.records.count, name: key.keyCount, time: shard.wall) else {
+    guard shard.store.hasRoomForMessages(piece.count, bytes: piece.records.count, name: key.keyCount, time: shard.wall)
+    else {
       return OperationResult(.logFull)
     }
     do throws(StoreError) {
@@ -22,7 +23,8 @@ extension Keyspace {
   }
 
   /// Has a log go on where the piece begins, if it is new or has to give way. Answers what is known of it then.
-  private mutating func begin(_ piece: LogPiece, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> LogSettings {
+  private mutating func begin(_ piece: LogPiece, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> LogSettings
+  {
     let old = logSettings(key, shard)
     let isNew = old == LogSettings() && shard.store.messageLog(key.name, in: key.partition) == nil
     guard isNew || piece.replaces else { return old }

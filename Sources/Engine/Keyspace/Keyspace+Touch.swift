@@ -7,7 +7,9 @@ extension Keyspace {
   /// by records alone; clients go on to know the value by its revision.
   ///
   /// - Parameter isKnown: the client has the value already, and gets 304.
-  mutating func touch(_ operation: UnsafePointer<Operation>, isKnown: Bool = false, _ shard: inout Shard) -> OperationResult {
+  mutating func touch(_ operation: UnsafePointer<Operation>, isKnown: Bool = false, _ shard: inout Shard)
+    -> OperationResult
+  {
     guard operation.pointee.hasOptions, operation.pointee.options.timeToLive > 0 else {
       return OperationResult(.touchNeedsTime)
     }
@@ -57,7 +59,8 @@ extension OperationResult.Form {
 extension Problem {
   static var touchNeedsTime: Problem { Problem(.invalid, "op=touch needs ttl, the time to live from now on.") }
   static var touchTooLarge: Problem {
-    Problem(.tooLarge, "Not applied: touch repeats the value, which is longer than limits.editedValue (1 MiB by default).")
+    Problem(
+      .tooLarge, "Not applied: touch repeats the value, which is longer than limits.editedValue (1 MiB by default).")
   }
   static var touchedTypeTooLong: Problem {
     Problem(.invalid, "Not applied: the value's Content-Type is longer than the 244 bytes that touch leaves room for.")

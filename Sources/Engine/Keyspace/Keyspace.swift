@@ -112,7 +112,8 @@ extension Shard {
 
 extension KeyRef {
   /// The key of an operation on a whole partition. Its bytes are a mark and a prefix, and its hash is the partition's.
-  static func listing(_ map: UnsafeRawBufferPointer, _ key: UnsafeRawBufferPointer, _ partition: PartitionID) -> KeyRef {
+  static func listing(_ map: UnsafeRawBufferPointer, _ key: UnsafeRawBufferPointer, _ partition: PartitionID) -> KeyRef
+  {
     let start = key.baseAddress!
     let isDefault = map.isEmpty || map.equals("default")
     return KeyRef(

@@ -126,7 +126,8 @@ extension KeyRef {
 
 extension Problem {
   static var badLogSettings: Problem {
-    Problem(.invalid, #"Say what the log keeps: {"keep":{"messages":1000000,"age":"1h","bytes":"1GiB"}}, each optional."#)
+    Problem(
+      .invalid, #"Say what the log keeps: {"keep":{"messages":1000000,"age":"1h","bytes":"1GiB"}}, each optional."#)
   }
   static var logFull: Problem {
     Problem(

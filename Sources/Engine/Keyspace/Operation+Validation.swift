@@ -9,7 +9,8 @@ extension Operation {
     if options.timeToLive > 0, !kind.takesTimeToLive { throw .needlessTimeToLive }
     if options.ifMatch.count + options.ifNoneMatch.count > 0, !kind.takesConditions { throw .needlessCondition }
     if options.pointer.count > 0, !kind.takesPointer {
-      throw Problem(.invalid, "at goes with GET, PUT, DELETE and op=incr. The other operations concern the whole value.")
+      throw Problem(
+        .invalid, "at goes with GET, PUT, DELETE and op=incr. The other operations concern the whole value.")
     }
     if options.range != nil, kind.isCheckable || kind == .touch {
       throw Problem(.invalid, "wait goes with GET, and not with touch.")
@@ -24,7 +25,9 @@ extension Operation {
       throw Problem(.invalid, "Only put, delete and touch return the old value.")
     }
     if bounds.keepsExpiry, kind == .touch { throw Problem(.invalid, "renew=false leaves nothing for touch to do.") }
-    if bounds.keepsExpiry, !kind.takesTimeToLive { throw Problem(.invalid, "renew goes with a write that stores a value.") }
+    if bounds.keepsExpiry, !kind.takesTimeToLive {
+      throw Problem(.invalid, "renew goes with a write that stores a value.")
+    }
   }
 }
 

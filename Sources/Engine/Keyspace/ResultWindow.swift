@@ -108,13 +108,15 @@ struct ResultWindow: ~Copyable {
   ///   - basis: see `Entry.basis`.
   ///   - end: see `Entry.end`.
   mutating func insert(
-    _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ fingerprint: Fingerprint, _ result: OperationResult, basis: Revision,
+    _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ fingerprint: Fingerprint, _ result: OperationResult,
+    basis: Revision,
     end time: UInt64, now: UInt64
   ) -> Int {
     let isStored = result.isStored(as: basis)
     let head = Head(
       end: time, fingerprint: fingerprint, basis: basis, hash: UInt32(truncatingIfNeeded: hash),
-      keyCount: UInt16(key.count), success: isStored ? UInt8(truncatingIfNeeded: result.status.rawValue &- Status.ok.rawValue) : 0,
+      keyCount: UInt16(key.count),
+      success: isStored ? UInt8(truncatingIfNeeded: result.status.rawValue &- Status.ok.rawValue) : 0,
       hasResult: !isStored)
     let room = Entry.room(key: key.count, value: isStored ? nil : result.essence.count)
     if let known = find(key, hash) {

@@ -33,7 +33,9 @@ enum SavedResult {
     UInt16(littleEndian: record.value.loadUnaligned(fromByteOffset: 8, as: UInt16.self))
   }
 
-  private static func form(of record: RecordView) -> OperationResult.Form? { OperationResult.Form(rawValue: record.value[10]) }
+  private static func form(of record: RecordView) -> OperationResult.Form? {
+    OperationResult.Form(rawValue: record.value[10])
+  }
 
   // MARK: Appends
 

@@ -34,7 +34,8 @@ extension Core {
     guard shard.cluster.routes.isRouted, !operation.pointee.kind.isWrite else { return false }
     let (kind, partition) = (operation.pointee.kind, Int(operation.pointee.key.partition.rawValue))
     let readsDropped =
-      (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues) && shard.partitions.contains(partition)
+      (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues)
+      && shard.partitions.contains(partition)
       && replicator.hasDroppedCopy(partition - shard.partitions.lowerBound)
     guard readsDropped || (operation.pointee.key.isCached && !operation.pointee.isRelayed) else { return false }
     let place = Destination(rawValue: destination(of: operation))

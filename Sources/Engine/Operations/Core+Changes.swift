@@ -211,7 +211,9 @@ extension Core {
       guard change.map == map else { continue }
       guard let record = shard.store.record(at: change.record) else {
         // A value that was replaced may be gone: then what replaced it comes. A removal would be missed.
-        if change.record.offset < shard.store.removalsKept(from: change.record.partition).rawValue { return ChangePage() }
+        if change.record.offset < shard.store.removalsKept(from: change.record.partition).rawValue {
+          return ChangePage()
+        }
         continue
       }
       guard matches(record, key) else { continue }

@@ -38,7 +38,9 @@ extension Core {
     if let problem = problem(of: operation) { return refuse(operation, problem) }
     if !operation.pointee.kind.isWrite { return executeRead(operation) }
     replicator.expectRecord(of: operation, &shard)
-    if !operation.pointee.key.isCached, replicator.isUnsafe(concern(of: operation), operation.pointee.key.partition, shard) {
+    if !operation.pointee.key.isCached,
+      replicator.isUnsafe(concern(of: operation), operation.pointee.key.partition, shard)
+    {
       return executeUnsafely(operation)
     }
     return execute(operation)
@@ -95,7 +97,7 @@ extension Core {
       }
       // A copy that had no memory for it would hold up all behind it, removals too.
       if operation.pointee.kind != .delete, !operation.pointee.key.isCached,
-        shard.replicas?[shard.part(partition)].owner?.hasShortCopy == true
+        shard.isReplicated, replicator.hasShortCopy(shard.part(partition))
       {
         guard shard.store.isEvicting else { return .copyFull }
         hasShortCopy = true
@@ -142,8 +144,12 @@ extension Core {
   mutating func mustPark(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Bool {
     if result.isTransientFailure { return mayHold(result, operation) }
     guard operation.pointee.kind.isWrite else { return mustWait(result, operation) }
-    if operation.pointee.key.isCached { return replicator.mustInvalidate(result, operation.pointee.key.partition, shard) }
-    if !result.status.isError { return result.hasRevision && !replicator.isDurable(result.revision, concern(of: operation), &shard) }
+    if operation.pointee.key.isCached {
+      return replicator.mustInvalidate(result, operation.pointee.key.partition, shard)
+    }
+    if !result.status.isError {
+      return result.hasRevision && !replicator.isDurable(result.revision, concern(of: operation), &shard)
+    }
     guard let found = revisionFound(result, operation) else { return false }
     return !replicator.isDurable(found, .majority, &shard)
   }
@@ -151,7 +157,9 @@ extension Core {
   /// The newest revision that a write may have been refused for: what it found must not be taken back once that was
   /// told. Nil if it wasn't refused for anything it found.
   private func revisionFound(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Revision? {
-    guard [.notFound, .conflict, .conditionFailed].contains(result.status), shard.isReplicated, concern(of: operation) != .one else {
+    guard [.notFound, .conflict, .conditionFailed].contains(result.status), shard.isReplicated,
+      concern(of: operation) != .one
+    else {
       return nil
     }
     let partition = operation.pointee.key.partition
@@ -293,7 +301,8 @@ extension Problem {
   }
   static var makingRoom: Problem {
     Problem(
-      .unavailable, "Not applied: memory is full, and what is evicted isn't free yet. Try again shortly.", isTransient: true)
+      .unavailable, "Not applied: memory is full, and what is evicted isn't free yet. Try again shortly.",
+      isTransient: true)
   }
   static var concernNotMet: Problem {
     Problem(

@@ -34,7 +34,8 @@ extension Core {
 
   private mutating func ask(_ request: CopyRequest, _ core: Int) {
     if core == index { return operations.copyRequests.append(request) }
-    shard.outboxes[core].begin(.awaitCopy, MemoryLayout<CopyRequest>.stride).storeBytes(of: request, as: CopyRequest.self)
+    shard.outboxes[core].begin(.awaitCopy, MemoryLayout<CopyRequest>.stride).storeBytes(
+      of: request, as: CopyRequest.self)
   }
 
   private func holds(_ revision: Revision) -> Bool {
@@ -65,7 +66,8 @@ extension Core {
     }
     for request in all {
       // Where there is no copy any more, nobody reads here what is older than the write.
-      let isNeedless = isShuttingDown || !shard.cluster.routes.table[Int(request.revision.partition.rawValue)].isReadable
+      let isNeedless =
+        isShuttingDown || !shard.cluster.routes.table[Int(request.revision.partition.rawValue)].isReadable
       if request.isGrant ? holds(request.revision) : isNeedless || shard.hasReached(request.revision) {
         if Int(request.sender) == index {
           finishCopy(request.token)

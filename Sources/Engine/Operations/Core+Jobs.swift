@@ -33,7 +33,9 @@ extension Core {
     let topic = JobTopic.check.withUnsafeBytes {
       self.topic(key, type: isCheck ? $0 : operation.pointee.options.pointer)
     }
-    if let problem = isCheck ? checkProblem(of: operation) : formProblem(of: operation) { return OperationResult(problem) }
+    if let problem = isCheck ? checkProblem(of: operation) : formProblem(of: operation) {
+      return OperationResult(problem)
+    }
     if let refusal = refusalOfJob(operation) { return holdOrRefuse(refusal, operation, target) }
     if let known = knownResult(operation) { return give(known, operation, target) }
     guard operations.jobs.hasWorkers(topic) else { return OperationResult(isCheck ? .noChecker : .noWorker) }
@@ -255,7 +257,8 @@ extension Core {
     let view = OperationView(bytes.baseAddress!)
     operation.initialize(to: Operation(kind: .send, key: KeyRef(view.record.key)))
     try keyspace.decodeKey(
-      view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation, shard)
+      view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation, shard
+    )
     try keyspace.decodeOptions(view, view.record, operation, &shard)
   }
 
@@ -272,7 +275,9 @@ extension Core {
     let job = operations.jobs[number]!
     if let refusal = refusalOfJob(write) { return holdOrRefuse(refusal, operation, target) }
     let isCheck = write.pointee.kind != .finishJob
-    if isCheck || answer.change != .none, keyspace.lookUp(write.pointee.key, shard)?.tag(in: job.partition) != job.revision {
+    if isCheck || answer.change != .none,
+      keyspace.lookUp(write.pointee.key, shard)?.tag(in: job.partition) != job.revision
+    {
       operations.jobs.takeBack(number)
       return OperationResult(.changedMeanwhile)
     }
@@ -294,7 +299,8 @@ extension Core {
   private mutating func answerSender(of number: UInt64, _ result: OperationResult, _ concern: WriteConcern) {
     let job = operations.jobs[number]!
     let basis = shard.basis(of: result, in: job.partition)
-    guard job.sender != .none, shard.isReplicated, basis.offset > .none, !replicator.isDurable(basis, concern, &shard) else {
+    guard job.sender != .none, shard.isReplicated, basis.offset > .none, !replicator.isDurable(basis, concern, &shard)
+    else {
       return end(number, result)
     }
     operations.jobs.remove(number)
@@ -359,13 +365,17 @@ extension Problem {
     Problem(.unavailable, "Not applied: there is no worker for requests of this type. Start one, and try again.")
   }
   static var noWorkerInTime: Problem {
-    Problem(.unavailable, "Not applied: no worker has finished the request in time. Start more workers, or raise timeout.")
+    Problem(
+      .unavailable, "Not applied: no worker has finished the request in time. Start more workers, or raise timeout.")
   }
   static var tooManyJobs: Problem {
-    Problem(.tooManyRequests, "Not applied: too many requests wait for workers (limits.jobs, limits.jobBytes). Start more workers.")
+    Problem(
+      .tooManyRequests,
+      "Not applied: too many requests wait for workers (limits.jobs, limits.jobBytes). Start more workers.")
   }
   static var badJobType: Problem {
-    Problem(.invalid, "A request's type has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+    Problem(
+      .invalid, "A request's type has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
   }
   static var cacheHasNoJobs: Problem {
     Problem(.invalid, "A cache takes no requests for workers: its values come and go on each node.")
@@ -374,11 +384,13 @@ extension Problem {
     Problem(.tooLarge, "Not applied: workers get values up to limits.editedValue, and this key's value is larger.")
   }
   static var replyTooLargeToKeep: Problem {
-    Problem(.tooLarge, "Not applied: with an Idempotency-Key a worker's reply has at most 4 KiB, since it is remembered.")
+    Problem(
+      .tooLarge, "Not applied: with an Idempotency-Key a worker's reply has at most 4 KiB, since it is remembered.")
   }
   static var badJobAnswer: Problem { Problem(.invalid, "This isn't how a job is finished.") }
   static var lateWorker: Problem {
-    Problem(.conflict, "Not applied: the job is no longer this worker's. It took too long, moved, or nobody waits for it.")
+    Problem(
+      .conflict, "Not applied: the job is no longer this worker's. It took too long, moved, or nobody waits for it.")
   }
   static var changedMeanwhile: Problem {
     Problem(.conflict, "Not applied: the key was changed meanwhile. The job is given out again, with the new value.")

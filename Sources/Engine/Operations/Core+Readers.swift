@@ -27,7 +27,8 @@ extension Core {
       park(result, operation, target(&self))
       return nil
     }
-    let isNews = result.status != .notModified && (result.status != .notFound || !operation.pointee.options.ifNoneMatch.isEmpty)
+    let isNews =
+      result.status != .notModified && (result.status != .notFound || !operation.pointee.options.ifNoneMatch.isEmpty)
     guard !isNews, operation.pointee.options.timeout > 0 else { return result }
     // Without other nodes nobody notes which partitions have changed, unless somebody waits for that.
     if !shard.isReplicated, !operations.feed.isUsed { beginFeed() }
@@ -82,7 +83,9 @@ extension Core {
     }
     // The log's settings count too: they say whether it was removed.
     var last = shard.store.lastMessage(of: operation.pointee.key.name, in: partition)
-    if let settings = shard.store.peek(operation.pointee.key), settings.offset > last?.offset ?? Offset(0) { last = settings }
+    if let settings = shard.store.peek(operation.pointee.key), settings.offset > last?.offset ?? Offset(0) {
+      last = settings
+    }
     guard let last, !shard.store.isCommitted(last.offset, in: partition) else { return nil }
     return last.revision(in: partition)
   }

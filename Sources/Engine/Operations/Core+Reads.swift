@@ -76,7 +76,8 @@ extension Core {
     let level = operation.pointee.options.readLevel
     // A refusal for its form shows nothing of the key.
     guard level != .local, !result.status.isError || result.status == .notFound else { return true }
-    return replicator.mayShow(shown(result, operation), in: operation.pointee.key.partition, isLinearizable: level == .linearizable, &shard)
+    return replicator.mayShow(
+      shown(result, operation), in: operation.pointee.key.partition, isLinearizable: level == .linearizable, &shard)
   }
 
   /// Keeps the result of a read until it may be shown, or the operation until it can be executed.
@@ -85,7 +86,9 @@ extension Core {
     guard !mustWaitForRevision(operation) else { return waitForRevision(operation, target) }
     shard.metrics.count(.readsParked)
     var result = result
-    if target.reply.wantsRecord && operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
+    if target.reply.wantsRecord && operation.pointee.kind == .get {
+      result.wrapInRecord(operation.pointee.key, &shard.turn.scratch)
+    }
     var pin = Pin.none
     if result.isInLog && result.value.baseAddress != nil {
       pin = shard.pin(result.value)
@@ -114,7 +117,8 @@ extension Core {
 extension Problem {
   static var readNotConfirmed: Problem {
     Problem(
-      .unknownResult, "The read could not be confirmed by a majority in time. Nothing was changed: try again, or use read=local.")
+      .unknownResult,
+      "The read could not be confirmed by a majority in time. Nothing was changed: try again, or use read=local.")
   }
   static var notConfirmable: Problem {
     Problem(
@@ -136,16 +140,19 @@ extension Problem {
   }
   static var readOnlyRead: Problem {
     Problem(
-      .unavailable, "This node can't reach a majority of its cluster. Ask another node, or use read=local.", isTransient: true)
+      .unavailable, "This node can't reach a majority of its cluster. Ask another node, or use read=local.",
+      isTransient: true)
   }
   static var noOwnerRead: Problem {
     Problem(
-      .unavailable, "The key's partition has no owner that can be reached from here. Try again shortly, or use read=local.",
+      .unavailable,
+      "The key's partition has no owner that can be reached from here. Try again shortly, or use read=local.",
       isTransient: true)
   }
   static var ownerUnreachableRead: Problem {
     Problem(
-      .unavailable, "No node that holds the key can be reached from here. Ask another node, or try again shortly.", isTransient: true)
+      .unavailable, "No node that holds the key can be reached from here. Ask another node, or try again shortly.",
+      isTransient: true)
   }
   static var noWordRead: Problem {
     Problem(.unknownResult, "The node that owns the key did not answer in time. Nothing was changed: try again.")

@@ -114,7 +114,9 @@ extension Core {
   mutating func execute(_ operation: UnsafePointer<Operation>, for target: Requester) {
     if relayCached(operation, for: target) { return }
     guard var result = perform(operation, { _ in target }) else { return }
-    if target.reply.wantsRecord && operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
+    if target.reply.wantsRecord && operation.pointee.kind == .get {
+      result.wrapInRecord(operation.pointee.key, &shard.turn.scratch)
+    }
     deliver(target, result)
   }
 }

@@ -254,7 +254,8 @@ struct PostponedOperations: ~Copyable {
     (entries + used - 1).initialize(
       to: PostponedOperation(
         target: Requester(reply: .nobody, core: 0), reason: .concern, kind: .get, partition: PartitionID(0),
-        deadline: 0, since: 0, result: OperationResult(status: .internalError), generation: 0, next: -1, previous: -1, isUsed: false))
+        deadline: 0, since: 0, result: OperationResult(status: .internalError), generation: 0, next: -1, previous: -1,
+        isUsed: false))
     return used - 1
   }
 

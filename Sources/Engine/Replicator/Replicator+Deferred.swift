@@ -54,12 +54,16 @@ extension Replicator {
 
   /// Whether the member that relayed a write may answer it as soon as it has the record, because it and the owner meet
   /// the concern.
-  mutating func allowGrant(_ revision: Revision, _ concern: WriteConcern, to slot: MemberSlot, _ shard: inout Shard) -> Bool {
+  mutating func allowGrant(_ revision: Revision, _ concern: WriteConcern, to slot: MemberSlot, _ shard: inout Shard)
+    -> Bool
+  {
     state[shard.part(revision.partition)].owner?.grant(revision.offset, concern, to: slot) == true
   }
 
   /// Sends the result of such a write in the same frame as its record, so that both arrive together.
-  mutating func grant(_ result: OperationResult, session: UInt64, request: UInt64, index: Int, to slot: MemberSlot, _ shard: inout Shard) {
+  mutating func grant(
+    _ result: OperationResult, session: UInt64, request: UInt64, index: Int, to slot: MemberSlot, _ shard: inout Shard
+  ) {
     state.foremost = Int(slot)
     makeRoom(SectionLayout.grantCount, Int(slot), &shard)
     state.peers[Int(slot)]!.pointee.writer.pointee.grant(

@@ -11,8 +11,7 @@ extension Replicator {
     text.append(contentsOf: [UInt8](repeating: 0, count: FrameListing.count))
     var count: UInt32 = 0
     var isCut = false
-    for entry in state.ledger.entries.sorted(by: { LossPlace($0) < LossPlace($1) }) where place < LossPlace(entry)
-    {
+    for entry in state.ledger.entries.sorted(by: { LossPlace($0) < LossPlace($1) }) where place < LossPlace(entry) {
       guard count < limit, text.count - start < Replicator.lostBytes else {
         isCut = true
         break
@@ -55,7 +54,9 @@ extension Replicator {
       $0.object("failover") {
         $0.add("epoch", entry.failover.rawValue)
         let member = shard.cluster.view?.topology?.member(entry.owner)
-        $0.add("owner", member.map(\.label) ?? (entry.owner == shard.cluster.node ? shard.configuration.name : entry.owner.short))
+        $0.add(
+          "owner",
+          member.map(\.label) ?? (entry.owner == shard.cluster.node ? shard.configuration.name : entry.owner.short))
       }
     }
     var head = [UInt8](repeating: 0, count: LostPage.entryHead)

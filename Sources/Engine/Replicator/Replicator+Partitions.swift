@@ -6,7 +6,9 @@ extension Replicator {
 
   /// Takes the newest topology, of which the entries of these partitions, or the members, are other than they were. A
   /// node that is and was alone replicates nothing, and pays nothing for it.
-  mutating func replicate(by topology: Topology, as slot: MemberSlot?, _ changed: [Int], hasCaches: Bool, _ shard: inout Shard) {
+  mutating func replicate(
+    by topology: Topology, as slot: MemberSlot?, _ changed: [Int], hasCaches: Bool, _ shard: inout Shard
+  ) {
     // A node that is alone needs replication only to answer a fence, as when a restore raises the epochs.
     let isFenced = changed.contains { !topology.partitions[$0].isActive && !topology.partitions[$0].synced.isEmpty }
     guard shard.isReplicated || topology.memberCount > 1 || isFenced else {
@@ -58,7 +60,9 @@ extension Replicator {
     }
   }
 
-  private mutating func adopt(_ entry: PartitionEntry, _ partition: Int, _ slot: MemberSlot?, hasCaches: Bool, _ shard: inout Shard) {
+  private mutating func adopt(
+    _ entry: PartitionEntry, _ partition: Int, _ slot: MemberSlot?, hasCaches: Bool, _ shard: inout Shard
+  ) {
     let part = partition - shard.partitions.lowerBound
     let id = PartitionID(UInt16(partition))
     var deposed: [UInt64] = []
@@ -79,7 +83,9 @@ extension Replicator {
       events.append(.ownerChanged(id))
     }
     if entry.epoch > epoch && hasCaches { state.caches.leftovers.append(part) }
-    if change.becameOwner { state.caches.quietUntil[part] = shard.monotonic + UInt64(shard.limits.cacheLease) * 1_000_000 }
+    if change.becameOwner {
+      state.caches.quietUntil[part] = shard.monotonic + UInt64(shard.limits.cacheLease) * 1_000_000
+    }
     // Its followers are told all that is remembered, as streams begin.
     if change.becameOwner { state.untold[part] = .max }
     if change.becameOwner { shard.store.setEpoch(max(shard.store.epoch(of: id), entry.epoch), of: id) }
@@ -138,7 +144,8 @@ extension Replicator {
       return isNumber ? .concernUnreachable : concern == .all ? .notAllInStep : .notInStep
     }
     // Of those who wait some may have gone: they leave the list in their turn.
-    let isFull = shard.store.uncommitted(partition) >= shard.limits.uncommitted || owner.waiters.count >= shard.limits.uncommitted
+    let isFull =
+      shard.store.uncommitted(partition) >= shard.limits.uncommitted || owner.waiters.count >= shard.limits.uncommitted
     return isFull ? .overloaded : nil
   }
 
@@ -161,7 +168,9 @@ extension Replicator {
   }
 
   /// Has the token answered when the revision is held. Nobody awaits that if another node may answer by itself.
-  mutating func notify(_ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true, _ shard: inout Shard) {
+  mutating func notify(
+    _ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true, _ shard: inout Shard
+  ) {
     let part = shard.part(revision.partition)
     guard state[part].leads else {
       return events.append(.deposed(token))
@@ -195,7 +204,8 @@ extension Replicator {
   // MARK: Reads
 
   /// Whether a read may show the log up to an offset now. Otherwise `notifyReader` can wait for that.
-  mutating func mayShow(_ offset: Offset, in partition: PartitionID, isLinearizable: Bool, _ shard: inout Shard) -> Bool {
+  mutating func mayShow(_ offset: Offset, in partition: PartitionID, isLinearizable: Bool, _ shard: inout Shard) -> Bool
+  {
     let (part, last) = (shard.part(partition), shard.store.nextOffset(of: partition).previous)
     state[part].appended(ifOwner: last)
     guard state[part].isOwner else { return true }
@@ -206,7 +216,9 @@ extension Replicator {
   /// Reports the token as durable when `mayShow` holds.
   ///
   /// - Precondition: this node owns the partition.
-  mutating func notifyReader(_ token: WaitToken, _ offset: Offset, in partition: PartitionID, isLinearizable: Bool, _ shard: inout Shard) {
+  mutating func notifyReader(
+    _ token: WaitToken, _ offset: Offset, in partition: PartitionID, isLinearizable: Bool, _ shard: inout Shard
+  ) {
     let part = shard.part(partition)
     let round = isLinearizable ? state[part].owner!.beginRound() : 0
     state[part].owner!.readers.append(Reader(token: token.rawValue, round: round, offset: offset))
@@ -281,7 +293,8 @@ extension Replicator {
         state.surplus.noteSynced(part)
         continue
       }
-      guard holdsData(of: part + shard.partitions.lowerBound, shard, results), let ticket = state.surplus.review(part, copy),
+      guard holdsData(of: part + shard.partitions.lowerBound, shard, results),
+        let ticket = state.surplus.review(part, copy),
         let owner = copy.pointee.entry.owner, state.isConnected(owner)
       else { continue }
       makeRoom(24, Int(owner), &shard)

@@ -4,7 +4,9 @@ import Wire
 extension Replicator {
   /// Takes the next sections of a REPLICATE frame. Those of other cores are mailed there, and grants become events.
   /// Returns the others, prefetched, for `apply`; they are valid until the next call, and none are left at the end.
-  mutating func takeSections(_ cursor: inout SectionCursor, from slot: MemberSlot, _ shard: inout Shard) -> UnsafeBufferPointer<SectionView> {
+  mutating func takeSections(_ cursor: inout SectionCursor, from slot: MemberSlot, _ shard: inout Shard)
+    -> UnsafeBufferPointer<SectionView>
+  {
     let sections = state.sections!
     var count = 0
     while count < ReplicationState.sectionsTogether, let section = cursor.take() {
@@ -63,7 +65,9 @@ extension Replicator {
       let replaces = section.isAppend && section.hasRecords
       state.replaced![index] =
         replaces ? shard.store.prefetchReplaced(section.partition, state.hashes![index]) : 0
-      if replaces { shard.store.forLaterHashes(in: section.payload) { _ = shard.store.prefetchReplaced(section.partition, $0) } }
+      if replaces {
+        shard.store.forLaterHashes(in: section.payload) { _ = shard.store.prefetchReplaced(section.partition, $0) }
+      }
       shard.store.prefetchVictimPage(section.partition)
     }
     for index in 0..<count {
@@ -73,7 +77,9 @@ extension Replicator {
   }
 
   /// Fetches what operations on replicated partitions of this core will need beside the store.
-  func fetchParts(_ operations: UnsafePointer<Operation>, _ fetches: UnsafePointer<Fetch>, _ count: Int, _ shard: borrowing Shard) {
+  func fetchParts(
+    _ operations: UnsafePointer<Operation>, _ fetches: UnsafePointer<Fetch>, _ count: Int, _ shard: borrowing Shard
+  ) {
     guard shard.isReplicated, count > 1 else { return }
     for index in 0..<count where fetches[index].partition != nil && operations[index].kind.isWrite {
       state.fetchOwner(shard.part(operations[index].key.partition))
@@ -158,7 +164,9 @@ extension Replicator {
     state.touch(part)
     state.peers[Int(slot)]?.pointee.isAwaited = true
     let message = ReplicationMessage.append(first: section.offset, end: section.end, committed: section.committed)
-    guard receive(message, section.epoch, section.stream, slot, part, &shard) == .append else { return shard.discard(staged) }
+    guard receive(message, section.epoch, section.stream, slot, part, &shard) == .append else {
+      return shard.discard(staged)
+    }
     shard.store.commit(section.partition, upTo: min(section.committed, section.end))
     do {
       try shard.store.append(section.record, value: staged, to: section.partition, time: shard.wall)
@@ -178,7 +186,8 @@ extension Replicator {
 
   /// What a message of an owner means, and what it asks of the log but for records.
   private mutating func receive(
-    _ message: ReplicationMessage, _ epoch: Epoch, _ stream: UInt32, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard
+    _ message: ReplicationMessage, _ epoch: Epoch, _ stream: UInt32, _ slot: MemberSlot, _ part: Int,
+    _ shard: inout Shard
   ) -> PartitionReplication.Action {
     let id = shard.partition(part)
     var deposed: [UInt64] = []
@@ -265,7 +274,9 @@ extension Replicator {
   }
 
   /// A member asks whether it may drop its copy. It asks again if it gets no reply.
-  private mutating func release(_ ticket: SurplusCopies.Ticket, _ section: SectionView, _ slot: MemberSlot, _ shard: inout Shard) {
+  private mutating func release(
+    _ ticket: SurplusCopies.Ticket, _ section: SectionView, _ slot: MemberSlot, _ shard: inout Shard
+  ) {
     guard state[shard.part(section.partition)].releases(slot, section.epoch, version: ticket.version),
       state.isConnected(slot)
     else { return }
@@ -289,7 +300,9 @@ extension Replicator {
   }
 
   /// The result of a write with an idempotency key, which comes before its record.
-  private mutating func remember(_ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard, _ results: inout Dedup) {
+  private mutating func remember(
+    _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard, _ results: inout Dedup
+  ) {
     guard state[part].replica.isListening(section.epoch, stream: section.stream),
       !section.resultKey.isEmpty
     else { return }

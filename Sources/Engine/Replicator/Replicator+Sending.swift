@@ -41,7 +41,9 @@ extension Replicator {
 
   /// Whether work that no client waits for is left to a turn that has no answers, lest they go out after it: for a
   /// millisecond from when it was due, since a busy core has no such turn.
-  private func mayWait(since due: UInt64, _ shard: borrowing Shard) -> Bool { shard.metrics.hasTurn && shard.monotonic < due + ReplicationState.leave }
+  private func mayWait(since due: UInt64, _ shard: borrowing Shard) -> Bool {
+    shard.metrics.hasTurn && shard.monotonic < due + ReplicationState.leave
+  }
 
   /// Tells the owners of all that is copied here that memory is short, or isn't any more: at once, since they send more
   /// meanwhile.
@@ -114,7 +116,8 @@ extension Replicator {
   ) -> Bool {
     let credit = state.peers[slot]!.pointee.credit
     var read: ReadRecords?
-    let isBehind = sendRecords(part, id, epoch, stream, place, slot, from: from, last: last, &read, isUrgent: false, &shard)
+    let isBehind = sendRecords(
+      part, id, epoch, stream, place, slot, from: from, last: last, &read, isUrgent: false, &shard)
     let end = state[part].owner!.followers[place].next.previous
     let bytes = credit - state.peers[slot]!.pointee.credit
     state.peers[slot]!.pointee.pace.sent(part, upTo: end.rawValue, bytes: bytes, now: shard.monotonic)
@@ -154,7 +157,8 @@ extension Replicator {
       let peer = state.peers[slot]!
       if peer.pointee.credit <= 0 {
         // Rounded up: then there is credit, or this would ask for turns that have nothing to do.
-        let microseconds = ((1 - peer.pointee.credit) * 1_000_000 + shard.limits.catchUpRate - 1) / shard.limits.catchUpRate
+        let microseconds =
+          ((1 - peer.pointee.credit) * 1_000_000 + shard.limits.catchUpRate - 1) / shard.limits.catchUpRate
         next = min(next, peer.pointee.creditAt + UInt64(microseconds) * 1000)
       }
     }
@@ -194,7 +198,9 @@ extension Replicator {
         makeRoom(24, slot, &shard)
         peer.pointee.writer.pointee.round(.confirm, id, epoch, round)
       }
-      if follower.lacksResults && follower.phase == .streaming && !sendRemembered(part, id, epoch, place, slot, &shard, &results) {
+      if follower.lacksResults && follower.phase == .streaming
+        && !sendRemembered(part, id, epoch, place, slot, &shard, &results)
+      {
         isStalled = true
         continue
       }
@@ -303,7 +309,9 @@ extension Replicator {
   }
 
   /// Sends what was written in this turn; a follower whose link takes nothing now gets all that is remembered later.
-  private mutating func sendResults(_ part: Int, _ id: PartitionID, _ epoch: Epoch, _ shard: inout Shard, _ results: inout Dedup) {
+  private mutating func sendResults(
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ shard: inout Shard, _ results: inout Dedup
+  ) {
     let first = state.untold[part]
     state.untold[part] = .max
     for place in state[part].owner!.followers.indices {
@@ -319,7 +327,8 @@ extension Replicator {
 
   /// Sends all remembered results to a follower; false if its link takes nothing now.
   private mutating func sendRemembered(
-    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ place: Int, _ slot: Int, _ shard: inout Shard, _ results: inout Dedup
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ place: Int, _ slot: Int, _ shard: inout Shard,
+    _ results: inout Dedup
   ) -> Bool {
     var oldest = 0
     guard mayTake(slot) || results.next(&oldest, of: id, now: shard.wall) == nil else { return false }
@@ -331,7 +340,10 @@ extension Replicator {
 
   /// Sends what is remembered from a number on. Not the results of writes that were taken back: an offset alone would
   /// tell the follower nothing of that, and it may have another record there.
-  private mutating func sendResults(from first: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard, _ results: inout Dedup) {
+  private mutating func sendResults(
+    from first: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard,
+    _ results: inout Dedup
+  ) {
     var number = first
     while let saved = results.next(&number, of: id, now: shard.wall) {
       if shard.stillHas(saved.basis) { send(saved, id, epoch, stream, slot, &shard) }
@@ -352,7 +364,8 @@ extension Replicator {
     makeRoom(FrameLayout.padded(SectionLayout.resultCount + saved.key.count + outcome.value.count), slot, &shard)
     state.peers[slot]!.pointee.writer.pointee.result(
       id, epoch, stream: stream, offset: saved.basis.offset, fingerprint: told(saved.fingerprint, shard),
-      time: saved.end - UInt64(shard.limits.idempotencyWindow), status: outcome.status.rawValue, record: outcome.form.flags,
+      time: saved.end - UInt64(shard.limits.idempotencyWindow), status: outcome.status.rawValue,
+      record: outcome.form.flags,
       key: saved.key, value: outcome.value)
   }
 
@@ -414,7 +427,8 @@ extension Replicator {
     let writer = peer.pointee.writer
     peer.pointee.unsent? += writer.pointee.count
     events.append(
-      .frame(MemberSlot(slot), page: writer.pointee.base, length: writer.pointee.count, sections: writer.pointee.sections))
+      .frame(
+        MemberSlot(slot), page: writer.pointee.base, length: writer.pointee.count, sections: writer.pointee.sections))
     writer.pointee.move(to: shard.pages.take())
   }
 

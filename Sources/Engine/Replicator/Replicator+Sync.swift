@@ -5,7 +5,9 @@ import Wire
 extension Replicator {
   /// An entry made this node a member of a partition's synced set; what it holds of it came from the owner. That was
   /// the one before, if this node has become the owner since: a slow node may learn of both at once.
-  mutating func noteSync(_ entry: PartitionEntry, before: PartitionEntry, _ partition: Int, own: MemberSlot?, _ shard: inout Shard) {
+  mutating func noteSync(
+    _ entry: PartitionEntry, before: PartitionEntry, _ partition: Int, own: MemberSlot?, _ shard: inout Shard
+  ) {
     guard let own, let owner = entry.owner == own ? before.owner : entry.owner, owner != own, entry.isActive,
       before.isActive, entry.synced.contains(own), !before.synced.contains(own)
     else { return }

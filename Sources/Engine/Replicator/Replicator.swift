@@ -30,6 +30,8 @@ struct Replicator: ~Copyable {
 
   /// When it wants a turn (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 { state.deadline }
+  /// This node's slot among the members.
+  var ownSlot: MemberSlot? { state.slot }
   /// Writes that failovers have dropped on this core.
   var lostWrites: Int { Int(state.ledger.total) }
 
@@ -67,6 +69,9 @@ struct Replicator: ~Copyable {
   // MARK: Parts
 
   @inline(__always) func prefetchOwner(_ part: Int) { state.fetchOwner(part) }
+
+  /// Whether a follower that must have the partition's writes is out of memory.
+  mutating func hasShortCopy(_ part: Int) -> Bool { state[part].owner?.hasShortCopy == true }
 
   /// Has a partition send what it can at the end of this turn.
   mutating func touch(_ part: Int) { state.touch(part) }

@@ -159,7 +159,9 @@ extension Operation {
     let room = scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
     guard var count = value.string(to: room) else { throw Problem(.invalid, "A value has half of a surrogate pair.") }
     if isBase64 {
-      guard let decoded = Base64.decode(room, count) else { throw Problem(.invalid, "A value is not base64 (RFC 4648).") }
+      guard let decoded = Base64.decode(room, count) else {
+        throw Problem(.invalid, "A value is not base64 (RFC 4648).")
+      }
       count = decoded
     } else {
       contentType = RecordContentType(code: ContentType.plainText)
@@ -169,7 +171,9 @@ extension Operation {
 }
 
 extension Problem {
-  fileprivate static var badBatchOperation: Problem { Problem(.invalid, "An operation's op is put, get, delete or incr.") }
+  fileprivate static var badBatchOperation: Problem {
+    Problem(.invalid, "An operation's op is put, get, delete or incr.")
+  }
   fileprivate static var badBatchName: Problem { Problem(.invalid, "map and key are strings.") }
   fileprivate static var badBatchDuration: Problem {
     Problem(.invalid, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")

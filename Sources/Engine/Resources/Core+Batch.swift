@@ -109,7 +109,8 @@ extension Core {
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) throws(Problem) -> BatchTerms {
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
-      throw Problem(.invalid, "If-Match and If-None-Match are about one key: give if-match to an operation of the batch.")
+      throw Problem(
+        .invalid, "If-Match and If-None-Match are about one key: give if-match to an operation of the batch.")
     }
     var operation = Operation(kind: .put, key: KeyRef(UnsafeRawBufferPointer(start: bytes, count: 1)))
     var isAtomic = false
@@ -147,7 +148,8 @@ extension Core {
     // More than a partition remembers would count again.
     guard counts.values.allSatisfy({ $0 <= limits.idempotencyKeys }) else {
       throw Problem(
-        .tooLarge, "With an Idempotency-Key a batch has at most limits.idempotencyKeys writes for one partition. Divide it.")
+        .tooLarge,
+        "With an Idempotency-Key a batch has at most limits.idempotencyKeys writes for one partition. Divide it.")
     }
   }
 

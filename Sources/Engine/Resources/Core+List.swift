@@ -31,11 +31,14 @@ extension Core {
   }
 
   private static func read(
-    listWord word: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ words: inout ListWords, _ gather: Gather, _ shard: inout Shard
+    listWord word: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ words: inout ListWords, _ gather: Gather,
+    _ shard: inout Shard
   ) throws(Problem) {
     if word.equals("prefix") {
       // It travels as a key behind one byte.
-      guard value.count < shard.limits.key else { throw Problem(.invalid, "prefix is shorter than the longest key (limits.key).") }
+      guard value.count < shard.limits.key else {
+        throw Problem(.invalid, "prefix is shorter than the longest key (limits.key).")
+      }
       gather.prefix = [UInt8](value)
     } else if word.equals("limit") {
       guard let limit = Text.parseSigned(value), limit >= 1, limit <= shard.limits.listingKeys else {
@@ -194,7 +197,9 @@ extension Core {
       gather.listing.partition = next.partition
       gather.listing.tag = next.tag
       gather.expected = 1
-      if !shard.cluster.routes.isRouted && shard.core(of: PartitionID(next.partition)) != index { return stepList(gather) }
+      if !shard.cluster.routes.isRouted && shard.core(of: PartitionID(next.partition)) != index {
+        return stepList(gather)
+      }
       register(gather)
       resources.deferredLists.append(gather)
       return

@@ -44,7 +44,9 @@ extension Core {
       }
       gather.lost.limit = Int(limit)
     } else if word.equals("after") {
-      guard LossPlace(parsing: value) != nil else { throw Problem(.invalid, "after is the opaque next of the page before.") }
+      guard LossPlace(parsing: value) != nil else {
+        throw Problem(.invalid, "after is the opaque next of the page before.")
+      }
       gather.prefix = [UInt8](value)
     } else {
       throw shard.unknownParameter(word, known: "after and limit")

@@ -110,13 +110,14 @@ extension Problem {
     Problem(
       .invalid,
       """
-      replicas is at most what the cluster keeps of everything (--replicas): all maps share the shard.partitions and their \
+      replicas is at most what the cluster keeps of everything (--replicas): all maps share the partitions and their \
       copies.
       """
     )
   }
   static var settingsUnknown: Problem {
-    Problem(.unknownResult, "Unknown: the cluster has not confirmed the settings in time. Read them, or set them again.")
+    Problem(
+      .unknownResult, "Unknown: the cluster has not confirmed the settings in time. Read them, or set them again.")
   }
   /// A value that comes in parts lies under its key from the first one on, and a cache's keys are apart.
   static var mapChanged: Problem {

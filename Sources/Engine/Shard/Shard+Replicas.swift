@@ -131,7 +131,9 @@ extension Problem {
       isTransient: true)
   }
   static func notYetWritable(isTransient: Bool) -> Problem {
-    Problem(.unavailable, "Not applied: the cluster has not yet agreed to take writes. Try again shortly.", isTransient: isTransient)
+    Problem(
+      .unavailable, "Not applied: the cluster has not yet agreed to take writes. Try again shortly.",
+      isTransient: isTransient)
   }
   static var stalled: Problem {
     Problem(
@@ -152,6 +154,7 @@ extension Problem {
     )
   }
   static var fenced: Problem {
-    Problem(.unavailable, "Not applied: this key's partition is changing its owner. Try again shortly.", isTransient: true)
+    Problem(
+      .unavailable, "Not applied: this key's partition is changing its owner. Try again shortly.", isTransient: true)
   }
 }

@@ -76,7 +76,8 @@ extension Core {
       throw .tooManyWaiting
     }
     let target = Requester(reply: gap(of: entry), core: index)
-    awaitJob(JobTopic(map: name, type: type), target, OperationResult(status: .noContent), for: UInt64(wait), wantsJSON: true)
+    awaitJob(
+      JobTopic(map: name, type: type), target, OperationResult(status: .noContent), for: UInt64(wait), wantsJSON: true)
   }
 
   private mutating func serveFinish(

@@ -148,15 +148,21 @@ extension Core {
         reader.range.count = UInt32(min(number, Int64(MessagePage.maximumCount)))
         reader.remaining = UInt64(number)
       } else if word.equals("wait") {
-        guard !isStream else { throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.") }
+        guard !isStream else {
+          throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.")
+        }
         reader.timeout = UInt64(try KeyRequest.readWait(value))
       } else if word.equals("read") {
         isLocal = value.equals("local")
-        guard isLocal || value.equals("committed") else { throw Problem(.invalid, "For logs, read is local or committed.") }
+        guard isLocal || value.equals("committed") else {
+          throw Problem(.invalid, "For logs, read is local or committed.")
+        }
         if !isLocal { reader.source = .owner }
       } else if word.equals("ids"), position == nil {
         reader.hasCursorIDs = value.equals("cursor")
-        guard reader.hasCursorIDs || value.equals("position") else { throw Problem(.invalid, "ids is position or cursor.") }
+        guard reader.hasCursorIDs || value.equals("position") else {
+          throw Problem(.invalid, "ids is position or cursor.")
+        }
       } else {
         throw shard.unknownParameter(word, known: "from, limit, wait, read and ids")
       }
@@ -240,7 +246,9 @@ extension Core {
     var page = read.status == .ok ? LogPage(read, life: shard.cluster.life(of: partition), &shard.turn.scratch) : nil
     if gather.log.range.from == .max { page?.limitNext() }
     var verdict = page.map { gather.log.review($0) } ?? .show
-    if read.status.rawValue >= Status.unavailable.rawValue, !shard.cluster.hasLease || shard.cluster.isStalled(partition), gather.log.fallBack() {
+    if read.status.rawValue >= Status.unavailable.rawValue,
+      !shard.cluster.hasLease || shard.cluster.isStalled(partition), gather.log.fallBack()
+    {
       verdict = .readAgain
     }
     if verdict == .readAgain {
@@ -304,7 +312,8 @@ extension Problem {
     Problem(.unavailable, "This node's copy of the log has no newer messages, and may be behind. Ask another node.")
   }
   static var messageTooLarge: Problem {
-    Problem(.tooLarge, "A message is as large as limits.editedValue permits, the lines of a request as limits.batchBody.")
+    Problem(
+      .tooLarge, "A message is as large as limits.editedValue permits, the lines of a request as limits.batchBody.")
   }
   static var badEnvelope: Problem {
     Problem(

@@ -45,7 +45,8 @@ extension Core {
     let result = keyspace.executeOnLog(operation, &shard)
     drainKeyspace()
     if result.status == .created {
-      responses.writeAppended(connection, connections.reserve(connection, ResponseHead.maximumCount), result, name, &connections, &shard)
+      responses.writeAppended(
+        connection, connections.reserve(connection, ResponseHead.maximumCount), result, name, &connections, &shard)
       shard.metrics.answered(.log, result.status)
     } else {
       respond(connection, entry, result)

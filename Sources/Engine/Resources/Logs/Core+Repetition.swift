@@ -36,7 +36,8 @@ extension Core {
     if connection.pointee.hasHungUp {
       gather.deadline = min(gather.deadline, gather.entry.started / 1_000_000 + limits.waitAfterHangUp)
     }
-    return !gather.repetition.isEmpty && monotonicMilliseconds < gather.deadline && shard.cluster.hasLease && !isShuttingDown
+    return !gather.repetition.isEmpty && monotonicMilliseconds < gather.deadline && shard.cluster.hasLease
+      && !isShuttingDown
   }
 
   /// Has it repeated in a moment, if it may be.
@@ -65,7 +66,8 @@ extension Core {
         let view = OperationView(bytes.baseAddress!)
         do {
           try keyspace.decodeKey(
-            view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation, shard)
+            view, view.record, valueCount: view.record.length - view.record.valueStart, keepsKey: true, into: operation,
+            shard)
           try keyspace.decodeOptions(view, view.record, operation, &shard)
         } catch {
           return

@@ -37,7 +37,11 @@ extension Core {
     let room = shard.turn.scratch.take(ResponseHead.maximumCount + ResponseHead.sharedCount)
     let count = head.write(into: room, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
     let bytes = UnsafeRawBufferPointer(start: room, count: count)
-    if defersHead, !gather.entry.isHead { gather.framing.head = [UInt8](bytes) } else { connections.write(bytes.bytes, to: connection) }
+    if defersHead, !gather.entry.isHead {
+      gather.framing.head = [UInt8](bytes)
+    } else {
+      connections.write(bytes.bytes, to: connection)
+    }
     // A snapshot writes its own chunks.
     gather.framing.isChunked = head.chunked && gather.kind != .snapshot
     shard.metrics.answered(gather.entry.route, .ok)
@@ -111,7 +115,9 @@ extension Core {
       subscription.reader.watch.asOf.isEmpty
     {
       // It goes on behind the last event, and not behind the last mark.
-      subscription.mark.bytes.withUnsafeBytes { client.framing.write($0) { connections.write($0.bytes, to: connection) } }
+      subscription.mark.bytes.withUnsafeBytes {
+        client.framing.write($0) { connections.write($0.bytes, to: connection) }
+      }
     }
     if let client = resources.gathers[connection.pointee.stream] {
       client.framing.finish(isInsideEvent: !client.rest.isEmpty) { connections.write($0.bytes, to: connection) }

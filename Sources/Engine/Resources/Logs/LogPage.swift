@@ -5,7 +5,6 @@ struct LogPage {
   /// How a client wants it.
   enum Form: UInt64 { case none, one, data, list }
 
-
   private var head: MessagePage
   let generation: LogGeneration
   /// Whether the client is to be told that the log has started again.

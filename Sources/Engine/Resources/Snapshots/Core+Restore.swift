@@ -34,7 +34,9 @@ extension Core {
     // What takes an admin elsewhere does so here, too.
     if restore.isForAdmins { try connections.access.checkAllMaps(connection, .admin) }
     if let epoch, let command = shard.cluster.view?.topology?.command(toExceed: epoch) {
-      guard shard.cluster.permits(.restarts) else { throw Problem(.conflict, "epoch needs version 0.3.0 or later on all nodes.") }
+      guard shard.cluster.permits(.restarts) else {
+        throw Problem(.conflict, "epoch needs version 0.3.0 or later on all nodes.")
+      }
       let bytes = shard.turn.messages.copy(command.encoded())
       shard.effects.append(.setMap(bytes.baseAddress!, count: bytes.count))
       throw Problem(.unavailable, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
@@ -56,7 +58,9 @@ extension Core {
       let current = keyspace.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
       settings.version = current.version
       // With fewer copies than the map counts, writes wait for as many nodes as they would have.
-      if let copies = shard.cluster.view?.topology?.copies { settings.replicas = min(settings.replicas, UInt16(copies)) }
+      if let copies = shard.cluster.view?.topology?.copies {
+        settings.replicas = min(settings.replicas, UInt16(copies))
+      }
       if settings != current, current.version == 0 || restore.replaces {
         restore.maps.append(([UInt8](name), settings))
       }

@@ -33,7 +33,8 @@ extension Core {
       guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "partial is true or false.") }
       if value.equals("true") { kind = .partial }
     }
-    let isIncomplete = shard.cluster.isCutOff(now: monotonic, limits) || shard.cluster.view?.topology?.stalledCount ?? 0 > 0
+    let isIncomplete =
+      shard.cluster.isCutOff(now: monotonic, limits) || shard.cluster.view?.topology?.stalledCount ?? 0 > 0
     guard kind == .partial || !isIncomplete else { throw .snapshotWithoutMajority }
     let gather = Gather(request.entry, kind: .snapshot, expected: 0)
     let isChunked = !request.entry.isHTTP10
@@ -42,7 +43,9 @@ extension Core {
     var text: [UInt8] = []
     var origin = SnapshotOrigin(
       time: wall, machineTime: shard.cluster.machineTime(wall), isPartial: kind == .partial, hasResults: kind == .final)
-    if kind == .final, shard.cluster.routes.entries.allSatisfy({ $0.losses == 0 }) { origin.logLife = shard.cluster.logLife }
+    if kind == .final, shard.cluster.routes.entries.allSatisfy({ $0.losses == 0 }) {
+      origin.logLife = shard.cluster.logLife
+    }
     var writer = SnapshotWriter(origin, to: &text)
     for entry in keyspace.maps.entries {
       var settings: [UInt8] = []
@@ -141,9 +144,12 @@ extension Core {
   ///
   /// - Parameter isHere: the result is of this core's own store.
   private mutating func note(
-    _ result: OperationResult, _ question: SnapshotStream.Question, _ gather: Gather, _ snapshot: SnapshotStream, isHere: Bool
+    _ result: OperationResult, _ question: SnapshotStream.Question, _ gather: Gather, _ snapshot: SnapshotStream,
+    isHere: Bool
   ) -> Bool {
-    guard let connection = connections.find(gather.connection), connection.pointee.stream == gather.id else { return false }
+    guard let connection = connections.find(gather.connection), connection.pointee.stream == gather.id else {
+      return false
+    }
     guard isUseful(result, question), write(result, question, snapshot, connection, isHere: isHere) else {
       pause(gather, snapshot, connection)
       return false
@@ -169,7 +175,9 @@ extension Core {
     case .keys:
       guard snapshot.take(keys: result.value, life: shard.cluster.life, now: monotonic, to: &text) else { return false }
     case .changes:
-      guard snapshot.take(changes: result.value, life: shard.cluster.life, now: monotonic, to: &text) else { return false }
+      guard snapshot.take(changes: result.value, life: shard.cluster.life, now: monotonic, to: &text) else {
+        return false
+      }
     case .results: guard snapshot.take(results: result.value, to: &text) else { return false }
     case .log: return snapshot.take(log: result.value)
     case .messages:
@@ -203,7 +211,10 @@ extension Core {
     let padding = RecordLayout.padded(start.count + count) - start.count - count
     beginChunk(start.count + count + padding, snapshot, connection)
     start.withUnsafeBytes { connections.write($0.bytes, to: connection) }
-    if count > 0 { connections.attach(result.value, isInLog: result.isInLog, pin: .none, to: connection.pointee.output.last!, of: connection, &shard) }
+    if count > 0 {
+      connections.attach(
+        result.value, isInLog: result.isInLog, pin: .none, to: connection.pointee.output.last!, of: connection, &shard)
+    }
     snapshot.owed = [UInt8](repeating: 0, count: padding) + snapshot.owed
     return true
   }
@@ -239,7 +250,8 @@ extension Core {
       guard first.count < text.count else { return }
       var rest = OperationResult(status: .ok)
       rest.value = UnsafeRawBufferPointer(rebasing: text[first.count...])
-      connections.attach(rest.value, isInLog: rest.isInLog, pin: .none, to: connection.pointee.output.last!, of: connection, &shard)
+      connections.attach(
+        rest.value, isInLog: rest.isInLog, pin: .none, to: connection.pointee.output.last!, of: connection, &shard)
     }
   }
 
@@ -249,7 +261,9 @@ extension Core {
     snapshot.writer.end(to: &text)
     send(text, snapshot, connection)
     // A chunk of no bytes is the last one.
-    (snapshot.owed + (snapshot.isChunked ? Array("0\r\n\r\n".utf8) : [])).withUnsafeBytes { connections.write($0.bytes, to: connection) }
+    (snapshot.owed + (snapshot.isChunked ? Array("0\r\n\r\n".utf8) : [])).withUnsafeBytes {
+      connections.write($0.bytes, to: connection)
+    }
     endStream(connection)
   }
 

@@ -7,7 +7,8 @@ extension Core {
     if shard.cluster.gate == .refusesAll { throw shard.noCluster }
     guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
     guard !shard.cluster.isCutOff(now: monotonic, limits) else {
-      throw Problem(.unavailable, "This node can't reach a majority of its cluster, and sees no changes. Ask another node.")
+      throw Problem(
+        .unavailable, "This node can't reach a majority of its cluster, and sees no changes. Ask another node.")
     }
     var map: [UInt8] = []
     var prefix: [UInt8] = []
