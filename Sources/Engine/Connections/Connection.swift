@@ -47,7 +47,7 @@ struct Connection {
   /// The keys of its writes that other nodes are to execute, a bit for several of them. Cleared when it has no answers
   /// waiting; see `Core.mustFollow`.
   var relayedKeys: UInt64 = 0
-  /// The stream that it carries, by its gather's number; 0 for none.
+  /// The stream that it carries, by the id of its task; 0 for none.
   var stream: UInt32 = 0
   /// Its last request is of a page of another origin that may see the answer.
   var isShared = false
@@ -86,6 +86,10 @@ struct Connection {
     connection.state = .free
     return connection
   }
+
+  /// Notes that a write of a key goes to another node.
+  @inline(__always) mutating func noteRelayed(_ hash: UInt64) { relayedKeys |= 1 &<< (hash &>> 16 & 63) }
+  @inline(__always) func mayHaveRelayed(_ hash: UInt64) -> Bool { relayedKeys &>> (hash &>> 16 & 63) & 1 == 1 }
 
   /// What its client has shown is good no more.
   mutating func forgetCredential() {

@@ -77,7 +77,7 @@ extension Core {
       connections.schedule(monotonicMilliseconds + HangUps.interval)
     }
     unlink(connection)
-    if connection.pointee.stream != 0 { leaveStream(connection.pointee.stream) }
+    cancelStream(connection)
     abandonBody(connection)
     connection.pointee.input.removeAll()
     shard.effects.append(.close(connection.pointee.id))
@@ -161,7 +161,7 @@ extension Core {
     let isReady = connections.sent(connection, &shard)
     while let frame = connections.releasedFrames.pop() { drop(frame) }
     if isReady, connection.pointee.stream != 0, !connection.pointee.isResting {
-      resources.readyStreams.append(connection.pointee.stream)
+      tasks.wake(connection.pointee.stream)
     }
   }
 

@@ -83,14 +83,13 @@ extension Core {
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)
       operations.shortenWaits(of: hungUp, on: core, limits)
-    case .stalledCopies: resources.stalledCopies.note(payload.loadUnaligned(as: StallCounts.self))
+    case .stalledCopies: reports.stalledCopies.note(payload.loadUnaligned(as: StallCounts.self))
     case .copyFailed:
       let failure = payload.load(as: CopyFailure.self)
       replicator.noteFailure(failure.reason, shard.part(PartitionID(failure.partition)))
     case .replicate: receiveReplication(payload)
     case .replicateLong: receiveLongRecord(mail: payload)
-    case .gather: receiveGather(payload)
-    case .gathered: receiveGathered(payload)
+    case .query: receiveQuery(payload)
     }
   }
 
@@ -170,9 +169,8 @@ extension Core {
     case .http(let id, let gap): responses.fill(gap, of: id, with: result, pin: pin, &connections, &shard)
     case .frame(let id, let request, let element): finishFrame(id, request: request, element, result, pin: pin)
     case .task(let id, let element, _):
-      if resources.watches.values.isFetching(id) { return LargeValues.finishFetch(id, result, pin: pin, core: &self) }
-      gathered(id, Int(element), result)
-      connections.release(pin, of: result.value, &shard)
+      guard let task = tasks[id] else { return connections.release(pin, of: result.value, &shard) }
+      task.receive(result, pin: pin, element: Int(element), &self)
     }
   }
 

@@ -7,12 +7,12 @@ extension Core {
   mutating func turnOperations() {
     if operations.feed.isUsed { turnFeed() }
     if !operations.jobs.isEmpty { turnJobs() }
-    if !resources.pools.isEmpty { turnWorkers() }
+    if !tasks.pools.isEmpty { WorkerPools.turn(&self) }
     // Whoever waits still has nothing to hear of: its time may be over.
     if operations.held.hasWoken { retryHeld() }
     if operations.postponed.count > 0 { expirePostponed() }
     if !operations.held.isEmpty || !operations.held.reads.isEmpty { retryHeld() }
-    if operations.pacer.isActive { ReadPacer.drain(&self) }
+    if operations.pacer.isActive { executePacedReads() }
     if !operations.copyRequests.isEmpty { settleCopies() }
     if !operations.lastWords.isEmpty { giveLastWords() }
   }
@@ -22,9 +22,28 @@ extension Core {
     for token in operations.takeLastWords(now: isShuttingDown ? .max : monotonic) { concernMet(token) }
   }
 
+  @inline(never)
+  private mutating func executePacedReads() {
+    operations.pacer.setDraining(true)
+    while let paced = operations.pacer.next(now: monotonic) {
+      let operation = operations.retried
+      do {
+        try read(paced.bytes, into: operation)
+        operation.pointee.isRelayed = paced.isRelayed
+        operation.pointee.options.staysHere = paced.staysHere
+        execute(operation, for: paced.target)
+      } catch {
+        deliver(paced.target, OperationResult(error))
+      }
+      paced.bytes.deallocate()
+      shard.turn.scratch.reset()
+    }
+    operations.pacer.setDraining(false)
+  }
+
   /// Tries those that wait, when a moment has passed, and reads whenever something may have come; at the end of a turn,
   /// when the batch is empty.
-  mutating func retryHeld() {
+  private mutating func retryHeld() {
     for operation in operations.held.takeDue(now: monotonic) {
       connections.collectedBytes -= operation.valueCount
       if retry(operation) {
@@ -59,7 +78,7 @@ extension Core {
       }
       return settle(reason, waiter)
     }
-    let operation = frames.operations
+    let operation = operations.retried
     defer { shard.turn.scratch.reset() }
     do {
       try read(waiter.bytes, value: waiter.value, into: operation)

@@ -53,7 +53,7 @@ extension Core {
     endPatience()
     forEachConnection { core, connection in
       guard connection.pointee.state == .open else { return }
-      if connection.pointee.stream != 0 { return core.endStream(connection) }
+      if connection.pointee.stream != 0 { return core.cancelStream(connection) }
       // What comes behind the last request that was executed is sent elsewhere by those who sent it.
       if core.link(of: connection) == nil && connection.pointee.client != .http { core.leave(connection) }
     }

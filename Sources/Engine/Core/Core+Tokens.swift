@@ -18,7 +18,7 @@ extension Core {
     let wasLess = credential.pointee.earlier.contains { !connections.access.table.upholds($0) }
     credential.pointee.earlier.removeAll { !connections.access.table.upholds($0) }
     if let grant { credential.pointee.grant = grant } else { connection.pointee.forgetCredential() }
-    if isLess { endStream(connection) }
+    if isLess { cancelStream(connection) }
     if isLess || wasLess, connection.pointee.output.gaps > (connection.pointee.stream == 0 ? 0 : 1) {
       close(connection)  // a reader may wait for an hour
     } else if let peer = connection.pointee.peer {

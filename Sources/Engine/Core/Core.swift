@@ -22,8 +22,8 @@ package struct Core: ~Copyable {
   var replies = ReplyWriter()
   /// Connections to other nodes.
   var links = LinkTable()
-  /// What resources other than keys keep between turns.
-  var resources = ResourceState()
+  var tasks = Tasks()
+  var reports = ReportState()
   /// How the node goes down; see `Core+Shutdown`.
   var shutdown = Shutdown()
 
@@ -56,8 +56,8 @@ package struct Core: ~Copyable {
   package var openConnections: Int { connections.open }
   /// What the control plane sent and received, on the core that runs it.
   package var datagrams: DatagramCounts {
-    get { resources.datagrams }
-    set { resources.datagrams = newValue }
+    get { reports.datagrams }
+    set { reports.datagrams = newValue }
   }
 
   /// What is wrong with the state of any module; nil if nothing is.
@@ -65,7 +65,7 @@ package struct Core: ~Copyable {
     shard.store.checkInvariants() ?? shard.cluster.checkInvariants()
       ?? replicator.checkInvariants(shard)
       ?? operations.checkInvariants() ?? connections.checkInvariants() ?? links.checkInvariants()
-      ?? keyspace.checkInvariants() ?? resources.checkInvariants()
+      ?? keyspace.checkInvariants() ?? tasks.checkInvariants()
   }
 
   /// Whether this core has a log, keys or saved results of one of its partitions.
@@ -142,8 +142,8 @@ package struct Core: ~Copyable {
 
   /// When the core wants a turn even if nothing happens: monotonic nanoseconds, `.max` for never.
   package var deadline: UInt64 {
-    if shard.turn.hasMaintenance { return 0 }
-    var next = min(connections.deadline, resources.deadline, operations.deadline(now: monotonic))
+    if shard.turn.hasMaintenance || reports.digests.part != nil { return 0 }
+    var next = min(connections.deadline, tasks.deadline, operations.deadline(now: monotonic))
     next = min(next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.patience, shutdown.deadline)
     let expiry = min(shard.store.nextExpiry, shard.store.nextIdleLook)
     if expiry != .max {

@@ -185,10 +185,35 @@ extension Core {
     } else if answer.pointee.kind.isWrite && !result.status.isError && result.hasRevision {
       guard result.revision.partition == answer.pointee.partition else { return false }
       answerWhenCopied(entry.token, result)
-    } else if entry.renewal == 0 || !RelayedPoll.renew(entry, of: request, after: result, core: &self) {
+    } else if entry.renewal == 0 || !renewPoll(entry, of: request, after: result) {
       complete(entry.token, result)
     }
     return true
+  }
+
+  /// Sends a poll again if the owner's result only says that the interval has passed. Returns false if the result is
+  /// for the client.
+  private mutating func renewPoll(
+    _ entry: LinkFrame.Entry, of frame: UnsafeMutablePointer<LinkFrame>, after result: OperationResult
+  ) -> Bool {
+    guard let pending = operations.postponed.find(entry.token)?.pointee, !isShuttingDown else { return false }
+    let (now, deadline) = (monotonicMilliseconds, pending.deadline - UInt64(limits.linkGrace))
+    // An owner that is overloaded or stopping replies early.
+    guard now >= entry.renewal, now < deadline else { return false }
+    let view = OperationView(frame.pointee.base + Int(entry.offset))
+    let sent = UnsafeMutableRawBufferPointer(
+      start: UnsafeMutableRawPointer(mutating: view.base), count: FrameLayout.padded(view.length))
+    var operation = Operation(kind: pending.kind, key: KeyRef(view.record.key))
+    return withUnsafeMutablePointer(to: &operation) { operation in
+      guard (try? read(sent, into: operation)) != nil, RelayedPoll.advance(operation, after: result) else {
+        return false
+      }
+      operations.postponed.postpone(entry.token, to: deadline)
+      operations.postponed.change(entry.token, .owner, result)
+      operations.held.wake(
+        HeldOperation(token: entry.token, partition: pending.partition, bytes: RequestForm(operation).copy()))
+      return true
+    }
   }
 
   /// Whether the result is of a read that should see a write which came back meanwhile: both went to one node, but that

@@ -17,31 +17,8 @@ enum RelayedPoll {
     return operation.pointee.isPatient && !kind.isWrite && !kind.concernsJobs
   }
 
-  /// Sends a poll again if the owner's result only says that the interval has passed. Returns false if the result is
-  /// for the client.
-  static func renew(
-    _ entry: LinkFrame.Entry, of frame: UnsafeMutablePointer<LinkFrame>, after result: OperationResult, core: inout Core
-  ) -> Bool {
-    guard let pending = core.operations.postponed.find(entry.token)?.pointee, !core.isShuttingDown else { return false }
-    let (now, deadline) = (core.monotonicMilliseconds, pending.deadline - UInt64(core.limits.linkGrace))
-    // An owner that is overloaded or stopping replies early.
-    guard now >= entry.renewal, now < deadline else { return false }
-    let view = OperationView(frame.pointee.base + Int(entry.offset))
-    let sent = UnsafeMutableRawBufferPointer(
-      start: UnsafeMutableRawPointer(mutating: view.base), count: FrameLayout.padded(view.length))
-    var operation = Operation(kind: pending.kind, key: KeyRef(view.record.key))
-    return withUnsafeMutablePointer(to: &operation) { operation in
-      guard (try? core.read(sent, into: operation)) != nil, advance(operation, after: result) else { return false }
-      core.operations.postponed.postpone(entry.token, to: deadline)
-      core.operations.postponed.change(entry.token, .owner, result)
-      core.operations.held.wake(
-        HeldOperation(token: entry.token, partition: pending.partition, bytes: RequestForm(operation).copy()))
-      return true
-    }
-  }
-
   /// Makes the operation continue where an empty result ends. Returns false if the result isn't empty.
-  private static func advance(_ operation: UnsafeMutablePointer<Operation>, after result: OperationResult) -> Bool {
+  static func advance(_ operation: UnsafeMutablePointer<Operation>, after result: OperationResult) -> Bool {
     switch operation.pointee.kind {
     case .readMessages:
       guard result.status == .ok, let page = MessagePage(result.value), page.count == 0 else { return false }

@@ -63,10 +63,10 @@ extension Core {
     if shard.cluster.routes.isRouted && !operation.pointee.kind.isWrite
       && mustFollow(connection, operation.pointee.key.hash)
     {
-      readBehindWrites(operation)
+      operation.pointee.readBehindWrites()
     }
     let core = destination(of: operation)
-    if core < 0 && operation.pointee.kind.isWrite { noteRelayed(connection, operation.pointee.key.hash) }
+    if core < 0 && operation.pointee.kind.isWrite { connection.pointee.noteRelayed(operation.pointee.key.hash) }
     request.pointee.core = Int32(truncatingIfNeeded: core)
     let isPlain =
       operation.pointee.isPlain && request.pointee.keepAlive && head.pointee.http11 && head.pointee.method != .head
@@ -87,25 +87,12 @@ extension Core {
     guard connection.pointee.relayedKeys != 0 else { return false }
     // Those that are in the batch still have no place among the answers.
     if connection.pointee.output.gaps == 0 && !isInBatch(connection) { connection.pointee.relayedKeys = 0 }
-    return connection.pointee.relayedKeys &>> (hash &>> 16 & 63) & 1 == 1
+    return connection.pointee.mayHaveRelayed(hash)
   }
 
   private func isInBatch(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
     for position in 0..<requests.count where requests.entries[position].connection == connection { return true }
     return false
-  }
-
-  /// The connection has sent a write of this key that goes to another node.
-  func noteRelayed(_ connection: UnsafeMutablePointer<Connection>, _ hash: UInt64) {
-    connection.pointee.relayedKeys |= 1 &<< (hash &>> 16 & 63)
-  }
-
-  /// Has a read see the writes before it: at the owner, to which both go in their order, and not in this node's copy,
-  /// which has them later.
-  func readBehindWrites(_ operation: UnsafeMutablePointer<Operation>) {
-    if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
-    operation.pointee.hasOptions = true
-    if operation.pointee.options.readLevel == .local { operation.pointee.options.readLevel = .committed }
   }
 
   /// Counts the operation that was written behind the batch's last, and fetches ahead: what leads to its own record if

@@ -11,6 +11,16 @@ struct ListingPage {
   var staleness = Staleness.none
   /// Of keys in an order of their own: whether there are more behind the last one.
   var isCut = false
+
+  /// The page's head as a `FrameListing`, followed by its keys or records.
+  func result(_ body: [UInt8], _ scratch: inout Scratch) -> OperationResult {
+    var head = [UInt8](repeating: 0, count: FrameListing.count)
+    let listing = FrameListing(partition: partition, end: isCut ? 1 : 0, tag: tag, keys: keys, slots: slots)
+    head.withUnsafeMutableBytes { listing.write(to: $0.baseAddress!) }
+    var result = OperationResult(value: scratch.copy(head + body))
+    result.staleness = staleness
+    return result
+  }
 }
 
 // One core's part of a listing.
@@ -32,19 +42,13 @@ extension Keyspace {
     }
     let key = operation.pointee.key
     let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
-    var text: [UInt8] = [UInt8](repeating: 0, count: FrameListing.count)
     var keys: [UInt8] = []
     var question = operation.pointee.options.listing
     if shard.cluster.routes.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached, shard) }
     let page = listHere(
       map: map, prefix: UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1), question,
       terms: operation.pointee.body, into: &keys, &shard)
-    let head = FrameListing(
-      partition: page.partition, end: page.isCut ? 1 : 0, tag: page.tag, keys: page.keys, slots: page.slots)
-    text.withUnsafeMutableBytes { head.write(to: $0.baseAddress!) }
-    var result = OperationResult(status: .ok)
-    result.value = shard.turn.scratch.copy(text + keys)
-    return result
+    return page.result(keys, &shard.turn.scratch)
   }
 
   /// This core's part of a page: quoted keys with commas between them; with terms, records.

@@ -181,6 +181,13 @@ struct Operation {
     self.body = body
   }
 
+  /// Makes a read see the writes before it: it goes to the owner behind them, and not to this node's copy.
+  mutating func readBehindWrites() {
+    if !hasOptions { options = OperationOptions() }
+    hasOptions = true
+    if options.readLevel == .local { options.readLevel = .committed }
+  }
+
   /// The body, if it already lies in an extent of a log.
   var staged: StagedValue? {
     @inline(__always) get { isStaged ? stagedValue : nil }

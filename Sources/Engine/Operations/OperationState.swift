@@ -22,6 +22,8 @@ struct OperationState: ~Copyable {
   var jobs = JobTable()
   /// Large reads that wait for a later turn.
   var pacer = ReadPacer()
+  /// Where an operation that waited is decoded.
+  let retried = UnsafeMutablePointer<Operation>.allocate(capacity: 1)
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
@@ -89,6 +91,7 @@ struct OperationState: ~Copyable {
   }
 
   deinit {
+    retried.deallocate()
     for operation in held.all + feed.all { operation.deallocate() }
   }
 }

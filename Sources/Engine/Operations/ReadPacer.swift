@@ -4,7 +4,7 @@ import Wire
 /// its size: copying and encoding for messages, a checksum for a page of changes with a large value.
 struct ReadPacer: ~Copyable {
   /// A read that is yet to be executed.
-  private struct Read {
+  struct Read {
     /// The operation as in a REQUEST.
     let bytes: UnsafeMutableRawBufferPointer
     let target: Requester
@@ -32,7 +32,7 @@ struct ReadPacer: ~Copyable {
   }
 
   var count: Int { messageReads.count + changeReads.count }
-  /// Whether `drain` has anything to do at the end of this turn.
+  /// Whether there is anything to do at the end of this turn.
   @inline(__always) var isActive: Bool { messageBytes > 0 || !messageReads.isEmpty || !changeReads.isEmpty }
   /// When a turn is wanted (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 { !messageReads.isEmpty ? 0 : changeReads.isEmpty ? .max : nextChangeRead }
@@ -57,7 +57,11 @@ struct ReadPacer: ~Copyable {
     if operation.pointee.kind == .readChanges { changeReads.append(read) } else { messageReads.append(read) }
   }
 
-  private mutating func next(now: UInt64) -> Read? {
+  /// Brackets the execution of queued reads at the end of a turn, which have a budget of their own.
+  mutating func setDraining(_ isDraining: Bool) { (self.isDraining, messageBytes) = (isDraining, 0) }
+
+  /// The next queued read that fits into this turn. The caller frees its bytes.
+  mutating func next(now: UInt64) -> Read? {
     if admitsMessages, let read = Self.popFirst(&messageReads) { return read }
     return now >= nextChangeRead ? Self.popFirst(&changeReads) : nil
   }
@@ -67,27 +71,5 @@ struct ReadPacer: ~Copyable {
     // A slice keeps the storage of what was removed.
     if reads.startIndex > reads.count { reads = Array(reads)[...] }
     return read
-  }
-
-  /// Executes the queued reads that fit into this turn, at its end, when the batch is empty.
-  @inline(never)
-  static func drain(_ core: inout Core) {
-    core.operations.pacer.messageBytes = 0
-    core.operations.pacer.isDraining = true
-    while let read = core.operations.pacer.next(now: core.monotonic) {
-      let operation = core.frames.operations
-      do {
-        try core.read(read.bytes, into: operation)
-        operation.pointee.isRelayed = read.isRelayed
-        operation.pointee.options.staysHere = read.staysHere
-        core.execute(operation, for: read.target)
-      } catch {
-        core.deliver(read.target, OperationResult(error))
-      }
-      read.bytes.deallocate()
-      core.shard.turn.scratch.reset()
-    }
-    core.operations.pacer.isDraining = false
-    core.operations.pacer.messageBytes = 0
   }
 }

@@ -68,11 +68,13 @@ extension Core {
       } else if isRead {
         entry.route = .list
         try head.pointee.refuseConditions()
-        try serveList(name, head, bytes, entry)
+        try ListingTask(name, ListingQuery(head, bytes, &shard), entry, keyspace.maps, shard).start(&self)
       } else if head.pointee.method == .put {
         entry.route = .settings
         try checkPlain(head, bytes)
-        try serveSettings(name, shard.turn.scratch.plainJSON(body), entry)
+        let task = try MapSettingsTask(name, MapSettings(shard.turn.scratch.plainJSON(body)), &self)
+        task.replyTo = openGap(entry)
+        task.start(&self)
       } else {
         throw .methodNotAllowed
       }
@@ -99,13 +101,9 @@ extension Core {
 
   /// What resources go on with once per turn.
   mutating func turnResources() {
-    if !resources.deferredLists.isEmpty { runDeferredLists() }
-    if !resources.pendingSettings.isEmpty { finishSettings() }
-    if resources.digests.part != nil { resources.digests.advance(&shard) }
-    if monotonic >= min(resources.nextSnapshot, keyspace.nextHoldReview) { resumeSnapshots() }
-    if !resources.readyStreams.isEmpty { resumeStreams() }
-    if monotonic >= resources.watches.deadline { turnWatches() }
-    if monotonic >= resources.nextRepetition { repeatAppends() }
+    turnTasks()
+    if reports.digests.part != nil { reports.digests.advance(&shard) }
+    if monotonic >= keyspace.nextHoldReview { keyspace.releaseRemovals(&shard) }
     if shard.store.hasLogs, keyspace.nextTrim == .max { keyspace.nextTrim = monotonic + 1_000_000_000 }
     if monotonic >= keyspace.nextTrim { keyspace.trimLogs(&shard) }
     if replicator.isReviewDue(now: monotonic) { reviewProgress() }
@@ -114,7 +112,7 @@ extension Core {
   /// Reports stalled copies to the other cores, and has core 0 log the node's warnings.
   private mutating func reviewProgress() {
     guard let counts = replicator.reviewProgress(shard) else { return }
-    if resources.stalledCopies.note(counts) {
+    if reports.stalledCopies.note(counts) {
       for core in 0..<shard.coreCount where core != index { shard.outboxes[core].post(.stalledCopies, counts) }
     }
     // Every core must notice that the node has become ready, not only those that happen to receive a probe.
@@ -123,7 +121,7 @@ extension Core {
     shard.cluster.wasReady = report.wasReady
     guard index == 0 else { return }
     let warnings = report.nodeWarnings
-    for line in resources.warningLog.lines(for: warnings, node: shard.configuration.name, now: monotonic)
+    for line in reports.warningLog.lines(for: warnings, node: shard.configuration.name, now: monotonic)
     where shard.configuration.logLevel <= line.level {
       let text = shard.turn.messages.copy(line.text)
       shard.effects.append(.log(line.level, text.baseAddress!, count: text.count))
@@ -139,13 +137,5 @@ extension Resource {
     case .log(_, let position, _): position == nil
     default: false
     }
-  }
-}
-
-/// Appends sixteen hexadecimal digits.
-func appendHex(_ number: UInt64, to text: inout [UInt8]) {
-  for shift in stride(from: 60, through: 0, by: -4) {
-    let digit = UInt8(truncatingIfNeeded: number >> UInt64(shift)) & 15
-    text.append(digit < 10 ? 48 + digit : 87 + digit)
   }
 }

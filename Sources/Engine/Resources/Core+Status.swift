@@ -29,7 +29,7 @@ extension Endpoint {
       guard name.equals("verbose") else { throw shard.unknownParameter(name, known: "verbose") }
       isVerbose = true
     }
-    var report = NodeReport(core.shard, core.links, core.resources.stalledCopies, isVerbose: isVerbose)
+    var report = NodeReport(core.shard, core.links, core.reports.stalledCopies, isVerbose: isVerbose)
     let problem = report.checkReadiness()
     core.shard.cluster.wasReady = report.wasReady
     guard isVerbose else {
@@ -53,7 +53,7 @@ extension Endpoint {
       guard name.equals("data") else { throw shard.unknownParameter(name, known: "data") }
       showsData = true
     }
-    core.startMetrics(request.entry, kind: .cluster, showsData: showsData)
+    MetricsTask(request.entry, .cluster(showsData: showsData)).start(&core)
   }
 
   /// The placement of the key given by the query parameters `key` and `map`, or of all partitions.
@@ -149,7 +149,7 @@ extension Endpoint.Request {
 
 extension Core {
   /// The current state of the node and its cluster.
-  var report: NodeReport { NodeReport(shard, links, resources.stalledCopies) }
+  var report: NodeReport { NodeReport(shard, links, reports.stalledCopies) }
 
   /// Responds to `GET /`, which needs header fields that no other response has. Copies the body unless `isLasting`.
   fileprivate mutating func respond(

@@ -1,7 +1,43 @@
+import Wire
+
 extension Endpoint {
   /// Every resource of the API beside keys and maps.
   static let all: [Endpoint] = [
     .status, .live, .ready, .health, .metrics, .batch, .cluster, .ring, .lost, .recover, .watch, .session,
     .snapshot,
   ]
+}
+
+// Those that tasks serve.
+extension Endpoint {
+  fileprivate static let metrics = Endpoint(path: "metrics", route: .metrics) { (core, request) throws(Problem) in
+    MetricsTask(request.entry, .metrics).start(&core)
+  }
+
+  fileprivate static let lost = Endpoint(path: "v1/lost", route: .status, role: .read) {
+    (core, request) throws(Problem) in
+    try LostWritesTask(request, &core.shard).start(&core)
+  }
+
+  fileprivate static let batch = Endpoint(
+    path: "v1/batch", route: .batch, takesPost: true, concernsKeys: true, bodyLimit: { $0.batchBody },
+    serve: { (core, request) throws(Problem) in
+      let batch = try BatchRequest(request, core.keyspace.maps, core.connections.access, &core.shard)
+      BatchTask(request.entry, batch).start(&core)
+    })
+
+  fileprivate static let watch = Endpoint(
+    path: "v1/watch", route: .list, concernsKeys: true, isEventStream: true,
+    serve: { (core, request) throws(Problem) in try WatchTask(request, &core).start(&core) })
+
+  static let snapshot = Endpoint(
+    path: "v1/snapshot", route: .list, takesBoth: true, concernsKeys: true,
+    bodyLimit: { (1 << 20) + $0.editedValue }, advice: " kvd restore takes longer ones.",
+    serve: { (core, request) throws(Problem) in
+      guard core.shard.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
+      if core.shard.cluster.gate == .refusesAll, !core.shard.cluster.isClosed { throw core.shard.noCluster }
+      if request.head.pointee.method == .post { return try RestoreTask(request, &core).start(&core) }
+      try core.connections.access.checkAllMaps(request.entry.connection, .read)
+      try SnapshotTask(request, core.keyspace.maps, &core.shard).start(&core)
+    })
 }

@@ -10,10 +10,8 @@ enum MailKind: UInt32 {
   case unpin
   /// Pages lent for a staged value are free again: their range.
   case release
-  /// A part of a question to all cores: `GatherRequest`, then its bytes.
-  case gather
-  /// The answer: `GatherReply`, then its bytes.
-  case gathered
+  /// A `CoreQuery`. Its result comes as `reply`.
+  case query
   /// What another node says of one of the receiver's partitions: the node's slot in 8 bytes, then a section.
   case replicate
   /// A long record whose value was staged: `MailRecord`, then its section.

@@ -18,7 +18,7 @@ extension Core {
     guard connection.pointee.state == .open else { return }
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
     guard case .key(let map, let key) = Resource.route(path) else { preconditionFailure("it is a key's") }
-    let operation = frames.operations  // the batch is empty
+    let operation = requests.operations  // the batch is empty
     do throws(Problem) {
       try KeyRequest.prepare(head, bytes, map: map, key: key, maps: keyspace.maps, into: operation, &shard)
       let limit = bodyLimit(.send)
@@ -30,24 +30,43 @@ extension Core {
     operation.pointee.body = body
     Fingerprint.assign(to: operation)
     let place = Destination(rawValue: destination(of: operation))
-    if place.rawValue < 0 { noteRelayed(connection, operation.pointee.key.hash) }
+    if place.rawValue < 0 { connection.pointee.noteRelayed(operation.pointee.key.hash) }
     if operation.pointee.options.range?.count == JobOptions.unanswered {
       _ = submit(operation, at: place, over: connection) { _ in .nobody }
       return respond(connection, entry, OperationResult(status: .accepted))
     }
     let result = submit(operation, at: place, over: connection) { core in
-      core.gap(of: entry)
+      core.openGap(entry)
     }
     if let result { respond(connection, entry, result) }
   }
 
-  /// The place of an answer that comes later.
-  private mutating func gap(of entry: BatchEntry) -> ReplyTarget {
-    let gap = withUnsafePointer(to: entry) { responses.openGap(entry.connection, $0, &connections, &shard) }
-    return ReplyTarget.http(entry.connection.pointee.id, gap: gap)
+  // MARK: Workers
+
+  /// Keeps a worker that came over the binary protocol until there is a job for it.
+  mutating func takeJob(
+    _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
+  ) -> OperationResult? {
+    let type = operation.pointee.key.name
+    do throws(Problem) { try shard.checkJobType(type) } catch { return OperationResult(error) }
+    guard operations.postponed.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
+    var none = OperationResult(status: .ok)
+    none.value = shard.turn.scratch.copy(JobPage().head)
+    let time = UInt64(operation.pointee.options.timeout)
+    guard !isShuttingDown else { return none }
+    awaitJob(topic(operation.pointee.key, type: type), target(&self), none, for: time, wantsJSON: false)
+    return nil
   }
 
-  // MARK: Workers
+  /// Has a worker wait for a job. After the timeout, or the time it takes to ask all nodes, it gets `none`.
+  private mutating func awaitJob(
+    _ topic: JobTopic, _ target: Requester, _ none: OperationResult, for timeout: UInt64, wantsJSON: Bool
+  ) {
+    let token = operations.postponed.add(
+      target, .worker, .takeJob, shard.partition(0), deadline: monotonicMilliseconds + max(timeout, WorkerPool.pause),
+      now: monotonicMilliseconds, result: none)
+    WorkerPools.add(WorkerPool.Worker(token: token, wantsJSON: wantsJSON), for: topic, &self)
+  }
 
   /// Serves a worker, which asks for a job or finishes one.
   mutating func serveWorker(
@@ -75,7 +94,7 @@ extension Core {
     guard operations.postponed.count < limits.waitingAnswers, !hasItsShare(entry.connection) else {
       throw .tooManyWaiting
     }
-    let target = Requester(reply: gap(of: entry), core: index)
+    let target = Requester(reply: openGap(entry), core: index)
     awaitJob(
       JobTopic(map: name, type: type), target, OperationResult(status: .noContent), for: UInt64(wait), wantsJSON: true)
   }
@@ -92,84 +111,11 @@ extension Core {
     guard let ticket else {
       throw Problem(.invalid, "A worker finishes a job with POST /v1/maps/{map}?done={ticket}, with the job's ticket.")
     }
-    let answer = try readAnswer(shard.turn.scratch.plainJSON(body))
-    let result = finishJob(ticket, map: map, answer, over: entry.connection) { $0.gap(of: entry) }
+    let answer = try JobAnswer.bytes(fromJSON: shard.turn.scratch.plainJSON(body), &shard.turn.scratch)
+    var operation = Operation(finishing: ticket, map: map, answer, &shard.turn.scratch)
+    let place = Destination(rawValue: destination(of: &operation))
+    let result = submit(&operation, at: place, over: entry.connection) { $0.openGap(entry) }
     if let result { respond(entry.connection, entry, result) }
-  }
-
-  /// Makes an answer of `{"value":…,"reply":…}`.
-  private mutating func readAnswer(_ text: UnsafeRawBufferPointer) throws(Problem) -> [UInt8] {
-    guard let document = try? JSONValue(validating: text), document.kind == .object else { throw .badDone }
-    var (value, reply): (JSONValue?, JSONValue?)
-    var (status, timeToLive, isBase64) = (UInt16(200), UInt64(0), false)
-    var members = document.members()
-    while let member = members.next() {
-      if member.name.isString("value") {
-        value = member.value
-      } else if member.name.isString("reply") {
-        reply = member.value
-      } else if member.name.isString("status"), let number = member.value.integer {
-        status = UInt16(clamping: number)
-      } else if member.name.isString("ttl"), let time = Text.parseDuration(member.value.unquoted), time > 0 {
-        timeToLive = time
-      } else if member.name.isString("base64"), let flag = member.value.boolean {
-        isBase64 = flag
-      } else {
-        throw .badDone
-      }
-    }
-    guard status != 0, JobAnswer.isPermitted(status) else { throw .badJobStatus }
-    guard status < 400 || value == nil else { throw Problem(.invalid, "An error changes nothing: leave value out.") }
-    let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-    var parts = (Operation(kind: .put, key: KeyRef(nothing)), Operation(kind: .put, key: KeyRef(nothing)))
-    if let reply { try parts.0.setBody(reply, isBase64: isBase64, scratch: &shard.turn.scratch) }
-    let isRemoval = value?.kind == .null
-    if let value, !isRemoval { try parts.1.setBody(value, isBase64: isBase64, scratch: &shard.turn.scratch) }
-    return JobAnswer.bytes(
-      status: status, reply: parts.0.body, parts.0.contentType,
-      change: value == nil ? .none : isRemoval ? .removal : .value, value: parts.1.body, parts.1.contentType,
-      timeToLive: timeToLive)
-  }
-
-  /// A job as workers get it over HTTP.
-  mutating func showJob(_ page: JobPage) -> OperationResult {
-    let (sent, ticket) = (page.sent!, page.ticket!)
-    let isText = Core.isText(sent.value) && (page.current.map { Core.isText($0.value) } ?? true)
-    var text = Array("{\"ticket\":\"".utf8)
-    appendRevision(ticket, to: &text)
-    appendJSON("\",\"type\":", to: &text)
-    Wire.appendJSONString(sent.map, to: &text)
-    appendJSON(",\"key\":", to: &text)
-    Wire.appendJSONString(sent.key, to: &text)
-    appendJSON(",\"body\":", to: &text)
-    if page.removes { appendJSON("null", to: &text) } else { Core.append(sent, isText: isText, to: &text) }
-    appendJSON(",\"value\":", to: &text)
-    if let current = page.current {
-      Core.append(current, isText: isText, to: &text)
-    } else {
-      appendJSON("null", to: &text)
-    }
-    if page.removes { appendJSON(",\"removes\":true", to: &text) }
-    appendJSON(isText ? "}\n" : ",\"base64\":true}\n", to: &text)
-    var result = OperationResult(status: .ok)
-    result.contentType = RecordContentType(code: ContentType.json)
-    result.value = shard.turn.scratch.copy(text)
-    return result
-  }
-
-  private static func isText(_ value: UnsafeRawBufferPointer) -> Bool {
-    value.isEmpty || Text.isUTF8(value.baseAddress!.assumingMemoryBound(to: UInt8.self), value.count)
-  }
-
-  /// Appends a value: JSON as it is, other text as a string, and all in Base64 where one of them isn't text.
-  private static func append(_ record: RecordView, isText: Bool, to text: inout [UInt8]) {
-    if isText {
-      _ = LogPage.append(record, to: &text)
-    } else {
-      text.append(UInt8(ascii: "\""))
-      Base64.append(record.value, to: &text)
-      text.append(UInt8(ascii: "\""))
-    }
   }
 }
 
@@ -178,13 +124,6 @@ extension RequestHead {
   func asksForJob(_ bytes: UnsafePointer<UInt8>) -> Bool {
     let query = UnsafeRawBufferPointer(start: bytes, slice: query)
     return query.starts("handle=") || query.contains("&handle=")
-  }
-}
-
-extension JSONValue {
-  /// Its text, of a string what is between the quotes.
-  fileprivate var unquoted: UnsafeRawBufferPointer {
-    kind == .string ? UnsafeRawBufferPointer(rebasing: bytes[1..<bytes.count - 1]) : bytes
   }
 }
 

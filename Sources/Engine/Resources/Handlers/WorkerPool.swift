@@ -46,7 +46,7 @@ final class WorkerPool {
     var packed: UInt32 { serial << 1 | (takesOne ? 1 : 0) }
   }
 
-  let id: UInt32
+  var id: UInt32 = 0
   let topic: JobTopic
   var workers: [Worker] = []
   var sources: [Source] = []
@@ -63,10 +63,7 @@ final class WorkerPool {
   var usedAt: UInt64 = 0
   var pausedUntil: UInt64 = 0
 
-  init(id: UInt32, _ topic: JobTopic) {
-    self.id = id
-    self.topic = topic
-  }
+  init(_ topic: JobTopic) { self.topic = topic }
 
   /// Jobs that were asked for and haven't come.
   var asked: Int { sources.reduce(0) { $0 + $1.asked } }
@@ -130,7 +127,6 @@ final class WorkerPool {
 /// All pools of a core.
 struct WorkerPools {
   private(set) var byTopic: [JobTopic: WorkerPool] = [:]
-  private var byID: [UInt32: WorkerPool] = [:]
   /// Those that are to be looked after in this turn.
   private var ready: [WorkerPool] = []
   /// When sources that said nothing are asked again, and when it is looked for pools that nobody needs any more
@@ -138,22 +134,18 @@ struct WorkerPools {
   var nextRetry = UInt64.max
   var nextSweep = UInt64.max
 
-  var isEmpty: Bool { byID.isEmpty }
+  var isEmpty: Bool { byTopic.isEmpty }
   /// In a fixed order.
-  var all: [WorkerPool] { byID.values.sorted { $0.id < $1.id } }
+  var all: [WorkerPool] { byTopic.values.sorted { $0.id < $1.id } }
   /// When a turn is wanted for any of them (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 { ready.isEmpty ? min(nextRetry, nextSweep) : 0 }
 
-  subscript(id: UInt32) -> WorkerPool? { byID[id] }
-
   mutating func add(_ pool: WorkerPool) {
     byTopic[pool.topic] = pool
-    byID[pool.id] = pool
   }
 
   mutating func remove(_ pool: WorkerPool) {
     byTopic[pool.topic] = nil
-    byID[pool.id] = nil
   }
 
   /// Has a pool looked after.
@@ -165,8 +157,7 @@ struct WorkerPools {
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
-    if byTopic.count != byID.count { return "two pools have one topic" }
-    for pool in byID.values where pool.sources.contains(where: { $0.asked < 0 }) {
+    for pool in byTopic.values where pool.sources.contains(where: { $0.asked < 0 }) {
       return "a source has answered more often than it was asked"
     }
     return nil

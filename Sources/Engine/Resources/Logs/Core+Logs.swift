@@ -2,20 +2,6 @@ import Wire
 
 // `/messages` and `/v1/logs/…`: from requests to operations on logs, and from their results to answers.
 extension Core {
-  /// What is asked of a log.
-  struct LogRequest {
-    let head: UnsafePointer<RequestHead>
-    let bytes: UnsafePointer<UInt8>
-    let body: UnsafeRawBufferPointer
-    /// Whom to answer.
-    let entry: BatchEntry
-    /// The log, and behind it the position of one message.
-    let name: UnsafeRawBufferPointer
-    let position: UnsafeRawBufferPointer?
-    /// It came as `/messages`, whose bodies are `{"data":…}`.
-    let isEnveloped: Bool
-  }
-
   mutating func serveLog(_ request: LogRequest) throws(Problem) {
     guard !request.name.isEmpty else { throw .badLogName }
     do { try shard.checkMapName(request.name) } catch { throw .badLogName }
@@ -28,7 +14,7 @@ extension Core {
     }
     try request.head.pointee.refuseConditions()
     switch request.head.pointee.method {
-    case .get, .head: try serveRead(request, position)
+    case .get, .head: try LogReadTask(request, position: position, &shard).start(&self)
     case .post where position == nil: try serveAppend(request)
     case .put where position == nil && !request.isEnveloped, .delete where position == nil:
       try serveSettings(request)
@@ -36,16 +22,13 @@ extension Core {
     }
   }
 
-  // MARK: Writing
-
   private mutating func serveAppend(_ request: LogRequest) throws(Problem) {
-    let operation = frames.operations  // the batch is empty
-    prepare(operation, .appendMessage, request.name, request.body)
+    var operation = Operation(.appendMessage, log: request.name, body: request.body)
     if RequestHead.isPresent(request.head.pointee.contentType) {
-      operation.pointee.contentType = try KeyRequest.contentType(
+      operation.contentType = try KeyRequest.contentType(
         UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.contentType))
     }
-    try KeyRequest.readIdempotencyKey(request.head, request.bytes, operation, shard)
+    try KeyRequest.readIdempotencyKey(request.head, request.bytes, &operation, shard)
     var (isSplit, hasConcern) = (false, false)
     try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("split") {
@@ -56,7 +39,7 @@ extension Core {
           throw shard.unknownParameter(word, known: "split, w and timeout")
         }
         if word.equals("w") { hasConcern = true }
-        try KeyRequest.read(clusterWord: word, value, operation, &shard)
+        try KeyRequest.read(clusterWord: word, value, &operation, &shard)
       }
     }
     if isSplit {
@@ -64,44 +47,35 @@ extension Core {
       guard !request.body.starts(with: [0xFF, 0xFE]), !request.body.starts(with: [0xFE, 0xFF]) else {
         throw Problem(.invalid, "The lines are in UTF-16. Send UTF-8, or use kvd log append, which converts them.")
       }
-      operation.pointee.options.range = FrameRange(count: 1)
+      operation.options.range = FrameRange(count: 1)
       // What curl says of every body; a line isn't a form.
-      if operation.pointee.contentType.code != 0 { operation.pointee.contentType = RecordContentType() }
+      if operation.contentType.code != 0 { operation.contentType = RecordContentType() }
     } else if request.isEnveloped {
       let envelope = try MessageEnvelope(shard.turn.scratch.plainJSON(request.body))
-      operation.pointee.body = envelope.data
-      operation.pointee.contentType = RecordContentType(code: ContentType.json)
+      operation.body = envelope.data
+      operation.contentType = RecordContentType(code: ContentType.json)
       if let concern = envelope.concern {
-        guard !hasConcern || concern == operation.pointee.options.concern else {
+        guard !hasConcern || concern == operation.options.concern else {
           throw Problem(.invalid, "w and meta.concern differ. Use one of them.")
         }
-        operation.pointee.options.concern = concern
+        operation.options.concern = concern
       }
     }
-    guard operation.pointee.body.count <= (isSplit ? limits.batchBody : limits.editedValue) else {
+    guard operation.body.count <= (isSplit ? limits.batchBody : limits.editedValue) else {
       throw .messageTooLarge
     }
-    let concern = operation.pointee.options.concern
+    let concern = operation.options.concern
     learnAppend(request)
-    if operation.pointee.options.idempotencyKey.isEmpty, concern == .majority || concern == .one {
-      return appendOnce(operation, request.name, request.entry)
+    if operation.options.idempotencyKey.isEmpty, concern == .majority || concern == .one {
+      return appendOnce(&operation, request.name, request.entry)
     }
-    let gather = gather(request)
-    makeRepeatable(operation, gather)
-    Fingerprint.assign(to: operation)
-    submit(operation, gather)
-  }
-
-  private func gather(_ request: LogRequest, isLongPoll: Bool = false) -> Gather {
-    var entry = request.entry
-    entry.isLongPoll = isLongPoll
-    let gather = Gather(entry, kind: .log, expected: 1)
-    gather.map = [UInt8](request.name)
-    return gather
+    LogWriteTask(request.entry, operation).start(&self)
   }
 
   /// What most appends are: answered at once, or when enough nodes have the message.
-  mutating func appendOnce(_ operation: UnsafePointer<Operation>, _ name: UnsafeRawBufferPointer, _ entry: BatchEntry) {
+  private mutating func appendOnce(
+    _ operation: UnsafePointer<Operation>, _ name: UnsafeRawBufferPointer, _ entry: BatchEntry
+  ) {
     let place = Destination(rawValue: destination(of: operation))
     let connection = entry.connection
     let result = submit(operation, at: place, over: connection) { core in
@@ -116,7 +90,6 @@ extension Core {
   }
 
   private mutating func serveSettings(_ request: LogRequest) throws(Problem) {
-    let operation = frames.operations
     let isRemoval = request.head.pointee.method == .delete
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     try shard.readQuery(request.head, request.bytes) { (shard, word, _) throws(Problem) in
@@ -126,181 +99,9 @@ extension Core {
       var settings = LogSettings()
       try settings.read(shard.turn.scratch.plainJSON(request.body))
     }
-    prepare(operation, .setLog, request.name, isRemoval ? none : request.body)
-    try KeyRequest.readIdempotencyKey(request.head, request.bytes, operation, shard)
-    Fingerprint.assign(to: operation)
-    submit(operation, gather(request))
-  }
-
-  // MARK: Reading
-
-  private mutating func serveRead(_ request: LogRequest, _ position: UInt64?) throws(Problem) {
-    var reader = LogReader()
-    let isStream = position == nil && request.head.pointee.accepts("text/event-stream", in: request.bytes)
-    var isLocal = false
-    try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
-      if word.equals("from"), position == nil {
-        try reader.start(from: value)
-      } else if word.equals("limit"), position == nil {
-        guard let number = Text.parseSigned(value), number > 0 else {
-          throw Problem(.invalid, "limit is a number of messages from 1 on.")
-        }
-        reader.range.count = UInt32(min(number, Int64(MessagePage.maximumCount)))
-        reader.remaining = UInt64(number)
-      } else if word.equals("wait") {
-        guard !isStream else {
-          throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.")
-        }
-        reader.timeout = UInt64(try KeyRequest.readWait(value))
-      } else if word.equals("read") {
-        isLocal = value.equals("local")
-        guard isLocal || value.equals("committed") else {
-          throw Problem(.invalid, "For logs, read is local or committed.")
-        }
-        if !isLocal { reader.source = .owner }
-      } else if word.equals("ids"), position == nil {
-        reader.hasCursorIDs = value.equals("cursor")
-        guard reader.hasCursorIDs || value.equals("position") else {
-          throw Problem(.invalid, "ids is position or cursor.")
-        }
-      } else {
-        throw shard.unknownParameter(word, known: "from, limit, wait, read and ids")
-      }
-    }
-    let gather = gather(request, isLongPoll: reader.timeout > 0)
-    gather.page = position != nil ? .one : request.isEnveloped ? .data : .list
-    if gather.page == .data, !isStream, reader.wantsCursor {
-      throw Problem(.invalid, "The response of /messages has no place for a cursor. Read /v1/logs/messages.")
-    }
-    if isStream {
-      try reader.follow(after: request.head.pointee.field("last-event-id", in: request.bytes))
-      gather.log = reader
-      return openStream(gather)
-    }
-    // New messages are awaited at the owner, as new values of keys are.
-    if isLocal, reader.timeout == 0 { reader.source = .copy }
-    if let position { (reader.range.from, reader.range.count) = (position, 1) }
-    // All that there is, as the clients of such a log expect.
-    if gather.page == .data, !request.head.pointee.hasQuery { reader.range.count = UInt32(MessagePage.maximumCount) }
-    gather.log = reader
-    readLog(gather)
-  }
-
-  /// Asks for the messages that a reader wants next; see `noteMessages`.
-  mutating func readLog(_ gather: Gather) {
-    let operation = frames.operations
-    gather.expected = 1
-    gather.map.withUnsafeBytes { name in
-      prepare(operation, .readMessages, name, UnsafeRawBufferPointer(start: nil, count: 0))
-      operation.pointee.options.range = gather.log.range
-      operation.pointee.options.timeout = UInt32(clamping: gather.log.wait)
-      // Only the owner knows all that a majority has.
-      operation.pointee.options.readLevel = gather.log.readsCopy ? .local : .committed
-      operation.pointee.options.staysHere = destination(of: operation) == index
-      submit(operation, gather)
-    }
-  }
-
-  func prepare(
-    _ operation: UnsafeMutablePointer<Operation>, _ kind: OperationKind, _ name: UnsafeRawBufferPointer,
-    _ body: UnsafeRawBufferPointer
-  ) {
-    operation.initialize(to: Operation(kind: kind, key: KeyRef.log(name)))
-    operation.pointee.hasOptions = true
-    operation.pointee.body = body
-  }
-
-  mutating func submit(_ operation: UnsafePointer<Operation>, _ gather: Gather) {
-    let place = Destination(rawValue: destination(of: operation))
-    let result = submit(operation, at: place, over: gather.entry.connection) { $0.target(gather, element: 0) }
-    guard let result else { return }
-    gather.expected -= 1
-    noteMessages(result, gather)
-    finishIfDone(gather)
-  }
-
-  // MARK: Answers
-
-  /// Makes the answer of an operation's result.
-  mutating func noteMessages(_ result: OperationResult, _ gather: Gather) {
-    guard gather.page == .none else { return noteRead(result, gather) }
-    guard result.status.isSuccess else {
-      // Once an attempt may have been applied, the result isn't known, whatever becomes of the next.
-      if gather.failure?.status != .unknownResult {
-        gather.failure = (result.status, [UInt8](result.message), result.problem)
-      }
-      // What is surely not applied is the client's to repeat, unless that passes by itself.
-      if gather.failure!.status == .unknownResult || result.problem.isTransient { repeatLater(gather) }
-      return
-    }
-    gather.failure = nil
-    gather.status = result.status
-    if result.hasRevision { gather.revision = result.revision }
-    noteAppended(result, gather)
-  }
-
-  /// Shows what was read, or has the reader try again.
-  private mutating func noteRead(_ read: OperationResult, _ gather: Gather) {
-    let partition = gather.map.withUnsafeBytes { KeyRef.log($0).partition }
-    var result = read
-    var page = read.status == .ok ? LogPage(read, life: shard.cluster.life(of: partition), &shard.turn.scratch) : nil
-    if gather.log.range.from == .max { page?.limitNext() }
-    var verdict = page.map { gather.log.review($0) } ?? .show
-    if read.status.rawValue >= Status.unavailable.rawValue,
-      !shard.cluster.hasLease || shard.cluster.isStalled(partition), gather.log.fallBack()
-    {
-      verdict = .readAgain
-    }
-    if verdict == .readAgain {
-      if !gather.stream {
-        register(gather)
-        gather.expected = 1
-      }
-      return resources.readyStreams.append(gather.id)
-    }
-    if verdict == .refuse { (result, page) = (OperationResult(.copyCannotTell), nil) }
-    if gather.stream { return goOn(gather, result, page) }
-    guard result.status == .ok else {
-      gather.failure = (result.status, [UInt8](result.message), result.problem)
-      return
-    }
-    if gather.log.readsCopy { gather.staleness = result.staleness }
-    page?.isReset = gather.log.isReset
-    page?.showsCursor = gather.log.wantsCursor
-    show(page, of: partition, gather)
-  }
-
-  private mutating func show(_ page: LogPage?, of partition: PartitionID, _ gather: Gather) {
-    if gather.page == .one {
-      guard let page, let message = page.message(0), page.position(of: message) == gather.log.range.from else {
-        gather.failure = (.notFound, [UInt8](OperationResult(.noSuchMessage).message), .noSuchMessage)
-        return
-      }
-      gather.contentType = message.contentTypeCode
-      gather.literal = message.contentTypeLiteral.map { [UInt8]($0) } ?? []
-      gather.revision = message.revision(in: partition)
-    }
-    guard let page else { return }
-    guard page.byteCount > Limits.largeValue else {
-      gather.list = page.body(gather.page)
-      return
-    }
-    let key = page.key(gather.page, in: partition)
-    if let body = connections.shared.retain(key) {
-      gather.sharedBody = body
-    } else if connections.hasCapacity(forResponse: page.byteCount, limit: limits.collectedBytes) {
-      gather.sharedBody = connections.share(page.body(gather.page), as: key)
-    } else {
-      gather.failure = (.unavailable, [], .overloaded)
-    }
-  }
-
-  /// The answer to an append or to a change of settings.
-  private mutating func noteAppended(_ result: OperationResult, _ gather: Gather) {
-    var shown = result
-    if result.status == .created { gather.map.withUnsafeBytes { shown.describeAppend(to: $0, &shard.turn.scratch) } }
-    gather.location = [UInt8](shown.value.prefix(Int(shown.locationCount)))
-    gather.text = [UInt8](shown.value.dropFirst(Int(shown.locationCount)))
+    var operation = Operation(.setLog, log: request.name, body: isRemoval ? none : request.body)
+    try KeyRequest.readIdempotencyKey(request.head, request.bytes, &operation, shard)
+    LogWriteTask(request.entry, operation).start(&self)
   }
 }
 
@@ -320,5 +121,99 @@ extension Problem {
       .invalid,
       #"A message is sent as {"data":…}, if need be with "meta":{"concern":3}. POST /v1/logs/messages takes any bytes."#
     )
+  }
+}
+
+// The short way of a plain append, `POST /v1/logs/{log}` with nothing but a body: clients repeat the same head again
+// and again. One that was parsed before needn't be parsed again. Whatever is rarer goes the long way, which gives the
+// same bytes for these too.
+extension Core {
+  /// Bytes before the log's name.
+  private static var nameStart: Int { 14 }
+
+  /// Takes and answers the request at the start of `bytes` if it is such an append, all there, and its head is the one
+  /// that was learned. Answers its bytes; 0 if it has to go the long way.
+  @inline(__always)
+  mutating func receiveAppend(
+    _ connection: UnsafeMutablePointer<Connection>, _ bytes: UnsafePointer<UInt8>, _ count: Int
+  ) -> Int {
+    let template = requests.appends.template(connection.pointee.appendTemplate)
+    let headCount = template.pointee.count
+    guard headCount > 0, count >= headCount &+ template.pointee.bodyCount,
+      longBytesEqual(bytes, template.tail, headCount), !isWindingDown, shard.cluster.permits(.messages)
+    else { return 0 }
+    return append(connection, bytes, template)
+  }
+
+  @inline(never)
+  private mutating func append(
+    _ connection: UnsafeMutablePointer<Connection>, _ bytes: UnsafePointer<UInt8>,
+    _ template: UnsafeMutablePointer<HeadTemplate>
+  ) -> Int {
+    let name = UnsafeRawBufferPointer(start: bytes + Core.nameStart, count: template.pointee.nameCount)
+    runBatch()
+    guard connection.pointee.state == .open else { return 0 }
+    defer { shard.turn.scratch.reset() }
+    let taken = template.pointee.count &+ template.pointee.bodyCount
+    let body = UnsafeRawBufferPointer(start: bytes + template.pointee.count, count: template.pointee.bodyCount)
+    let key = KeyRef.log(name, hash: template.pointee.hash)
+    let entry = BatchEntry(append: connection, started: monotonic)
+    guard !shard.isReplicated, shard.isHere(key.hash), shard.cluster.mayWrite(key.partition) else {
+      var operation = Operation(.appendMessage, log: name, body: body)
+      operation.contentType = RecordContentType(code: template.pointee.contentType)
+      appendOnce(&operation, name, entry)
+      return taken
+    }
+    // The batch is empty, and its first slot needs no initialisation.
+    let operation = requests.operations
+    operation.pointee.setPlain(.appendMessage, key, body, contentType: template.pointee.contentType)
+    let result = keyspace.executeOnLog(operation, &shard)
+    drainKeyspace()
+    if result.status == .created {
+      responses.writeAppended(
+        connection, connections.reserve(connection, ResponseHead.maximumCount), result, name, &connections, &shard)
+      shard.metrics.answered(.log, result.status)
+    } else {
+      respond(connection, entry, result)
+    }
+    return taken
+  }
+
+  /// Keeps a head, if it is that of a plain append.
+  fileprivate mutating func learnAppend(_ request: LogRequest) {
+    guard !request.isEnveloped, request.position == nil, request.head.pointee.isPlainAppend, !shard.logsRequests,
+      connections.access.permitsTemplate(request.entry.connection, request.head, request.bytes),
+      request.name.baseAddress == UnsafeRawPointer(request.bytes + Core.nameStart),
+      request.head.pointee.headCount <= HeadTemplates.maximumTail, request.body.count <= limits.editedValue
+    else { return }
+    var template = HeadTemplate(
+      count: Int(request.head.pointee.headCount), bodyCount: request.body.count, isPut: true, contentType: 0)
+    template.nameCount = request.name.count
+    template.hash = KeyRef.log(request.name).hash
+    if RequestHead.isPresent(request.head.pointee.contentType) {
+      let text = UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.contentType)
+      guard text.count > 0, text.count <= ContentType.maximumCount else { return }
+      template.contentType = ContentType.code(text.baseAddress!.assumingMemoryBound(to: UInt8.self), text.count)
+      guard template.contentType != ContentType.literal else { return }
+    }
+    request.entry.connection.pointee.appendTemplate = requests.appends.keep(template, request.bytes)
+  }
+}
+
+extension RequestHead {
+  /// Whether it asks for nothing but to store the body.
+  fileprivate var isPlainAppend: Bool {
+    method == .post && http11 && keepAlive && !chunked && !expectContinue && !hasQuery && !pathHasEscapes
+      && !RequestHead.isPresent(ifMatch) && !RequestHead.isPresent(ifNoneMatch)
+      && !RequestHead.isPresent(idempotencyKey) && unserved.isNone
+  }
+}
+
+extension BatchEntry {
+  /// What a plain append is that took the short way.
+  fileprivate init(append connection: UnsafeMutablePointer<Connection>, started: UInt64) {
+    self.init(
+      connection: connection, route: .log, isHead: false, keepAlive: true, isHTTP10: false, method: .post, core: 0,
+      started: started, path: UnsafeRawBufferPointer(start: nil, count: 0))
   }
 }

@@ -94,15 +94,16 @@ final class SnapshotRestore {
 
   // MARK: Results
 
-  /// Notes what became of a write.
-  func note(_ result: OperationResult, _ count: Int, _ gather: Gather) {
+  /// Counts the result of a write of so many records. Returns false if it failed.
+  func note(_ result: OperationResult, _ count: Int) -> Bool {
     switch result.status {
     case _ where result.status.isSuccess:
       counts.written += count
       if count == 0 { counts.add(result.value) }
     case .conflict, .conditionFailed: counts.kept += count
-    default: gather.failure = gather.failure ?? (result.status, [UInt8](result.message), result.problem)
+    default: return false
     }
+    return true
   }
 
   /// What the client is told.

@@ -63,24 +63,12 @@ struct LargeValues {
     weak var value: LargeValue?
   }
 
-  /// A request for the value of a stub, and the pages that wait for it.
-  private struct Fetch {
-    let key: SharedBuffers.Key
-    let count: Int
-    let isJSON: Bool
-    var waiters: [(reader: WatchReader, source: Int, page: [UInt8])] = []
-  }
-
   private var entries: [SharedBuffers.Key: Entry] = [:]
   private let releases = Releases()
-  /// By the number that their results carry. Each source of a reader waits for one at most.
-  private var fetches: [UInt32: Fetch] = [:]
-  private var fetchIDs: [SharedBuffers.Key: UInt32] = [:]
+  /// Each source of a reader waits for one at most.
+  fileprivate var fetches: [SharedBuffers.Key: ValueFetch] = [:]
 
   @inline(__always) var hasReleases: Bool { !releases.pending.isEmpty }
-
-  /// Whether a result with this number is for `finishFetch`.
-  func isFetching(_ id: UInt32) -> Bool { !fetches.isEmpty && fetches[id] != nil }
 
   /// The value of a record, if a stream has it already. The record may be a stub.
   func find(_ record: RecordView, in partition: PartitionID) -> LargeValue? {
@@ -92,92 +80,108 @@ struct LargeValues {
   }
 
   /// The value of a record. Unless a stream has it already, it is pinned if it is in this core's log, else copied.
-  static func value(of record: RecordView, in partition: PartitionID, isInLog: Bool, core: inout Core) -> LargeValue {
-    if let value = core.resources.watches.values.find(record, in: partition) { return value }
+  static func value(of record: RecordView, in partition: PartitionID, isInLog: Bool, _ context: inout some TaskHost)
+    -> LargeValue
+  {
+    if let value = context.tasks.watches.values.find(record, in: partition) { return value }
     let isJSON = record.contentType.code == ContentType.json
-    return insert(record.value, key(record, partition), pin: .none, isInLog: isInLog, isJSON: isJSON, core: &core)
+    return insert(record.value, key(record, partition), pin: .none, isInLog: isInLog, isJSON: isJSON, &context)
   }
 
   /// Takes over the pin, or makes one.
-  private static func insert(
-    _ bytes: UnsafeRawBufferPointer, _ key: SharedBuffers.Key, pin: Pin, isInLog: Bool, isJSON: Bool, core: inout Core
+  fileprivate static func insert(
+    _ bytes: UnsafeRawBufferPointer, _ key: SharedBuffers.Key, pin: Pin, isInLog: Bool, isJSON: Bool,
+    _ context: inout some TaskHost
   ) -> LargeValue {
     var kept = SharedBuffers.Reference(bytes: bytes, pin: pin)
     if pin.kind == .none, isInLog {
-      let pin = Pin(kind: .segment, core: UInt16(core.index), segment: core.shard.store.pin(bytes))
+      let pin = context.shard.pin(bytes)
       kept = SharedBuffers.Reference(bytes: bytes, pin: pin)
     } else if pin.kind == .none {
-      kept = core.connections.share(bytes.heapCopy(), as: key)
+      kept = context.connections.share(bytes.heapCopy(), as: key)
     }
     let value = LargeValue(
-      kept.bytes, key: key, pin: kept.pin, isJSON: isJSON, releases: core.resources.watches.values.releases)
-    core.resources.watches.values.entries[key] = Entry(value: value)
+      kept.bytes, key: key, pin: kept.pin, isJSON: isJSON, releases: context.tasks.watches.values.releases)
+    context.tasks.watches.values.entries[key] = Entry(value: value)
     return value
   }
 
   /// Unpins the values that no stream needs any more.
-  static func release(_ core: inout Core) {
-    while let (key, pin) = core.resources.watches.values.releases.pending.popLast() {
-      if core.resources.watches.values.entries[key]?.value == nil { core.resources.watches.values.entries[key] = nil }
-      core.connections.release(pin, of: OperationResult(status: .ok).value, &core.shard)
+  static func release(_ context: inout some TaskHost) {
+    while let (key, pin) = context.tasks.watches.values.releases.pending.popLast() {
+      if context.tasks.watches.values.entries[key]?.value == nil { context.tasks.watches.values.entries[key] = nil }
+      context.release(pin, of: UnsafeRawBufferPointer(start: nil, count: 0))
     }
   }
-
-  // MARK: Fetching
 
   /// Asks the owner for the value of a stub, unless that is under way. The reader gets its page again afterwards.
   static func fetch(
-    _ stub: RecordView, page: UnsafeRawBufferPointer, for reader: WatchReader, source: Int, core: inout Core
+    _ stub: RecordView, page: UnsafeRawBufferPointer, for reader: WatchReader, source: Int,
+    _ context: inout some TaskHost
   ) {
-    let partition = PartitionID(hash: stub.hash)
-    let key = key(stub, partition)
-    let waiter = (reader: reader, source: source, page: [UInt8](page))
-    if let id = core.resources.watches.values.fetchIDs[key] {
-      return core.resources.watches.values.fetches[id]!.waiters.append(waiter)
-    }
-    let id = core.resources.newNumber()
-    core.resources.watches.values.fetchIDs[key] = id
-    core.resources.watches.values.fetches[id] = Fetch(
-      key: key, count: stub.value.count, isJSON: stub.contentType.code == ContentType.json, waiters: [waiter])
-    var request = ChangePage()
-    request.wantsRecord = true
-    request.places = [ChangePage.Place(Int(partition.rawValue), stub.offset.rawValue)]
-    let target = ReplyTarget.task(id, element: 0, client: nil)
-    let result = reader.watch.topic.withOperation(request, partition, timeout: transferTimeout) { operation in
-      core.submit(operation, at: Destination(rawValue: core.destination(of: operation)), over: nil) { _ in target }
-    }
-    if let result { finishFetch(id, result, pin: .none, core: &core) }
+    let key = key(stub, PartitionID(hash: stub.hash))
+    let fetch = context.tasks.watches.values.fetches[key] ?? ValueFetch(stub, key, reader.watch.topic)
+    fetch.waiters.append((reader, source, [UInt8](page)))
+    if fetch.id == 0 { fetch.start(&context) }
   }
+}
+
+/// A request for the value of a stub, and the pages that wait for it.
+private final class ValueFetch: RequestTask {
+  var id: UInt32 = 0
+  var waiters: [(reader: WatchReader, source: Int, page: [UInt8])] = []
+  private let key: SharedBuffers.Key
+  private let topic: WatchTopic
+  private let count: Int
+  private let isJSON: Bool
 
   /// Milliseconds that a value may take to come from another node: the largest one at about 1 MB/s.
-  private static var transferTimeout: UInt32 { 60_000 }
+  private static var timeout: UInt32 { 60_000 }
 
-  /// Takes the result of a fetch, and its pin.
-  static func finishFetch(_ id: UInt32, _ result: OperationResult, pin: Pin, core: inout Core) {
-    let fetch = core.resources.watches.values.fetches.removeValue(forKey: id)!
-    core.resources.watches.values.fetchIDs[fetch.key] = nil
+  init(_ stub: RecordView, _ key: SharedBuffers.Key, _ topic: WatchTopic) {
+    (self.key, self.topic) = (key, topic)
+    (count, isJSON) = (stub.value.count, stub.contentType.code == ContentType.json)
+  }
+
+  func start(_ context: inout some TaskHost) {
+    context.tasks.add(self)
+    context.tasks.watches.values.fetches[key] = self
+    let partition = key.revision.partition
+    var request = ChangePage()
+    request.wantsRecord = true
+    request.places = [ChangePage.Place(Int(partition.rawValue), key.revision.offset.rawValue)]
+    let result = topic.withOperation(request, partition, timeout: Self.timeout) {
+      context.submit($0, replyTo: .task(id, element: 0, client: nil))
+    }
+    if let result { receive(result, element: 0, &context) }
+  }
+
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    receive(result, pin: .none, element: element, &context)
+  }
+
+  func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
+    context.tasks.remove(id)
+    context.tasks.watches.values.fetches[key] = nil
     // A link delivers the value alone.
     let bytes = result.form.isRecord ? RecordView(result.value.baseAddress!).value : result.value
-    guard result.status == .ok, result.hasRevision, result.revision == fetch.key.revision, bytes.count == fetch.count
-    else {
+    guard result.status == .ok, result.hasRevision, result.revision == key.revision, bytes.count == count else {
       // The value was replaced, or its owner can't send it now. The readers haven't advanced, and ask again.
-      core.connections.release(pin, of: result.value, &core.shard)
-      for waiter in fetch.waiters {
+      context.release(pin, of: result.value)
+      for waiter in waiters {
         waiter.reader.watch.setAsked(waiter.source, false)
-        core.resources.watches.retry(waiter.reader, now: core.monotonic)
+        waiter.reader.retryLater(&context)
       }
       return
     }
     let canKeep = pin.kind == .segment || pin.kind == .shared
-    let value = insert(
-      bytes, fetch.key, pin: canKeep ? pin : .none, isInLog: result.isInLog, isJSON: fetch.isJSON, core: &core)
-    if !canKeep { core.connections.release(pin, of: result.value, &core.shard) }
+    let value = LargeValues.insert(
+      bytes, key, pin: canKeep ? pin : .none, isInLog: result.isInLog, isJSON: isJSON, &context)
+    if !canKeep { context.release(pin, of: result.value) }
     withExtendedLifetime(value) {
-      for waiter in fetch.waiters {
-        var page = OperationResult(status: .ok)
+      for waiter in waiters {
         waiter.page.withUnsafeBytes {
-          page.value = $0
-          core.noteChanges(page, waiter.source, waiter.reader)
+          waiter.reader.receive(OperationResult(value: $0), element: waiter.source, &context)
         }
       }
     }

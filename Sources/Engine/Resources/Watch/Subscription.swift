@@ -1,34 +1,5 @@
 import Wire
 
-/// Reads the changes of a map: for one client, until that knows all there is, or for a subscription.
-final class WatchReader {
-  /// By which answers find it.
-  let id: UInt32
-  var watch: Watch
-  /// The client; nil for a subscription.
-  let client: Gather?
-  weak var subscription: Subscription?
-  /// Whether events came since the last mark, and whether it wants to know how far all logs are.
-  var hasNews = false
-  var wantsPlaces = false
-  /// When it had a mark last (monotonic nanoseconds); 0 for never.
-  var markedAt: UInt64 = 0
-  /// It asks again in a moment.
-  var isRetrying = false
-  /// Since when some of its partitions can't be read (monotonic nanoseconds); nil if all can.
-  var failingSince: UInt64?
-  /// Whether its client has no event id to continue with yet.
-  var needsStartID = false
-  /// Answers that it is in the middle of; see `Core.noteChanges`.
-  var depth = 0
-
-  init(id: UInt32, _ watch: Watch, client: Gather?) {
-    self.id = id
-    self.watch = watch
-    self.client = client
-  }
-}
-
 /// What all clients of a core are told that watch the same keys. Changes are asked for and made into events once, and
 /// each client gets them from here: one that takes them slowly a little later, and one that is too slow reads the logs
 /// by itself until it has caught up.
@@ -43,7 +14,7 @@ final class Subscription {
   /// How far logs are known before the first of them.
   private(set) var start: Watch
   /// Its clients, and how many of them got everything up to the last one in this round.
-  var members: [Gather] = []
+  var members: [WatchTask] = []
   var served = 0
   /// Whether more came meanwhile.
   var isAgain = false
@@ -80,7 +51,7 @@ final class Subscription {
 
   func append(_ piece: WatchPiece) {
     markText = EventText()
-    if piece.text.isEmpty, bytes == 0, members.allSatisfy({ $0.place == next }) {
+    if piece.text.isEmpty, bytes == 0, members.allSatisfy({ $0.next == next }) {
       // Nobody lacks anything: the lists can be the same ones.
       start = reader.watch.position
       return
@@ -103,7 +74,7 @@ final class Subscription {
   }
 
   /// Lets clients go. The others move up, so the round begins anew: whoever has everything costs little.
-  func removeMembers(where isGone: (Gather) -> Bool) {
+  func removeMembers(where isGone: (WatchTask) -> Bool) {
     members.removeAll(where: isGone)
     served = 0
   }
@@ -129,12 +100,6 @@ final class Subscription {
 
 /// Everybody who watches maps, on one core.
 struct WatchState {
-  /// Those who ask, by id, and those of them that ask again in a moment.
-  var readers: [UInt32: WatchReader] = [:]
-  var retries: [WatchReader] = []
-  var nextRetry = UInt64.max
-  /// Followers of logs that ask again then, because memory was short.
-  var retriedStreams: [UInt32] = []
   /// The large values of watchers and followers.
   var values = LargeValues()
   /// Those that may go on in the next turn.
@@ -154,43 +119,23 @@ struct WatchState {
   mutating func add(_ subscription: Subscription) {
     byTopic[subscription.reader.watch.topic] = subscription
     subscriptions.append(subscription)
-    readers[subscription.reader.id] = subscription.reader
   }
 
   mutating func remove(_ subscription: Subscription) {
     byTopic[subscription.reader.watch.topic] = nil
     subscriptions.removeAll { $0 === subscription }
-    readers[subscription.reader.id] = nil
   }
-
-  /// Has a reader ask again in a moment.
-  mutating func retry(_ reader: WatchReader, now: UInt64) {
-    guard !reader.isRetrying else { return }
-    reader.isRetrying = true
-    retries.append(reader)
-    nextRetry = min(nextRetry, now + Self.retryDelay)
-  }
-
-  /// The same for the follower of a log.
-  mutating func retry(stream: UInt32, now: UInt64) {
-    retriedStreams.append(stream)
-    nextRetry = min(nextRetry, now + Self.retryDelay)
-  }
-
-  /// In nanoseconds.
-  private static var retryDelay: UInt64 { 100_000_000 }
 
   /// When a turn is wanted for any of them (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 {
-    !ready.isEmpty || isUnfinished || values.hasReleases ? 0 : min(nextRetry, nextBeat)
+    !ready.isEmpty || isUnfinished || values.hasReleases ? 0 : nextBeat
   }
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
     for subscription in subscriptions {
-      if readers[subscription.reader.id] !== subscription.reader { return "a subscription isn't found" }
       if subscription.served > subscription.members.count { return "more clients are served than there are" }
-      if subscription.members.contains(where: { $0.place < subscription.first || $0.place > subscription.next }) {
+      if subscription.members.contains(where: { $0.next < subscription.first || $0.next > subscription.next }) {
         return "a client waits for events that are gone"
       }
     }

@@ -9,7 +9,7 @@ struct WatchTopic: Hashable {
   /// Calls `body` with an operation that sends a request for changes to the owner of a partition.
   func withOperation(
     _ request: ChangePage, _ partition: PartitionID, timeout: UInt32,
-    _ body: (UnsafePointer<Operation>) -> OperationResult?
+    _ body: (Operation) -> OperationResult?
   ) -> OperationResult? {
     ([UInt8(ascii: "/")] + prefix).withUnsafeBytes { key in
       map.withUnsafeBytes { map in
@@ -20,7 +20,7 @@ struct WatchTopic: Hashable {
           operation.options.readLevel = .committed
           operation.options.timeout = timeout
           operation.body = bytes
-          return withUnsafePointer(to: operation, body)
+          return body(operation)
         }
       }
     }

@@ -1,0 +1,107 @@
+import Wire
+
+extension Problem {
+  static var tooManyReplicas: Problem {
+    Problem(
+      .invalid,
+      """
+      replicas is at most what the cluster keeps of everything (--replicas): all maps share the partitions and their \
+      copies.
+      """
+    )
+  }
+  static var settingsUnknown: Problem {
+    Problem(
+      .unknownResult, "Unknown: the cluster has not confirmed the settings in time. Read them, or set them again.")
+  }
+  /// A value that comes in parts lies under its key from the first one on, and a cache's keys are apart.
+  static var mapChanged: Problem {
+    Problem(.unavailable, "Not applied: the map's mode was changed while the value was being received. Send it again.")
+  }
+  static var settingsConflict: Problem {
+    Problem(.conflict, "Somebody else has set this map's settings at the same time. Read them, and set them again.")
+  }
+}
+
+extension JSONValue {
+  /// Refuses an object that has a member twice, since their order would decide which one counts.
+  func refuseRepeatedSettings() throws(Problem) {
+    var names: Set<[UInt8]> = []
+    var all = members()
+    while let member = all.next() {
+      var name: [UInt8] = []
+      _ = member.name.string(into: &name)
+      guard names.insert(name).inserted else { throw Problem(.invalid, "The settings have the same member twice.") }
+    }
+  }
+}
+
+extension MapSettings {
+  /// Reads the body of `PUT /v1/maps/{map}`: an object of the four settings, each optional.
+  init(_ body: UnsafeRawBufferPointer) throws(Problem) {
+    self.init()
+    let document: JSONValue
+    do {
+      document = try JSONValue(validating: body)
+    } catch {
+      throw Problem(.invalid, "The body is not valid JSON (RFC 8259).")
+    }
+    guard document.kind == .object else { throw Problem(.invalid, "The settings of a map are a JSON object.") }
+    try document.refuseRepeatedSettings()
+    var members = document.members()
+    while let member = members.next() { try read(member) }
+  }
+
+  private mutating func read(_ member: JSONMember) throws(Problem) {
+    if member.name.isString("replicas") {
+      // What settings are shown with that name none.
+      if member.value.kind == .null { return }
+      guard let count = member.value.integer, count >= 1, count <= 64 else {
+        throw Problem(.invalid, "replicas is a whole number from 1 to 64.")
+      }
+      replicas = UInt16(count)
+    } else if member.name.isString("mode") {
+      if member.value.isString("replicated") {
+        mode = .replicated
+      } else if member.value.isString("cache") {
+        mode = .cache
+      } else if member.value.isString("checked") {
+        mode = .checked
+      } else {
+        guard member.value.isString("atomic") else {
+          throw Problem(.invalid, "mode is replicated, cache, atomic or checked.")
+        }
+        mode = .atomic
+      }
+    } else if member.name.isString("ttl") {
+      var text: [UInt8] = []
+      if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
+      guard let milliseconds = text.withUnsafeBytes({ Text.parseDuration($0) }) else {
+        throw Problem(.invalid, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
+      }
+      timeToLive = milliseconds
+    } else if member.name.isString("history") {
+      var text: [UInt8] = []
+      if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
+      guard let bytes = text.withUnsafeBufferPointer({ Text.parseSize($0.baseAddress!, $0.count) }) else {
+        throw Problem(.invalid, "history is a size such as 64MiB.")
+      }
+      history = bytes
+    } else {
+      throw Problem(.invalid, "A setting is not known here. Known are replicas, mode, ttl and history.")
+    }
+  }
+
+  /// The settings as a JSON object.
+  var json: [UInt8] {
+    let duration = [UInt8](unsafeUninitializedCapacity: 32) { $1 = Text.writeDuration(timeToLive, to: $0.baseAddress!) }
+    var json = JSONWriter()
+    json.object {
+      if replicas == 0 { $0.add("replicas", nil) } else { $0.add("replicas", replicas) }
+      $0.add("mode", mode.name.description)
+      $0.add("ttl", utf8: duration.span.bytes)
+      $0.add("history", history)
+    }
+    return json.bytes
+  }
+}

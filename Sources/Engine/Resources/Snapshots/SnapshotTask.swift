@@ -1,0 +1,281 @@
+import Wire
+
+/// `GET /v1/snapshot`: reads one partition after the other at its owner, a page at a time.
+///
+/// The next page is requested when the client has taken the last one, and no sooner than `limits.catchUpRate` permits.
+/// So a client that stops reading costs one page or one large value, and a fast one leaves time for others.
+final class SnapshotTask: HTTPTask, RequestTask {
+  private let snapshot: SnapshotStream
+  /// The origin and the maps' settings, until `start`.
+  private var preamble: [UInt8]
+  private var stream: ResponseStream?
+  private var isReading = false
+
+  /// Empty pages that one turn reads.
+  private static var pagesPerTurn: Int { 64 }
+  /// Nanoseconds until a partition without an owner is requested again, and until the snapshot is aborted.
+  private static var retryInterval: UInt64 { 100_000_000 }
+  private static var timeout: UInt64 { 60_000_000_000 }
+  /// Nanoseconds by which a snapshot that has fallen behind its pace may catch up.
+  private static var longestBurst: UInt64 { 2_000_000 }
+
+  init(_ request: Endpoint.Request, _ maps: borrowing MapTable, _ shard: inout Shard) throws(Problem) {
+    var kind = shard.cluster.isClosing ? SnapshotStream.Kind.final : .regular
+    try shard.readQuery(request.head, request.bytes) { (shard, name, value) throws(Problem) in
+      guard name.equals("partial") else { throw shard.unknownParameter(name, known: "partial") }
+      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "partial is true or false.") }
+      if value.equals("true") { kind = .partial }
+    }
+    let isCutOff = shard.cluster.isCutOff(now: shard.monotonic, shard.limits)
+    guard kind == .partial || !isCutOff && shard.cluster.view?.topology?.stalledCount ?? 0 == 0 else {
+      throw .snapshotWithoutMajority
+    }
+    var origin = SnapshotOrigin(
+      time: shard.wall, machineTime: shard.cluster.machineTime(shard.wall), isPartial: kind == .partial,
+      hasResults: kind == .final)
+    if kind == .final, shard.cluster.routes.entries.allSatisfy({ $0.losses == 0 }) {
+      origin.logLife = shard.cluster.logLife
+    }
+    var text: [UInt8] = []
+    var writer = SnapshotWriter(origin, to: &text)
+    for map in maps.entries {
+      writer.append(map: map.name.isEmpty ? Array("default".utf8) : map.name, settings: map.settings.json, to: &text)
+    }
+    snapshot = SnapshotStream(writer, kind: kind, isChunked: !request.entry.isHTTP10, now: shard.monotonic)
+    preamble = text
+    super.init(request.entry)
+  }
+
+  func start(_ context: inout some TaskHost) {
+    stream = ResponseStream(entry, for: self, hasEvents: false, &context)
+    if stream != nil { send(preamble, entry.connection, &context) }
+    preamble = []
+  }
+
+  /// Reads until there is something to write.
+  func resume(_ context: inout some TaskHost) {
+    guard !context.shard.isShuttingDown else { return cancel(&context) }
+    guard !isReading else { return }
+    for _ in 0..<Self.pagesPerTurn {
+      guard let client = stream?.client(&context), client.pointee.output.isEmpty else { return }
+      guard context.shard.monotonic >= snapshot.notBefore else {
+        return context.tasks.sleep(id, until: snapshot.notBefore)
+      }
+      guard let question = snapshot.question else { return complete(client, &context) }
+      if snapshot.kind == .partial {
+        let partition = PartitionID(UInt16(snapshot.partition))
+        snapshot.readsCopy = !context.shard.cluster.hasLease || context.shard.cluster.isStalled(partition)
+        if snapshot.readsCopy, !context.shard.cluster.routes.table[snapshot.partition].isReadable {
+          snapshot.nextPartition()
+          continue
+        }
+      }
+      isReading = true
+      guard let result = read(question, &context) else { return }
+      isReading = false
+      guard add(result, question, isHere: true, &context) else { return }
+    }
+    context.tasks.wake(id)
+  }
+
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    isReading = false
+    guard let question = snapshot.question, add(result, question, isHere: false, &context) else { return }
+    // Otherwise it resumes when the client has taken what was written.
+    if stream!.isDrained(&context) { context.tasks.wake(id) }
+  }
+
+  func cancel(_ context: inout some TaskHost) { stream?.end(&context) }
+
+  // MARK: Reading
+
+  /// Asks the partition's owner. Returns nil if the result comes later.
+  private func read(_ question: SnapshotStream.Question, _ context: inout some TaskHost) -> OperationResult? {
+    let none = UnsafeRawBufferPointer(start: nil, count: 0)
+    switch question {
+    case .keys, .changes, .results, .log:
+      let key =
+        switch question {
+        case .changes: [Keyspace.changesMark] + Array("\(snapshot.known!)".utf8)
+        case .results: [PartitionPage.resultsMark] + Array("\(snapshot.nextResult!)".utf8)
+        case .log: [Keyspace.logsMark] + snapshot.log.name
+        default: [snapshot.kind == .final ? PartitionPage.finalKeysMark : Keyspace.keysMark]
+        }
+      return key.withUnsafeBytes { key in
+        var operation = Operation(
+          kind: .readPartition, key: KeyRef.listing(none, key, PartitionID(UInt16(snapshot.partition))))
+        operation.options.listing = snapshot.listing
+        return submit(&operation, &context)
+      }
+    case .value:
+      return snapshot.bareRecords.last!.withUnsafeBytes { bare in
+        let bare = RecordView(bare.baseAddress!)
+        var operation = Operation(kind: .get, key: KeyRef(map: bare.map, key: bare.key))
+        return submit(&operation, &context)
+      }
+    case .messages:
+      return snapshot.log.name.withUnsafeBytes { name in
+        var operation = Operation(kind: .readMessages, key: KeyRef.log(name))
+        operation.options.range = FrameRange(
+          from: snapshot.nextMessage, count: UInt32(MessagePage.maximumCount), bytes: UInt32(Keyspace.snapshotPage))
+        return submit(&operation, &context)
+      }
+    }
+  }
+
+  /// Asks for what a majority has, unless a copy must do.
+  private func submit(_ operation: inout Operation, _ context: inout some TaskHost) -> OperationResult? {
+    operation.hasOptions = true
+    operation.options.readLevel = snapshot.readsCopy ? .local : .committed
+    return context.submit(operation, replyTo: .task(id, element: 0, client: connection))
+  }
+
+  /// Writes a result. Returns false if the snapshot sleeps or has ended.
+  ///
+  /// - Parameter isHere: the result is from this core's store.
+  private func add(
+    _ result: OperationResult, _ question: SnapshotStream.Question, isHere: Bool, _ context: inout some TaskHost
+  ) -> Bool {
+    guard let client = stream?.client(&context) else { return false }
+    let now = context.shard.monotonic
+    if isUseful(result, question), write(result, question, client, isHere: isHere, &context) {
+      snapshot.progressAt = now
+      guard snapshot.isHopeless(now: now, patience: Self.timeout) else { return true }
+      abort("maps in mode atomic change too fast", &context)
+    } else if now < snapshot.progressAt + Self.timeout {
+      snapshot.notBefore = now + Self.retryInterval
+      context.tasks.sleep(id, until: snapshot.notBefore)
+    } else {
+      abort("a partition can't be read from a majority of its copies", &context)
+    }
+    return false
+  }
+
+  // MARK: Writing
+
+  /// Whether the owner has answered. A value may be gone since its key was listed.
+  private func isUseful(_ result: OperationResult, _ question: SnapshotStream.Question) -> Bool {
+    result.status == .ok || (question == .value && result.status == .notFound)
+  }
+
+  /// Adds an answer to the snapshot; false if there is no room for it now, or it isn't one.
+  private func write(
+    _ result: OperationResult, _ question: SnapshotStream.Question, _ connection: UnsafeMutablePointer<Connection>,
+    isHere: Bool, _ context: inout some TaskHost
+  ) -> Bool {
+    var text: [UInt8] = []
+    switch question {
+    case .keys:
+      guard snapshot.take(keys: result.value, life: context.shard.cluster.life, now: context.shard.monotonic, to: &text)
+      else { return false }
+    case .changes:
+      guard
+        snapshot.take(changes: result.value, life: context.shard.cluster.life, now: context.shard.monotonic, to: &text)
+      else {
+        return false
+      }
+    case .results: guard snapshot.take(results: result.value, to: &text) else { return false }
+    case .log: return snapshot.take(log: result.value)
+    case .messages:
+      guard snapshot.take(messages: result.value) else { return false }
+      snapshot.writer.append(log: snapshot.log, to: &text)
+    case .value:
+      let isWritten = result.status == .notFound || writeValue(result, connection, isHere: isHere, &context)
+      if isWritten { snapshot.removeBareRecord() }
+      return isWritten
+    }
+    if !text.isEmpty { send(text, connection, &context) }
+    return true
+  }
+
+  /// Writes a long value, behind the start of its record.
+  private func writeValue(
+    _ given: OperationResult, _ connection: UnsafeMutablePointer<Connection>, isHere: Bool,
+    _ context: inout some TaskHost
+  ) -> Bool {
+    var result = given
+    // A value of another core's or node's is copied.
+    result.isInLog = given.isInLog && isHere
+    let count = result.value.count
+    guard result.isInLog || context.connections.collectedBytes + count <= context.shard.limits.collectedBytes else {
+      return false
+    }
+    let start = snapshot.bareRecords.last!.withUnsafeBytes { bare in
+      let bare = RecordView(bare.baseAddress!)
+      let head = RecordHead(
+        kind: .put, epoch: result.revision.epoch, offset: result.revision.offset, time: bare.time,
+        expiry: result.timeToLive == 0 ? 0 : context.shard.wall &+ result.timeToLive, contentType: result.contentType)
+      return snapshot.writer.begin(record: head, map: bare.map, key: bare.key, value: result.value)
+    }
+    let padding = RecordLayout.padded(start.count + count) - start.count - count
+    beginChunk(start.count + count + padding, connection, &context)
+    start.withUnsafeBytes { context.connections.write($0.bytes, to: connection) }
+    if count > 0 {
+      context.attach(result.value, isInLog: result.isInLog, to: connection)
+    }
+    snapshot.owed = [UInt8](repeating: 0, count: padding) + snapshot.owed
+    return true
+  }
+
+  /// Writes what belongs in front of so many bytes, and notes what belongs behind them.
+  private func beginChunk(
+    _ count: Int, _ connection: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost
+  ) {
+    var text = snapshot.owed
+    snapshot.owed = []
+    let since = max(snapshot.notBefore, context.shard.monotonic - min(context.shard.monotonic, Self.longestBurst))
+    if snapshot.kind != .final {
+      snapshot.notBefore = since + UInt64(count) * 1_000_000_000 / UInt64(context.shard.limits.catchUpRate)
+    }
+    if snapshot.isChunked {
+      text += Array((String(count, radix: 16) + "\r\n").utf8)
+      snapshot.owed = Array("\r\n".utf8)
+    }
+    text.withUnsafeBytes { context.connections.write($0.bytes, to: connection) }
+  }
+
+  /// Writes a block, or several.
+  private func send(
+    _ text: [UInt8], _ connection: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost
+  ) {
+    beginChunk(text.count, connection, &context)
+    text.withUnsafeBytes { text in
+      // Few bytes are copied into the page, more of them into a block behind it: a page takes a send of its own.
+      let first = UnsafeRawBufferPointer(rebasing: text.prefix(text.count > Chunk.capacity ? 8 : text.count))
+      context.connections.write(first.bytes, to: connection)
+      guard first.count < text.count else { return }
+      var rest = OperationResult(status: .ok)
+      rest.value = UnsafeRawBufferPointer(rebasing: text[first.count...])
+      context.attach(rest.value, isInLog: rest.isInLog, to: connection)
+    }
+  }
+
+  /// All partitions have been read.
+  private func complete(_ client: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost) {
+    var text: [UInt8] = []
+    snapshot.writer.end(to: &text)
+    send(text, client, &context)
+    let end = snapshot.owed + (snapshot.isChunked ? Array("0\r\n\r\n".utf8) : [])
+    context.connections.write(end.span.bytes, to: client)
+    stream?.end(&context)
+  }
+
+  /// Ends a snapshot that can't be completed, without its last block.
+  private func abort(_ reason: String, _ context: inout some TaskHost) {
+    context.shard.log(.warning, "a snapshot broke off: \(reason)", type: "SNAPSHOT") {
+      $0.add("partition", snapshot.partition)
+    }
+    stream?.end(&context)
+  }
+}
+
+extension Problem {
+  static var snapshotWithoutMajority: Problem {
+    Problem(
+      .unavailable,
+      """
+      A complete snapshot needs a majority of the cluster and of each partition's copies. To save what is left, use \
+      kvd snapshot --partial, or ?partial=true.
+      """)
+  }
+}

@@ -1,0 +1,100 @@
+import Wire
+
+/// The query of `GET /v1/maps/{map}`.
+struct ListingQuery {
+  var prefix: [UInt8] = []
+  var limit: Int
+  var order: ListingTerms.Order?
+  var isDescending = false
+  var showsValues: Bool?
+  var after: [UInt8] = []
+
+  init(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ shard: inout Shard) throws(Problem) {
+    limit = min(1000, shard.limits.listingKeys)
+    try shard.readQuery(head, bytes) { (shard, name, value) throws(Problem) in try read(name, value, &shard) }
+  }
+
+  private mutating func read(
+    _ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ shard: inout Shard
+  ) throws(Problem) {
+    if name.equals("prefix") {
+      // It travels as a key behind one byte.
+      guard value.count < shard.limits.key else {
+        throw Problem(.invalid, "prefix is shorter than the longest key (limits.key).")
+      }
+      prefix = [UInt8](value)
+    } else if name.equals("limit") {
+      guard let number = Text.parseSigned(value), number >= 1, number <= shard.limits.listingKeys else {
+        throw Problem(.invalid, "limit is a number from 1 to limits.listingKeys (10000 by default).")
+      }
+      limit = Int(number)
+    } else if name.equals("after") {
+      after = [UInt8](value)
+    } else if name.equals("values") {
+      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "values is true or false.") }
+      showsValues = value.equals("true")
+    } else if name.equals("order") {
+      try read(order: value)
+    } else if name.equals("wait") {
+      throw Problem(.invalid, "wait goes with handle. To see a map's changes, use GET /v1/watch.")
+    } else {
+      throw shard.unknownParameter(name, known: "prefix, limit, after, values and order")
+    }
+  }
+
+  private mutating func read(order value: UnsafeRawBufferPointer) throws(Problem) {
+    isDescending = value.first == UInt8(ascii: "-")
+    let name = UnsafeRawBufferPointer(rebasing: value.dropFirst(isDescending ? 1 : 0))
+    if name.equals("key") {
+      order = .key
+    } else if name.equals("value") {
+      order = .number
+    } else if value.equals("hash") {
+      order = .place
+    } else {
+      throw Problem(.invalid, "order is key, -key, value, -value or hash.")
+    }
+  }
+
+  /// The state of a listing with values or in an order; nil for one of keys alone.
+  func sortedListing(_ limits: Limits) throws(Problem) -> SortedListing? {
+    var listing = SortedListing()
+    listing.terms.order = order ?? .place
+    listing.terms.isDescending = isDescending
+    listing.terms.showsValues = showsValues ?? (order == .number)
+    listing.limit = limit
+    switch listing.terms.order {
+    case .place: guard listing.terms.showsValues else { return nil }
+    case .key:
+      guard after.count <= limits.key else { throw .keyTooLong }
+      if !after.isEmpty { listing.terms.behind = ListingTerms.Bound(key: after) }
+    case .number: if !after.isEmpty { listing.terms.behind = try bound(after, limits) }
+    }
+    return listing
+  }
+
+  /// A number, a slash and a key.
+  private func bound(_ text: [UInt8], _ limits: Limits) throws(Problem) -> ListingTerms.Bound {
+    guard let slash = text.firstIndex(of: UInt8(ascii: "/")), text.count - slash - 1 <= limits.key,
+      let number = text[..<slash].withUnsafeBytes({ ListingNumber($0) })
+    else { throw Problem(.invalid, "after is the next of the page before, a number and a key: 42/name.") }
+    return ListingTerms.Bound(number: number, key: [UInt8](text[(slash + 1)...]))
+  }
+
+  /// Where a listing in hash order starts.
+  func cursor() throws(Problem) -> (partition: UInt16, tag: UInt32) {
+    guard order ?? .place == .place, !after.isEmpty else { return (0, 0) }
+    let digits = after.compactMap { Text.hexDigit($0) }
+    let value = digits.reduce(UInt64(0)) { $0 << 4 | UInt64($1) }
+    guard after.count == 12, digits.count == 12, value >> 32 < partitionCount else {
+      throw Problem(.invalid, "after is the opaque next of the page before.")
+    }
+    return (UInt16(value >> 32), UInt32(truncatingIfNeeded: value))
+  }
+
+  /// A cursor as text: partition and tag as four and eight hexadecimal digits. It is opaque to clients.
+  static func text(ofCursor partition: UInt16, _ tag: UInt32) -> String {
+    let digits = String(UInt64(partition) << 32 | UInt64(tag), radix: 16)
+    return String(repeating: "0", count: 12 - digits.count) + digits
+  }
+}
