@@ -1,14 +1,14 @@
 import Wire
 
-// Large values are received where they stay: the reactor is lent the next bytes of the staged value for what comes next
-// (`Effect.receive`), so that nothing copies them but the kernel. A loan ends with the next bytes, which may also have
-// come elsewhere because they were on their way already, and then are copied. A value that is given up meanwhile keeps
-// its memory until the loan ends. Loans are made when the turn ends: until then more bytes may come.
+// Zero-copy receive for large values. The unfilled part of a staged value is lent to the reactor (`Effect.receive`), so
+// only the kernel copies the bytes. A loan ends when the next bytes arrive; if they were already in flight, they arrive
+// in another buffer and are copied. A value discarded during a loan keeps its memory until the loan ends. Loans are
+// made at the end of the turn, because more bytes may arrive until then.
 extension Connections {
-  /// Bytes of a value from which lending begins: fewer come with those that are on their way.
+  /// Minimum remaining bytes for a loan. A smaller remainder arrives with the data already in flight.
   private static var lendingMinimum: Int { 64 << 10 }
 
-  /// Lends each borrower what the value it receives still lacks.
+  /// Lends the unfilled part of each borrower's value to the reactor.
   mutating func lendToBorrowers(_ shard: inout Shard) {
     for index in borrowers {
       slots[Int(index)].isBorrower = false
@@ -17,7 +17,7 @@ extension Connections {
     borrowers.removeAll(keepingCapacity: true)
   }
 
-  /// Values that lack little aren't worth it, unless the reactor is at it already.
+  /// Skips small remainders, unless the previous receive also used a loan.
   private mutating func lend(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     guard connection.pointee.state == .open, !connection.pointee.isLast, !connection.pointee.hasEnded,
       connection.pointee.lent == nil, connection.pointee.input.isEmpty,
@@ -32,7 +32,7 @@ extension Connections {
     shard.effects.append(.receive(connection.pointee.id, into: room, count: remaining))
   }
 
-  /// Where the next bytes of the value being received go, and how many bytes it lacks; nil if that isn't known.
+  /// The destination and count of the value's remaining bytes; nil if unknown.
   private func roomOfValue(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> (
     UnsafeMutableRawPointer, Int
   )? {
@@ -46,7 +46,7 @@ extension Connections {
     return body.pointee.staged.map { ($0.writePointer, body.pointee.remaining) }
   }
 
-  /// Memory that was lent is the value's again.
+  /// Ends the connection's loan, if any.
   @inline(__always)
   mutating func endLoan(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     if connection.pointee.lent == nil { return }
@@ -62,7 +62,7 @@ extension Connections {
     orphan.deallocate()
   }
 
-  /// Gives up a staged value whose memory may be lent.
+  /// Discards a staged value, or defers that until the loan ends if its memory is lent.
   mutating func discard(_ staged: StagedValue, of connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     guard connection.pointee.lent != nil else { return shard.discard(staged) }
     precondition(connection.pointee.orphan == nil, "a loan is of one value")
@@ -91,7 +91,7 @@ extension Connections {
     }
   }
 
-  /// Leaves the rest of the input for later, when answers have gone out.
+  /// Stops parsing input until responses have been sent.
   mutating func block(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     guard !connection.pointee.isBlocked else { return }
     connection.pointee.isBlocked = true
@@ -102,7 +102,7 @@ extension Connections {
     }
   }
 
-  /// An answer of a blocked connection went out or was made: it may go on at the end of this turn.
+  /// Called when a response was written or sent. A blocked connection may then resume at the end of this turn.
   @inline(__always)
   mutating func unblock(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     if connection.pointee.isBlocked && !isBackedUp(connection, shard) {
@@ -111,7 +111,7 @@ extension Connections {
     }
   }
 
-  /// Input that can't be used yet is bounded: beyond it the client is made to wait.
+  /// Bounds unparsed input by pausing reads from a blocked connection.
   @inline(__always)
   mutating func boundInput(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     if connection.pointee.input.count > shard.limits.head + (64 << 10), connection.pointee.isBlocked,
@@ -122,7 +122,7 @@ extension Connections {
     }
   }
 
-  /// Notes what the connection waits for and when that began.
+  /// Records the connection's phase and when it began.
   @inline(__always)
   mutating func enter(_ connection: UnsafeMutablePointer<Connection>, _ phase: Connection.Phase, _ shard: inout Shard) {
     guard connection.pointee.phase != phase else { return }
@@ -135,7 +135,7 @@ extension Connections {
     }
   }
 
-  /// When this connection has waited long enough, in monotonic milliseconds; nil while it waits for us alone.
+  /// When the connection times out, in monotonic milliseconds; nil while it is waiting only for the server.
   func deadline(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> UInt64? {
     let state = connection.pointee.state
     if state == .closing || state == .free { return nil }
@@ -151,8 +151,8 @@ extension Connections {
     }
   }
 
-  /// Checks whether the client of a connection with pending requests is still there. Returns whether to check again:
-  /// pipelined requests may begin to wait later, and a paused connection reports no end by itself.
+  /// Checks whether the client of a connection with pending requests is still connected. Returns whether to check
+  /// again: pipelined requests may become pending later, and a paused connection does not report EOF.
   mutating func probe(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) -> Bool {
     guard connection.pointee.state == .open, connection.pointee.output.gaps > 0,
       connection.pointee.hasHungUp || connection.pointee.isPaused

@@ -1,6 +1,6 @@
 import Wire
 
-// From chunks to sends.
+// Sends output chunks.
 extension Connections {
   /// Hands the next chunk to the reactor, unless one is in flight or the first is a gap.
   mutating func flush(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
@@ -33,11 +33,11 @@ extension Connections {
     }
   }
 
-  /// Bytes of a send at most whose end needn't be awaited: they fit the socket's buffer, or nearly always.
+  /// Maximum size of a send whose completion need not be awaited, because it almost always fits the socket buffer.
   private static var shortSend: Int { 16 << 10 }
 
-  /// Whether something waits for the end of a send: more to send, a connection to go on with or to end, or memory that
-  /// isn't this core's. Otherwise its end isn't worth a turn of its own; one that comes for something else will do.
+  /// Whether anything depends on the send's completion: more output, a connection to resume or close, or memory that
+  /// this core does not own. Otherwise the completion does not justify a turn and is handled in the next one.
   @inline(__always)
   private func isAwaited(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ shard: borrowing Shard
@@ -49,11 +49,11 @@ extension Connections {
     return connection.pointee.isBlocked || connection.pointee.isLast || connection.pointee.hasEnded
   }
 
-  /// The kernel has taken the connection's send. Returns whether the connection is open and can send more.
+  /// Handles a completed send. Returns whether the connection is open and can send more.
   @inline(__always)
   mutating func sent(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) -> Bool {
     guard let chunk = connection.pointee.output.inFlight else { return false }
-    // The end of a send that wasn't awaited is reported late, but it nearly always ended at once.
+    // A send that was not awaited is reported late, but almost always completed immediately.
     let taken = connection.pointee.isSendAwaited ? shard.monotonicMilliseconds : connection.pointee.sendStart
     connection.pointee.activity = max(connection.pointee.activity, taken)
     if chunk.pointee.tailSent < chunk.pointee.tailCount && connection.pointee.state == .open {
@@ -70,7 +70,7 @@ extension Connections {
     return true
   }
 
-  /// Hands the next piece of a large value to the reactor.
+  /// Hands the next part of a large value to the reactor.
   private mutating func sendTail(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ shard: inout Shard
   ) {

@@ -1,5 +1,4 @@
-/// The sockets of a core: their state, their output in order, back-pressure and timeouts. It parses and writes no
-/// protocol.
+/// A core's sockets: their state, ordered output, back-pressure and timeouts. Independent of any protocol.
 struct Connections: ~Copyable {
   private let anchor = Anchor()
   let slots: UnsafeMutablePointer<Connection>
@@ -8,24 +7,24 @@ struct Connections: ~Copyable {
   private(set) var high = 0
   /// Connections that were opened and not yet closed.
   private(set) var open = 0
-  /// What their clients may do.
+  /// Access control for the clients.
   var access = AccessState(AccessTable())
   /// Memory for output.
   var chunks = ChunkPool()
   /// Connections with output to flush when the turn ends.
   var dirty: [UInt32] = []
-  /// Connections in the middle of a body: their next bytes may go straight to where they stay.
+  /// Connections that are receiving a body, whose next bytes may go directly into the staged value.
   var borrowers: [UInt32] = []
-  /// Connections that stopped parsing because of a bound and may go on.
+  /// Connections that stopped parsing because of back-pressure and can now resume.
   var blocked: [UInt32] = []
-  /// The next time connections are looked at for time-outs (monotonic milliseconds).
+  /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.
   var collectedBytes = 0
   /// Large responses and values that several connections send.
   var shared = SharedBuffers()
   var hangUps = HangUps()
-  /// Frames of links that output no longer points into. The core drops its hold on each.
+  /// Link frames that output no longer references. The core releases each one.
   var releasedFrames = EventQueue<UnsafeMutablePointer<LinkFrame>>()
 
   init(capacity: Int) {
@@ -44,10 +43,10 @@ struct Connections: ~Copyable {
     slots.deallocate()
   }
 
-  /// When a turn is wanted for any of them (monotonic nanoseconds).
+  /// When any connection next needs a turn (monotonic nanoseconds).
   var deadline: UInt64 { !blocked.isEmpty ? 0 : nextSweep == .max ? .max : nextSweep * 1_000_000 }
 
-  /// What is wrong with the table; nil if nothing is.
+  /// Describes a violated invariant; nil if all hold.
   func checkInvariants() -> String? {
     let used = (0..<high).count { slots[$0].state != .free }
     if used != open { return "\(used) connections are in use and \(open) counted" }
@@ -55,12 +54,12 @@ struct Connections: ~Copyable {
     return nil
   }
 
-  /// Sends a connection's output before that of others, if it has some that is new.
+  /// Flushes this connection before the others, if it was the last to be marked dirty.
   mutating func flushFirst(_ id: ConnectionID) {
     if let last = dirty.last, last == id.index { dirty.swapAt(0, dirty.count - 1) }
   }
 
-  /// Takes the slot of a new connection.
+  /// Initializes the slot of a new connection.
   mutating func occupy(_ id: ConnectionID, now: UInt64) -> UnsafeMutablePointer<Connection> {
     precondition(Int(id.index) < capacity, "connection index \(id.index) beyond the table")
     while high <= Int(id.index) {
@@ -73,7 +72,7 @@ struct Connections: ~Copyable {
     return connection
   }
 
-  /// Frees the slot of one that is closed.
+  /// Frees the slot of a closed connection.
   mutating func release(_ connection: UnsafeMutablePointer<Connection>) {
     connection.pointee.input.removeAll()
     connection.pointee.forgetCredential()
@@ -81,7 +80,7 @@ struct Connections: ~Copyable {
     open -= 1
   }
 
-  /// The live connection of this id, or nil when it is gone.
+  /// The connection with this id; nil if it has closed.
   @inline(__always)
   func find(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>? {
     guard Int(id.index) < high else { return nil }
@@ -89,9 +88,9 @@ struct Connections: ~Copyable {
     return connection.pointee.id == id && connection.pointee.state != .free ? connection : nil
   }
 
-  // MARK: What is due when the turn ends, or later
+  // MARK: Output and scheduling
 
-  /// The connection has something to flush when the turn ends.
+  /// Schedules a flush of the connection at the end of the turn.
   @inline(__always)
   mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) {
     if !connection.pointee.isDirty {
@@ -100,7 +99,7 @@ struct Connections: ~Copyable {
     }
   }
 
-  /// Room for `count` bytes of an answer at the end of the output; `count` must fit a chunk.
+  /// Returns a chunk at the end of the output with at least `count` free bytes. `count` must fit in a chunk.
   @inline(__always)
   mutating func reserve(_ connection: UnsafeMutablePointer<Connection>, _ count: Int) -> UnsafeMutablePointer<Chunk> {
     if let last = connection.pointee.output.last, !last.pointee.isGap, last.pointee.tail == nil, last.room >= count {
@@ -111,7 +110,7 @@ struct Connections: ~Copyable {
     return chunk
   }
 
-  /// Notes `count` bytes written behind the chunk's bytes.
+  /// Records that `count` bytes were appended to the chunk.
   @inline(__always)
   mutating func advance(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int
@@ -133,7 +132,7 @@ struct Connections: ~Copyable {
     }
   }
 
-  /// Makes bytes follow those of a chunk without copying them. The chunk takes over the pin.
+  /// Attaches bytes to the end of a chunk without copying them. The chunk takes over the pin.
   func setTail(
     _ chunk: UnsafeMutablePointer<Chunk>, _ bytes: UnsafeRawBufferPointer, _ pin: Pin,
     _ connection: UnsafeMutablePointer<Connection>
@@ -145,7 +144,7 @@ struct Connections: ~Copyable {
     connection.pointee.output.unsent += bytes.count
   }
 
-  /// Reserves the position of a response that comes later. Nothing behind it is sent before `Output.close`.
+  /// Reserves the position of a later response. Nothing after it is sent until `Output.close`.
   @inline(__always)
   mutating func openGap(_ connection: UnsafeMutablePointer<Connection>) -> UnsafeMutablePointer<Chunk> {
     let gap = chunks.take()
@@ -155,7 +154,7 @@ struct Connections: ~Copyable {
     return gap
   }
 
-  /// Answers that were made one by one (behind gaps) leave in one send where they fit one page.
+  /// Coalesces chunks that fit in one page, so that responses written into separate gaps go out in one send.
   @inline(__always)
   mutating func mergeChunks(
     _ connection: UnsafeMutablePointer<Connection>, _ first: UnsafeMutablePointer<Chunk>
@@ -175,13 +174,13 @@ struct Connections: ~Copyable {
     }
   }
 
-  /// Makes sure that connections are looked at no later than this (monotonic milliseconds).
+  /// Schedules a timeout check no later than `time` (monotonic milliseconds).
   @inline(__always)
   mutating func schedule(_ time: UInt64) {
     if time < nextSweep { nextSweep = time }
   }
 
-  /// Notes a connection that is in the middle of a body.
+  /// Requests a loan for a connection that is receiving a body.
   mutating func askForLoan(_ connection: UnsafeMutablePointer<Connection>) {
     if connection.pointee.isBorrower { return }
     connection.pointee.isBorrower = true

@@ -3,11 +3,11 @@ import Wire
 /// Turns results into REPLY and ACK frames. Consecutive results of one request share a frame.
 struct ReplyWriter: ~Copyable {
   private let anchor = Anchor()
-  /// The REPLY being written behind the bytes of a connection's last chunk, or behind those of the chunk's tail; it
-  /// belongs to the connection only when it is sealed. Nothing else may be written to the connection before.
+  /// The connection of the open REPLY, which is written after the bytes of its last chunk or of that chunk's tail. The
+  /// REPLY joins the output only when sealed, and nothing else may be written to the connection until then.
   private var reply: UnsafeMutablePointer<Connection>?
   private var replyChunk: UnsafeMutablePointer<Chunk>?
-  /// Where it starts, the room there is, and the bytes it has.
+  /// The open REPLY's start, capacity, request id, result count and length.
   private var replyBase: UnsafeMutableRawPointer?
   private var replyRoom = 0
   private var replyID: UInt64 = 0
@@ -22,7 +22,7 @@ struct ReplyWriter: ~Copyable {
 
   func isOpen(on connection: UnsafeMutablePointer<Connection>) -> Bool { reply == connection }
 
-  /// An ACK may be due when the turn ends.
+  /// Schedules an ACK for the end of the turn, if one is wanted.
   @inline(__always)
   mutating func scheduleAck(
     _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
@@ -34,7 +34,7 @@ struct ReplyWriter: ~Copyable {
 }
 
 extension Connections {
-  /// Notes that a whole frame of `count` bytes was written at the chunk's end.
+  /// Records that a complete frame of `count` bytes was appended to the chunk.
   @inline(__always)
   mutating func didWriteFrame(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ count: Int,
@@ -50,7 +50,7 @@ extension ReplyWriter {
 
   /// Appends a result to the REPLY that is being written, or starts one.
   ///
-  /// - Parameter pin: of a value that another core pinned for this answer.
+  /// - Parameter pin: the value's pin, if another core pinned it for this reply.
   @inline(__always)
   mutating func write(
     _ result: OperationResult, isRecord: Bool, pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64,
@@ -113,7 +113,7 @@ extension ReplyWriter {
       change.tail, isInLog: true, pin: pin, to: connection.pointee.output.last!, of: connection, &shard)
   }
 
-  /// The value behind the time it has left.
+  /// Returns the value prefixed with its remaining time to live.
   @inline(never)
   private mutating func mortal(_ result: OperationResult, _ connections: inout Connections, _ shard: inout Shard)
     -> UnsafeRawBufferPointer
@@ -131,7 +131,8 @@ extension ReplyWriter {
     return record.count &- RecordView(record.baseAddress.unsafelyUnwrapped).valueStart > shard.limits.copiedValue
   }
 
-  /// Appends what a plain get found, its whole record, unless that is rather sent from the log.
+  /// Appends the record that a plain get found. Returns false if it must take the slow path, as when it is sent from
+  /// the log.
   @inline(__always)
   mutating func writeFound(
     _ record: RecordView, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>,
@@ -139,7 +140,7 @@ extension ReplyWriter {
   ) -> Bool {
     let count = record.length
     let room = ResultLayout.headCount &+ FrameLayout.padded(count)
-    // Of the two bounds for what is copied, the first is below the second for all records but those of long keys.
+    // The first limit is the stricter one, except for records with long keys.
     guard count <= shard.limits.copiedValue, FrameLayout.headCount &+ room <= Chunk.capacity, !record.isTouched else {
       return false
     }
@@ -153,7 +154,7 @@ extension ReplyWriter {
     return true
   }
 
-  /// Appends what became of a plain put.
+  /// Appends the result of a plain put.
   @inline(__always)
   mutating func writeStored(
     _ stored: PutResult, _ partition: PartitionID, _ entry: UnsafePointer<FrameEntry>, _ connections: inout Connections,
@@ -165,7 +166,7 @@ extension ReplyWriter {
       revision: stored.revision(in: partition))
   }
 
-  /// Room for a result in a REPLY to this request.
+  /// Reserves space for a result in a REPLY to this request.
   @inline(__always)
   private mutating func reserveResult(
     _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ room: Int, _ connections: inout Connections,
@@ -188,8 +189,8 @@ extension ReplyWriter {
     return replyBase.unsafelyUnwrapped + FrameLayout.headCount
   }
 
-  /// Finds the place of a REPLY that begins with `count` bytes: the last chunk, the page behind it, a new page behind
-  /// it if it is full, or a new chunk. A chunk and its page leave in one send.
+  /// Finds space for a REPLY that starts with `count` bytes: in the last chunk, in its tail page (a new one if the
+  /// chunk is full), or in a new chunk. A chunk and its page go out in one send.
   @inline(__always)
   private mutating func startReply(
     _ connection: UnsafeMutablePointer<Connection>, _ count: Int, _ connections: inout Connections, _ shard: inout Shard
@@ -258,7 +259,7 @@ extension ReplyWriter {
     var staleness: UInt8
   }
 
-  /// Writes a frame with one result. A long value is sent from the log, behind a copy of what precedes it.
+  /// Writes a frame with one result. A long value is sent from the log, after a copy of the bytes that precede it.
   @inline(never)
   private mutating func writeLarge(
     _ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections,
@@ -293,7 +294,7 @@ extension ReplyWriter {
       kept.value = body
       return connections.release(large.pin, of: kept.value, &shard)
     }
-    // The frame's end goes into the page in front of the value, since a send starts with bytes of a page.
+    // A send must start with a chunk's own bytes, so the end of the frame goes into the chunk before the value.
     let head = min(count, Chunk.capacity)
     if count > head { send(frame, count - head, connection, &connections, &shard) }
     let chunk = connections.reserve(connection, head)
@@ -307,7 +308,7 @@ extension ReplyWriter {
     if pin.kind == .segment || pin.kind == .shared {
       return attachTail(connection, chunk, value, pin, &connections, &shard)
     }
-    // The record is in scratch memory, or in a block that isn't the value's own.
+    // The record is in scratch memory, or in a block that the value does not own.
     let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: value.count, alignment: 16)
     copy.copyMemory(from: value)
     attachTail(connection, chunk, UnsafeRawBufferPointer(copy), .counted, &connections, &shard)
@@ -316,7 +317,7 @@ extension ReplyWriter {
     connections.release(pin, of: kept.value, &shard)
   }
 
-  /// Sends a page that no frame has room for as the long value of a record without a key.
+  /// Sends a page that is too large for a frame as the long value of a record without a key.
   private mutating func writeWrapped(
     _ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections,
     _ shard: inout Shard
@@ -334,7 +335,7 @@ extension ReplyWriter {
     }
   }
 
-  /// Sends a copy of bytes that are too many for a page: the first eight from a page, the rest from a block.
+  /// Sends a copy of data that exceeds a page: the first eight bytes from a chunk, the rest from a heap block.
   private mutating func send(
     _ block: UnsafeMutableRawPointer, _ count: Int, _ connection: UnsafeMutablePointer<Connection>,
     _ connections: inout Connections, _ shard: inout Shard
@@ -348,7 +349,7 @@ extension ReplyWriter {
     attachTail(connection, chunk, UnsafeRawBufferPointer(start: rest, count: count - 8), .counted, &connections, &shard)
   }
 
-  /// Makes bytes that aren't copied the end of a chunk.
+  /// Makes bytes the tail of a chunk without copying them.
   private mutating func attachTail(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>,
     _ bytes: UnsafeRawBufferPointer, _ pin: Pin, _ connections: inout Connections, _ shard: inout Shard
@@ -376,7 +377,7 @@ extension ReplyWriter {
     ackDue.removeAll(keepingCapacity: true)
   }
 
-  /// Writes an ACK if it covers an operation that wants one and isn't covered yet.
+  /// Writes an ACK if it would cover an operation that wants one and is not yet acknowledged.
   mutating func writeAck(
     _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>,
     _ connections: inout Connections, _ shard: inout Shard

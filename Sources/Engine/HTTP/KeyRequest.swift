@@ -1,8 +1,8 @@
 import Wire
 
-/// Reads an HTTP request for a key into an operation.
+/// Parses an HTTP request for a key into an operation.
 enum KeyRequest {
-  /// Fills in everything of an operation but its body: method, key, content type, options.
+  /// Fills in everything but the operation's body: method, key, content type and options.
   @inline(__always)
   static func prepare(
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, map: UnsafeRawBufferPointer,
@@ -25,7 +25,7 @@ enum KeyRequest {
     case .delete: operation.pointee.kind = .delete
     default: operation.pointee.kind = .mergePatch
     }
-    // The parser lets only visible ASCII through, so a key without escapes is valid UTF-8 as it stands.
+    // The parser accepts only visible ASCII, so a key without escapes is already valid UTF-8.
     if map.isEmpty && !head.pointee.pathHasEscapes && key.count > 0 && key.count <= shard.limits.key {
       operation.pointee.key = KeyRef(key)
     } else {
@@ -40,7 +40,7 @@ enum KeyRequest {
     if operation.pointee.kind == .mergePatch { try preparePatch(head, bytes, operation) }
   }
 
-  /// The key, decoded into scratch memory behind its map's name. Notes whether the operation is to be checked.
+  /// Decodes the key into scratch memory after its map's name, and records whether the operation must be checked.
   @inline(never)
   private static func decodeKey(
     map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>,
@@ -88,7 +88,7 @@ enum KeyRequest {
     }
   }
 
-  /// Reads query and conditional fields into the operation, which may change its kind.
+  /// Parses the query and conditional headers into the operation, which may change its kind.
   @inline(never)
   private static func prepareOptions(
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>,
@@ -115,7 +115,7 @@ enum KeyRequest {
       guard !words.isSend || head.pointee.method == .post else { throw .sendNeedsPost }
       try settle(words, operation, shard)
     }
-    // The others have an answer of their own, or none that anybody could want.
+    // Other operations have their own response body, or no useful old value.
     if head.pointee.wantsOld, operation.pointee.kind == .put || operation.pointee.kind == .delete {
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       var bounds = operation.pointee.options.bounds ?? FrameBounds()
@@ -138,7 +138,7 @@ enum KeyRequest {
     operation.pointee.options.idempotencyKey = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.idempotencyKey)
   }
 
-  /// What the query said that decides only together with the method.
+  /// Query parameters whose meaning depends on the method.
   private struct KeyWords {
     var hasPointer = false
     var isIncrement = false
@@ -206,7 +206,7 @@ enum KeyRequest {
     }
   }
 
-  /// What a counter may come to, and whether a key that has a value gets a new time to live.
+  /// Parses a counter's bounds, or whether an existing key's time to live is renewed.
   private static func read(
     bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>,
     _ shard: inout Shard
@@ -223,7 +223,7 @@ enum KeyRequest {
     operation.pointee.options.bounds = bounds
   }
 
-  /// How long a client waits for something new, in milliseconds.
+  /// Parses a long poll's timeout, in milliseconds.
   static func readWait(_ value: UnsafeRawBufferPointer) throws(Problem) -> UInt32 {
     guard let time = Text.parseDuration(value), time <= 3_600_000 else {
       throw Problem(.invalid, "wait is a duration such as 500ms, 30s or 5m, at most an hour.")
@@ -231,7 +231,7 @@ enum KeyRequest {
     return UInt32(time)
   }
 
-  /// The words that matter between nodes: write concern and read level.
+  /// Parses the cluster parameters, such as write concern and read level.
   static func read(
     clusterWord name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer,
     _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
@@ -267,7 +267,7 @@ enum KeyRequest {
     }
   }
 
-  /// What method and query mean together.
+  /// Combines the method and the query parameters into the final operation.
   private static func settle(_ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard)
     throws(Problem)
   {
@@ -275,7 +275,7 @@ enum KeyRequest {
     if let wait = words.wait {
       operation.pointee.options.timeout = wait
       operation.pointee.options.range = FrameRange()
-      // What is new is known at once where the key is owned.
+      // Long polls go to the owner, which sees changes first.
       if operation.pointee.options.readLevel == .local { operation.pointee.options.readLevel = .committed }
     }
     if let touch = words.touch {
@@ -314,7 +314,7 @@ enum KeyRequest {
     if words.hasDelta && !words.isIncrement { throw Problem(.invalid, "by goes with op=incr.") }
   }
 
-  /// The same of a request that a worker is to serve.
+  /// Does the same as `settle` for a request that a worker serves.
   private static func settleSend(
     _ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
   ) throws(Problem) {
@@ -334,8 +334,8 @@ enum KeyRequest {
 }
 
 extension RequestHead {
-  /// Refuses conditions on a resource that has no entity tag. Browsers add If-None-Match to repeated reads by
-  /// themselves, and the full response is a correct answer to that.
+  /// Rejects conditions on a resource that has no entity tag. If-None-Match is allowed on reads, because browsers add
+  /// it automatically and a full response is valid.
   func refuseConditions() throws(Problem) {
     if Self.isPresent(ifMatch) || (Self.isPresent(ifNoneMatch) && method.isWrite) { throw .needlessCondition }
   }
@@ -349,7 +349,7 @@ extension RequestHead {
       let all = lines(name, in: bytes).filter { !$0.isEmpty }
       tags = scratch.copy([UInt8](all.joined(separator: [UInt8(ascii: ",")])))
     }
-    // A field without a value is most often a client's unset variable: taken as absent it would lift the condition.
+    // An empty header usually comes from an unset variable in the client. Ignoring it would drop the condition.
     guard !tags.isEmpty else { throw .badEntityTags }
     guard tags.count <= OperationTerms.maximumText else { throw .conditionTooLong }
     return tags
@@ -369,7 +369,7 @@ extension Problem {
 }
 
 extension WriteConcern {
-  /// What `w` says; nil for anything else.
+  /// Parses the `w` parameter. Returns nil if it is invalid.
   init?(text: UnsafeRawBufferPointer) {
     if text.equals("majority") {
       self = .majority
@@ -383,7 +383,7 @@ extension WriteConcern {
 }
 
 extension AnswerLevel {
-  /// What `answer` says; nil for anything else.
+  /// Parses the `answer` parameter. Returns nil if it is invalid.
   fileprivate init?(text: UnsafeRawBufferPointer) {
     if text.equals("reply") {
       self = .reply
@@ -398,7 +398,7 @@ extension AnswerLevel {
 }
 
 extension ReadLevel {
-  /// What `read` says; nil for anything else.
+  /// Parses the `read` parameter. Returns nil if it is invalid.
   init?(text: UnsafeRawBufferPointer) {
     if text.equals("local") {
       self = .local

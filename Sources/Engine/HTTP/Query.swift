@@ -1,13 +1,13 @@
 import Wire
 
-/// The parameters of a query so far. One that is repeated with another value would make their order matter.
+/// The query parameters seen so far. Detects repeats with different values, which would make the order significant.
 struct QueryNames {
   private typealias Pair = (name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
 
   private let pairs: UnsafeMutablePointer<Pair>
   private var count = 0
 
-  /// More than any resource knows.
+  /// More parameters than any resource accepts.
   private static var capacity: Int { 24 }
 
   init(scratch: inout Scratch) {
@@ -54,7 +54,7 @@ extension Shard {
     }
   }
 
-  /// The refusal of a query word, which names the word and those that are known.
+  /// The error for an unknown query parameter. It names the parameter and lists the known ones.
   mutating func unknownParameter(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
     let shown = String(decoding: name.prefix(64), as: UTF8.self)
     return turn.problem(.invalid, "The query word \"\(shown)\" is not known here. Known: \(known).")

@@ -3,7 +3,7 @@ import Wire
 /// Turns results into HTTP responses, at the end of a connection's output or in a gap.
 struct ResponseWriter: ~Copyable {
   private let anchor = Anchor()
-  /// The parts that responses of the fast path are assembled from.
+  /// Templates for fast path responses.
   var plainHead = PlainHead()
   /// The requests of open gaps; only kept if requests are logged.
   private(set) var logged: [UnsafeMutablePointer<Chunk>: LoggedRequest] = [:]
@@ -33,7 +33,7 @@ extension ResponseWriter {
     if shard.logsRequests { LoggedRequest(request.pointee).log(result, on: connection.pointee.id, &shard) }
   }
 
-  /// Reserves the position of a response that comes later.
+  /// Reserves the position of a later response.
   mutating func openGap(
     _ connection: UnsafeMutablePointer<Connection>, _ request: UnsafePointer<BatchEntry>,
     _ connections: inout Connections, _ shard: inout Shard
@@ -72,7 +72,7 @@ extension ResponseWriter {
     connections.unblock(connection, &shard)
   }
 
-  /// Writes the answer to an append of one message.
+  /// Writes the response to an append of one message.
   mutating func writeAppended(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ result: OperationResult,
     _ name: UnsafeRawBufferPointer, _ connections: inout Connections, _ shard: inout Shard
@@ -84,7 +84,7 @@ extension ResponseWriter {
     connections.advance(connection, chunk, written)
   }
 
-  /// The bytes of a page that an answer may need.
+  /// The maximum bytes that the response needs in a chunk.
   @inline(__always)
   private func room(for result: OperationResult, _ isShared: Bool, _ shard: borrowing Shard) -> Int {
     let value = result.value.count <= shard.limits.copiedValue ? result.value.count : 0
@@ -155,10 +155,10 @@ extension ResponseWriter {
     connections.advance(connection, chunk, written)
   }
 
-  /// The field of a result that an earlier attempt of the request had.
+  /// The header that marks a result replayed from an earlier attempt.
   private static let replayed: StaticString = "Idempotency-Replayed: true\r\n"
 
-  /// What is said for another node that refused something without a sentence.
+  /// The fallback for an error that another node returned without a message.
   private static let noReason = Problem(.internalError, "The node that refused this said no reason.")
 
   @inline(never)
@@ -175,7 +175,7 @@ extension ResponseWriter {
     let text = given.baseAddress!.assumingMemoryBound(to: UInt8.self)
     let isFixed = !result.problem.message.isEmpty
     let count = isFixed ? given.count : min(given.count, 300)
-    // A sentence is short, so that escaped it still fits a page behind the head.
+    // The message is short enough to fit in a page after the head, even when escaped.
     withUnsafeTemporaryAllocation(byteCount: Wire.Problem.maximumCount(detail: count), alignment: 8) { room in
       let bodyCount = Wire.Problem.write(status, detail: text, count, into: room.baseAddress!)
       var head = ResponseHead(status)
@@ -214,7 +214,7 @@ extension PendingResponse {
 }
 
 extension OperationResult {
-  /// Makes the result of an append what HTTP clients get: the location of the message, then JSON.
+  /// Converts an append's result to its HTTP form: the message's location, then JSON.
   mutating func describeAppend(to name: UnsafeRawBufferPointer, _ scratch: inout Scratch) {
     func number(_ offset: Int) -> UInt64 {
       UInt64(littleEndian: value.loadUnaligned(fromByteOffset: offset, as: UInt64.self))

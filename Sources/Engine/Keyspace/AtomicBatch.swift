@@ -1,21 +1,21 @@
 import Wire
 
-/// What the keys of an atomic batch come to.
+/// The state that an atomic batch's dry run builds up.
 struct AtomicBatch {
-  /// Bytes that its records may take in the log: they are replicated in one frame.
+  /// Maximum bytes of a batch's records, which must be replicated in one frame.
   static var maximumBytes: Int { ReplicationPeer.copiedRecord }
 
   struct Key {
     let key: KeyRef
-    /// What the log has of it.
+    /// The key's revision before the batch.
     let found: Revision?
     private(set) var exists: Bool
     private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
     private(set) var contentType = RecordContentType()
     private(set) var expiry: UInt64 = 0
-    /// How often the batch has changed it.
+    /// The number of times the batch has changed the key.
     private(set) var changes = 0
-    /// The revision that it gets.
+    /// The key's revision after the batch.
     var written: Revision?
 
     fileprivate init(_ key: KeyRef, _ record: RecordView?) {
@@ -30,10 +30,10 @@ struct AtomicBatch {
 
     var isChanged: Bool { changes > 0 }
 
-    /// The revision that it had, or gets, after so many changes; nil for one between two of them, which nobody reads.
+    /// The key's revision after `changes` changes; nil for an intermediate state, which is never visible.
     func revision(after changes: Int) -> Revision? { changes == 0 ? found : changes == self.changes ? written : nil }
 
-    /// What conditions are compared with: no client knows yet what the batch makes of the key.
+    /// The revision that conditions are checked against. Once the key is changed, it is one that no client can know.
     var revision: Revision? {
       guard exists else { return nil }
       return isChanged ? Revision(partition: PartitionID(.max), epoch: Epoch(0), offset: Offset(0)) : found
@@ -52,14 +52,14 @@ struct AtomicBatch {
     }
   }
 
-  /// What an operation is answered.
+  /// The result of one operation.
   struct Result {
     let status: Status
-    /// The place of its key.
+    /// An index into `keys`.
     let key: Int
     let value: UnsafeRawBufferPointer
     let isRead: Bool
-    /// How often the batch had changed the key then.
+    /// The number of changes to the key up to and including this operation.
     var changes = 0
 
     init(
@@ -76,14 +76,14 @@ struct AtomicBatch {
   let partition: PartitionID
   var keys: [Key] = []
   var results: [Result] = []
-  /// The places of the keys that are written, in the order of their records.
+  /// Indices of the keys to write, in record order.
   private(set) var order: [Int] = []
-  /// The places of keys by their hash; of two keys with one hash, that of the first.
+  /// Key indices by hash. On a collision, the index of the first key.
   private var places: [UInt64: Int] = [:]
 
   init(_ partition: PartitionID) { self.partition = partition }
 
-  /// The place of a key, which is looked up when it comes for the first time.
+  /// Returns the key's index, looking the key up on first use.
   mutating func place(of key: KeyRef, _ lookUp: (KeyRef) -> RecordView?) -> Int {
     if let first = places[key.hash] {
       if let place = keys[first...].firstIndex(where: { $0.key.isSame(as: key) }) { return place }
@@ -97,7 +97,7 @@ struct AtomicBatch {
   /// Whether any key gets a value.
   var hasValues: Bool { keys.contains { $0.isChanged && $0.exists } }
 
-  /// What the records take.
+  /// The space that the records need.
   func room(map mapCount: Int) -> Store.RunRoom {
     var room = Store.RunRoom()
     for key in keys where key.isChanged && (key.exists || key.found != nil) {
@@ -110,7 +110,7 @@ struct AtomicBatch {
     return room
   }
 
-  /// Gives the records their offsets.
+  /// Assigns offsets to the records.
   mutating func place(from first: Offset, in epoch: Epoch) {
     let changed = keys.indices.filter { keys[$0].isChanged }
     order = changed.filter { keys[$0].exists } + changed.filter { !keys[$0].exists && keys[$0].found != nil }

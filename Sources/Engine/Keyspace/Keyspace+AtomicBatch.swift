@@ -1,7 +1,8 @@
 import Wire
 
-// An atomic batch, where its map's partition is owned: first all operations are tried, each as if those before it were
-// done, and then what the keys come to is written as one run of records. So whatever fails has changed nothing.
+// Atomic batches, executed at the owner of the map's partition. A dry run evaluates each operation as if the earlier
+// ones had been applied; the final state of the keys is then written as one run of records. A failed batch therefore
+// changes nothing.
 extension Keyspace {
   /// Executes the operations in the body of `operation`, or none of them. The value of the result is the JSON array of
   /// their results.
@@ -17,10 +18,10 @@ extension Keyspace {
     }
     guard count <= shard.limits.batchOperations else { return OperationResult(.tooManyOperations) }
     let partition = operation.pointee.key.partition
-    // Making room may evict what the batch has found: then it is tried again.
+    // Freeing memory may evict records that the dry run read, so the dry run is repeated afterwards.
     for _ in 0..<4 {
       var batch = AtomicBatch(partition)
-      if let failure = tryOut(operation, &batch, &shard) { return failure }
+      if let failure = dryRun(operation, &batch, &shard) { return failure }
       let room = batch.room(map: operation.pointee.key.mapCount)
       guard room.bytes <= AtomicBatch.maximumBytes else { return OperationResult(.batchTooLarge) }
       guard shard.store.hasRoom(room, in: partition) else {
@@ -38,10 +39,10 @@ extension Keyspace {
     return OperationResult(.full)
   }
 
-  // MARK: Trying
+  // MARK: Dry run
 
-  /// Finds out what each operation comes to; the result of the batch if one fails.
-  private mutating func tryOut(_ batch: UnsafePointer<Operation>, _ state: inout AtomicBatch, _ shard: inout Shard)
+  /// Evaluates each operation without writing. Returns the batch's result if one fails, otherwise nil.
+  private mutating func dryRun(_ batch: UnsafePointer<Operation>, _ state: inout AtomicBatch, _ shard: inout Shard)
     -> OperationResult?
   {
     let map = UnsafeRawBufferPointer(start: batch.pointee.key.map, count: batch.pointee.key.mapCount)
@@ -53,7 +54,7 @@ extension Keyspace {
         let view = OperationView(rest.baseAddress!)
         do throws(Problem) {
           try read(view, map, into: operation, &shard)
-          var step = try tryOut(one: operation, &state, &shard)
+          var step = try dryRun(one: operation, &state, &shard)
           step.changes = state.keys[step.key].changes
           state.results.append(step)
         } catch {
@@ -86,7 +87,7 @@ extension Keyspace {
     }
   }
 
-  private mutating func tryOut(
+  private mutating func dryRun(
     one operation: UnsafeMutablePointer<Operation>, _ batch: inout AtomicBatch, _ shard: inout Shard
   ) throws(Problem) -> AtomicBatch.Result {
     let place = batch.place(of: operation.pointee.key) { self.lookUp($0, shard) }
@@ -113,7 +114,7 @@ extension Keyspace {
       let value = try sum(number, operation, &shard)
       let old = isNew ? nil : batch.keys[place].expiry
       var type = isNew ? RecordContentType(code: ContentType.plainText) : batch.keys[place].contentType
-      // It may lie in the log, which is about to be written.
+      // The literal may point into the log, which is about to be written.
       if let literal = type.literal, type.literalCount > 0 {
         let bytes = UnsafeRawBufferPointer(start: literal, count: Int(type.literalCount))
         type = RecordContentType(literal: shard.turn.scratch.copy([UInt8](bytes)))
@@ -123,12 +124,12 @@ extension Keyspace {
     }
   }
 
-  // MARK: Doing
+  // MARK: Writing
 
-  /// The results as JSON; nil if that is too long.
+  /// Encodes the results as JSON. Returns nil if they exceed the size limit.
   private func answer(_ batch: AtomicBatch, _ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> [UInt8]?
   {
-    // A result that other nodes are told is short: see `replicateResult`.
+    // Replicated results have a lower size limit; see `Replicator.replicateResult`.
     let isRepeatable = operation.pointee.hasOptions && operation.pointee.options.idempotencyKey.count > 0
     var left = isRepeatable ? shard.limits.copiedValue : min(shard.limits.batchAnswer, shard.limits.editedValue)
     var parts: [[UInt8]] = []
@@ -147,14 +148,14 @@ extension Keyspace {
     return left < 3 ? nil : shard.batchResponse(parts)
   }
 
-  /// Writes what the keys came to: values, then removals, which can't fail once there is room for them.
+  /// Writes the final state of the keys: values first, then removals, which cannot fail once space is reserved.
   private mutating func write(_ batch: AtomicBatch, _ text: [UInt8], _ shard: inout Shard) -> OperationResult {
     var result = OperationResult(status: .ok)
     result.hasRevision = true
     result.contentType = RecordContentType(code: ContentType.json)
     result.value = shard.turn.scratch.copy(text)
     guard let last = batch.order.last else {
-      // What it has read must not be taken back.
+      // The result depends on what the batch read, which must not be rolled back.
       result.revision = shard.lastRevision(in: batch.partition)
       result.hasRevision = result.revision.offset > .none
       return result
@@ -186,20 +187,20 @@ extension Keyspace {
     } else {
       revision = try shard.store.remove(key.key, time: shard.wall)
     }
-    // Its result is told by now.
+    // The result is already encoded with the predicted revision.
     guard revision == key.written else { throw .full }
   }
 }
 
 extension OperationOptions {
-  /// Whether they say nothing that is said by the operations of a batch.
+  /// Whether the options omit everything that only the batch's individual operations may specify.
   fileprivate var suitsBatch: Bool {
     timeToLive == 0 && bounds == nil && ifMatch.count + ifNoneMatch.count + pointer.count == 0
   }
 }
 
 extension KeyRef {
-  /// Whether it is one of a map whose keys are all in one partition.
+  /// Whether the key belongs to an atomic map, whose keys all share one partition.
   var isAtomic: Bool { mapCount > 0 && map.load(as: UInt8.self) == KeyRef.atomicMark }
 
   /// Whether two keys of one map are the same.

@@ -1,8 +1,8 @@
 import Wire
 
-// Reads operations in the form that frames have: those of clients and nodes, and those that were kept to be retried.
+// Decodes operations in frame encoding: those from clients and nodes, and those stored for a retry.
 extension Keyspace {
-  /// Decodes an operation that a node of the cluster wrote. It points into `view` and into scratch memory.
+  /// Decodes an operation encoded by a cluster node. The operation points into `view` and into scratch memory.
   ///
   /// - Parameter hasValue: false if the value is kept elsewhere.
   mutating func decode(
@@ -17,11 +17,10 @@ extension Keyspace {
     }
   }
 
-  /// Fills in everything of an operation but its terms: kind, key, content type and the `valueCount` bytes of its value
-  /// that are there.
+  /// Decodes everything but the options: kind, key, content type and the `valueCount` available bytes of the value.
   ///
-  /// - Parameter keepsKey: a node of the cluster has written it. Whoever waits knows it by the partition that it had
-  ///   then, though its map may have become a cache since.
+  /// - Parameter keepsKey: true if a cluster node encoded the operation. The waiter identifies it by its original
+  ///   partition, even if its map has since become a cache.
   @inline(__always)
   func decodeKey(
     _ view: OperationView, _ record: RecordView, valueCount: Int, keepsKey: Bool,
@@ -66,7 +65,7 @@ extension Keyspace {
   ) throws(Problem) -> KeyRef {
     guard key.count > 0 else { throw .frameKeyEmpty }
     guard key.count <= shard.limits.key else { throw .keyTooLong }
-    // Nodes write the mark of a map's mode, too; nobody else may.
+    // Only nodes may include the map's mode mark in its name.
     try shard.checkMapName(keepsKey ? KeyRef.unmarked(map) : map)
     if map.isEmpty || map.equals("default") { return KeyRef(key) }
     guard maps.hasModes else { return KeyRef(map: map, key: key) }
@@ -74,7 +73,7 @@ extension Keyspace {
     return KeyRef(map: keepsKey ? map : maps.marked(map), key: key)
   }
 
-  /// Reads what makes an operation more than a plain one; texts go to scratch memory.
+  /// Decodes the operation's options. Generated text is stored in scratch memory.
   @inline(never)
   mutating func decodeOptions(
     _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
@@ -108,7 +107,7 @@ extension Keyspace {
     Fingerprint.assign(to: operation)
   }
 
-  /// What nodes ask of each other for their HTTP clients.
+  /// Decodes the options that nodes relay on behalf of their HTTP clients.
   private func decodeRareOptions(
     _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
   ) throws(Problem) {
@@ -124,7 +123,8 @@ extension Keyspace {
       operation.pointee.options.timeout = min(concern.timeout, 86_400_000)
     }
     operation.pointee.options.range = view.range
-    // What is new is known at once where the key is owned; a copy would have its readers wait, and others behind them.
+    // Long polls go to the owner, which sees changes first. A replica would delay them and the reads queued behind
+    // them.
     if operation.pointee.isPatient, operation.pointee.options.readLevel == .local {
       operation.pointee.options.readLevel = .committed
     }
@@ -137,12 +137,12 @@ extension Keyspace {
     operation.pointee.options.listing = FrameListing(
       partition: listing.partition, end: listing.end, tag: listing.tag,
       keys: min(listing.keys, UInt32(shard.limits.listingKeys)), slots: min(listing.slots, UInt32(Keyspace.sliceSlots)))
-    // The name with the mark of the map's mode.
+    // The map name, including its mode mark.
     let map = UnsafeRawBufferPointer(start: operation.pointee.key.map, count: operation.pointee.key.mapCount)
     operation.pointee.key = KeyRef.listing(map, key, PartitionID(listing.partition))
   }
 
-  /// Sees to it that a job is finished where it came from, and that workers wait on the core of their connection.
+  /// Routes a job's completion to the partition it came from, and a waiting worker to its connection's core.
   private func placeJob(_ record: RecordView, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard) {
     switch operation.pointee.kind {
     case .finishJob:

@@ -1,9 +1,8 @@
 import Wire
 
-// Edits inside JSON values: the edited value is made beside the old one and then stored whole, so a failed edit changes
-// nothing.
+// Edits of JSON values. An edit builds a new value and then stores it whole, so a failed edit changes nothing.
 extension Keyspace {
-  /// The value at a JSON Pointer (RFC 6901), as it is written in the stored text.
+  /// Returns the value at a JSON Pointer (RFC 6901), verbatim from the stored text.
   mutating func pointerGet(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard let record = lookUp(operation.pointee.key, shard) else { return OperationResult(.notFound) }
     guard record.value.count <= shard.limits.editedValue else { return OperationResult(.editTooLarge) }
@@ -24,13 +23,13 @@ extension Keyspace {
     }
     var result = found(record, operation.pointee.key.partition, shard)
     result.value = value.bytes
-    // What had to be decoded lies in scratch memory.
+    // A transcoded value is in scratch memory, not in the log.
     result.isInLog = JSONEncoding(of: record.value).part(of: record.value) != nil
     result.contentType = RecordContentType(code: ContentType.json)
     return result
   }
 
-  /// Adds to the number at a JSON Pointer; where there is nothing, that counts as 0.
+  /// Increments the number at a JSON Pointer. A missing number counts as 0.
   mutating func incrementInside(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let old = pointerGet(operation, &shard)
     guard old.status == .ok || old.status == .notFound else { return old }
@@ -90,7 +89,7 @@ extension Keyspace {
     }
   }
 
-  /// The status of an edit that failed (RFC 5789 section 2.2): whose fault it is decides.
+  /// Maps a failed edit to a status according to its cause (RFC 5789, section 2.2).
   private mutating func failed(_ error: JSONEditError, _ kind: OperationKind, _ shard: inout Shard) -> OperationResult {
     let status: Status =
       switch error.cause {

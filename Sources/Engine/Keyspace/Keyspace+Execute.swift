@@ -4,7 +4,7 @@ import Wire
 extension Keyspace {
   /// Executes an operation. The result's value is valid until the next operation or maintenance of the store.
   ///
-  /// - Precondition: the partition is this core's, and for a write this node owns it.
+  /// - Precondition: the partition belongs to this core and, for a write, this node owns it.
   @inline(__always)
   mutating func execute(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let partition = operation.pointee.key.partition
@@ -20,7 +20,7 @@ extension Keyspace {
     return found(record, operation.pointee.key.partition, shard)
   }
 
-  /// The result that shows a record's value.
+  /// Returns the result of reading `record`.
   @inline(__always)
   func found(_ record: RecordView, _ partition: PartitionID, _ shard: borrowing Shard) -> OperationResult {
     var result = OperationResult(status: .ok)
@@ -50,7 +50,7 @@ extension Keyspace {
     }
   }
 
-  /// Stores a value that was received straight into an extent of a log; if that fails the extent is given back.
+  /// Commits a value that was received directly into a log extent. Releases the extent on failure.
   @inline(never)
   private mutating func commit(
     _ staged: StagedValue, _ operation: UnsafePointer<Operation>, expiry: UInt64, _ shard: inout Shard
@@ -94,7 +94,7 @@ extension Keyspace {
     return result
   }
 
-  /// What the first write with the same idempotency key was answered, as far as it still holds; nil if there was none.
+  /// Returns the saved result of an earlier write with the same idempotency key; nil if there is no valid one.
   private mutating func firstResult(of operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult? {
     guard
       let first = results.find(
@@ -110,9 +110,9 @@ extension Keyspace {
     return result
   }
 
-  /// Remembers what a write with an idempotency key was answered, here and where there are copies.
+  /// Saves the result of a write with an idempotency key, locally and on the replicas.
   ///
-  /// - Parameter hash: of the key, if it is known.
+  /// - Parameter hash: the key's hash, if already computed.
   mutating func remember(
     _ result: OperationResult, of operation: UnsafePointer<Operation>, hash: UInt64? = nil, _ shard: inout Shard
   ) {
@@ -138,7 +138,7 @@ extension Keyspace {
       return result
     case let failure?: return discardStaged(operation, OperationResult(failure.problem), &shard)
     }
-    if let current, returnsOld, kind != .touch { return executeShowing(current, operation, &shard) }
+    if let current, returnsOld, kind != .touch { return executeReturningOld(current, operation, &shard) }
     return executeUnconditionally(operation, current: current, &shard)
   }
 
@@ -155,8 +155,8 @@ extension Keyspace {
     }
   }
 
-  /// A write whose answer is the value that it replaces or removes.
-  private mutating func executeShowing(
+  /// Executes a write that returns the value it replaces or removes.
+  private mutating func executeReturningOld(
     _ old: RecordView, _ operation: UnsafePointer<Operation>, _ shard: inout Shard
   ) -> OperationResult {
     if let problem = showProblem(old, operation, shard) {
@@ -176,7 +176,7 @@ extension Keyspace {
     return shard.hasReached(wanted) ? nil : .revisionNotReached
   }
 
-  /// A write that doesn't happen gives its staged value back.
+  /// Releases the staged value of a write that is not applied.
   private mutating func discardStaged(
     _ operation: UnsafePointer<Operation>, _ result: OperationResult, _ shard: inout Shard
   ) -> OperationResult {
@@ -184,7 +184,7 @@ extension Keyspace {
     return result
   }
 
-  // MARK: The other operations
+  // MARK: Other operations
 
   @inline(never)
   private mutating func executeRare(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
@@ -244,7 +244,7 @@ extension Keyspace {
     return result
   }
 
-  /// What a number comes to when it is counted up, in decimal; throws where it would leave its range or its bounds.
+  /// Returns `number` plus the operation's delta as decimal text. Throws on overflow or if a bound is exceeded.
   mutating func sum(
     _ number: Int64, _ operation: UnsafePointer<Operation>, _ shard: inout Shard
   ) throws(Problem) -> UnsafeRawBufferPointer {
@@ -258,7 +258,7 @@ extension Keyspace {
     return UnsafeRawBufferPointer(start: text, count: Text.writeSigned(sum, to: text))
   }
 
-  /// Puts the body behind the stored value; a missing key counts as empty.
+  /// Appends the body to the stored value. A missing key counts as empty.
   private mutating func append(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let record = lookUp(operation.pointee.key, shard)
     let old = record?.value ?? UnsafeRawBufferPointer(start: nil, count: 0)
@@ -276,8 +276,8 @@ extension Keyspace {
     }
   }
 
-  /// Stores a value made from the old one: content type and expiry stay unless the request says otherwise. The first
-  /// one lives as long as its map says.
+  /// Stores a value derived from the old one, keeping its content type and expiry unless the request overrides them. A
+  /// new key gets the map's default time to live.
   mutating func replace(
     _ operation: UnsafePointer<Operation>, _ record: RecordView?, _ value: UnsafeRawBufferPointer,
     contentType: RecordContentType, _ shard: inout Shard
@@ -303,7 +303,7 @@ extension Keyspace {
     let expiry = defaultExpiry(of: operation.pointee.key, shard)
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
-      // The same call with constants, so that the compiler leaves out what most puts don't need.
+      // The same call with constant arguments, so that the compiler can specialize it for the common case.
       return try shard.store.put(
         operation.pointee.key, operation.pointee.body, none, contentType: RecordContentType(), expiry: 0, flags: 0,
         time: shard.wall, hint: hint, valueHash: valueHash)

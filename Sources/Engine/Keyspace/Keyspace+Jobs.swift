@@ -1,7 +1,7 @@
 import Wire
 
 extension Keyspace {
-  /// Applies what a worker answered; the result is its reply.
+  /// Applies a worker's answer to a job and returns its reply as the result.
   mutating func applyAnswer(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let answer = JobAnswer(operation.pointee.body)!
     let key = operation.pointee.key
@@ -36,7 +36,7 @@ extension Keyspace {
     return result
   }
 
-  /// As much of a worker's explanation as an error shows; nothing if it isn't text.
+  /// Truncates a worker's error message for use in a result. Returns an empty buffer if it is not UTF-8.
   private static func message(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
     guard let start = text.baseAddress, Text.isUTF8(start.assumingMemoryBound(to: UInt8.self), text.count) else {
       return UnsafeRawBufferPointer(start: nil, count: 0)
@@ -58,15 +58,15 @@ extension Keyspace {
 
 /// Options of a request that a worker serves.
 enum JobOptions {
-  /// As the count of its range: the sender gets a response as soon as the job is accepted, or doesn't wait at all.
+  /// Values of `range.count`: the sender gets a response once the job is accepted, or does not wait at all.
   static var acknowledged: UInt32 { 1 }
   static var unanswered: UInt32 { 2 }
-  /// Milliseconds that a sender waits by default.
+  /// The sender's default timeout, in milliseconds.
   static var defaultTimeout: UInt32 { 30_000 }
 }
 
 extension Shard {
-  /// A type is named as a map is.
+  /// Job types follow the naming rules for maps.
   func checkJobType(_ type: UnsafeRawBufferPointer) throws(Problem) {
     guard !type.isEmpty else { throw .badJobType }
     do { try checkMapName(type) } catch { throw .badJobType }

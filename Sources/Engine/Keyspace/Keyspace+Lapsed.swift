@@ -1,12 +1,12 @@
 import Wire
 
-// Which writes that are sent again mustn't be answered as they were, since that would claim a key that others may have
-// by now: a lock, say. Those have a condition and a time to live. Their claim is over with that time; and if they made
-// the key, as soon as it is changed.
+// Detects retries whose saved result must not be replayed, because it would claim a key (such as a lock) that another
+// client may now hold. This applies to conditional writes with a time to live. The claim lapses when that time expires
+// or, if the write created the key, as soon as the key changes.
 extension Keyspace {
   /// - Parameters:
-  ///   - result: of the first attempt.
-  ///   - written: when that was, in milliseconds since 1970.
+  ///   - result: the result of the first attempt.
+  ///   - written: the time of the first attempt, in milliseconds since 1970.
   mutating func hasLapsed(
     _ result: OperationResult, _ operation: UnsafePointer<Operation>, written: UInt64, _ shard: inout Shard
   ) -> Bool {
@@ -20,7 +20,7 @@ extension Keyspace {
     return options.ifNoneMatch.count > 0 && !isUnchanged(operation.pointee.key, since: result.revision, &shard)
   }
 
-  /// Of an atomic batch, one claim that is over is enough. What a later operation removes was never claimed.
+  /// An atomic batch lapses if any of its claims has. A key deleted later in the batch is not claimed.
   private mutating func hasLapsed(
     batch: UnsafePointer<Operation>, _ revision: Revision, written: UInt64, _ shard: inout Shard
   ) -> Bool {
@@ -44,16 +44,16 @@ extension Keyspace {
     }
   }
 
-  /// Whether a key that was written then still has the value of that moment.
+  /// Whether the key still has the value that was written at `revision`.
   private mutating func isUnchanged(_ key: KeyRef, since revision: Revision, _ shard: inout Shard) -> Bool {
-    // A batch writes its records in one run, of which this is the last.
+    // A batch writes its records in one run, and `revision` is that of the last.
     guard let tag = lookUp(key, shard)?.tag(in: revision.partition), tag.offset <= revision.offset else { return false }
-    // Epoch 0 is one so old that it was forgotten.
+    // Epoch 0 stands for an epoch too old to be in the history.
     return tag.epoch == revision.epoch || revision.epoch == Epoch(0)
   }
 }
 
 extension OperationLayout {
-  /// The conditions on what a key has.
+  /// The conditions on a key's current value.
   fileprivate static var claims: UInt16 { revisionCondition | matchCondition | noneMatchCondition }
 }

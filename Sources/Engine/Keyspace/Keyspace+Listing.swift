@@ -1,30 +1,30 @@
 import Wire
 
-/// What one core gave: where the listing goes on, and how many keys that were.
+/// One core's part of a listing: the cursor to continue from and the number of keys returned.
 struct ListingPage {
   var keys: UInt32 = 0
   var slots: UInt32 = 0
-  /// Behind the last one when the listing is through. Only the core that was asked knows where its part ends: other
-  /// nodes may have another number of cores.
+  /// Past the last partition when the listing is complete. Only the core that was queried knows where its range ends,
+  /// since nodes may have different core counts.
   var partition: UInt16 = 0
   var tag: UInt32 = 0
   var staleness = Staleness.none
-  /// Of keys in an order of their own: whether there are more behind the last one.
+  /// For sorted listings: whether more keys follow the last one.
   var isCut = false
 }
 
 // One core's part of a listing.
 extension Keyspace {
-  /// Bytes of keys one core puts into a page; keeps a page's mail well within a mailbox.
+  /// Maximum bytes of keys that one core adds to a page; keeps the message well within a mailbox.
   static var pageBytes: Int { 128 << 10 }
 
-  /// Slots one core visits before others have their turn: some tens of microseconds.
+  /// Slots that one core scans before yielding; takes tens of microseconds.
   static var sliceSlots: Int { 4_096 }
 
-  /// Bytes of the longest value that a listing shows.
+  /// Maximum size in bytes of a value included in a listing.
   private static var longestValue: Int { 64 << 10 }
 
-  /// The same as an operation that came from another node: a page's head as `FrameListing`, and the keys.
+  /// Executes a listing relayed by another node. The result is a `FrameListing` header followed by the keys.
   mutating func list(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     if operation.pointee.kind == .listValues {
       guard shard.cluster.permits(.listings) else { return OperationResult(.needs(.listings)) }
@@ -47,7 +47,7 @@ extension Keyspace {
     return result
   }
 
-  /// This core's part of a page: quoted keys with commas between them; with terms, records.
+  /// Produces this core's part of a page: comma-separated quoted keys, or records if `terms` holds listing options.
   mutating func listHere(
     map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing,
     terms: UnsafeRawBufferPointer, into text: inout [UInt8], _ shard: inout Shard
@@ -62,8 +62,7 @@ extension Keyspace {
     while let from = cursor, page.keys < question.keys, Int(page.slots) + sorted < question.slots,
       text.count < Keyspace.pageBytes
     {
-      // Small steps, so that long keys fill a page no further than its bytes allow, though JSON may need six bytes for
-      // one.
+      // Scan in small steps so that long keys cannot overfill the page, even if JSON escapes one byte as six.
       let keys = min(64, Int(question.keys - page.keys))
       records.removeAll()
       cursor = shard.store.list(
@@ -82,7 +81,7 @@ extension Keyspace {
     return page
   }
 
-  /// Notes where this core's part of a page ends.
+  /// Records where this core's part of a page ends.
   private func finish(
     _ page: inout ListingPage, _ question: FrameListing, _ cursor: ListCursor?, _ shard: borrowing Shard
   ) {
@@ -91,7 +90,7 @@ extension Keyspace {
     page.tag = cursor?.tag ?? 0
   }
 
-  /// Whether any of the partitions that a part of a listing is of has a newer copy elsewhere.
+  /// The worst staleness among the partitions that this part of the listing covers.
   private func staleness(of question: FrameListing, _ shard: borrowing Shard) -> Staleness {
     var worst = Staleness.none
     let first = Int(question.partition)
@@ -102,8 +101,8 @@ extension Keyspace {
     return worst
   }
 
-  /// The partition before which a listing must stop because this node has no copy of it: the page ends there, and
-  /// whoever goes on with it is sent to a node that has one.
+  /// The first partition that this node has no copy of. The page ends there, and the next request is routed to a node
+  /// that has one.
   private func endOfCopies(_ question: FrameListing, ownersOnly: Bool, _ shard: borrowing Shard) -> UInt16 {
     var end = question.partition + 1
     while end < min(question.end, UInt16(partitionCount)) {
@@ -114,7 +113,7 @@ extension Keyspace {
     return end
   }
 
-  /// This core's part of a page: records behind each other.
+  /// Produces this core's part of a page as consecutive records.
   private mutating func listRecords(
     map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing, _ terms: ListingTerms,
     into bytes: inout [UInt8], _ shard: inout Shard
@@ -163,13 +162,13 @@ extension Keyspace {
     return page
   }
 
-  /// Adds a record as it was written; without its value, one of the kind of a removal. Answers whether it has its
-  /// value.
+  /// Appends a record as it was written. Without its value, it gets the kind `bareKind`. Returns whether the value was
+  /// included.
   @discardableResult
   func append(
     _ record: RecordView, withValue: Bool, bareKind: RecordKind = .remove, to bytes: inout [UInt8], _ shard: inout Shard
   ) -> Bool {
-    // Of keys that agree in their tag all come, so there may be too many long values for a mailbox.
+    // Keys with the same tag are always returned together, so their values could overflow a mailbox.
     let hasRoom = record.value.count <= Keyspace.longestValue && bytes.count <= 2 * shard.limits.listedBytes
     if withValue && hasRoom && !record.isTouched {
       bytes.append(contentsOf: record.bytes)
@@ -198,11 +197,11 @@ extension Keyspace {
 }
 
 extension Limits {
-  /// Bytes of records that one core puts into a page, so that it fits a mailbox.
+  /// Maximum bytes of records that one core adds to a page, so that the page fits in a mailbox.
   fileprivate var listedBytes: Int { mailbox / 4 }
 }
 
-/// The first records of a part of a map in some order: a heap with the last of them on top.
+/// The first `limit` records in a given order, kept in a max-heap.
 struct FirstRecords {
   struct Item {
     let number: ListingNumber
@@ -212,7 +211,7 @@ struct FirstRecords {
   let terms: ListingTerms
   let limit: Int
   private var heap: [Item] = []
-  /// Whether some found no room.
+  /// Whether any records were dropped because of the limit.
   private(set) var isCut = false
 
   init(_ terms: ListingTerms, limit: Int) {
@@ -220,7 +219,7 @@ struct FirstRecords {
     self.limit = limit
   }
 
-  /// Takes a record if it is among the first ones.
+  /// Adds a record if it is among the first `limit`.
   mutating func add(_ record: RecordView) {
     var number = ListingNumber(0)
     if terms.order == .number {
@@ -253,7 +252,7 @@ struct FirstRecords {
     }
   }
 
-  /// They in their order.
+  /// The records in order.
   var sorted: [Item] { heap.sorted { isBefore($0, $1) } }
 
   private func isBefore(_ a: Item, _ b: Item) -> Bool {

@@ -1,7 +1,7 @@
 import Wire
 
-// Ordered logs, at the node that owns their partition. All messages of a log are in one partition, whose log has them
-// in their order; positions are given here, and are the same in every copy since they are in the records.
+// Ordered logs, executed at the partition's owner. All messages of a log are stored in order in one partition. The
+// owner assigns positions and stores them in the records, so they are the same on every replica.
 extension Keyspace {
   /// Executes an operation on a log.
   mutating func executeOnLog(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
@@ -17,7 +17,7 @@ extension Keyspace {
     shard.store.peek(key).map { LogSettings($0.value) } ?? LogSettings()
   }
 
-  /// The position that the next message gets.
+  /// The position of the next message.
   func end(of key: KeyRef, _ settings: LogSettings, _ shard: borrowing Shard) -> UInt64 {
     max(shard.store.messageLog(key.name, in: key.partition)?.pointee.end ?? 0, settings.first)
   }
@@ -43,7 +43,7 @@ extension Keyspace {
       return OperationResult(.logFull)
     }
     do {
-      // In front of the messages, so that there is none without it. Where it comes without them, they aren't found.
+      // Written first, so that no message exists without it. If it survives without its messages, a retry detects that.
       if let resultKey {
         let value = AppendResult(operation.pointee.options.fingerprint.value, start, count)
         _ = try withUnsafeBytes(of: value) { value throws(StoreError) in
@@ -73,7 +73,7 @@ extension Keyspace {
     }
   }
 
-  /// What is answered: the first position, and the last one where lines were split.
+  /// Builds an append's result: the first position and, if the body was split into lines, the last.
   private mutating func appended(
     _ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision, _ shard: inout Shard
   ) -> OperationResult {
@@ -85,7 +85,7 @@ extension Keyspace {
     return result
   }
 
-  /// The result of an append that was done before under the same idempotency key.
+  /// Returns the result of an earlier append with the same idempotency key, if any.
   private mutating func appended(
     _ resultKey: KeyRef, _ operation: UnsafePointer<Operation>, _ settings: LogSettings, _ shard: inout Shard
   ) -> OperationResult? {
@@ -105,7 +105,7 @@ extension Keyspace {
     if last >= settings.first, let messages = shard.store.messageLog(log.name, in: log.partition),
       last >= messages.pointee.first
     {
-      // A failover may have taken the messages back; others of a later epoch have their positions then.
+      // A failover may have truncated the messages, and messages of a later epoch may now have their positions.
       guard let message = shard.store.message(at: last, of: messages), message.epoch <= record.epoch else { return nil }
       revision = message.revision(in: log.partition)
     }
@@ -115,7 +115,7 @@ extension Keyspace {
 
   // MARK: Reading
 
-  /// A page of messages that a majority holds, in their order: `MessagePage`, then the records, or their places.
+  /// Reads committed messages in order. The result is a `MessagePage` followed by the records or pointers to them.
   mutating func readMessages(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let key = operation.pointee.key
     let range = operation.pointee.options.range ?? FrameRange()
@@ -162,8 +162,8 @@ extension Keyspace {
     return result
   }
 
-  /// A question for messages that are yet to come becomes one for those from a position on: behind all that are there,
-  /// even if a majority doesn't have them yet.
+  /// Converts a read of future messages into a read from a fixed position: the end of the log, including uncommitted
+  /// messages.
   func readingOn(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Operation {
     var question = operation.pointee
     let settings = logSettings(question.key, shard)
@@ -171,7 +171,7 @@ extension Keyspace {
     return question
   }
 
-  /// The first position that the log's limits leave.
+  /// The first position retained under the log's limits.
   private func firstKept(
     _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, _ shard: borrowing Shard
   ) -> UInt64 {
@@ -222,13 +222,13 @@ extension Keyspace {
   @discardableResult
   mutating func put(_ settings: LogSettings, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> PutResult {
     let value = shard.turn.scratch.copy(settings.encoded())
-    // It is what gives memory back.
+    // This write eventually frees memory, so it may use the reserve.
     shard.store.isUrgent = true
     defer { shard.store.isUrgent = false }
     return try shard.store.put(key, value, time: shard.wall)
   }
 
-  /// Notes that messages are gone which the log's limits don't leave, if it is worth a record.
+  /// Advances the log's first position to enforce its limits, if enough messages are dropped to justify a record.
   mutating func trim(_ key: KeyRef, _ old: LogSettings, _ shard: inout Shard) {
     guard let log = shard.store.messageLog(key.name, in: key.partition) else { return }
     var first = firstKept(log, old, end: log.pointee.end, shard)
@@ -245,10 +245,10 @@ extension Keyspace {
     nextTrim = 0
   }
 
-  // MARK: Time
+  // MARK: Retention
 
-  /// Lets go of messages that are gone by a log's settings, as soon as these are never taken back: each copy does that
-  /// by itself. Their owner looks at their age meanwhile.
+  /// Frees trimmed messages once the settings record that trims them is committed. Each replica does this
+  /// independently. The owner also enforces the age limit here.
   mutating func trimLogs(_ shard: inout Shard) {
     nextTrim = shard.store.hasLogs ? shard.monotonic + 1_000_000_000 : .max
     var budget = 20_000
@@ -274,7 +274,7 @@ extension KeyRef {
   var name: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: key, count: keyCount) }
 }
 
-/// What is remembered of an append with an idempotency key.
+/// The saved result of an append with an idempotency key.
 struct AppendResult {
   let fingerprint: UInt64
   let first: UInt64
@@ -287,8 +287,8 @@ struct AppendResult {
   }
 }
 
-/// The lines of a text, without their ends: those of Windows have two bytes there, and its editors may write a mark in
-/// front of all. What follows the last end is a line if there is anything.
+/// Iterates over the lines of a text, stripping LF or CRLF and a leading byte order mark. Non-empty text after the last
+/// terminator counts as a line.
 struct Lines {
   private var rest: UnsafeRawBufferPointer
 
@@ -315,7 +315,7 @@ struct Lines {
 }
 
 extension MessagePage {
-  /// Messages and bytes of a page at most.
+  /// Maximum messages and bytes per page.
   static var maximumCount: Int { 10_000 }
   static var maximumBytes: Int { 4 << 20 }
 }

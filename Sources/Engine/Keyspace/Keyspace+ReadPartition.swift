@@ -1,28 +1,28 @@
 import Wire
 
-/// What an answer about a partition begins with: 24 bytes, little-endian.
+/// The header of a partition read's result: 24 bytes, little-endian.
 struct PartitionPage {
-  /// Where to go on, at the next partition if there is nothing more; and how much there is.
+  /// The cursor to continue from (the next partition if this one is complete) and the number of entries.
   var listing: FrameListing
-  /// The last record of the partition's log that the answer knows of.
+  /// The offset of the last log record that this page reflects.
   var last: UInt64 = 0
 
-  /// In place of `Keyspace.keysMark`: the keys are wanted only from an owner that refuses writes, since the cluster closes.
+  /// Replaces `Keyspace.keysMark` to read keys only from an owner that refuses writes because the cluster is closing.
   static var finalKeysMark: UInt8 { UInt8(ascii: "!") }
 
-  /// In the same place: the results of writes with an idempotency key are wanted, from the number that follows.
+  /// Replaces `Keyspace.keysMark` to read saved results of idempotent writes, starting at the number that follows.
   static var resultsMark: UInt8 { UInt8(ascii: "#") }
 
-  /// Bytes of it.
+  /// The encoded size in bytes.
   static var count: Int { FrameListing.count + 8 }
 
-  /// Whether changes are to be asked for behind the last page of keys: some keys change together, and not all of them
-  /// are as they were at one moment.
+  /// Whether the reader must request changes after the last page of keys, because keys that change atomically were not
+  /// all read at the same point in time.
   var needsChanges: Bool {
     get { listing.end & 1 != 0 }
     set { listing.end = listing.end & ~1 | (newValue ? 1 : 0) }
   }
-  /// Whether changes can't be told, since removals among them are gone: the keys are to be read anew.
+  /// Whether changes are unavailable because tombstones were discarded. The reader must read the keys again.
   var isForgotten: Bool {
     get { listing.end & 2 != 0 }
     set { listing.end = listing.end & ~2 | (newValue ? 2 : 0) }
@@ -30,7 +30,7 @@ struct PartitionPage {
 
   init(_ partition: UInt16) { listing = FrameListing(partition: partition, end: 0) }
 
-  /// Reads it; nil if there are too few bytes.
+  /// Decodes the header. Returns nil if `bytes` is too short.
   init?(_ bytes: UnsafeRawBufferPointer) {
     guard bytes.count >= PartitionPage.count else { return nil }
     listing = FrameListing(bytes.baseAddress!)
@@ -43,24 +43,24 @@ struct PartitionPage {
   }
 }
 
-// What a snapshot asks the owner of a partition for: pages of all keys that the partition has, in the order of their
-// tags, then what changed in atomic maps meanwhile, then its logs one by one, in the order of their names. All orders
-// are the same on all nodes, so another owner goes on where the last one ended.
+// Snapshot reads at a partition's owner: first all keys in tag order, then the changes made to atomic maps in the
+// meantime, then the logs in name order. These orders are the same on every node, so a new owner can continue where the
+// previous one stopped.
 extension Keyspace {
-  /// Bytes of records in a page, or a little more: some tens of microseconds of work.
+  /// Soft limit on the bytes of records per page; takes tens of microseconds.
   static var snapshotPage: Int { 32 << 10 }
-  /// Bytes of log that are looked through for a page of changes, or a little more.
+  /// Soft limit on the bytes of log scanned per page of changes.
   private static var changedLog: Int { 64 << 10 }
-  /// What the key of the question begins with: keys are wanted, or changes behind the offset that follows, or the log
-  /// behind the one whose name follows.
+  /// The first byte of the request's key selects keys, changes after the offset that follows, or the next log after the
+  /// name that follows.
   static var keysMark: UInt8 { UInt8(ascii: "/") }
   static var changesMark: UInt8 { UInt8(ascii: "*") }
   static var logsMark: UInt8 { UInt8(ascii: "+") }
 
-  /// Answers with a `PartitionPage`, and behind it records, those of long values without their value; or a `LogPiece`
-  /// without messages, with the log's first position.
+  /// Returns a `PartitionPage` followed by either records (long values omitted) or a `LogPiece` that has the log's
+  /// first position and no messages.
   ///
-  /// With `read=committed` the answer waits until a majority has all that it shows. With `local` it comes from a copy.
+  /// With `read=committed` the result waits until all of it is committed. With `local` a replica may serve it.
   mutating func readPartition(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
     let question = operation.pointee.options.listing
@@ -129,9 +129,9 @@ extension Keyspace {
     holdRemovals(of: id, &shard)
   }
 
-  /// What the keys of atomic maps have come to since the log ended at `known`. Removals are records of the kind
-  /// `expire`, since those of the kind `remove` stand for long values. The end is reached where the log's is and no
-  /// long value is left: that would be read later, and may be newer than the rest.
+  /// Reads the changes to atomic maps after offset `known`. Removals use the kind `expire`, because `remove` marks an
+  /// omitted long value. The read is complete only at the end of the log and with no value omitted: such a value is
+  /// fetched later and may be newer than the rest.
   private mutating func readChanged(
     behind known: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard
   ) {
@@ -177,7 +177,7 @@ extension Keyspace {
     page.listing.keys = 1
   }
 
-  /// The first of a partition's logs whose name is behind another one.
+  /// The name of the partition's first log that sorts after `last`.
   private mutating func nextLog(in id: PartitionID, behind last: UnsafeRawBufferPointer, _ shard: inout Shard)
     -> [UInt8]?
   {
@@ -191,7 +191,7 @@ extension Keyspace {
       look(at: UnsafeRawBufferPointer(some.pointee.name))
       log = some.pointee.next
     }
-    // One without messages may have settings.
+    // A log without messages may still have settings.
     var records = RecordList()
     _ = shard.store.list(
       map: UnsafeRawBufferPointer(start: KeyRef.logMark.utf8Start, count: 1),
@@ -202,19 +202,19 @@ extension Keyspace {
   }
 }
 
-// Whoever reads a partition slowly must hear of all removals since it began.
+// Retains tombstones so that a slow reader of a partition sees every removal since it started.
 extension Keyspace {
-  /// Nanoseconds between two looks whether removals are still to be kept.
+  /// Nanoseconds between reviews of the tombstone holds.
   private static var holdInterval: UInt64 { 1_000_000_000 }
 
-  /// Keeps removals until the reader, who asked now, should be gone.
+  /// Retains tombstones until the current reader would have timed out.
   private mutating func holdRemovals(of id: PartitionID, _ shard: inout Shard) {
     shard.store.holdRemovals(of: id, until: shard.monotonic + 2 * UInt64(shard.limits.sendTimeout) * 1_000_000)
     shard.updateTombstoneFloor(of: id)
     nextHoldReview = min(nextHoldReview, shard.monotonic + Keyspace.holdInterval)
   }
 
-  /// Keeps no more removals for readers that are gone, or where there are too many.
+  /// Releases the holds that have expired or retain too many tombstones.
   mutating func releaseRemovals(_ shard: inout Shard) {
     for hold in shard.store.removalHolds
     where hold.deadline <= shard.monotonic || shard.store.heldRemovals(of: hold.partition) == nil {
@@ -226,6 +226,6 @@ extension Keyspace {
 }
 
 extension RecordView {
-  /// What is known of an ordered log beside its messages.
+  /// Whether the record holds an ordered log's settings.
   fileprivate var isLogSettings: Bool { map.equals(KeyRef.logMark) }
 }

@@ -1,10 +1,9 @@
 import Wire
 
-// Messages that come back from a snapshot, at the owner of their log's partition: with the positions and times that
-// they had.
+// Restores messages from a snapshot with their original positions and times, at the owner of the log's partition.
 extension Keyspace {
-  /// Writes a `LogPiece`. Messages that the log has already are left out, so a piece may come again, and a restore that
-  /// broke off may be repeated. A log that has others, or ends elsewhere, stays as it is.
+  /// Writes a `LogPiece`. Messages that the log already has are skipped, so chunks can be resent and an interrupted
+  /// restore can be repeated. A log that has different messages or ends elsewhere is left unchanged.
   mutating func restoreLog(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
     guard let piece = LogPiece(operation.pointee.body) else { return OperationResult(.badLogPiece) }
@@ -22,7 +21,7 @@ extension Keyspace {
     }
   }
 
-  /// Has a log go on where the piece begins, if it is new or has to give way. Answers what is known of it then.
+  /// Starts a new or replaced log at the chunk's position. Returns the resulting settings.
   private mutating func begin(_ piece: LogPiece, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> LogSettings
   {
     let old = logSettings(key, shard)
@@ -30,18 +29,18 @@ extension Keyspace {
     guard isNew || piece.replaces else { return old }
     let end = end(of: key, old, shard)
     var settings = LogSettings()
-    // Its positions in records go on behind those of what it had.
+    // Stored positions continue after those of the replaced messages.
     settings.base = max(piece.base, end > piece.position ? end - piece.position : 0)
     settings.first = settings.base + piece.position
     (settings.messages, settings.age, settings.bytes) = piece.limits
-    // This may be the second attempt, after what the log had is gone.
+    // This may be a retry after the replaced messages were freed.
     guard settings != old else { return old }
     try put(settings, key, &shard)
     nextTrim = 0
     return settings
   }
 
-  /// Appends those messages that the log doesn't have yet.
+  /// Appends the messages that the log does not have yet.
   private mutating func append(
     _ messages: RecordCursor, from first: UInt64, _ key: KeyRef, _ settings: LogSettings, _ shard: inout Shard
   ) throws(StoreError) -> OperationResult {
@@ -51,7 +50,7 @@ extension Keyspace {
       let log = shard.store.messageLog(key.name, in: key.partition)
       let end = end(of: key, settings, shard)
       if place < end {
-        // What the log doesn't keep any more can't be compared.
+        // Trimmed messages cannot be compared.
         if let log, let known = shard.store.message(at: place, of: log) {
           guard known.time == message.time, known.value.elementsEqual(message.value) else {
             return OperationResult(.otherMessages)
@@ -60,7 +59,7 @@ extension Keyspace {
         }
       } else {
         guard place == end else { return OperationResult(.otherMessages) }
-        // Copies of the log let go of what it had as soon as that can't be taken back.
+        // Replicas free the replaced messages only once the replacement is committed.
         if let log, log.pointee.end != place, log.pointee.count > 0 { return OperationResult(.logGivesWay) }
         last = try shard.store.appendMessage(
           message.value, message.contentType, to: key.name, at: place, in: key.partition, time: message.time)

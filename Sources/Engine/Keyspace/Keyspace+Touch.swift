@@ -1,10 +1,10 @@
 import Wire
 
-// What lets a client do in one request what would take two: more time for a value that it reads, and the old value of
-// one that it replaces or removes.
+// Operations that save a round trip: extending a value's time to live while reading it, and returning the old value
+// from a put or delete.
 extension Keyspace {
-  /// Gives the key's value another expiry. The log gets a record that repeats the value, since replicas know expiries
-  /// by records alone; clients go on to know the value by its revision.
+  /// Changes the expiry of the key's value. This writes a record that repeats the value, because replicas learn
+  /// expiries only from records. The revision that clients see does not change.
   ///
   /// - Parameter isKnown: the client has the value already, and gets 304.
   mutating func touch(_ operation: UnsafePointer<Operation>, isKnown: Bool = false, _ shard: inout Shard)
@@ -36,7 +36,8 @@ extension Keyspace {
     return result
   }
 
-  /// Why a write can't answer with a value: as edits, it copies that; and a retry's answer is kept in memory.
+  /// Why a write cannot return the value; nil if it can. The value is copied, as for an edit, and with an idempotency
+  /// key it is also kept in memory.
   func showProblem(_ record: RecordView, _ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Problem? {
     if record.value.count > shard.limits.editedValue { return .shownTooLarge }
     let isKept = operation.pointee.options.idempotencyKey.count > 0
@@ -45,7 +46,7 @@ extension Keyspace {
 }
 
 extension OperationResult.Form {
-  /// What other nodes are told of it with a result that they remember.
+  /// The flags that encode this form in a replicated result.
   var flags: UInt8 { isRecord ? rawValue : 0 }
   /// Whether the value is a whole record.
   @inline(__always) var isRecord: Bool {

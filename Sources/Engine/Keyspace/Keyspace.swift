@@ -1,15 +1,15 @@
 import Wire
 
-/// Executes operations on the keys, maps and logs of a core. It knows no connection, link or protocol.
+/// Executes operations on a core's keys, maps and logs, independently of connections, links and protocols.
 ///
-/// It doesn't decide where or when an operation runs, and never waits. What others must do afterwards is in `events`.
+/// It does not decide where or when an operation runs, and never waits. Follow-up work is reported in `events`.
 struct Keyspace: ~Copyable {
   enum Event: Equatable {
     /// The result with this number (see `Dedup.remember`) should be replicated.
     case savedResult(Int, PartitionID)
-    /// A log of the partition has changed, so its readers should look again.
+    /// A log in the partition changed, so its readers should be woken.
     case changedLog(PartitionID)
-    /// So many bytes of messages were read.
+    /// This many bytes of messages were read.
     case readMessages(Int)
   }
 
@@ -17,7 +17,7 @@ struct Keyspace: ~Copyable {
   var maps = MapTable()
   /// The results of writes with an idempotency key.
   var results = Dedup()
-  /// Copies of values of caches that other nodes own.
+  /// Local copies of cached values that other nodes own.
   var cachedCopies = CopyTable()
   var events = EventQueue<Event>()
   /// When `trimLogs` and `releaseRemovals` are due (monotonic nanoseconds).
@@ -37,7 +37,7 @@ struct Keyspace: ~Copyable {
     return key.isCached ? cached(record, key, shard) : record
   }
 
-  /// A cached record is valid at its owner, in the epoch in which it was written. Other nodes may have a copy.
+  /// A cached record is valid only at its owner and in the epoch in which it was written. Other nodes may have a copy.
   @inline(never)
   private func cached(_ record: RecordView?, _ key: KeyRef, _ shard: borrowing Shard) -> RecordView? {
     guard shard.cluster.routes.owns(key.partition) else {
@@ -55,7 +55,7 @@ struct Keyspace: ~Copyable {
 
   /// When the value that an operation writes expires; 0 for never.
   ///
-  /// The operation's options decide. Without any, an edit keeps the expiry, and all else gets the map's default.
+  /// The operation's options take precedence. Otherwise edits keep the expiry and other writes get the map's default.
   ///
   /// - Parameter current: the expiry of the key's value; nil if it has none.
   @inline(__always)
@@ -76,7 +76,7 @@ struct Keyspace: ~Copyable {
     return defaultExpiry(of: operation.pointee.key, shard)
   }
 
-  /// The same by the map's settings alone.
+  /// The expiry that the map's settings give a new value; 0 for never.
   @inline(__always)
   func defaultExpiry(of key: KeyRef, _ shard: borrowing Shard) -> UInt64 {
     maps.isEmpty ? 0 : maps.expiry(of: key, now: shard.wall)
@@ -89,8 +89,8 @@ extension Shard {
     result.hasRevision ? result.revision : lastRevision(in: partition)
   }
 
-  /// The result of an operation that was relayed here by mistake. Its revision has the partition's epoch and the
-  /// version of the topology that this node knows.
+  /// The result of an operation relayed to the wrong node. Its revision carries the partition's epoch and the topology
+  /// version known to this node.
   mutating func wrongOwner(_ partition: PartitionID) -> OperationResult {
     metrics.count(.wrongOwner)
     var result = OperationResult(.wrongOwner)
@@ -100,7 +100,7 @@ extension Shard {
     return result
   }
 
-  /// A planted bug: `min-revision` is ignored.
+  /// An injected bug for mutation testing: `min-revision` is ignored.
   @inline(__always) var forgetsRevision: Bool {
     #if DEBUG
       configuration.mutation == .forgetsRevision

@@ -1,19 +1,19 @@
 import Wire
 
-/// Records of a partition that were read to be sent.
+/// Records read from a partition for sending.
 struct ReadRecords {
-  /// The first offset that was asked for.
+  /// The first offset requested.
   let from: Offset
-  /// How many of the list count.
+  /// The number of records in the list to send.
   let count: Int
   /// Where the rest of the log begins; nil if there is none.
   let next: Offset?
 }
 
-// Records that belong together, those of an atomic batch, on their way from log to log. They are in one section, which
-// a replica takes as a whole or not at all: so no log ends among them, and neither does what a majority has.
+// Replicates the records of an atomic batch. They travel in one section, which a replica applies entirely or not at
+// all, so neither a log nor its committed prefix ever ends inside a batch.
 extension Replicator {
-  /// Reads records to be sent into the list, which end with all that belong together.
+  /// Reads records to send into `state.records`, never stopping inside a batch.
   mutating func readRecords(of id: PartitionID, from: Offset, maximumBytes: Int, _ shard: inout Shard) -> ReadRecords {
     state.records.removeAll()
     #if DEBUG
@@ -26,7 +26,7 @@ extension Replicator {
     guard let cut = next, state.records.isCut(state.records.count, next: cut) else {
       return ReadRecords(from: from, count: state.records.count, next: next)
     }
-    // That is enough for those that were cut; where others are now, they come next time.
+    // This completes the split batch. If it splits a later one, that one is left for the next read.
     next = shard.store.scan(id, from: cut, maximumBytes: AtomicBatch.maximumBytes, into: &state.records)
     guard var end = next else { return ReadRecords(from: from, count: state.records.count, next: nil) }
     var count = state.records.count
@@ -38,8 +38,8 @@ extension Replicator {
     return ReadRecords(from: from, count: count, next: end)
   }
 
-  /// Appends the records at the start of a payload that belong together. Returns their bytes; nil if none of them is
-  /// there, since there is no memory for all.
+  /// Appends the batch at the start of a payload. Returns its size in bytes, or nil if there is not enough memory for
+  /// all of it, in which case nothing is appended.
   mutating func appendTogether(_ payload: UnsafeRawBufferPointer, _ part: Int, _ shard: inout Shard) -> Int? {
     let id = shard.partition(part)
     let first = RecordView(payload.baseAddress!)
@@ -51,7 +51,7 @@ extension Replicator {
       guard record.isContinued, room.bytes < payload.count, next.offset == record.offset.next else { break }
       record = next
     }
-    // What cleaning left out before them isn't a part of what may be taken back.
+    // Offsets skipped by compaction before the batch must not be rolled back with it.
     shard.store.cover(id, upTo: first.offset.previous)
     do throws(StoreError) {
       try shard.store.reserve(room, in: id, for: .copy, time: shard.wall)
@@ -69,7 +69,7 @@ extension Replicator {
         if shard.store.takeBack(run, of: id) {
           fallShort(of: first.offset, part, error, &shard)
         } else {
-          // All is fetched again, as in `truncate`.
+          // The whole partition is fetched again, as in `truncate`.
           shard.store.reset(id)
           state[part].replica.reset()
           state.noteFailure(StallReason(error), part)
@@ -84,12 +84,12 @@ extension Replicator {
 }
 
 extension RecordList {
-  /// Whether the record before `index` belongs to the one there, or to that at `next` behind the last.
+  /// Whether the record before `index` is in the same batch as the following one, whose offset is `next`.
   fileprivate func isCut(_ index: Int, next: Offset) -> Bool {
     index > 0 && self[index - 1].isContinued && self[index - 1].offset.next == next
   }
 
-  /// The records that belong to the one at `index`: the index behind the last, and the room that they take.
+  /// The end index and total size of the batch that starts at `index`.
   func run(from index: Int) -> (end: Int, room: Int) {
     var (end, room) = (index + 1, self[index].room)
     while end < count, self[end - 1].isContinued, self[end - 1].offset.next == self[end].offset {

@@ -2,7 +2,7 @@ import Wire
 
 // The owner's side of cache coherence; `Core+Cache` describes the protocol.
 extension Replicator {
-  /// The owner of a key is about to answer a write of it.
+  /// Handles an invalidation from a key's owner, which is about to acknowledge a write.
   mutating func invalidate(_ section: SectionView, _ slot: MemberSlot, _ shard: inout Shard) {
     events.append(.invalidated(hash: section.hash))
     guard state.peers[Int(slot)]?.pointee.isConnected == true else { return }
@@ -11,17 +11,17 @@ extension Replicator {
       .invalidated, section.partition, section.epoch, section.round)
   }
 
-  /// A node is sent a value that it may keep a copy of.
+  /// Grants a lease to a node that is sent a value it may cache.
   mutating func lease(_ partition: PartitionID, to slot: MemberSlot, _ shard: inout Shard) {
     let until = shard.monotonic + UInt64(shard.limits.cacheLease) * 1_000_000
-    // An operation that waited doesn't say who sent it: any of them may have.
+    // A pending operation does not record its sender, so every peer gets a lease.
     let slots = slot == .max ? state.peers.indices.map { MemberSlot($0) } : [slot]
     for slot in slots where state.peers[Int(slot)] != nil {
       state.caches.leases[shard.part(partition), default: [:]][slot] = until
     }
   }
 
-  /// Those that may have copies of a partition's values, and until when an answer waits for them.
+  /// The nodes that may cache a partition's values, and the deadline until which a write waits for them.
   func readers(of part: Int, _ shard: borrowing Shard) -> (slots: [MemberSlot], until: UInt64) {
     var slots: [MemberSlot] = []
     var until = state.caches.quietUntil[part] ?? 0
@@ -32,7 +32,7 @@ extension Replicator {
     return (slots, until)
   }
 
-  /// Whether the answer to a write of a cached key has to wait for copies.
+  /// Whether a write to a cached key must wait until its copies are invalidated.
   func mustInvalidate(_ result: OperationResult, _ partition: PartitionID, _ shard: borrowing Shard) -> Bool {
     !result.status.isError && result.hasRevision && readers(of: shard.part(partition), shard).until > shard.monotonic
   }
@@ -49,7 +49,7 @@ extension Replicator {
     }
   }
 
-  /// A node has dropped its copy.
+  /// Handles a node's confirmation that it dropped its copy.
   mutating func invalidated(_ number: UInt64, by slot: MemberSlot, _ shard: inout Shard) {
     guard let index = state.caches.pending.firstIndex(where: { $0.number == number }) else { return }
     state.caches.pending[index].slots.removeAll { $0 == slot }
@@ -59,7 +59,7 @@ extension Replicator {
     events.append(.durable(pending.token))
   }
 
-  /// Answers those whose leases are over, and asks the others again.
+  /// Completes the invalidations whose leases have expired and resends the others.
   mutating func tickCaches(_ shard: inout Shard) {
     // A few at a time: each is a pass over a partition's table.
     for part in state.caches.leftovers.prefix(4) {
@@ -87,7 +87,7 @@ extension Replicator {
     }
   }
 
-  /// Has the copies of a key dropped, and reports the token as durable when they are gone or their leases have ended.
+  /// Invalidates a key's copies, and reports the token as durable once they are dropped or their leases expire.
   mutating func notifyInvalidated(_ token: WaitToken, _ key: KeyRef, _ shard: inout Shard) {
     let part = shard.part(key.partition)
     let readers = readers(of: part, shard)

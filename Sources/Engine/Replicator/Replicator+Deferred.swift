@@ -1,30 +1,30 @@
 import Wire
 
-// What another node needs, but nobody waits for, is kept for a moment and leaves with something else, instead of
-// costing both nodes a turn for each write. That is
+// Messages that another node needs but nobody is waiting for are deferred briefly and piggybacked on other traffic,
+// which saves both nodes a turn per write. This applies to:
 //
-// - a new record, for all followers but one, where one and the owner are a majority (`Core.nearest`);
-// - the acknowledgement of a record that nobody waits for: the owner says so (`Owner.isAwaited`), for one, of a write
-//   that a member of S may answer by itself (`Core.grantAnswer`);
+// - a new record, for all followers but one, if that one and the owner form a majority (`ReplicationState.nearest`);
+// - the acknowledgement of a record that the owner marks as not awaited (`Owner.isAwaited`), such as a write that a
+//   member of the synced set may answer by itself (`Core.grantAnswer`);
 // - the result of such a write, once the owner has that member's acknowledgement.
 extension Replicator {
-  /// How long the first of them waits at most, in nanoseconds. Not until nothing more comes: that would have each write
-  /// set another deadline.
+  /// Maximum delay in nanoseconds, measured from the first deferred message. Waiting for a pause in traffic instead
+  /// would set a new deadline on every write.
   static var patience: UInt64 { 2_000_000 }
-  /// Records further apart than this don't wait: too few would leave together to be worth that others may die with the
-  /// only copies.
+  /// Records further apart than this are not deferred: too few would be batched to justify the risk that the nodes with
+  /// the only copies fail.
   private static var rarity: UInt64 { 1_000_000 }
 
   // MARK: Records
 
-  /// Whether the last record for this member that could wait came long ago.
+  /// Whether the previous deferrable record for this member is older than `rarity`.
   mutating func isRare(_ slot: Int, _ shard: inout Shard) -> Bool {
     let peer = state.peers[slot].unsafelyUnwrapped
     defer { peer.pointee.patientAt = shard.monotonic }
     return shard.monotonic > peer.pointee.patientAt + Replicator.rarity
   }
 
-  /// A client of another node wrote here, and may read its write there: if that has a copy, it gets the record at once.
+  /// Sends a relayed write's record to the relaying node without delay, since its client may read the write there.
   mutating func expectRecord(of operation: UnsafePointer<Operation>, _ shard: inout Shard) {
     let source = Int(operation.pointee.source)
     guard operation.pointee.isRelayed, source < state.peers.count else { return }
@@ -33,8 +33,7 @@ extension Replicator {
 
   // MARK: Frames
 
-  /// Hands over what is to go to a member when the turn ends, or keeps it if none of it is awaited and nothing else
-  /// goes there now.
+  /// Sends the member's frame at the end of the turn, or defers it if none of it is awaited and the link is idle.
   mutating func endFrame(to slot: Int, isLinkBusy: Bool, _ shard: inout Shard) {
     guard let peer = state.peers[slot] else { return }
     let isAwaited = peer.pointee.isAwaited

@@ -2,10 +2,10 @@ import Wire
 
 // This core's part of `/v1/lost`.
 extension Replicator {
-  /// Bytes of one ledger's part of a page.
+  /// Maximum bytes that one ledger adds to a page.
   private static var lostBytes: Int { 128 << 10 }
 
-  /// Appends the part of a page that this core's ledger has: see `LostPage`.
+  /// Appends this core's part of a page; see `LostPage`.
   func appendLost(_ place: LossPlace, _ limit: UInt32, to text: inout [UInt8], _ shard: borrowing Shard) {
     let start = text.count
     text.append(contentsOf: [UInt8](repeating: 0, count: FrameListing.count))
@@ -23,11 +23,11 @@ extension Replicator {
       partition: UInt16(shard.partitions.upperBound), end: isCut ? 1 : 0, tag: UInt32(clamping: state.ledger.total),
       keys: count, slots: 0)
     text.withUnsafeMutableBytes { head.write(to: $0.baseAddress! + start) }
-    // One of the node's cores says it for all.
+    // One core reports the remnants for the whole node.
     if shard.partitions.lowerBound == 0 { Remnant.write(shard.cluster.view?.remnants ?? [], to: &text) }
   }
 
-  /// The same as an operation that came from another node.
+  /// Executes `appendLost` for an operation relayed by another node.
   mutating func lost(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     var text: [UInt8] = []
     let key = UnsafeRawBufferPointer(start: operation.pointee.key.key, count: operation.pointee.key.keyCount)

@@ -1,11 +1,11 @@
 import Wire
 
-// What the topology, time and the core's own writes mean for its partitions.
+// Updates a core's partitions in response to topology changes, timers and local writes.
 extension Replicator {
-  // MARK: The topology
+  // MARK: Topology
 
-  /// Takes the newest topology, of which the entries of these partitions, or the members, are other than they were. A
-  /// node that is and was alone replicates nothing, and pays nothing for it.
+  /// Applies a new topology in which the members or the `changed` partitions differ. A node that has always been alone
+  /// does not replicate and has no replication overhead.
   mutating func replicate(
     by topology: Topology, as slot: MemberSlot?, _ changed: [Int], hasCaches: Bool, _ shard: inout Shard
   ) {
@@ -37,8 +37,7 @@ extension Replicator {
     state.hasOtherOwners = false
   }
 
-  /// A node that is alone writes in the epoch that each partition has before its first record, whatever comes later: so
-  /// its log is of one epoch.
+  /// Sets the epoch of each empty partition on a single node. Later epochs are ignored, so each log has one epoch.
   private mutating func beginEpochs(_ topology: Topology, _ changed: [Int], _ shard: inout Shard) {
     for partition in changed where shard.partitions.contains(partition) {
       let id = PartitionID(UInt16(partition))
@@ -79,14 +78,14 @@ extension Replicator {
     }
     if state[part].isOwner != wasOwner || entry.epoch > epoch {
       state.hasOtherOwners = true
-      // No commit will wake them here any more: they are routed again.
+      // No further commit will wake pending operations here, so they are routed again.
       events.append(.ownerChanged(id))
     }
     if entry.epoch > epoch && hasCaches { state.caches.leftovers.append(part) }
     if change.becameOwner {
       state.caches.quietUntil[part] = shard.monotonic + UInt64(shard.limits.cacheLease) * 1_000_000
     }
-    // Its followers are told all that is remembered, as streams begin.
+    // Followers receive all saved results when their streams start.
     if change.becameOwner { state.untold[part] = .max }
     if change.becameOwner { shard.store.setEpoch(max(shard.store.epoch(of: id), entry.epoch), of: id) }
     updatePassive(part, &shard)
@@ -96,8 +95,8 @@ extension Replicator {
     updatePartitionRequest(part, &shard)
   }
 
-  /// An owner that is about to lose the partition has appended records since it spoke last: removals of what expired,
-  /// cached values. A log that ends behind what its replica believes would take others at the wrong places.
+  /// Updates the replica state with records that the owner appended since it last sent, such as expirations and cached
+  /// values. If it lost the partition with a longer log than that state says, it would append at the wrong offsets.
   @inline(__always)
   mutating func noteOwnRecords(_ part: Int, _ shard: inout Shard) {
     guard state[part].leads else { return }
@@ -107,7 +106,7 @@ extension Replicator {
 
   // MARK: Links
 
-  /// Tells the owners that a member's link is up, with the number of its connection, or down. Does nothing if they know.
+  /// Notifies owned partitions that a member's link is up (with its session number) or down. Does nothing if unchanged.
   mutating func setLink(_ slot: Int, session: UInt64?, _ shard: inout Shard) {
     guard let peer = state.peers[slot], session != linkSession(slot) else { return }
     peer.pointee.pace.reset()
@@ -129,7 +128,7 @@ extension Replicator {
 
   // MARK: Writes
 
-  /// Why a write of this concern isn't applied now; nil if it is.
+  /// Why a write with this concern must be refused now; nil if it can be applied.
   mutating func refusal(of concern: WriteConcern, in partition: PartitionID, _ shard: inout Shard) -> Problem? {
     guard shard.cluster.hasLease else { return shard.noLease }
     let part = shard.part(partition)
@@ -137,13 +136,13 @@ extension Replicator {
       return shard.cluster.isStalled(partition) ? .stalled : .fenced
     }
     if owner.successor != nil { return .fenced }
-    // A majority or all copies that are in force must be there now. A number may be waited for as long as so many are
+    // `majority` and `all` need enough copies in sync now. A numeric concern may wait, provided that many copies are
     // configured.
     let isNumber = concern != .majority && concern != .all
     if isNumber ? concern.nodes(copies: 0) > max(state.copies, owner.synced.count) : !owner.canReach(concern) {
       return isNumber ? .concernUnreachable : concern == .all ? .notAllInStep : .notInStep
     }
-    // Of those who wait some may have gone: they leave the list in their turn.
+    // The count may include abandoned waiters, which are removed when they reach the front.
     let isFull =
       shard.store.uncommitted(partition) >= shard.limits.uncommitted || owner.waiters.count >= shard.limits.uncommitted
     return isFull ? .overloaded : nil
@@ -156,7 +155,7 @@ extension Replicator {
     return owner.nodes(concern, factor: owner.replicationFactor) < majority
   }
 
-  /// Whether a revision is held as the concern says.
+  /// Whether a revision is replicated as the concern requires.
   mutating func isDurable(_ revision: Revision, _ concern: WriteConcern, _ shard: inout Shard) -> Bool {
     let part = shard.part(revision.partition)
     guard state[part].leads else { return false }
@@ -167,7 +166,7 @@ extension Replicator {
     return owner.pointee.isHeld(revision.offset, concern, last: last)
   }
 
-  /// Has the token answered when the revision is held. Nobody awaits that if another node may answer by itself.
+  /// Reports the token once the revision is durable. `isAwaited` is false if another node may answer by itself.
   mutating func notify(
     _ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true, _ shard: inout Shard
   ) {
@@ -179,7 +178,7 @@ extension Replicator {
     owner.pointee.waiters.add(concern, revision.offset, token.rawValue)
     if isAwaited { owner.pointee.expect(revision.offset) }
     state.touchWritten(part)
-    // A new owner may know that a majority has it before any follower says so: then no acknowledgement is waited for.
+    // A new owner may know that the revision is committed before any follower acknowledges it, so don't wait for one.
     if revision.offset <= owner.pointee.committed { state.hasNews[part] = true }
   }
 
@@ -191,7 +190,7 @@ extension Replicator {
     if !state.caches.pending.isEmpty { state.caches.pending.removeAll { $0.token == token } }
   }
 
-  /// Whether the partition takes a plain put now. If not, `refusal` says why, or finds that it does.
+  /// The fast check of whether the partition accepts a plain put. If it returns false, `refusal` decides.
   @inline(__always)
   func takesPuts(in partition: PartitionID, _ shard: borrowing Shard) -> Bool {
     let part = shard.part(partition)
@@ -203,7 +202,7 @@ extension Replicator {
 
   // MARK: Reads
 
-  /// Whether a read may show the log up to an offset now. Otherwise `notifyReader` can wait for that.
+  /// Whether a read may expose the log up to `offset` now. If not, `notifyReader` waits until it may.
   mutating func mayShow(_ offset: Offset, in partition: PartitionID, isLinearizable: Bool, _ shard: inout Shard) -> Bool
   {
     let (part, last) = (shard.part(partition), shard.store.nextOffset(of: partition).previous)
@@ -226,9 +225,9 @@ extension Replicator {
     state.touch(part)
   }
 
-  // MARK: Time
+  // MARK: Timers
 
-  /// Looks after followers that say nothing, and at what is to be asked for.
+  /// Performs periodic work, such as retrying unresponsive followers and updating control plane requests.
   mutating func tick(_ shard: inout Shard, _ results: inout Dedup) {
     state.nextTick = shard.monotonic + ReplicationState.tick
     if !shard.store.isEvicting {
@@ -252,7 +251,7 @@ extension Replicator {
     }
     state.takeAwake(&parts)
     for position in parts.indices {
-      // Much is known of each, and little of it is in the cache.
+      // Prefetch: the per-partition state is large and mostly not in the CPU cache.
       if position + 4 < parts.count { state.fetchOwner(parts[position + 4]) }
       if position + 2 < parts.count { state.fetchFollowers(parts[position + 2]) }
       let part = parts[position]
@@ -276,7 +275,7 @@ extension Replicator {
     handOverMore(&shard)
   }
 
-  /// Whether this core has a log, keys or remembered results of one of its partitions.
+  /// Whether this core has a log, keys or saved results for one of its partitions.
   func holdsData(of partition: Int, _ shard: borrowing Shard, _ results: borrowing Dedup) -> Bool {
     let id = PartitionID(UInt16(partition))
     return shard.store.nextOffset(of: id).previous > .none || shard.store.count(of: id) > 0 || results.count(of: id) > 0
@@ -317,14 +316,14 @@ extension Replicator {
     }
   }
 
-  /// Tells the followers of a partition that rests how far a majority holds its log.
+  /// Sends the commit offset to the followers of an idle partition.
   private mutating func tellCommitted(_ part: Int, _ last: Offset, _ shard: inout Shard) {
     guard state.owner(part).pointee.isResting(last: last) else { return }
     tellCommitted(part, upTo: last, isAwaited: true, &shard)
   }
 
-  /// Tells followers that a majority has the last record, unless more follows that says it: it replaced so much that
-  /// all partitions together had no memory for it until they rest.
+  /// Tells followers that the last record is committed, unless a later record will. Used when a commit frees so much
+  /// memory that the partitions cannot all wait until they are idle.
   @inline(never)
   mutating func tellCommittedSoon(_ part: Int, _ shard: inout Shard) {
     let last = state[part].replica.last
@@ -348,8 +347,8 @@ extension Replicator {
     }
   }
 
-  /// Asks a partition what it asks for. Once its owner hands it over, nothing may be appended any more, not even what
-  /// the store does by itself: the successor must have all of the log that is handed over ★ (Slot.tla: `StopRule`).
+  /// Updates the partition's request to the control plane. Once a handover starts, nothing may be appended, not even by
+  /// the store itself: the successor must have the entire log ★ (Slot.tla: `StopRule`).
   mutating func updatePartitionRequest(_ part: Int, _ shard: inout Shard) {
     noteOwnRecords(part, &shard)
     state.around.turn(to: state[part].entry.replicas)
@@ -370,13 +369,13 @@ extension Replicator {
     state.handOvers.note(part, isUnderWay: isHandingOver, waits: owner?.pointee.awaitsHandOver == true)
   }
 
-  /// Lets the store remove what expired or may be evicted where this node decides that.
+  /// Lets the store expire and evict keys only if this node owns the partition and is not handing it over.
   private mutating func updatePassive(_ part: Int, _ shard: inout Shard) {
     let decides = state[part].isOwner && !state[part].isHandingOver
     shard.store.setReplicated(shard.partition(part), isPassive: !decides)
   }
 
-  /// Hands over those that waited for others.
+  /// Starts queued handovers.
   mutating func handOverMore(_ shard: inout Shard) {
     while let part = state.handOvers.next() { updatePartitionRequest(part, &shard) }
   }
@@ -384,7 +383,7 @@ extension Replicator {
 
 extension Problem {
   static var notInStep: Problem { Problem(.unavailable, tooFewCopies, isTransient: true) }
-  /// One of them may be down: that doesn't pass in a moment.
+  /// Not transient, because one of the copies may be down.
   static var notAllInStep: Problem { Problem(.unavailable, tooFewCopies) }
   private static var tooFewCopies: StaticString {
     """

@@ -1,9 +1,9 @@
 import Wire
 
-// What comes from other members: sections for this core's partitions, or for another core's.
+// Handles sections from other members, for this core's partitions or another core's.
 extension Replicator {
-  /// Takes the next sections of a REPLICATE frame. Those of other cores are mailed there, and grants become events.
-  /// Returns the others, prefetched, for `apply`; they are valid until the next call, and none are left at the end.
+  /// Reads the next sections of a REPLICATE frame. Those for other cores are forwarded, and grants become events.
+  /// Returns the rest, prefetched, for `apply`: valid until the next call, and empty at the end of the frame.
   mutating func takeSections(_ cursor: inout SectionCursor, from slot: MemberSlot, _ shard: inout Shard)
     -> UnsafeBufferPointer<SectionView>
   {
@@ -28,9 +28,9 @@ extension Replicator {
     return UnsafeBufferPointer(start: sections, count: count)
   }
 
-  /// Whether a section may go to the core that has its partition. If that doesn't keep up, it may not; what is lost on
-  /// the way is asked for again. Records must not come without results that were lost before them: so none goes there
-  /// until its owner begins a new stream, in which all results come first.
+  /// Whether a section may be forwarded to its partition's core. If that core is overloaded, the section is dropped and
+  /// requested again later. Records must not arrive without the results that precede them, so after a result is
+  /// dropped, records and results are dropped until the owner opens a new stream, which resends all results first.
   mutating func mayPass(_ section: SectionView, to core: Int, _ shard: inout Shard) -> Bool {
     let partition = section.partition.rawValue
     if shard.outboxes[core].count > shard.limits.linkBytes {
@@ -43,7 +43,7 @@ extension Replicator {
     return !(section.kind == .append || section.kind == .result) || !state.deaf.contains(partition)
   }
 
-  /// Fetches what sections will need: each follows some dependent loads, and theirs are independent of each other.
+  /// Prefetches for the sections in stages, so that their independent chains of loads overlap.
   private func fetch(_ sections: UnsafeMutablePointer<SectionView>, _ count: Int, _ shard: borrowing Shard) {
     guard count > 1 else { return }
     for index in 0..<count {
@@ -76,7 +76,7 @@ extension Replicator {
     }
   }
 
-  /// Fetches what operations on replicated partitions of this core will need beside the store.
+  /// Prefetches the replication state that operations on this core's partitions will need.
   func fetchParts(
     _ operations: UnsafePointer<Operation>, _ fetches: UnsafePointer<Fetch>, _ count: Int, _ shard: borrowing Shard
   ) {
@@ -184,7 +184,7 @@ extension Replicator {
     append(section.payload, upTo: section.end, committed: section.committed, part, &shard)
   }
 
-  /// What a message of an owner means, and what it asks of the log but for records.
+  /// Processes a message from an owner and applies its effect on the log, except for appending records.
   private mutating func receive(
     _ message: ReplicationMessage, _ epoch: Epoch, _ stream: UInt32, _ slot: MemberSlot, _ part: Int,
     _ shard: inout Shard
@@ -203,7 +203,7 @@ extension Replicator {
     case .truncate(let offset):
       truncate(id, behind: offset, part, &shard)
     }
-    // Not one that was ignored: a stream that goes on stays what it is.
+    // An ignored start must not affect a running stream.
     if case .start(_, let next, _) = message, !wasStarted, state[part].replica.isStarted {
       shard.store.beginStream(id, isCopy: next == Offset.none.next)
     }
@@ -229,7 +229,7 @@ extension Replicator {
         $0.add("written", entry.written)
       }
     }
-    // Without memory even for that: all is fetched again. The owner sees it by the position.
+    // Out of memory even for truncation: fetch the whole partition again. The owner detects this from the position.
     if !isDone {
       shard.store.reset(id)
       state[part].replica.reset()
@@ -239,7 +239,7 @@ extension Replicator {
   /// The record flag of a write that was answered before a majority held it.
   static var unsafelyAnswered: UInt8 { 0x08 }
 
-  /// Appends records that were accepted; if there is no memory for all of them, the log ends before.
+  /// Appends accepted records, stopping at the first one that there is no memory for.
   private mutating func append(
     _ payload: UnsafeRawBufferPointer, upTo end: Offset, committed: Offset, _ part: Int, _ shard: inout Shard
   ) {
@@ -263,17 +263,17 @@ extension Replicator {
     shard.store.cover(id, upTo: end)
   }
 
-  /// A record that was accepted could not be stored: the log ends before it. The owner hears nothing, and asks again.
+  /// Ends the log before an accepted record that could not be stored. The owner gets no reply and retries.
   mutating func fallShort(of offset: Offset, _ part: Int, _ error: StoreError, _ shard: inout Shard) {
     shard.metrics.count(.overloaded)
-    // It has all before, also what cleaning left nothing of: the store must end where the replica does.
+    // The store must end at the same offset as the replica state, including offsets skipped by compaction.
     shard.store.cover(shard.partition(part), upTo: offset.previous)
     state[part].replica.didTruncate(to: offset.previous)
     state[part].replica.stopListening()
     state.noteFailure(StallReason(error), part)
   }
 
-  /// A member asks whether it may drop its copy. It asks again if it gets no reply.
+  /// Handles a member's request to drop its copy. The member retries if it gets no reply.
   private mutating func release(
     _ ticket: SurplusCopies.Ticket, _ section: SectionView, _ slot: MemberSlot, _ shard: inout Shard
   ) {
@@ -285,7 +285,7 @@ extension Replicator {
       .confirmed, section.partition, section.epoch, ticket.grant)
   }
 
-  /// An owner wants to know whether it still is one, for its readers.
+  /// Handles an owner's request to confirm its ownership for pending reads.
   private mutating func confirm(_ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard) {
     if let ticket = SurplusCopies.Ticket(round: section.round) { return release(ticket, section, slot, &shard) }
     var deposed: [UInt64] = []
@@ -299,7 +299,7 @@ extension Replicator {
       .confirmed, section.partition, section.epoch, section.round)
   }
 
-  /// The result of a write with an idempotency key, which comes before its record.
+  /// Saves the result of a write with an idempotency key. The result arrives before its record.
   private mutating func remember(
     _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard, _ results: inout Dedup
   ) {
@@ -310,10 +310,10 @@ extension Replicator {
     if result.status.isError { result.problem = Problem(result.status) }
     result.value = section.resultValue
     if !result.value.isEmpty { result.form = OperationResult.Form(rawValue: section.flags) ?? .value }
-    // It may be older than the stream's epoch; the history tells, which came when the stream was started.
+    // The result may predate the stream's epoch, so look it up in the history received when the stream started.
     let epoch = state[part].replica.history.end(at: section.offset).epoch
     let basis = Revision(partition: section.partition, epoch: epoch, offset: section.offset)
-    // A result from a snapshot is based on no record.
+    // A result restored from a snapshot has no record.
     if section.offset != .none, !result.status.isError {
       result.hasRevision = true
       result.revision = basis
@@ -335,7 +335,7 @@ extension Replicator {
       now: shard.monotonic)
     let committed = state[part].replica.committed
     var mayAnswer = moves
-    // The second acknowledgement of a record that one was enough for changes nothing.
+    // A second acknowledgement changes nothing if the first was sufficient.
     if moves, case .acknowledge(let offset) = message, offset <= committed {
       mayAnswer = state.hasNews[part] || !state.owner(part).pointee.awaitsOthers
     }
@@ -345,7 +345,7 @@ extension Replicator {
         state.peers[Int(slot)]!.pointee.committedAt = shard.monotonic
       }
     }
-    // What it was promised by `removalsKept` must be there until it has it, also if cleaning comes by in this turn.
+    // Retain the tombstones promised by `removalsKept` until the follower has them, even if compaction runs this turn.
     if case .position = message { shard.updateTombstoneFloor(of: shard.partition(part)) }
     guard state[part].leads else { return }
     let owner = state.owner(part)

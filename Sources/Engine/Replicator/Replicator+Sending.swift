@@ -1,23 +1,23 @@
 import Wire
 
-// What goes to other members at the end of a turn: at most one frame to each, unless it would be too long.
+// Sends to other members at the end of a turn: one frame to each, unless it would be too long.
 extension Replicator {
-  /// Bytes that may wait for a link before followers behind it are left behind.
+  /// Unsent bytes on a link above which its followers are sent nothing more.
   private static var congestion: Int { 1 << 20 }
-  /// The same for those that are being brought in step: they leave room for what writes wait for.
+  /// The lower limit for catch-up traffic, which leaves capacity for records that writes are waiting on.
   private static var catchUpCongestion: Int { 256 << 10 }
-  /// Bytes of records that a follower which lags gets in one turn.
+  /// Bytes of records sent to a lagging follower per turn.
   private static var catchUp: Int { 128 << 10 }
-  /// The same for one that is being brought in step, and what a turn without answers sends of it at all: as little as
-  /// is worth a turn, for a request that comes meanwhile waits until it went.
+  /// Bytes of catch-up traffic, per follower and in total, in a turn without responses. This is the least that
+  /// justifies a turn, because a request that arrives meanwhile has to wait.
   private static var catchUpPiece: Int { 16 << 10 }
-  /// What it takes to look at a partition, as if so many bytes of it were sent.
+  /// The cost of visiting a partition, expressed in bytes sent.
   private static var catchUpLook: Int { 1 << 10 }
 
-  /// The first step at the end of a turn: does what is due, and writes what the changed partitions have to send.
+  /// The first step at the end of a turn: runs due timers and writes the messages of changed partitions.
   mutating func announce(_ shard: inout Shard, _ results: inout Dedup) {
     if shard.monotonic >= state.nextTick, !mayWait(since: state.nextTick, shard) { tick(&shard, &results) }
-    if shard.store.updateShortage(time: shard.wall) { tellShortage(&shard) }
+    if shard.store.updateShortage(time: shard.wall) { announceShortage(&shard) }
     var parts: [Int] = []
     swap(&parts, &state.spareParts)
     shard.store.takeTouched(&parts)
@@ -27,27 +27,27 @@ extension Replicator {
     }
     if !state.backlog.isEmpty || !state.stalled.isEmpty { state.touchUnfinished() }
     state.takeDirty(&parts)
-    for part in parts { say(part, &shard, &results) }
+    for part in parts { announce(part: part, &shard, &results) }
     parts.removeAll(keepingCapacity: true)
     swap(&parts, &state.spareParts)
   }
 
-  /// The second step: feeds followers that are behind. The third is `endFrame` for each member.
+  /// The second step: sends records to lagging followers. The third is `endFrame` for each member.
   @inline(__always)
   mutating func continueCatchUp(_ shard: inout Shard) {
     if state.isCatchingUp { catchUp(&shard) }
     state.keptUntil = .max
   }
 
-  /// Whether work that no client waits for is left to a turn that has no answers, lest they go out after it: for a
-  /// millisecond from when it was due, since a busy core has no such turn.
+  /// Whether to defer background work to a turn without responses, so that it does not delay them. It is deferred for
+  /// at most a millisecond, because a busy core has no such turn.
   private func mayWait(since due: UInt64, _ shard: borrowing Shard) -> Bool {
     shard.metrics.hasTurn && shard.monotonic < due + ReplicationState.leave
   }
 
-  /// Tells the owners of all that is copied here that memory is short, or isn't any more: at once, since they send more
-  /// meanwhile.
-  private mutating func tellShortage(_ shard: inout Shard) {
+  /// Notifies the owners of all partitions replicated here that memory pressure has started or ended. This is not
+  /// deferred, because they keep sending in the meantime.
+  private mutating func announceShortage(_ shard: inout Shard) {
     for peer in state.peers { peer?.pointee.isAwaited = true }
     for part in 0..<shard.partitions.count where !state[part].leads {
       state[part].replica.acknowledgeAgain()
@@ -55,12 +55,12 @@ extension Replicator {
     }
   }
 
-  // MARK: Bringing in step
+  // MARK: Catch-up
 
-  /// Sends to followers that are behind, one partition after the other, what links and credit allow. It takes turns, so
-  /// that the memory it needs and the time it takes are those of some frames, however much there is to send.
+  /// Sends records to lagging followers, partition by partition, as links and credit allow. The work is spread over
+  /// turns, so its memory and time are bounded by a few frames regardless of the backlog.
   private mutating func catchUp(_ shard: inout Shard) {
-    reckonCredit(&shard)
+    refillCredit(&shard)
     var waits = false
     defer { state.nextCatchUp = waits ? 0 : nextCatchUp(shard) }
     let goesOn = state.catchUpRound > 0 || state.hasNewCatchUp
@@ -69,13 +69,13 @@ extension Replicator {
     waits = mayWait(since: state.catchUpDue, shard)
     if waits { return }
     state.catchUpDue = 0
-    // A round ends, so followers that nobody sends anything don't keep it going.
+    // Rounds are finite, so followers that cannot be sent anything do not keep catch-up running.
     if state.catchUpRound == 0 {
       for slot in state.peers.indices { state.peers[slot]?.pointee.hasBehind = false }
       state.catchUpRound = state.catchingUpCount
       state.hasNewCatchUp = false
     }
-    // Where all turns have answers one takes all there is credit for: the next one that may is a millisecond away.
+    // A busy core uses all available credit, because its next opportunity is a millisecond away.
     state.catchUpLeft = shard.metrics.hasTurn ? .max : Replicator.catchUpPiece
     while state.catchUpRound > 0, state.catchUpLeft > 0,
       state.peers.indices.contains(where: { mayCatchUp($0) })
@@ -83,12 +83,12 @@ extension Replicator {
       state.catchUpRound -= 1
       state.catchUpLeft -= Replicator.catchUpLook
       let part = state.takeCatchingUp()
-      if bringInStep(part, &shard) { state.catchUpAgain(part) }
+      if catchUpStep(part, &shard) { state.catchUpAgain(part) }
     }
   }
 
-  /// One partition's turn; whether it needs another one.
-  private mutating func bringInStep(_ part: Int, _ shard: inout Shard) -> Bool {
+  /// Runs one catch-up step for a partition. Returns whether it needs another.
+  private mutating func catchUpStep(_ part: Int, _ shard: inout Shard) -> Bool {
     guard let owner = state[part].owner else { return false }
     let id = shard.partition(part)
     let last = state[part].replica.last
@@ -109,7 +109,7 @@ extension Replicator {
     return isBehind
   }
 
-  /// Sends records to a follower that is behind; whether some are left.
+  /// Sends records to a lagging follower. Returns whether more remain.
   private mutating func sendPaced(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ place: Int, _ slot: Int, from: Offset,
     last: Offset, _ shard: inout Shard
@@ -125,8 +125,8 @@ extension Replicator {
     return isBehind
   }
 
-  /// Gives each member the credit of the time that went by, up to that of some milliseconds.
-  private mutating func reckonCredit(_ shard: inout Shard) {
+  /// Refills each member's credit for the elapsed time, capped at a few milliseconds' worth.
+  private mutating func refillCredit(_ shard: inout Shard) {
     for slot in state.peers.indices {
       guard let peer = state.peers[slot], shard.monotonic > peer.pointee.creditAt else { continue }
       state.peers[slot]!.pointee.pace.expire(now: shard.monotonic)
@@ -147,7 +147,7 @@ extension Replicator {
     return unsent < Replicator.catchUpCongestion
   }
 
-  /// When followers that are behind get more: as soon as there is credit; a link that gets room makes a turn by itself.
+  /// When catch-up can continue: as soon as there is credit. A link that drains triggers a turn by itself.
   private func nextCatchUp(_ shard: borrowing Shard) -> UInt64 {
     guard state.isCatchingUp else { return .max }
     var next = UInt64.max
@@ -156,7 +156,7 @@ extension Replicator {
       if mayCatchUp(slot) { return 0 }
       let peer = state.peers[slot]!
       if peer.pointee.credit <= 0 {
-        // Rounded up: then there is credit, or this would ask for turns that have nothing to do.
+        // Round up so that credit is available by then; otherwise the core would wake with nothing to do.
         let microseconds =
           ((1 - peer.pointee.credit) * 1_000_000 + shard.limits.catchUpRate - 1) / shard.limits.catchUpRate
         next = min(next, peer.pointee.creditAt + UInt64(microseconds) * 1000)
@@ -165,12 +165,12 @@ extension Replicator {
     return next
   }
 
-  // MARK: What partitions say
+  // MARK: Partition messages
 
-  private mutating func say(_ part: Int, _ shard: inout Shard, _ results: inout Dedup) {
+  private mutating func announce(part: Int, _ shard: inout Shard, _ results: inout Dedup) {
     let id = shard.partition(part)
     let hasNews = state.takeNews(part)
-    guard state[part].leads else { return answer(part, id, &shard) }
+    guard state[part].leads else { return sendReply(part, id, &shard) }
     let owner = state.owner(part)
     let last = shard.store.nextOffset(of: id).previous
     state[part].appended(upTo: last)
@@ -180,7 +180,7 @@ extension Replicator {
       assert(state.isSettled(part), "somebody waits who could be answered")
     }
     let epoch = owner.pointee.epoch
-    // Whoever has a record has its result, so results go first.
+    // Results go first, so that any follower with a record also has its result.
     if state.untold[part] != .max { sendResults(part, id, epoch, &shard, &results) }
     var isBehind = false
     var isStalled = false
@@ -199,7 +199,7 @@ extension Replicator {
         peer.pointee.writer.pointee.round(.confirm, id, epoch, round)
       }
       if follower.lacksResults && follower.phase == .streaming
-        && !sendRemembered(part, id, epoch, place, slot, &shard, &results)
+        && !sendSavedResults(part, id, epoch, place, slot, &shard, &results)
       {
         isStalled = true
         continue
@@ -216,7 +216,7 @@ extension Replicator {
       case .start(let stream, let resets, let next):
         makeRoom(40 + 16 * EpochHistory.maximumCount, slot, &shard)
         let epochs = state[part].replica.history.entries.map { (epoch: $0.epoch, first: $0.first) }
-        // From now on removals are kept until it was sent them.
+        // From now on, tombstones are retained until they have been sent to this follower.
         shard.updateTombstoneFloor(of: shard.partition(part))
         let forgotten = shard.cluster.permits(.messages) ? shard.store.removalsKept(from: id).previous : nil
         peer.pointee.writer.pointee.start(
@@ -235,7 +235,7 @@ extension Replicator {
         }
         continue
       }
-      // What follows it needn't wait for the next turn.
+      // The records that follow a start can be sent without delay.
       if case .start = instruction { isBehind = true }
     }
     owner.pointee.closeRound()
@@ -244,8 +244,8 @@ extension Replicator {
     if isStalled { state.stalled.append(part) }
   }
 
-  /// Sends records to a follower; whether some are left. `read` are those that were read last in this turn of the
-  /// partition: most followers get the same.
+  /// Sends records to a follower and returns whether more remain. `read` caches the partition's last read in this turn,
+  /// since most followers need the same records.
   private mutating func sendRecords(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ place: Int, _ slot: Int, from: Offset,
     last: Offset, _ read: inout ReadRecords?, isUrgent: Bool, isFirst: Bool = true, _ shard: inout Shard
@@ -263,7 +263,7 @@ extension Replicator {
       let record = state.records[index]
       if record.isContinued && index >= together {
         let run = state.records.run(from: index)
-        // The last one asks for a section's head again.
+        // The last record reserves a section header again.
         makeRoom(2 * SectionLayout.appendCount + run.room, slot, isAwaited: isFirst, &shard)
         together = run.end
       }
@@ -297,10 +297,9 @@ extension Replicator {
     return next != nil
   }
 
-  /// Has followers remember the result of a write that had an idempotency key, so that a retry gets it after a
-  /// failover.
+  /// Replicates the result of a write with an idempotency key, so that a retry gets it after a failover.
   ///
-  /// - Parameter number: as `Dedup.remember` gives it.
+  /// - Parameter number: the number returned by `Dedup.remember`.
   mutating func replicateResult(_ number: Int, in partition: PartitionID, _ shard: inout Shard) {
     let part = shard.part(partition)
     guard state[part].leads else { return }
@@ -308,7 +307,7 @@ extension Replicator {
     state.touchWritten(part)
   }
 
-  /// Sends what was written in this turn; a follower whose link takes nothing now gets all that is remembered later.
+  /// Sends the results saved in this turn. A follower whose link is congested gets all saved results later.
   private mutating func sendResults(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ shard: inout Shard, _ results: inout Dedup
   ) {
@@ -325,8 +324,8 @@ extension Replicator {
     }
   }
 
-  /// Sends all remembered results to a follower; false if its link takes nothing now.
-  private mutating func sendRemembered(
+  /// Sends all saved results to a follower. Returns false if its link is congested.
+  private mutating func sendSavedResults(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ place: Int, _ slot: Int, _ shard: inout Shard,
     _ results: inout Dedup
   ) -> Bool {
@@ -338,8 +337,8 @@ extension Replicator {
     return true
   }
 
-  /// Sends what is remembered from a number on. Not the results of writes that were taken back: an offset alone would
-  /// tell the follower nothing of that, and it may have another record there.
+  /// Sends saved results starting at number `first`. Results of truncated writes are skipped: the follower cannot
+  /// detect them from the offset alone, and may have a different record there.
   private mutating func sendResults(
     from first: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard,
     _ results: inout Dedup
@@ -350,8 +349,8 @@ extension Replicator {
     }
   }
 
-  /// What followers are told of a fingerprint: as long as one of them may be a released node, what that would make of a
-  /// retry.
+  /// The fingerprint to send to followers. While any of them may run an earlier release, it is the one that release
+  /// would compute for a retry.
   private func told(_ fingerprint: Fingerprint, _ shard: borrowing Shard) -> UInt64 {
     shard.cluster.hasExactFingerprints ? fingerprint.value : fingerprint.released
   }
@@ -369,8 +368,8 @@ extension Replicator {
       key: saved.key, value: outcome.value)
   }
 
-  /// A replica's answer to its owner.
-  private mutating func answer(_ part: Int, _ id: PartitionID, _ shard: inout Shard) {
+  /// Sends a replica's reply to its owner.
+  private mutating func sendReply(_ part: Int, _ id: PartitionID, _ shard: inout Shard) {
     guard let source = state[part].replica.source, Int(source) < state.peers.count,
       let peer = state.peers[Int(source)], peer.pointee.isConnected
     else { return }
@@ -389,11 +388,11 @@ extension Replicator {
     }
   }
 
-  /// Answers those whose writes are held by enough members.
+  /// Completes the waiters whose writes are replicated to enough members.
   mutating func settle(_ part: Int, _ shard: inout Shard) {
     guard state[part].leads else { return }
     let owner = state.owner(part)
-    // Nearly always one waits, and needs no list.
+    // Fast path: there is usually one waiter, which needs no array.
     if owner.pointee.waiters.count <= 1, owner.pointee.readers.isEmpty {
       var answered = WaitToken.none
       let moved = owner.pointee.settle(&state[part].replica) { answered = WaitToken(rawValue: $0) }
@@ -409,7 +408,7 @@ extension Replicator {
     swap(&answered, &state.spareTokens)
   }
 
-  /// A majority has more of a partition's log than before.
+  /// Handles an advance of the partition's commit offset.
   private mutating func noteCommitted(_ part: Int, _ shard: inout Shard) {
     let id = shard.partition(part)
     if shard.store.commit(id, upTo: state[part].replica.committed) { tellCommittedSoon(part, &shard) }
@@ -421,7 +420,7 @@ extension Replicator {
   /// Whether a member's link has capacity for more.
   private func mayTake(_ slot: Int) -> Bool { state.peers[slot]?.pointee.unsent ?? .max < Replicator.congestion }
 
-  /// Ends the frame that is being written to a member, if it isn't empty, and hands over its page.
+  /// Finishes the member's current frame, unless it is empty, and hands over its page.
   mutating func sendFrame(to slot: Int, _ shard: inout Shard) {
     guard let peer = state.peers[slot], !peer.pointee.writer.pointee.isEmpty else { return }
     let writer = peer.pointee.writer
@@ -432,7 +431,7 @@ extension Replicator {
     writer.pointee.move(to: shard.pages.take())
   }
 
-  /// Sends a record in a frame of its own, behind what was written to the member before. Its value is not copied.
+  /// Sends a record in its own frame, after everything already written for the member. The value is not copied.
   private mutating func sendLong(
     _ record: RecordView, from first: Offset, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, committed: Offset,
     to slot: Int, _ shard: inout Shard
@@ -445,8 +444,8 @@ extension Replicator {
     events.append(.longRecord(MemberSlot(slot), long))
   }
 
-  /// Sees to it that the frame being written has room for a section of `count` bytes, and leaves with this turn if that
-  /// is awaited.
+  /// Ensures that the current frame has space for a section of `count` bytes. If the section is awaited, the frame is
+  /// sent in this turn.
   mutating func makeRoom(_ count: Int, _ slot: Int, isAwaited: Bool = true, _ shard: inout Shard) {
     if state.peers[slot]!.pointee.writer.pointee.room < count { sendFrame(to: slot, &shard) }
     if isAwaited { state.peers[slot]!.pointee.isAwaited = true }

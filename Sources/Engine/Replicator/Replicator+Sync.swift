@@ -1,10 +1,10 @@
 import Wire
 
-// SYNC: the log lines that say that a node has received what it should hold.
+// SYNC log lines, which report that a node has received its copies.
 
 extension Replicator {
-  /// An entry made this node a member of a partition's synced set; what it holds of it came from the owner. That was
-  /// the one before, if this node has become the owner since: a slow node may learn of both at once.
+  /// Records that this node joined a partition's synced set, and which owner sent the data. If this node is now the
+  /// owner, that is the previous owner: a slow node may learn of both changes at once.
   mutating func noteSync(
     _ entry: PartitionEntry, before: PartitionEntry, _ partition: Int, own: MemberSlot?, _ shard: inout Shard
   ) {
@@ -25,8 +25,8 @@ extension Replicator {
     if state.syncSince == 0 { state.syncSince = shard.monotonic }
   }
 
-  /// Tells what was received: one line for each owner, once nothing is missing, and every few seconds as long as
-  /// something is. So there are no more lines than members in that time.
+  /// Logs what was received, one line per owner: when nothing is missing, and every few seconds until then. This limits
+  /// the output to one line per member per interval.
   mutating func tellSync(_ shard: inout Shard) {
     guard !state.syncNews.isEmpty, let own = state.slot else { return }
     let missing = shard.partitions.count {

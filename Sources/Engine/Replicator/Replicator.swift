@@ -1,20 +1,20 @@
 import Wire
 
-/// Replicates the partitions of a core, as their owner or as a follower. It knows no connection and no response.
+/// Replicates a core's partitions, as owner or follower, independently of connections and responses.
 ///
 /// It reports frames to send and writes that became durable in `events`, which the core handles after each call.
 struct Replicator: ~Copyable {
   enum Event {
-    /// A REPLICATE frame, yet to be sealed. Its page is to be returned to `Shard.pages`.
+    /// An unsealed REPLICATE frame. Its page must be returned to `Shard.pages`.
     case frame(MemberSlot, page: UnsafeMutableRawPointer, length: Int, sections: Int)
     case longRecord(MemberSlot, OutgoingRecord)
-    /// What the token waits for has happened: a write is on enough nodes, a read is confirmed, or copies are gone.
+    /// The token's wait is over: a write is on enough nodes, a read is confirmed, or cached copies are invalidated.
     case durable(WaitToken)
-    /// It won't be known here, because the partition has another owner.
+    /// The token's wait cannot complete here, because the partition has a new owner.
     case deposed(WaitToken)
-    /// A majority has more of the partition's log.
+    /// The partition's commit offset advanced.
     case committed(PartitionID)
-    /// The partition has another owner or epoch. `ownersChanged` follows once, after all partitions.
+    /// The partition has a new owner or epoch. `ownersChanged` follows once, after all partitions.
     case ownerChanged(PartitionID)
     case ownersChanged
     /// An owner permits this node to answer a write that it relayed.
@@ -24,11 +24,11 @@ struct Replicator: ~Copyable {
   }
 
   private let anchor = Anchor()
-  /// Only the files of this folder use it. Others read `Shard.replicas`.
+  /// For use in this directory only. Other code reads `Shard.replicas`.
   var state = ReplicationState()
   var events = EventQueue<Event>()
 
-  /// When it wants a turn (monotonic nanoseconds).
+  /// When the replicator next needs a turn (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 { state.deadline }
   /// This node's slot among the members.
   var ownSlot: MemberSlot? { state.slot }
@@ -43,7 +43,7 @@ struct Replicator: ~Copyable {
 
   // MARK: Members
 
-  /// All slots of members. The frame to `firstSlot` should leave first.
+  /// The number of member slots. The frame to `firstSlot` should be sent first.
   @inline(__always) var slotCount: Int { state.peers.count }
   @inline(__always) var firstSlot: Int { state.foremost }
 
@@ -60,7 +60,7 @@ struct Replicator: ~Copyable {
     return peer.pointee.session
   }
 
-  /// Tells how many bytes wait to be sent on a member's link; nil if it takes nothing.
+  /// Sets the number of unsent bytes on a member's link; nil if the link cannot send.
   @inline(__always) mutating func setUnsent(_ bytes: Int?, to slot: Int) { state.peers[slot]?.pointee.unsent = bytes }
 
   /// Whether sections for a member wait for `endFrame`.
@@ -73,7 +73,7 @@ struct Replicator: ~Copyable {
   /// Whether a follower that must have the partition's writes is out of memory.
   mutating func hasShortCopy(_ part: Int) -> Bool { state[part].owner?.hasShortCopy == true }
 
-  /// Has a partition send what it can at the end of this turn.
+  /// Schedules a partition to send at the end of this turn.
   mutating func touch(_ part: Int) { state.touch(part) }
 
   /// Notes that the next record of a partition could not be stored.
@@ -82,7 +82,7 @@ struct Replicator: ~Copyable {
   /// Whether this node has dropped its copy of a partition, which an older topology may still route reads to.
   func hasDroppedCopy(_ part: Int) -> Bool { state.surplus.dropped.contains(part) }
 
-  /// All that the partitions request of the control plane; nil if that hasn't changed.
+  /// The partitions' requests to the control plane; nil if they have not changed.
   mutating func takePartitionRequests() -> [PartitionRequest]? {
     guard state.hasNewPartitionRequests else { return nil }
     state.hasNewPartitionRequests = false
@@ -92,7 +92,7 @@ struct Replicator: ~Copyable {
   /// Whether `reviewProgress` is due.
   @inline(__always) func isReviewDue(now: UInt64) -> Bool { state.parts != nil && state.progress.isDue(now: now) }
 
-  /// Counts the copies that make no progress; nil if this node is no member.
+  /// Counts stalled copies. Returns nil if this node is not a member.
   mutating func reviewProgress(_ shard: borrowing Shard) -> StallCounts? {
     guard let own = state.slot else { return nil }
     let isConnected = state.peers.map { $0?.pointee.isConnected == true }

@@ -1,18 +1,18 @@
 import Wire
 
-/// The nodes whose memory is full, as this core heard from its own store, from copies elsewhere, or from other cores.
+/// The nodes whose memory is full, as reported by this core's store, by replicas, or by other cores.
 struct FullNodes {
-  /// When each was heard to be (monotonic milliseconds); only members of the cluster.
+  /// When each cluster member was last reported full (monotonic milliseconds).
   private(set) var heard: [NodeID: UInt64] = [:]
 
-  /// For how long a node counts as full that was, and for how long it isn't told again, in milliseconds. A node at its
-  /// limit has some room every now and then.
+  /// How long a node counts as full after a report, and how long repeated warnings are suppressed, in milliseconds. A
+  /// node at its limit intermittently has free memory.
   static var lasting: UInt64 { 5_000 }
   static var quiet: UInt64 { 60_000 }
 
   static var help: String { "Delete keys, or raise its --memory." }
 
-  /// Notes that a node is full. Whether others should hear of it, and whether that is news to an operator.
+  /// Records that a node is full. Returns whether to notify the other cores and whether to warn the operator.
   mutating func note(_ node: NodeID, now: UInt64) -> (isDue: Bool, isNews: Bool) {
     let last = heard[node]
     if let last, now < last + FullNodes.lasting / 5 { return (false, false) }
@@ -21,15 +21,15 @@ struct FullNodes {
     return (true, last.map { now >= $0 + FullNodes.quiet } ?? true)
   }
 
-  /// Those that are full now.
+  /// The nodes that are currently full.
   func current(now: UInt64) -> [NodeID] {
     heard.filter { now < $0.value + FullNodes.lasting }.map(\.key).sorted { "\($0)" < "\($1)" }
   }
 }
 
 extension ClusterView {
-  /// Members that aren't to evict, if that is known of all: then nobody does, since all have copies of the others'
-  /// data.
+  /// The members that have eviction disabled, if all members report the setting. If there are any, no node evicts,
+  /// because nodes hold copies of each other's data.
   var withoutEviction: [Member] {
     guard let topology, topology.permits(.memberDetails) else { return [] }
     return topology.members.compactMap { $0 }.filter { !$0.evicts && !$0.version.isEmpty }

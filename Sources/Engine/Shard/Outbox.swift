@@ -1,26 +1,26 @@
-/// What one core tells another.
+/// The kinds of messages between cores.
 enum MailKind: UInt32 {
   /// Execute this operation: `MailRequest`, then its bytes.
   case request = 1
-  /// What became of it: `MailReply`, then the value's bytes unless it is pinned.
+  /// The operation's result: `MailReply`, then the value's bytes unless it is pinned.
   case reply
-  /// The same two of a plain GET or PUT: `PlainRequest` and `PlainReply`.
+  /// The request and reply of a plain GET or PUT: `PlainRequest` and `PlainReply`.
   case plainRequest, plainReply
-  /// A segment that was sent from may be reused: its number.
+  /// A send has finished with a pinned segment: its number.
   case unpin
   /// Pages lent for a staged value are free again: their range.
   case release
-  /// A part of a question to all cores: `GatherRequest`, then its bytes.
+  /// One core's part of a request to all cores: `GatherRequest`, then its bytes.
   case gather
-  /// The answer: `GatherReply`, then its bytes.
+  /// The reply to `gather`: `GatherReply`, then its bytes.
   case gathered
-  /// What another node says of one of the receiver's partitions: the node's slot in 8 bytes, then a section.
+  /// Replication data for one of the receiver's partitions: the source node's slot in 8 bytes, then a section.
   case replicate
   /// A long record whose value was staged: `MailRecord`, then its section.
   case replicateLong
-  /// An answer of the sender's waits until the receiver's copy has a revision: `CopyRequest`.
+  /// A response at the sender is waiting for the receiver's copy to reach a revision: `CopyRequest`.
   case awaitCopy
-  /// It has: the `WaitToken`.
+  /// The copy has reached the revision: the `WaitToken`.
   case copied
   /// A node's memory is full: its `NodeID`.
   case full
@@ -32,7 +32,7 @@ enum MailKind: UInt32 {
   case copyFailed
 }
 
-/// The front of every message: its whole length in bytes, a multiple of eight, and its kind.
+/// The header of every message: its total length in bytes (a multiple of eight) and its kind.
 struct MailHeader {
   var length: UInt32
   var kind: UInt32
@@ -46,8 +46,8 @@ struct MailRange {
   var count: Int
 }
 
-/// The messages that one core has written for another in this turn: a growable buffer that the turn's owner moves into
-/// the mailbox between the two. What doesn't fit there stays, up to `Core.isOverloaded`.
+/// A growable buffer of messages from one core to another. The caller that drives the turn moves them into the mailbox
+/// between the two cores. Messages that do not fit stay here, up to the limit in `Shard.isOverloaded`.
 package struct Outbox {
   private var base: UnsafeMutableRawPointer
   private var capacity: Int
@@ -59,10 +59,10 @@ package struct Outbox {
     base = .allocate(byteCount: capacity, alignment: 16)
   }
 
-  /// Whether messages wait.
+  /// Whether no messages are queued.
   package var isEmpty: Bool { start == end }
 
-  /// The next messages, as many whole ones as `limit` bytes hold but one at least, or nil.
+  /// As many whole messages as fit in `limit` bytes, but at least one; nil if the outbox is empty.
   func first(atMost limit: Int) -> UnsafeRawBufferPointer? {
     guard start < end else { return nil }
     if end - start <= limit { return UnsafeRawBufferPointer(start: base + start, count: end - start) }
@@ -75,7 +75,7 @@ package struct Outbox {
     return UnsafeRawBufferPointer(start: base + start, count: count)
   }
 
-  /// Takes the first `count` bytes off, which are whole messages.
+  /// Removes the first `count` bytes, which must be whole messages.
   mutating func removeFirst(_ count: Int) {
     precondition(count <= end - start, "removing more mail than there is")
     start += count
@@ -86,17 +86,17 @@ package struct Outbox {
     }
   }
 
-  /// Returns the memory that a burst has taken.
+  /// Frees the memory allocated during a burst.
   @inline(never)
   private mutating func shrink() {
     deallocate()
     self = Outbox()
   }
 
-  /// Bytes that wait.
+  /// The number of queued bytes.
   var count: Int { end - start }
 
-  /// Room for a message with `count` bytes of payload; the payload starts behind the header.
+  /// Appends a message with `count` bytes of payload and returns a pointer to the payload.
   @inline(__always)
   mutating func begin(_ kind: MailKind, _ count: Int) -> UnsafeMutableRawPointer {
     let length = (MailHeader.count + count + 7) & ~7

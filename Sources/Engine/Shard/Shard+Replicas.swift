@@ -1,15 +1,15 @@
 import Wire
 
-/// Whether what a read showed may be older than what was acknowledged when it was asked. The numbers are in frames.
+/// Whether a read may miss writes that were acknowledged before it started. The raw values are used in frames.
 enum Staleness: UInt8 {
-  /// This node owned the partition, or the answer waited until that was certain.
+  /// This node owned the partition, or the read waited until that was confirmed.
   case none = 0
-  /// Another node owns the partition: what is on its way to this one is missing.
+  /// Another node owns the partition, so records in flight to this node are missing.
   case replica = 1
-  /// The node is cut off from a majority of its cluster: others may have gone on without it.
+  /// The node cannot reach a majority of its cluster, which may have continued without it.
   case cutOff = 2
 
-  /// The field of an HTTP answer.
+  /// The HTTP response header.
   var field: StaticString? {
     switch self {
     case .none: nil
@@ -18,11 +18,11 @@ enum Staleness: UInt8 {
     }
   }
 
-  /// The word for it.
+  /// The header's value.
   var word: StaticString { self == .cutOff ? "cut-off" : "replica" }
 }
 
-// What the parts may read of the partitions' replication, and of this node's standing in the cluster.
+// Read access to the partitions' replication state and to this node's status in the cluster.
 extension Shard {
   /// Whether any partition has, or should have, copies on other nodes.
   @inline(__always) var isReplicated: Bool { replicas != nil }
@@ -55,7 +55,7 @@ extension Shard {
     return known == revision.epoch || known == Epoch(0) || revision.epoch == Epoch(0)
   }
 
-  /// Whether this core's copy of a partition has a revision and all before it.
+  /// Whether this core's copy of a partition has reached a revision.
   func hasReached(_ wanted: Revision) -> Bool {
     let partition = wanted.partition
     if let replicas, !replicas[part(partition)].leads {
@@ -70,14 +70,14 @@ extension Shard {
     return cluster.routes.table[Int(partition.rawValue)].owner == Routes.own ? .none : .replica
   }
 
-  /// Keeps those tombstones of a partition that a follower, a watcher or a snapshot may still need.
+  /// Retains the tombstones that a follower, a watcher or a snapshot may still need.
   mutating func updateTombstoneFloor(of partition: PartitionID) {
     guard let state = replicas.map({ $0 + part(partition) }) else {
       let isNeeded = store.isWatched || store.heldRemovals(of: partition) != nil
       return store.setTombstoneFloor(isNeeded ? store.latestRemovals(of: partition) : nil, of: partition)
     }
     var floor = state.pointee.replica.committed.next
-    // What was sent to a follower in the synced set may get lost, and unlike the others it can't be made to restart.
+    // Records sent to a follower in the synced set may be lost, and unlike other followers it cannot be restarted.
     for follower in state.pointee.owner?.followers ?? [] {
       let mustKeep = state.pointee.owner!.synced.contains(follower.slot)
       floor = min(floor, mustKeep ? follower.acked.next : follower.next)
@@ -87,12 +87,12 @@ extension Shard {
 
   // MARK: Without a lease
 
-  /// How long an owner without a lease keeps a relayed operation before it says that it isn't the owner. By then it
-  /// has been replaced, and the sender knows the successor sooner than a node that is cut off.
+  /// How long an owner without a lease holds a relayed operation before replying that it is not the owner. By then it
+  /// has been replaced, and the sender learns of the successor sooner than an isolated node does.
   private static var relayedLeaseWait: UInt64 { 2_000_000_000 }
 
-  /// Whether the lease was lost so recently that an election may be the cause, so that operations wait for the next
-  /// one. A cluster with a majority has a leader long before `limits.clusterWait` has passed.
+  /// Whether operations should wait for a new lease, because it was lost recently enough that an election may be the
+  /// cause. A cluster with a majority elects a leader well within `limits.clusterWait`.
   func awaitsLease(isRelayed: Bool = false) -> Bool {
     guard !cluster.hasLease, !isShuttingDown else { return false }
     let timeout = UInt64(limits.clusterWait) * 1_000_000
