@@ -34,17 +34,17 @@ struct CatchUpTurnTests {
       let node = cluster.nodes[0]
       node.setClock(node.monotonic + 1000 * microseconds)
       if asks { client.send(request("GET", "/" + cluster.key(of: 0, prefix: "small"))) }
-      let before = node.cores[0].metrics.value(.sentBytes)
+      let before = node.cores[0].shard.metrics.value(.sentBytes)
       node.turn(0)
-      return node.cores[0].metrics.value(.sentBytes) - before
+      return node.cores[0].shard.metrics.value(.sentBytes) - before
     }
 
     /// Bytes of records that this turn hands to the third node's link.
     func piece(after microseconds: UInt64, asks: Bool) -> Int {
       let node = cluster.nodes[0]
-      let before = node.cores[0].replication.peers[2]!.pointee.pace.underWay
+      let before = node.cores[0].replicator.state.peers[2]!.pointee.pace.underWay
       _ = turn(after: microseconds, asks: asks)
-      return node.cores[0].replication.peers[2]!.pointee.pace.underWay - before
+      return node.cores[0].replicator.state.peers[2]!.pointee.pace.underWay - before
     }
   }
 

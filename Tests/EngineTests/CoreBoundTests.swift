@@ -152,11 +152,11 @@ struct CoreBoundTests {
     let client = node.connect(0)
     client.send(request("PUT", "/" + node.key(on: 1, 200), [], [UInt8](repeating: 1, count: 500_000)).dropLast())
     node.settle()
-    #expect(node.cores[0].store.stagedPages > 200)
+    #expect(node.cores[0].shard.store.stagedPages > 200)
     client.send([1])
     node.settle()
     #expect(client.takeAnswers().map(\.status) == [503])
-    #expect(node.cores[0].store.stagedPages == 0)
+    #expect(node.cores[0].shard.store.stagedPages == 0)
     node.holdsMail = false
     node.settle()
     for n in 0..<100 { _ = node.ask("DELETE", "/" + node.key(on: 1, n)) }

@@ -171,14 +171,14 @@ struct CoreConcernTests {
     var waiting = PostponedOperations()
     var now: UInt64 = 1_000 + seed
     var open: [WaitToken: UInt64] = [:]
-    let nobody = ReplyTarget(connection: ConnectionID(index: 0, generation: 0), gap: nil, gather: 0, element: 0)
+    let nobody = ReplyTarget.nobody
     for _ in 0..<2_000 {
       switch random.below(4) {
       case 0, 1:
         let deadline = now + UInt64(random.below(random.chance(4) ? 10_000 : 300))
         let token = waiting.add(
           Requester(reply: nobody, core: 0), .concern, .put, PartitionID(0), deadline: deadline, now: now,
-          result: OperationResult(status: 200))
+          result: OperationResult(status: .ok))
         open[token] = deadline
       case 2:
         guard let token = open.keys.min(by: { $0.rawValue < $1.rawValue }), random.chance(3) else { continue }

@@ -43,7 +43,7 @@ struct CoreDepartureTests {
   @Test("probes are no clients, whoever asks for data is one")
   func askedAt() {
     let node = TestNode()
-    node.cores[0].cluster.isLeaving = true
+    node.cores[0].shard.cluster.isLeaving = true
     for target in ["/readyz", "/livez", "/metrics", "/"] {
       _ = node.ask("GET", target)
       node.advance(300)
@@ -250,7 +250,7 @@ struct CoreDepartureTests {
     let grace = TestNode.limits.leaveGrace
     for asks in [false, true] {
       let node = TestNode()
-      node.cores[0].cluster.isLeaving = true
+      node.cores[0].shard.cluster.isLeaving = true
       let client = node.connect()
       node.settle()
       node.turn(0) { $0.beginShutdown() }

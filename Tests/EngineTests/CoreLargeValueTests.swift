@@ -111,7 +111,7 @@ struct CoreLargeValueTests {
     }
     #expect(clients.allSatisfy { $0.text.contains("\"value\":") })
     #expect(Self.held(node) == (watched == 0 ? 0 : sample.value.count))
-    #expect(clients.allSatisfy { node.cores[0].connection($0.id)!.pointee.output.unsent <= 40 << 10 })
+    #expect(clients.allSatisfy { node.cores[0].connections.find($0.id)!.pointee.output.unsent <= 40 << 10 })
     #expect(cluster.nodes[0].ask("DELETE", "/" + key).status == 204)
     for client in clients { client.holdsSends = false }
     cluster.advance(3_000)
@@ -150,8 +150,8 @@ struct CoreLargeValueTests {
     var written = 0
     for _ in 0..<60 {
       node.turn(0)
-      let unsent = clients.reduce(0) { $0 + node.cores[0].connection($1.id)!.pointee.output.unsent }
-      let total = unsent + Int(node.cores[0].metrics.value(.sentBytes))
+      let unsent = clients.reduce(0) { $0 + node.cores[0].connections.find($1.id)!.pointee.output.unsent }
+      let total = unsent + Int(node.cores[0].shard.metrics.value(.sentBytes))
       if written > 0 { #expect(total - written < StreamBuffer.turnBytes + (32 << 10)) }
       written = total
     }

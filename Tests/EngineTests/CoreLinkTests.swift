@@ -28,7 +28,7 @@ struct CoreLinkTests {
     put(cluster, client, 1)
     cluster.advance(100)
     #expect(client.takeAnswers().map(\.status) == [201])
-    #expect(cluster.nodes[0].cores[0].metrics.value(.linksLost) == 1)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.linksLost) == 1)
     cluster.checkAtRest()
   }
 
@@ -75,7 +75,7 @@ struct CoreLinkTests {
     client.send(request("DELETE", "/" + key, ["If-Match: *"]))
     cluster.settle()
     #expect(client.takeAnswers().isEmpty)
-    #expect((0..<2).reduce(0) { $0 + cluster.nodes[0].cores[$1].metrics.value(.held) } == 6)
+    #expect((0..<2).reduce(0) { $0 + cluster.nodes[0].cores[$1].shard.metrics.value(.held) } == 6)
     cluster.refused = []
     cluster.advance(cluster.nodes[0].limits.linkRetryMost)
     let answers = client.takeAnswers()
@@ -110,9 +110,9 @@ struct CoreLinkTests {
     cluster.refused = [[0, 1], [1, 0]]
     cluster.cut(0, 1)
     cluster.advance(60_000)
-    let failed = cluster.nodes[0].cores[0].metrics.value(.linksFailed)
+    let failed = cluster.nodes[0].cores[0].shard.metrics.value(.linksFailed)
     #expect(failed > 30 && failed < 75, "\(failed)")
-    let other = cluster.nodes[1].cores[0].metrics.value(.linksFailed)
+    let other = cluster.nodes[1].cores[0].shard.metrics.value(.linksFailed)
     #expect(
       failed != other
         || cluster.nodes[0].cores[0].links.all[0].pointee.retryAt
@@ -157,7 +157,7 @@ struct CoreLinkTests {
     let cluster = TestCluster(2)
     cluster.settle()
     cluster.advance(600_000)
-    #expect(cluster.nodes[0].cores[0].metrics.value(.linksLost) == 0)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.linksLost) == 0)
     #expect(cluster.nodes[0].cores[0].links.all[0].pointee.state == .up)
     cluster.checkAtRest()
   }
@@ -172,13 +172,13 @@ struct CoreLinkTests {
     let client = cluster.nodes[0].connect()
     client.send(request("PUT", "/" + key, body: "moved"))
     cluster.settle()
-    #expect(cluster.nodes[1].cores[0].metrics.value(.wrongOwner) == 1)
+    #expect(cluster.nodes[1].cores[0].shard.metrics.value(.wrongOwner) == 1)
     #expect(client.takeAnswers().isEmpty)
     cluster.publish(to: [0])
     cluster.settle()
     #expect(client.takeAnswers().map(\.status) == [201])
     #expect(cluster.nodes.map(\.keys) == [0, 0, 1])
-    #expect(cluster.nodes[0].cores[0].metrics.value(.relayRetries) == 1)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.relayRetries) == 1)
     cluster.checkAtRest()
   }
 
@@ -213,10 +213,10 @@ struct CoreLinkTests {
     client.send(request("PUT", "/" + key, body: "v"))
     cluster.advance(cluster.nodes[0].limits.writeTimeout + cluster.nodes[0].limits.linkGrace + 100)
     #expect(client.takeAnswers().map(\.status) == [503])
-    #expect(cluster.nodes[1].cores[0].metrics.value(.framesReceived) < 60)
+    #expect(cluster.nodes[1].cores[0].shard.metrics.value(.framesReceived) < 60)
     // It is asked again once in `linkRefresh`.
-    #expect(cluster.nodes[1].cores[0].metrics.value(.wrongOwner) <= 6)
-    #expect(cluster.nodes[1].cores[0].metrics.value(.relayed) == 0)
+    #expect(cluster.nodes[1].cores[0].shard.metrics.value(.wrongOwner) <= 6)
+    #expect(cluster.nodes[1].cores[0].shard.metrics.value(.relayed) == 0)
     cluster.checkAtRest()
   }
 
@@ -391,7 +391,7 @@ struct CoreLinkTests {
     put(cluster, client, of: 2, query: "?timeout=900ms")
     cluster.advance(1_000)
     #expect(client.takeAnswers().map(\.status) == [201, 503])
-    #expect(cluster.nodes[2].cores[0].metrics.value(.linksOpened) == 0)
+    #expect(cluster.nodes[2].cores[0].shard.metrics.value(.linksOpened) == 0)
     #expect(cluster.nodes[2].keys == 0)
     // A client needs no key.
     #expect(FrameClient(cluster.nodes[2]).welcome != nil)
@@ -403,8 +403,8 @@ struct CoreLinkTests {
     let cluster = TestCluster(2, keys: [42, nil])
     cluster.settle()
     cluster.advance(1_000)
-    for node in cluster.nodes { #expect(node.cores[0].metrics.value(.linksOpened) == 0) }
-    #expect(cluster.nodes[0].cores[0].metrics.value(.linksFailed) > 1)
+    for node in cluster.nodes { #expect(node.cores[0].shard.metrics.value(.linksOpened) == 0) }
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.linksFailed) > 1)
     cluster.checkAtRest()
   }
 
@@ -422,7 +422,7 @@ struct CoreLinkTests {
     thief.send(recorded)
     cluster.settle()
     #expect(thief.isWriteShut)
-    #expect(cluster.nodes[1].cores[0].metrics.value(.badFrames) == 1)
+    #expect(cluster.nodes[1].cores[0].shard.metrics.value(.badFrames) == 1)
     thief.end()
     cluster.checkAtRest()
   }
@@ -447,10 +447,10 @@ struct CoreLinkTests {
       #expect(client.takeAnswers().map(\.status) == [201])
       client.send(request("GET", "/" + cluster.key(of: 1, n, core: 1)))
     }
-    let relayed = (0..<cluster.nodes[0].count).map { cluster.nodes[0].cores[$0].metrics.value(.relayed) }
+    let relayed = (0..<cluster.nodes[0].count).map { cluster.nodes[0].cores[$0].shard.metrics.value(.relayed) }
     cluster.settle()
     for (n, client) in clients.enumerated() { #expect(client.takeAnswers().map(\.text) == ["v\(n)"]) }
-    #expect(relayed == (0..<cluster.nodes[0].count).map { cluster.nodes[0].cores[$0].metrics.value(.relayed) })
+    #expect(relayed == (0..<cluster.nodes[0].count).map { cluster.nodes[0].cores[$0].shard.metrics.value(.relayed) })
     // A copy that stays behind holds an answer back for as long as the request may wait, and no longer.
     cluster.hold(from: 1, to: 0)
     put(clients[0], 9, query: "?timeout=200ms")

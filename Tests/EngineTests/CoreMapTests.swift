@@ -273,7 +273,7 @@ struct CoreMapTests {
   @Test("a value that comes while its map becomes a cache, or ceases to be one, is refused", arguments: 0..<4)
   func modeDuringValue(places: Int) {
     let node = TestNode(cores: 2)
-    let key = movingKey("m", from: places / 2, to: places % 2) { node.cores[0].core(of: $0) }
+    let key = movingKey("m", from: places / 2, to: places % 2) { node.cores[0].shard.core(of: $0) }
     let value = bytes(100_000, 1)
     for mode in ["cache", "replicated"] {
       let client = node.connect()
@@ -309,7 +309,7 @@ struct CoreMapTests {
     for (key, client) in zip(keys, clients) { client.send(request("PUT", "/v1/maps/m/\(key)", body: "v")) }
     cluster.settle()
     for client in clients[..<2] { #expect(client.takeAnswers().map(\.status) == [201]) }
-    #expect(cluster.nodes[0].cores[0].metrics.value(.linksLost) == 0)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.linksLost) == 0)
     cluster.refused = [[0, 1], [1, 0]]
     cluster.cut(0, 1)
     cluster.settle()
@@ -321,7 +321,7 @@ struct CoreMapTests {
     cluster.refused = []
     cluster.advance(cluster.nodes[0].limits.linkRetryMost)
     for client in clients { #expect(client.takeAnswers().map(\.status) == [200]) }
-    #expect(cluster.nodes[0].cores[0].metrics.value(.linksLost) == 1)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.linksLost) == 1)
     #expect(cluster.nodes.map(\.keys) == [0, 2])
     cluster.checkAtRest()
   }
@@ -376,5 +376,5 @@ extension TestCluster {
 
 extension TestNode {
   /// Operations that were sent on to another node so far, over all cores.
-  var relayed: UInt64 { (0..<count).reduce(0) { $0 + cores[$1].metrics.value(.relayed) } }
+  var relayed: UInt64 { (0..<count).reduce(0) { $0 + cores[$1].shard.metrics.value(.relayed) } }
 }

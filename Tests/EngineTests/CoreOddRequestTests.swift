@@ -27,7 +27,7 @@ struct CoreOddRequestTests {
   }
 
   private func expectLinks(_ cluster: TestCluster) {
-    #expect(cluster.nodes.allSatisfy { $0.cores[0].metrics.value(.linksLost) == 0 })
+    #expect(cluster.nodes.allSatisfy { $0.cores[0].shard.metrics.value(.linksLost) == 0 })
     cluster.checkAtRest()
   }
 

@@ -22,14 +22,14 @@ struct CoreOverloadTests {
     var most = 0
     for _ in 0..<200 where clients.contains(where: { $0.receivedCount == 0 }) {
       cluster.advance(50)
-      most = max(most, cluster.nodes.map { $0.cores[0].replication.longRecordBytes }.max()!)
+      most = max(most, cluster.nodes.map { $0.cores[0].frames.longRecordBytes }.max()!)
     }
     for client in clients { #expect(client.takeAnswers().map(\.status) == [201]) }
     #expect(most <= (1 << 20) + 500_000, "\(most)")
     cluster.advance(2000)
     for node in cluster.nodes {
       for (key, value) in values { #expect(node.ask("GET", "/\(key)").body == value) }
-      #expect(node.cores[0].replication.longRecordBytes == 0)
+      #expect(node.cores[0].frames.longRecordBytes == 0)
     }
     cluster.checkAtRest()
   }
@@ -51,11 +51,11 @@ struct CoreOverloadTests {
       for _ in 0..<5 { cluster.nodes[0].settle() }
       cluster.cut(0, 1)
       cluster.advance(30)
-      #expect(cluster.nodes[1].cores[0].replication.longRecordBytes <= (4 << 20) + 1_100_000)
+      #expect(cluster.nodes[1].cores[0].frames.longRecordBytes <= (4 << 20) + 1_100_000)
     }
     cluster.advance(5000)
     #expect(cluster.nodes[1].keys == cluster.nodes[0].keys && cluster.nodes[0].keys == 24)
-    #expect(cluster.nodes[1].cores[0].replication.longRecordBytes == 0)
+    #expect(cluster.nodes[1].cores[0].frames.longRecordBytes == 0)
   }
 
   @Test("bodies that clients don't complete cost no link, though they take all memory for such", arguments: 1...4)
@@ -74,7 +74,7 @@ struct CoreOverloadTests {
     }
     cluster.settle()
     #expect(client.takeAnswers().map(\.status) == (0..<100).map { $0 % 2 == 0 ? 201 : 200 })
-    #expect(cluster.nodes.allSatisfy { $0.cores[0].metrics.value(.linksLost) == 0 })
+    #expect(cluster.nodes.allSatisfy { $0.cores[0].shard.metrics.value(.linksLost) == 0 })
     cluster.checkAtRest()
   }
 
@@ -148,7 +148,7 @@ struct CoreOverloadTests {
     cluster.advance(100)
     let log = (0..<100).map { "log\($0)" }.first { name in
       let partition = Array(name.utf8).withUnsafeBytes { KeyRef.log($0).partition }
-      return cluster.nodes[0].cores[0].cluster.routes.table[Int(partition.rawValue)].owner == Routes.own
+      return cluster.nodes[0].cores[0].shard.cluster.routes.table[Int(partition.rawValue)].owner == Routes.own
     }!
     cluster.hold(0, 1)
     cluster.hold(0, 2)

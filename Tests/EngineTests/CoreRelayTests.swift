@@ -20,12 +20,12 @@ struct CoreRelayTests {
     let client = cluster.nodes[1].connect()
     cluster.keepBusy(0)
     for number in 1...5 {
-      let frames = cluster.nodes.map { $0.cores[0].metrics.value(.framesSent) }
+      let frames = cluster.nodes.map { $0.cores[0].shard.metrics.value(.framesSent) }
       client.send(request("PUT", "/" + cluster.key(of: 0, number), body: "v"))
       cluster.settle()
       #expect(client.takeAnswers().map(\.status) == [201])
       #expect(owed() == [number, number])
-      let sent = zip(cluster.nodes, frames).map { $0.cores[0].metrics.value(.framesSent) - $1 }
+      let sent = zip(cluster.nodes, frames).map { $0.cores[0].shard.metrics.value(.framesSent) - $1 }
       // The record with the word that it may be answered; the request, and what the last one left.
       #expect(sent == [1, number == 1 ? 1 : 2, 0])
     }
@@ -44,7 +44,7 @@ struct CoreRelayTests {
     let key = cluster.key(of: 0)
     /// Whether a majority has all, as far as the owner knows.
     func isCommitted() -> Bool {
-      let part = cluster.nodes[0].cores[0].replication.parts! + cluster.nodes[0].partition(of: key)
+      let part = cluster.nodes[0].cores[0].replicator.state.parts! + cluster.nodes[0].partition(of: key)
       return part.pointee.owner!.committed == part.pointee.replica.last
     }
     let clients = cluster.nodes.map { $0.connect() }
@@ -202,7 +202,7 @@ struct CoreRelayTests {
       #expect(cluster.topology.partitions[Int(partition.rawValue)].owner == owner)
     }
     func refusals(_ node: Int) -> UInt64 {
-      (0..<cluster.nodes[node].count).reduce(0) { $0 + cluster.nodes[node].cores[$1].metrics.value(.wrongOwner) }
+      (0..<cluster.nodes[node].count).reduce(0) { $0 + cluster.nodes[node].cores[$1].shard.metrics.value(.wrongOwner) }
     }
     move(to: 0)
     cluster.publish(to: [1, 2])
@@ -261,13 +261,13 @@ struct CoreRelayTests {
   func batching() {
     let cluster = TestCluster(2)
     cluster.settle()
-    let before = cluster.nodes[0].cores[0].metrics.value(.framesSent)
+    let before = cluster.nodes[0].cores[0].shard.metrics.value(.framesSent)
     let clients = (0..<10).map { _ in cluster.nodes[0].connect() }
     for (n, client) in clients.enumerated() {
       client.send((0..<10).flatMap { request("PUT", "/" + cluster.key(of: 1, 10 * n + $0), body: "v") })
     }
     cluster.settle()
-    #expect(cluster.nodes[0].cores[0].metrics.value(.framesSent) == before + 1)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.framesSent) == before + 1)
     for client in clients { #expect(client.takeAnswers().map(\.status) == [Int](repeating: 201, count: 10)) }
     cluster.checkAtRest()
   }
@@ -366,7 +366,7 @@ struct CoreRelayTests {
     client.send(request("GET", "/" + key + "?read=committed"))
     cluster.settle()
     #expect(client.takeAnswers().map(\.text) == ["value", "value"])
-    #expect(cluster.nodes[0].cores[0].metrics.value(.relayed) == 2)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.relayed) == 2)
     cluster.checkAtRest()
   }
 }

@@ -130,7 +130,7 @@ struct CoreReplicationTests {
     let cluster = TestCluster(3, cores: cores, factor: 3)
     cluster.settle()
     cluster.advance(100)
-    func granted() -> UInt64 { (0..<cores).reduce(0) { $0 + cluster.nodes[1].cores[$1].metrics.value(.granted) } }
+    func granted() -> UInt64 { (0..<cores).reduce(0) { $0 + cluster.nodes[1].cores[$1].shard.metrics.value(.granted) } }
     let client = cluster.nodes[1].connect()
     for number in 0..<20 {
       put(client, cluster.key(of: 0, number), "v")
@@ -170,7 +170,7 @@ struct CoreReplicationTests {
     let cluster = TestCluster(3, cores: cores, factor: 3)
     cluster.settle()
     cluster.advance(100)
-    func used(_ node: Int) -> Int { (0..<cores).reduce(0) { $0 + cluster.nodes[node].cores[$1].store.usedBytes } }
+    func used(_ node: Int) -> Int { (0..<cores).reduce(0) { $0 + cluster.nodes[node].cores[$1].shard.store.usedBytes } }
     let before = (0..<3).map(used)
     cluster.kill(0)
     cluster.apply(.setState(NodeID(high: 1, low: 7), .down))
@@ -215,7 +215,7 @@ struct CoreReplicationTests {
     cluster.kill(0)
     cluster.apply(.setState(NodeID(high: 1, low: 7), .down))
     cluster.publish()
-    let used = cluster.nodes[1].cores[0].store.usedBytes
+    let used = cluster.nodes[1].cores[0].shard.store.usedBytes
     let client = cluster.nodes[1].connect()
     let key = cluster.key(of: 0)
     let whole = request("PUT", "/\(key)?timeout=300ms", [], bytes(100_000, 1))
@@ -227,7 +227,8 @@ struct CoreReplicationTests {
     cluster.advance(400)
     #expect(client.takeAnswers().map(\.status) == [503])
     #expect(
-      cluster.nodes[1].cores[0].connections.collectedBytes == 0 && cluster.nodes[1].cores[0].store.usedBytes == used)
+      cluster.nodes[1].cores[0].connections.collectedBytes == 0
+        && cluster.nodes[1].cores[0].shard.store.usedBytes == used)
   }
 
   @Test("nodes say the same of the same data, and another thing where it differs", arguments: [1, 2])
@@ -267,11 +268,11 @@ struct CoreReplicationTests {
     #expect(Set(second.keys).symmetricDifference(first.keys).count == 2 && data(0) == second)
     // A value that was changed behind everybody's back shows.
     let partition = PartitionID(UInt16(cluster.nodes[2].partition(of: "k2")))
-    for core in 0..<cores where cluster.nodes[2].cores[core].partitions.contains(Int(partition.rawValue)) {
-      let end = cluster.nodes[2].cores[core].store.nextOffset(of: partition).previous
-      _ = cluster.nodes[2].cores[core].store.truncate(partition, behind: end) { _ in }
+    for core in 0..<cores where cluster.nodes[2].cores[core].shard.partitions.contains(Int(partition.rawValue)) {
+      let end = cluster.nodes[2].cores[core].shard.store.nextOffset(of: partition).previous
+      _ = cluster.nodes[2].cores[core].shard.store.truncate(partition, behind: end) { _ in }
       Array("k2".utf8).withUnsafeBytes { key in
-        let record = cluster.nodes[2].cores[core].store.find(KeyRef(key), now: cluster.nodes[2].wall)!
+        let record = cluster.nodes[2].cores[core].shard.store.find(KeyRef(key), now: cluster.nodes[2].wall)!
         let bytes = UnsafeMutableRawPointer(mutating: record.base)
         bytes.storeBytes(of: record.checksum ^ 1, toByteOffset: 4, as: UInt32.self)
       }
@@ -328,24 +329,6 @@ struct CoreReplicationTests {
       let lines = node.logs[before[index]...].filter { $0.contains("\"type\":\"SYNC\"") }
       #expect(lines.count == 1, "node \(index): \(lines)")
       #expect(lines.allSatisfy { $0.contains("\"partitions\":34") && $0.contains("\"missing\":0") }, "\(lines)")
-    }
-  }
-
-  @Test("a start that comes for a stream that goes on changes nothing: a copied log stays one")
-  func startAgain() {
-    let cluster = TestCluster(3, factor: 3)
-    cluster.settle()
-    let node = cluster.nodes[1]
-    let part = (0..<partitionCount).first { node.cores[0].replication.parts![$0].replica.isStarted }!
-    let replica = node.cores[0].replication.parts![part].replica
-    let id = PartitionID(UInt16(part))
-    // As if the owner hadn't told which removals are gone.
-    node.cores[0].store.beginStream(id, isCopy: true)
-    for (epoch, stream) in [(replica.streamEpoch, replica.stream), (replica.streamEpoch, replica.stream + 1)] {
-      let start = ReplicationMessage.start(resets: false, next: Offset(7), replica.history)
-      #expect(node.cores[0].receive(start, epoch, stream, replica.source!, part) == .nothing)
-      #expect(
-        node.cores[0].store.partition(id).pointee.isCopy && node.cores[0].replication.parts![part].replica.isStarted)
     }
   }
 

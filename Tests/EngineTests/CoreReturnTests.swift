@@ -50,10 +50,11 @@ struct CoreReturnTests {
     #expect(client.takeAnswers().count == 42)
     cluster.advance(1_100)
     let partition = cluster.nodes[0].partition(of: keys[0])
-    let end = cluster.nodes[2].cores[0].replication.parts![partition].replica.last
-    func floor() -> UInt64 { cluster.nodes[1].cores[0].store.partitions[partition].tombstoneFloor }
+    let end = cluster.nodes[2].cores[0].replicator.state.parts![partition].replica.last
+    func floor() -> UInt64 { cluster.nodes[1].cores[0].shard.store.partitions[partition].tombstoneFloor }
     // Node 1 isn't asked by anyone: what a majority has heard of may go, once more was removed than is always kept.
-    cluster.nodes[1].cores[0].store.setTombstoneFloor(Offset(end.rawValue + 3), of: PartitionID(UInt16(partition)))
+    cluster.nodes[1].cores[0].shard.store.setTombstoneFloor(
+      Offset(end.rawValue + 3), of: PartitionID(UInt16(partition)))
     cluster.kill(0)
     cluster.apply(.setState(Self.id(0), .down))
     cluster.publish()
@@ -115,7 +116,7 @@ struct CoreReturnTests {
       number += 1
       cluster.settle()
     }
-    func evicted() -> Int { cluster.nodes[0].cores[0].store.evictedTotal }
+    func evicted() -> Int { cluster.nodes[0].cores[0].shard.store.evictedTotal }
     while evicted() == 0 && number < 4_000 { put() }
     let (kept, before) = (cluster.nodes[0].keys, evicted())
     #expect(kept > 1_000 && client.takeAnswers().allSatisfy { $0.status == 201 })
@@ -146,16 +147,16 @@ struct CoreReturnTests {
     cluster.settle()
     #expect(client.takeAnswers().map(\.status) == Array(repeating: 201, count: 10))
     let part = cluster.nodes[0].partition(of: keys[0])
-    let bound = cluster.nodes[0].cores[0].store.evictionBound
-    cluster.nodes[0].cores[0].replication.parts![part].owner!.followers[0].isShort = true
+    let bound = cluster.nodes[0].cores[0].shard.store.evictionBound
+    cluster.nodes[0].cores[0].replicator.state.parts![part].owner!.followers[0].isShort = true
     client.send(request("PUT", "/\(keys[0])?w=9", [], bytes(500)))
     cluster.settle()
-    #expect(client.takeAnswers().map(\.status) == [503] && cluster.nodes[0].cores[0].store.evictionBound == bound)
-    #expect(cluster.nodes[0].cores[0].store.evictedTotal == 0)
+    #expect(client.takeAnswers().map(\.status) == [503] && cluster.nodes[0].cores[0].shard.store.evictionBound == bound)
+    #expect(cluster.nodes[0].cores[0].shard.store.evictedTotal == 0)
     client.send(request("PUT", "/\(keys[0])", [], bytes(500)))
     cluster.settle()
-    #expect(client.takeAnswers().isEmpty && cluster.nodes[0].cores[0].store.evictionBound < bound)
-    cluster.nodes[0].cores[0].replication.parts![part].owner!.followers[0].isShort = false
+    #expect(client.takeAnswers().isEmpty && cluster.nodes[0].cores[0].shard.store.evictionBound < bound)
+    cluster.nodes[0].cores[0].replicator.state.parts![part].owner!.followers[0].isShort = false
     cluster.advance(200)
     let answers = client.takeAnswers()
     // The key itself may have been let go meanwhile.
@@ -172,10 +173,10 @@ struct CoreReturnTests {
       cluster.settle()
     }
     #expect(client.takeAnswers().map(\.status) == Array(repeating: 201, count: 30) + Array(repeating: 200, count: 30))
-    #expect(cluster.nodes.allSatisfy { $0.cores[0].store.victimBytes > 0 })
+    #expect(cluster.nodes.allSatisfy { $0.cores[0].shard.store.victimBytes > 0 })
     cluster.advance(1_000)
-    #expect(cluster.nodes.allSatisfy { $0.cores[0].store.victimBytes == 0 })
-    let settled = cluster.nodes.map { $0.cores[0].replication.parts![5].owner?.isSettled(last: .none) }
+    #expect(cluster.nodes.allSatisfy { $0.cores[0].shard.store.victimBytes == 0 })
+    let settled = cluster.nodes.map { $0.cores[0].replicator.state.parts![5].owner?.isSettled(last: .none) }
     #expect(!settled.contains(false))
     cluster.checkAtRest()
   }
@@ -191,13 +192,45 @@ struct CoreReturnTests {
     let part = cluster.nodes[1].partition(of: key)
     let id = PartitionID(UInt16(part))
     cluster.nodes[1].turn(0) { core in
-      let replica = core.replication.parts![part].replica
+      let replica = core.replicator.state.parts![part].replica
       let end = Offset(replica.last.rawValue + 5)
       let message = ReplicationMessage.append(first: replica.last.next, end: end, committed: replica.last)
-      #expect(core.receive(message, replica.streamEpoch, replica.stream, replica.source!, part) == .append)
-      core.fallShort(of: end, part, .full)
-      #expect(core.replication.parts![part].replica.last == end.previous)
-      #expect(core.store.nextOffset(of: id) == end)
+      let action = core.replicator.state[part].receive(
+        message, replica.streamEpoch, stream: replica.stream, from: replica.source!
+      ) { _ in Issue.record("a follower has no waiters") }
+      #expect(action == .append)
+      core.replicator.fallShort(of: end, part, .full, &core.shard)
+      #expect(core.replicator.state.parts![part].replica.last == end.previous)
+      #expect(core.shard.store.nextOffset(of: id) == end)
+    }
+  }
+
+  @Test("a start that comes for a stream that goes on changes nothing: a copied log stays one")
+  func startAgain() throws {
+    let cluster = TestCluster(3, factor: 3)
+    cluster.settle()
+    let node = cluster.nodes[1]
+    let part = (0..<partitionCount).first { node.cores[0].replicator.state.parts![$0].replica.isStarted }!
+    let replica = node.cores[0].replicator.state.parts![part].replica
+    let id = PartitionID(UInt16(part))
+    // As if the owner hadn't told which removals are gone.
+    node.cores[0].shard.store.beginStream(id, isCopy: true)
+    for (epoch, stream) in [(replica.streamEpoch, replica.stream), (replica.streamEpoch, replica.stream + 1)] {
+      let start = ReplicationMessage.start(resets: false, next: Offset(7), replica.history)
+      var copy = node.cores[0].replicator.state[part]
+      let action = copy.receive(start, epoch, stream: stream, from: replica.source!) { _ in }
+      #expect(action == .nothing)
+      var writer = SectionWriter(capacity: 4096)
+      let epochs = replica.history.entries.map { (epoch: $0.epoch, first: $0.first) }
+      writer.start(id, epoch, stream: stream, resets: false, next: Offset(7), epochs: epochs)
+      let head = FrameLayout.headCount
+      var cursor = try SectionCursor(UnsafeRawBufferPointer(start: writer.base + head, count: writer.count - head))
+      let section = cursor.take()!
+      node.turn(0) { $0.replicator.apply(section, from: replica.source!, &$0.shard, &$0.keyspace.results) }
+      _ = consume writer  // the section points into it
+      #expect(
+        node.cores[0].shard.store.partition(id).pointee.isCopy
+          && node.cores[0].replicator.state.parts![part].replica.isStarted)
     }
   }
 
@@ -220,12 +253,12 @@ struct CoreReturnTests {
     var passed: [[Bool]] = []
     node.turn(0) { core in
       func pass(_ sections: SectionView..., in core: inout Core) {
-        passed.append(sections.map { core.mayPass($0, to: 1) })
+        passed.append(sections.map { core.replicator.mayPass($0, to: 1, &core.shard) })
       }
       pass(result, append, in: &core)
-      _ = core.outboxes[1].begin(.release, 200)
+      _ = core.shard.outboxes[1].begin(.release, 200)
       pass(result, in: &core)
-      core.outboxes[1].removeFirst(core.outboxes[1].count)
+      core.shard.outboxes[1].removeFirst(core.shard.outboxes[1].count)
       pass(append, result, open, result, append, in: &core)
     }
     #expect(passed == [[true, true], [false], [false, false, true, true, true]])

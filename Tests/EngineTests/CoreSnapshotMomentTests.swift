@@ -224,7 +224,7 @@ struct CoreSnapshotMomentTests {
     let saved = try read(try #require(body))
     #expect(saved.restarts == 1 && bank.had(saved.accounts, now: node.wall))
     // Nothing is kept for it any more.
-    #expect(node.cores[0].store.removalHolds.isEmpty)
+    #expect(node.cores[0].shard.store.removalHolds.isEmpty)
     node.checkAtRest()
   }
 
@@ -243,7 +243,7 @@ struct CoreSnapshotMomentTests {
     #expect(throws: SnapshotError.truncated) { try read(body) }
     #expect(node.logs.contains { $0.contains("\"type\":\"SNAPSHOT\"") })
     node.advance(2 * limits.sendTimeout + 1_001)
-    #expect(node.cores[0].store.removalHolds.isEmpty)
+    #expect(node.cores[0].shard.store.removalHolds.isEmpty)
     node.checkAtRest()
   }
 

@@ -148,7 +148,7 @@ final class TestNode {
 
   /// The core that owns a key of the map "default".
   func owner(of key: String) -> Int {
-    Array(key.utf8).withUnsafeBytes { cores[0].core(of: KeyRef($0).partition) }
+    Array(key.utf8).withUnsafeBytes { cores[0].shard.core(of: KeyRef($0).partition) }
   }
 
   /// The partition of a key of the map "default".
@@ -400,11 +400,11 @@ final class TestNode {
       #expect(cores[core].connections.chunks.used == 0)
       #expect(cores[core].resources.gathers.count == 0)
       #expect(cores[core].connections.collectedBytes == 0)
-      #expect(cores[core].requests.logged.count == 0)
+      #expect(cores[core].responses.logged.count == 0)
       #expect(cores[core].hasMail == false)
       #expect(cores[core].operations.postponed.count == 0)
-      for id in 1..<Int(max(1, cores[core].store.segmentCount)) {
-        let segment = cores[core].store.segments[id]
+      for id in 1..<Int(max(1, cores[core].shard.store.segmentCount)) {
+        let segment = cores[core].shard.store.segments[id]
         guard segment.flags.contains(.exists) else { continue }
         #expect(segment.pins == 0, "segment \(id) of core \(core) is pinned")
         if segment.flags.contains(.foreign) {
@@ -415,14 +415,14 @@ final class TestNode {
       #expect(wrong == nil)
     }
     // A page that another core adopted stays lent until its value dies; no other page is.
-    for core in 0..<count { #expect(cores[core].store.stagedPages == lent[core]) }
+    for core in 0..<count { #expect(cores[core].shard.store.stagedPages == lent[core]) }
   }
 
   /// Bytes of pages in use on all cores.
-  var usedBytes: Int { (0..<count).reduce(0) { $0 + cores[$1].store.usedBytes } }
+  var usedBytes: Int { (0..<count).reduce(0) { $0 + cores[$1].shard.store.usedBytes } }
 
   /// Keys on all cores.
-  var keys: Int { (0..<count).reduce(0) { $0 + cores[$1].store.count } }
+  var keys: Int { (0..<count).reduce(0) { $0 + cores[$1].shard.store.count } }
 }
 
 /// A request as its bytes; with a body it says its length.

@@ -40,10 +40,10 @@ struct CoreTogetherTests {
     for core in 0..<node.count where node.cores[core].executes(partition) {
       var list = RecordList()
       let id = PartitionID(UInt16(partition))
-      _ = node.cores[core].store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
+      _ = node.cores[core].shard.store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
       guard list.count > 0 else { return false }
       let last = list[list.count - 1]
-      return last.isContinued && last.offset.next == node.cores[core].store.nextOffset(of: id)
+      return last.isContinued && last.offset.next == node.cores[core].shard.store.nextOffset(of: id)
     }
     return false
   }

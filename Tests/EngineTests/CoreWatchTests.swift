@@ -87,7 +87,7 @@ struct CoreWatchTests {
       _ = node.ask("PUT", "/k\(number % 20)", body: "\(number)" + String(repeating: "x", count: 300))
       quick.read(node.partition)
     }
-    let output = node.cores[0].connection(slow.client.id)!.pointee.output
+    let output = node.cores[0].connections.find(slow.client.id)!.pointee.output
     #expect(output.unsent + Int(output.inFlight?.pointee.count ?? 0) <= 64 << 10)
     #expect(quick.names.count { $0 == "put" } == 500)
     slow.client.holdsSends = false
@@ -136,9 +136,9 @@ struct CoreWatchTests {
       for number in 0..<10 { _ = node.ask("PUT", "/other\(number)", body: "\(round)") }
       node.advance(1_000)
     }
-    let before = node.cores[0].metrics.value(.readsParked)
+    let before = node.cores[0].shard.metrics.value(.readsParked)
     for round in 0..<5 { _ = node.ask("PUT", "/user7-name", body: "\(round)") }
-    #expect(node.cores[0].metrics.value(.readsParked) - before < 40)
+    #expect(node.cores[0].shard.metrics.value(.readsParked) - before < 40)
     node.advance(3_000)
     for index in followers.indices {
       followers[index].read(node.partition)

@@ -89,10 +89,10 @@ struct DedupModelTests {
         end: now + UInt64(limits.idempotencyWindow))
       result.key.withUnsafeBytes { key in
         result.value.withUnsafeBytes { value in
-          var result = isPlain ? OperationResult(stored: 201, basis) : OperationResult(Problem(409, ""))
-          result.value = value
+          var saved = isPlain ? OperationResult(stored: .created, basis) : OperationResult(Problem(.conflict, ""))
+          saved.value = value
           _ = dedup.remember(
-            key, basis.partition, Fingerprint(told: result.fingerprint), result, basis: basis, now: now, limits: limits
+            key, basis.partition, Fingerprint(told: result.fingerprint), saved, basis: basis, now: now, limits: limits
           )
         }
       }
@@ -108,10 +108,10 @@ struct DedupModelTests {
         let found = dedup.find(key, id, Fingerprint(told: wanted?.fingerprint ?? 0), now: now)
         guard let found, let wanted else { return found == nil && wanted == nil ? nil : "one alone has it" }
         let isSame =
-          found.result.status == wanted.status && found.result.value.elementsEqual(wanted.value)
+          found.result.status.rawValue == wanted.status && found.result.value.elementsEqual(wanted.value)
           && found.basis == wanted.basis && found.end == wanted.end
         let other = dedup.find(key, id, Fingerprint(told: wanted.fingerprint + 1), now: now)
-        return isSame && other?.result.status == 422 ? nil : "another result"
+        return isSame && other?.result.status.rawValue == 422 ? nil : "another result"
       }
     }
 

@@ -13,7 +13,7 @@ struct DedupTests {
     let basis = Revision(partition: PartitionID(partition), epoch: Epoch(1), offset: Offset(offset))
     let value = [UInt8](repeating: 7, count: value)
     value.withUnsafeBytes { value in
-      var result = OperationResult(status: 200)
+      var result = OperationResult(status: .ok)
       result.value = value
       Array(key.utf8).withUnsafeBytes {
         _ = dedup.remember($0, basis.partition, Fingerprint(told: 1), result, basis: basis, now: 1000, limits: limits)

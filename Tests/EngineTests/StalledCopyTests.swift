@@ -24,7 +24,7 @@ struct StalledCopyTests {
     var values: [StagedValue] = []
     [UInt8(ascii: "b")].withUnsafeBytes { key in
       for size in [1 << 20, 64 << 10, 1] {
-        while let value = try? core.pointee.store.stage(KeyRef(key), valueCapacity: size, for: .copy, time: 0) {
+        while let value = try? core.pointee.shard.store.stage(KeyRef(key), valueCapacity: size, for: .copy, time: 0) {
           values.append(value)
         }
       }
@@ -65,7 +65,7 @@ struct StalledCopyTests {
     }
     #expect(node.logs.count { $0.contains("\"type\":\"COPY\"") && $0.contains("\"reason\":\"memory\"") } == 1)
 
-    for core in 0..<2 { for value in ballast[core] { node.cores[core].discard(value) } }
+    for core in 0..<2 { for value in ballast[core] { node.cores[core].shard.discard(value) } }
     cluster.advance(2_500)
     #expect(node.keys == 1)
     #expect(reasons(cluster) == [[], []])
@@ -115,7 +115,7 @@ struct StalledCopyTests {
   @Test("a member of the synced set that refuses a record is reported, and copies at rest are not")
   func refused() {
     let cluster = cluster()
-    let parts = UnsafeBufferPointer(start: cluster.nodes[1].cores[0].replication.parts, count: partitionCount / 2)
+    let parts = UnsafeBufferPointer(start: cluster.nodes[1].cores[0].replicator.state.parts, count: partitionCount / 2)
     var progress = CopyProgress()
     var counts = StallCounts()
     func review(_ seconds: Range<UInt64>, isFailing: Bool) {

@@ -49,10 +49,10 @@ struct SurplusCopyTests {
   func dropsAndReturns(cores: Int) {
     let scene = Scene(cores: cores)
     scene.move(to: [0, 1, 3])
-    #expect(scene.cluster.nodes[2].cores[0].operations.dedup.count(of: scene.id) == 1)
+    #expect(scene.cluster.nodes[2].cores[0].keyspace.results.count(of: scene.id) == 1)
     scene.cluster.advance(1_200)
     #expect((0..<4).map(scene.holdsData) == [true, true, false, true])
-    #expect(scene.cluster.nodes[2].cores[0].store.liveBytes == 0)
+    #expect(scene.cluster.nodes[2].cores[0].shard.store.liveBytes == 0)
     #expect(scene.ask(2, "GET", "/\(scene.key)").text == "value")
 
     scene.move(to: [2, 0, 1])
@@ -107,7 +107,7 @@ struct SurplusCopyTests {
   func overtaken() throws {
     let scene = Scene()
     scene.move(to: [0, 1, 3])
-    let copy = scene.cluster.nodes[2].cores[0].replication.parts!
+    let copy = scene.cluster.nodes[2].cores[0].replicator.state.parts!
     var surplus = SurplusCopies()
     _ = surplus.review(scene.partition, copy + scene.partition)
     let first = surplus.review(scene.partition, copy + scene.partition)
@@ -147,7 +147,7 @@ struct SurplusCopyTests {
     scene.move(to: [0, 1, 3])
     scene.cluster.advance(1_200)
     #expect(!scene.holdsData(2))
-    let routes = scene.cluster.nodes[2].cores[1].cluster.routes.table
+    let routes = scene.cluster.nodes[2].cores[1].shard.cluster.routes.table
     routes[scene.partition].isReadable = true
     #expect(scene.ask(2, "GET", "/\(scene.key)", core: 1).text == "value")
 

@@ -221,7 +221,9 @@ final class TestCluster {
   /// Makes a node's next records ones that come close behind others, so that they may wait.
   func keepBusy(_ node: Int) {
     for core in 0..<nodes[node].count {
-      for case let peer? in nodes[node].cores[core].replication.peers { peer.pointee.patientAt = nodes[node].monotonic }
+      for case let peer? in nodes[node].cores[core].replicator.state.peers {
+        peer.pointee.patientAt = nodes[node].monotonic
+      }
     }
   }
 

@@ -29,7 +29,11 @@ import Wire
     func isReady(_ host: Int) -> Bool {
       guard let machine = world.hosts[host].machine else { return false }
       let core = machine.cores
-      return core[0].cluster.view?.isForming == false && core[0].hasLease && core[0].immaturity() == nil
+      guard core[0].shard.cluster.view?.isForming == false, core[0].hasLease else { return false }
+      var report = core[0].report
+      let problem = report.checkReadiness()
+      core[0].shard.cluster.wasReady = report.wasReady
+      return problem == nil
     }
 
     /// Milliseconds until the node of a host is ready; nil if that takes longer than permitted.
