@@ -29,6 +29,12 @@ import Testing
     expectNone(folderFindings(sources))
   }
 
+  @Test("only the files of Core name it")
+  func coreName() throws { expectNone(try repository.findings(coreNameFindings)) }
+
+  @Test("only the replicator names its state")
+  func replicatorState() throws { expectNone(try repository.findings(replicatorStateFindings)) }
+
   @Test("the pure layers use no clock, no chance and no threads")
   func purity() throws {
     expectNone(try repository.findings { $0.hasSuffix(".swift") ? purityFindings($0, $1) : [] })

@@ -27,13 +27,14 @@ let permittedImports: [String: Set<String>] = [
 /// The folders of the engine, in their order, with the members of `Core` that hold their state. A file names only types
 /// and state of its own folder and of those before it.
 let engineFolders: [(name: String, state: [String])] = [
-  ("Basics", []), ("Access", []), ("Store", ["store"]), ("Topology", []), ("Cluster", ["cluster"]),
-  ("Replication", ["replication"]), ("Connections", ["connections"]), ("Operations", ["operations"]),
-  ("HTTP", ["requests"]), ("Frames", ["frames", "links"]), ("Resources", ["resources"]), ("Core", []),
+  ("Basics", []), ("Access", []), ("Store", []), ("Topology", []), ("Cluster", []), ("Replication", []),
+  ("Shard", ["shard"]), ("Connections", ["connections"]), ("Keyspace", ["keyspace"]), ("Replicator", ["replicator"]),
+  ("Operations", ["operations"]), ("HTTP", ["requests", "responses"]), ("Frames", ["frames", "links", "replies"]),
+  ("Resources", ["resources", "tasks"]), ("Core", []),
 ]
 
 /// The first folder on the path of requests. From here on, folders may extend `Core` with steps of a turn.
-let firstFolderWithSteps = engineFolders.firstIndex { $0.name == "Connections" }!
+let firstFolderWithSteps = engineFolders.firstIndex { $0.name == "Operations" }!
 
 /// The place of the engine's folder that a path belongs to; nil if it has none.
 func engineFolder(of path: String) -> Int? {
@@ -85,6 +86,25 @@ private func folderFindings(_ path: String, _ code: String, types: [String: Int]
     }
   }
   return findings
+}
+
+/// Lines of the engine that name the type `Core`, other than in its own files and in the protocol of its endpoints.
+func coreNameFindings(_ path: String, _ text: String) -> [Finding] {
+  guard path.hasPrefix("Sources/Engine/"), path.hasSuffix(".swift"), path != "Sources/Engine/HTTP/Endpoint.swift",
+    let name = path.split(separator: "/").last, name != "Core.swift", !name.hasPrefix("Core+")
+  else { return [] }
+  return codeOnly(text).textLines.enumerated().filter { holds($0.element, word: "Core") }.map {
+    Finding(path, $0.offset + 1, "only Core.swift, Core+*.swift and HTTP/Endpoint.swift may name Core")
+  }
+}
+
+/// Lines of the engine that reach into the replicator's state from outside its folder.
+func replicatorStateFindings(_ path: String, _ text: String) -> [Finding] {
+  guard path.hasPrefix("Sources/Engine/"), path.hasSuffix(".swift"), !path.hasPrefix("Sources/Engine/Replicator/")
+  else { return [] }
+  return codeOnly(text).textLines.enumerated().filter { holds($0.element, word: "replicator.state") }.map {
+    Finding(path, $0.offset + 1, "only the folder Replicator may name replicator.state")
+  }
 }
 
 /// The targets that do no system calls, read no clock, draw no random numbers and start no threads.

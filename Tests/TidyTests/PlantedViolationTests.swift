@@ -37,10 +37,39 @@ import Testing
 
   @Test(
     "state of a folder behind is found, the core below the path of requests, and a folder without a place",
-    arguments: [("Frames", 0), ("HTTP", 1), ("Store", 2), ("Misc", 1)])
+    arguments: [
+      ("Frames", 0), ("HTTP", 1), ("Operations", 1), ("Replicator", 2), ("Connections", 2), ("Store", 2), ("Misc", 1),
+    ])
   func plantedState(folder: String, count: Int) {
     let text = "extension Core {\n  var count: Int { links.all.count + limits.links.count }\n}\n"
     #expect(folderFindings([("Sources/Engine/\(folder)/Core+A.swift", text)]).count == count)
+  }
+
+  @Test(
+    "Core is found in a file that is not named after it",
+    arguments: ["extension Core {}", "func run(_ core: inout Core) {}", "let state: Core.PartitionState"])
+  func plantedCoreName(_ source: String) {
+    for path in ["HTTP/Query.swift", "Core/Shutdown.swift", "Shard/CoreConfiguration.swift", "Frames/Endpoint.swift"] {
+      #expect(coreNameFindings("Sources/Engine/\(path)", "// a file\n\(source)\n").map(\.line) == [2])
+    }
+    for path in ["Engine/Core/Core.swift", "Engine/HTTP/Core+A.swift", "Engine/HTTP/Endpoint.swift", "kvd/A.swift"] {
+      #expect(coreNameFindings("Sources/\(path)", source) == [])
+    }
+  }
+
+  @Test("Core in a comment, in a string or in a longer name passes")
+  func innocentCoreName() {
+    let source = "/// See `Core`.\nlet core = CoreConfiguration(name: \"Core\", ClientCore())\n"
+    #expect(coreNameFindings("Sources/Engine/HTTP/Query.swift", source) == [])
+  }
+
+  @Test("the replicator's state is found outside its folder", arguments: ["", "core."])
+  func plantedReplicatorState(_ prefix: String) {
+    let source = "// replicator.state\n\(prefix)replicator.state.touch(0)\n\(prefix)replicator.statement()\n"
+    #expect(replicatorStateFindings("Sources/Engine/Frames/Core+A.swift", source).map(\.line) == [2])
+    #expect(replicatorStateFindings("Sources/Engine/Replication/A.swift", source).map(\.line) == [2])
+    #expect(replicatorStateFindings("Sources/Engine/Replicator/A.swift", source) == [])
+    #expect(replicatorStateFindings("Tests/EngineTests/A.swift", source) == [])
   }
 
   @Test("a target that states no place is found")
