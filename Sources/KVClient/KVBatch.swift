@@ -107,21 +107,8 @@ extension KVMap {
 }
 
 /// A result as the nodes write it.
-struct BatchResult: Codable {
-  let status: Int
+struct BatchResult: Decodable {
   let etag: String?
-  var value: String?
-  var base64: Bool?
-
-  /// - Parameter isShown: with the value, if there is one.
-  init(_ answer: ClientAnswer, isShown: Bool) {
-    status = answer.status
-    etag = answer.revision.map { KVRevision($0).description }
-    guard isShown, !answer.isFailure else { return }
-    value = String(validating: answer.bytes, as: UTF8.self)
-    guard value == nil else { return }
-    var text: [UInt8] = []
-    answer.bytes.withUnsafeBytes { Base64.append($0, to: &text) }
-    (value, base64) = (String(decoding: text, as: UTF8.self), true)
-  }
+  let value: String?
+  let base64: Bool?
 }

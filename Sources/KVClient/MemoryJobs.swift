@@ -1,116 +1,202 @@
 import KVClientCore
 import Wire
 
-// Requests for workers and checked writes, of a node in memory. Of each key only the first one is given out.
-extension MemoryData {
-  /// A request, or a write that is to be checked.
-  struct Job {
-    let number: UInt64
+/// A request for a handler, or a write that is to be checked. Times are on the clock of `Driver.now`.
+struct MemoryJob: Sendable {
+  /// What a worker asks for.
+  struct Topic: Hashable {
+    let map: [UInt8]
     let type: [UInt8]
-    let operation: ClientOperation
-    /// Whether a task waits for its result.
-    var hasSender: Bool
-    /// While a worker has it: by what that finishes it, and the revision of the value that it was shown.
-    var ticket: UInt64?
-    var shown: UInt64?
   }
 
-  /// The type of writes that are to be checked.
-  private static var checkType: [UInt8] { Array("write".utf8) }
-  /// Bytes of the longest reply that real nodes remember, with the head of its record.
-  private static var maximumReply: Int { 4096 }
-
-  /// Keeps an operation for a worker. Returns its number; nil if it needs none.
-  mutating func acceptJob(_ operation: ClientOperation) -> UInt64? {
-    operation.bytes.withUnsafeBytes { bytes in
-      let view = OperationView(bytes.baseAddress!)
-      let name = Name(map: [UInt8](view.record.map), key: [UInt8](view.record.key))
-      let isCheck = checkedMaps.contains(name.map) && (view.operation == .put || view.operation == .delete)
-      guard !isStopped, isCheck || view.operation == .send else { return nil }
-      jobCount += 1
-      let type = isCheck ? Self.checkType : view.pointer.map { [UInt8]($0) } ?? []
-      jobs[name, default: []].append(
-        Job(number: jobCount, type: type, operation: operation, hasSender: operation.isAwaitedJob))
-      wake()
-      return jobCount
-    }
+  /// A worker's claim on a job.
+  struct Lease {
+    let ticket: UInt64
+    /// The offset of the value that the worker was given; nil if the key had none.
+    let offset: UInt64?
+    let end: UInt64
   }
 
-  /// The sender of a job waits no longer. If it has given up, the job isn't done any more.
-  mutating func forgetSender(of number: UInt64, givesUp: Bool) {
-    guard results.removeValue(forKey: number) == nil else { return }
-    for (name, queue) in jobs {
-      guard let place = queue.firstIndex(where: { $0.number == number }) else { continue }
-      if givesUp { remove(name, at: place) } else { jobs[name]![place].hasSender = false }
-      return
-    }
+  /// The request type of checked writes.
+  static var checkType: [UInt8] { Array("write".utf8) }
+
+  let number: UInt64
+  let name: MemoryData.Name
+  let topic: Topic
+  let operation: ClientOperation
+  let deadline: UInt64
+  var lease: Lease?
+}
+
+/// The job queues of the in-memory node. Only the first job of each key is given to a worker.
+struct MemoryJobs: Sendable {
+  private var queues: [MemoryData.Name: ArraySlice<MemoryJob>] = [:]
+  /// Jobs whose topic has no worker. A real node rejects them and the client retries, so they block no other job.
+  private var unaccepted: [MemoryJob] = []
+  /// Until when each topic counts as having a worker.
+  private var workers: [MemoryJob.Topic: UInt64] = [:]
+  /// The jobs whose sender is waiting, and the responses that are ready.
+  private var awaited: Set<UInt64> = []
+  private(set) var responses: [UInt64: ClientAnswer] = [:]
+  /// The last job number or ticket.
+  private var counter: UInt64 = 0
+  /// No job or lease expires before this time.
+  private(set) var nextDeadline = UInt64.max
+
+  /// Adds a job and returns its number.
+  mutating func add(
+    _ operation: ClientOperation, _ name: MemoryData.Name, _ topic: MemoryJob.Topic, deadline: UInt64, isAwaited: Bool
+  ) -> UInt64 {
+    counter += 1
+    if isAwaited { awaited.insert(counter) }
+    nextDeadline = min(nextDeadline, deadline)
+    let job = MemoryJob(number: counter, name: name, topic: topic, operation: operation, deadline: deadline)
+    if workers[topic, default: 0] > Driver.now() { accept(job) } else { unaccepted.append(job) }
+    return counter
   }
 
-  private mutating func remove(_ name: Name, at place: Int) {
-    if place == jobs[name]!.startIndex { jobs[name]!.removeFirst() } else { jobs[name]!.remove(at: place) }
-    if jobs[name]!.isEmpty { jobs[name] = nil }
-    wake()
+  /// Records that a worker polls a topic. Returns whether that has made jobs ready.
+  mutating func register(_ topic: MemoryJob.Topic, now: UInt64) -> Bool {
+    workers[topic] = now + 2 * MemoryLimits.jobTimeout
+    let ready = unaccepted.filter { $0.topic == topic }
+    unaccepted.removeAll { $0.topic == topic }
+    for job in ready { accept(job) }
+    return !ready.isEmpty
   }
 
-  /// The first job of a key, and its place.
-  private static func first(_ queue: (key: Name, value: ArraySlice<Job>)) -> (Name, Job, Int) {
-    (queue.key, queue.value.first!, queue.value.startIndex)
+  private mutating func accept(_ job: MemoryJob) {
+    queues[job.name, default: []].append(job)
+    // A range marks a request whose sender only waits for an acknowledgement.
+    if job.operation.withView({ $0.range != nil }) { respond(to: job, ClientAnswer(status: 202)) }
   }
 
-  /// Gives a job to a worker; 404 if there is none.
-  mutating func takeJob(_ map: [UInt8], type: [UInt8]) -> ClientAnswer {
-    let ready = jobs.first { $0.key.map == map && $0.value.first!.type == type && $0.value.first!.ticket == nil }
-    guard let (name, job, place) = ready.map(Self.first) else { return ClientAnswer(status: 404) }
-    jobCount += 1
-    jobs[name]![place].ticket = jobCount
-    jobs[name]![place].shown = item(name)?.offset
-    var page = JobPage()
-    page.ticket = revision(name, jobCount)
-    var bytes: [UInt8] = []
-    job.operation.bytes.withUnsafeBytes {
-      let view = OperationView($0.baseAddress!)
-      page.removes = view.operation == .delete
-      bytes = page.head
-      RecordHead.append(key: view.record.key, value: view.record.value, RecordContentType(), to: &bytes)
-    }
-    item(name)?.value?.withUnsafeBytes { RecordHead.append(value: $0, RecordContentType(), to: &bytes) }
-    return ClientAnswer(status: 200, bytes: bytes)
+  private mutating func respond(to job: MemoryJob, _ answer: ClientAnswer) {
+    if awaited.remove(job.number) != nil { responses[job.number] = answer }
   }
 
-  /// Takes what a worker made of its job, unless the key was changed since the worker was shown it.
-  mutating func finishJob(_ view: OperationView) -> ClientAnswer {
-    let ticket = view.minimum?.offset.rawValue
-    guard let answer = JobAnswer(view.record.value),
-      let (name, job, place) = jobs.first(where: { $0.value.first!.ticket == ticket }).map(Self.first)
-    else { return refusal(409, "The job is no longer this worker's.") }
-    let isCheck = job.type == Self.checkType && answer.status < 400
-    if answer.status == 0 || (isCheck || answer.change != .none) && item(name)?.offset != job.shown {
-      jobs[name]![place].ticket = nil
-      wake()
-      return refusal(409, "The job is given out again.")
-    }
-    let result =
-      isCheck
-      ? job.operation.bytes.withUnsafeBytes { execute(OperationView($0.baseAddress!), name) } : apply(answer, name)
-    if job.hasSender { results[job.number] = result }
-    remove(name, at: place)
-    return ClientAnswer(status: 204)
+  /// Records that a sender has stopped waiting. A job that was accepted still runs.
+  mutating func forgetSender(of number: UInt64) {
+    responses[number] = nil
+    if awaited.remove(number) != nil { unaccepted.removeAll { $0.number == number } }
   }
 
-  /// Makes the change that a worker wants. Returns its reply.
-  private mutating func apply(_ answer: JobAnswer, _ name: Name) -> ClientAnswer {
-    guard answer.reply.length <= Self.maximumReply else { return refusal(413, "A worker's reply has at most 4 KiB.") }
-    if let value = answer.value {
-      let expiry = value.expiry > 0 ? MemoryData.now() + value.expiry : 0
-      store([UInt8](value.value), name, type: value.contentTypeCode, expiry: expiry)
-    } else if answer.change == .removal, item(name) != nil {
-      store(nil, name)
-    }
-    return ClientAnswer(status: Int(answer.status), bytes: [UInt8](answer.reply.value))
+  /// The oldest job of a topic that a worker can take.
+  func next(_ topic: MemoryJob.Topic) -> MemoryJob? {
+    queues.values.lazy.map { $0.first! }.filter { $0.topic == topic && $0.lease == nil }.min { $0.number < $1.number }
+  }
+
+  /// The job that was leased with this ticket.
+  func job(ticket: UInt64) -> MemoryJob? { queues.values.first { $0.first!.lease?.ticket == ticket }?.first }
+
+  /// Gives a job to a worker, and returns the ticket.
+  mutating func lease(_ job: MemoryJob, offset: UInt64?, now: UInt64) -> UInt64 {
+    counter += 1
+    nextDeadline = min(nextDeadline, now + MemoryLimits.jobTimeout)
+    setLease(MemoryJob.Lease(ticket: counter, offset: offset, end: now + MemoryLimits.jobTimeout), of: job.name)
+    return counter
+  }
+
+  /// Makes a leased job available again.
+  mutating func release(_ job: MemoryJob) { setLease(nil, of: job.name) }
+
+  private mutating func setLease(_ lease: MemoryJob.Lease?, of name: MemoryData.Name) {
+    let first = queues[name]!.startIndex
+    queues[name]![first].lease = lease
+  }
+
+  /// Removes the first job of a key, and responds to its sender.
+  mutating func finish(_ job: MemoryJob, _ answer: ClientAnswer) {
+    queues[job.name]!.removeFirst()
+    if queues[job.name]!.isEmpty { queues[job.name] = nil }
+    respond(to: job, answer)
+  }
+
+  /// Drops jobs that have timed out, and ends expired leases. Returns whether anything may have changed.
+  mutating func expire(now: UInt64) -> Bool {
+    guard now >= nextDeadline else { return false }
+    unaccepted.removeAll { $0.deadline <= now }
+    queues = queues.mapValues { $0.filter { $0.deadline > now }[...] }.filter { !$0.value.isEmpty }
+    for queue in queues.values where queue.first!.lease?.end ?? .max <= now { release(queue.first!) }
+    nextDeadline = (unaccepted + queues.values.joined()).reduce(.max) { min($0, $1.deadline, $1.lease?.end ?? .max) }
+    return true
   }
 }
 
-extension ClientOperation {
-  /// Of an operation that needs a worker: whether its answer waits for that.
-  var isAwaitedJob: Bool { bytes.withUnsafeBytes { OperationView($0.baseAddress!).range == nil } }
+extension MemoryData {
+  /// Whether an operation needs a worker.
+  func isJob(_ view: OperationView) -> Bool {
+    view.operation == .send
+      || (view.operation == .put || view.operation == .delete) && maps.isChecked([UInt8](view.record.map))
+  }
+
+  /// Queues an operation for a worker, and returns the job's number.
+  mutating func addJob(_ operation: ClientOperation, deadline: UInt64, isAwaited: Bool) -> UInt64 {
+    let (name, topic) = operation.withView { view in
+      let type = view.operation == .send ? [UInt8](view.pointer!) : MemoryJob.checkType
+      return (self.name(of: view), MemoryJob.Topic(map: [UInt8](view.record.map), type: type))
+    }
+    defer { wake() }
+    return jobs.add(operation, name, topic, deadline: deadline, isAwaited: isAwaited)
+  }
+
+  /// Gives a job to a worker; 404 if there is none.
+  mutating func takeJob(_ topic: MemoryJob.Topic) -> ClientAnswer {
+    if jobs.register(topic, now: Driver.now()) { wake() }
+    while let job = jobs.next(topic) {
+      let current = item(job.name)
+      guard current?.value?.count ?? 0 <= MemoryLimits.editedValue else {
+        jobs.finish(job, MemoryLimits.tooLarge("The value"))
+        wake()
+        continue
+      }
+      var page = JobPage()
+      page.ticket = revision(job.name, jobs.lease(job, offset: current?.offset, now: Driver.now()))
+      page.removes = job.operation.withView { $0.operation == .delete }
+      var bytes = page.head
+      job.operation.withView {
+        RecordHead.append(key: $0.record.key, value: $0.record.value, RecordContentType(), to: &bytes)
+      }
+      current?.value?.withUnsafeBytes { RecordHead.append(value: $0, RecordContentType(), to: &bytes) }
+      // Other workers have to learn when the lease ends.
+      wake()
+      return ClientAnswer(status: 200, bytes: bytes)
+    }
+    return ClientAnswer(status: 404)
+  }
+
+  /// Applies a worker's result, unless the key has changed since the worker was given its value.
+  mutating func finishJob(_ view: OperationView) -> ClientAnswer {
+    guard let result = JobAnswer(view.record.value), let job = jobs.job(ticket: view.minimum!.offset.rawValue) else {
+      return ClientAnswer(error: 409, "Not applied: the job is no longer this worker's.")
+    }
+    defer { wake() }
+    let isApproval = job.topic.type == MemoryJob.checkType && result.status < 400
+    if result.status == 0 || (isApproval || result.change != .none) && item(job.name)?.offset != job.lease?.offset {
+      jobs.release(job)
+      return ClientAnswer(error: 409, "Not applied: the job will be retried.")
+    }
+    let answer = isApproval ? job.operation.withView { execute($0, job.name) } : apply(result, job.name)
+    jobs.finish(job, answer)
+    return ClientAnswer(status: 204)
+  }
+
+  /// Makes a handler's change, and returns the response for the sender.
+  private mutating func apply(_ result: JobAnswer, _ name: Name) -> ClientAnswer {
+    guard result.reply.length <= MemoryLimits.retainedResult else {
+      return ClientAnswer(error: 413, "Not applied: a worker's reply has at most 4 KiB.")
+    }
+    var reply = [UInt8](result.reply.value)
+    if result.status >= 400, reply.count > MemoryLimits.workerMessage {
+      // Truncate at the start of a UTF-8 sequence.
+      let end = reply[...MemoryLimits.workerMessage].lastIndex { $0 & 0xC0 != 0x80 } ?? 0
+      reply.removeSubrange(end...)
+    }
+    if let value = result.value {
+      let expiry = value.expiry > 0 ? MemoryData.now() + value.expiry : 0
+      store(Item(value: [UInt8](value.value), contentType: value.contentTypeCode, expiry: expiry), name)
+    } else if result.change == .removal, item(name) != nil {
+      store(Item(), name)
+    }
+    return ClientAnswer(status: Int(result.status), bytes: reply)
+  }
 }

@@ -21,18 +21,14 @@ protocol Backend: Sendable {
   var executor: any TaskExecutor { get }
 }
 
-/// A node in the memory of this process, for unit tests: it answers what real nodes answer, without a network, copies
-/// or failures. All that was ever written stays noted, so it isn't for more than tests.
+/// A node in the memory of this process, for unit tests. It responds like a single real node with the default limits.
+/// It never frees the records of removed keys.
 final class MemoryNode: Backend {
   let events = EventList()
   var executor: any TaskExecutor { globalConcurrentExecutor }
   private let data: Mutex<MemoryData>
 
-  init(checkedMaps: Set<String>) {
-    var data = MemoryData()
-    data.checkedMaps = Set(checkedMaps.map { Array($0.utf8) })
-    self.data = Mutex(data)
-  }
+  init(maps: MemoryMaps) { data = Mutex(MemoryData(maps: maps)) }
 
   func stop() {
     events.end()
@@ -45,25 +41,46 @@ final class MemoryNode: Backend {
   func call(_ operation: ClientOperation?, timeout: UInt64) async -> Result<ClientAnswer, ClientFailure> {
     guard let operation else { return .success(ClientAnswer(status: 200)) }
     guard !Task.isCancelled else { return .failure(.cancelled) }
+    if let result = rejection(of: operation) { return result }
     let start = Driver.now()
-    if let job = data.withLock({ $0.acceptJob(operation) }) {
-      guard operation.isAwaitedJob else { return .success(ClientAnswer(status: 202)) }
-      defer { data.withLock { $0.forgetSender(of: job, givesUp: !Task.isCancelled) } }
-      return await poll(until: operation.patience(from: start) ?? start + timeout) { data, _ in
+    if isJob(operation) {
+      let deadline = operation.deadline(from: start) ?? start + timeout
+      let job = data.withLock { $0.addJob(operation, deadline: deadline, isAwaited: true) }
+      defer { data.withLock { $0.jobs.forgetSender(of: job) } }
+      return await poll(until: deadline) { data, _ in
         data.expire()
-        return data.results[job]
+        return data.jobs.responses[job]
       }
     }
-    return await poll(until: min(start + timeout, operation.patience(from: start) ?? start)) { data, isLast in
-      let answer = operation.bytes.withUnsafeBytes { data.answer(OperationView($0.baseAddress!)) }
-      return isLast || !operation.isPatient || data.isNews(answer, operation) ? answer : nil
+    return await poll(until: min(start + timeout, operation.deadline(from: start) ?? start)) { data, isLast in
+      let answer = operation.withView { data.answer($0) }
+      return isLast || !operation.isPatient || data.endsPoll(answer, operation) ? answer : nil
     }
   }
 
-  /// Only requests for workers are begun like this.
+  /// Only requests for workers are started this way.
   func begin(_ operation: ClientOperation, timeout: UInt64, _ completion: @escaping Completion) {
-    let isAccepted = data.withLock { $0.acceptJob(operation) != nil }
-    completion(isAccepted ? .success(ClientAnswer(status: 202)) : .failure(.unavailable("The client was closed.")))
+    if let result = rejection(of: operation) { return completion(result) }
+    let deadline = operation.deadline(from: Driver.now()) ?? Driver.now() + timeout
+    data.withLock { _ = $0.addJob(operation, deadline: deadline, isAwaited: false) }
+    completion(.success(ClientAnswer(status: 202)))
+  }
+
+  private func isJob(_ operation: ClientOperation) -> Bool {
+    data.withLock { data in operation.withView { data.isJob($0) } }
+  }
+
+  /// Returns the result of an operation that fails regardless of the stored data, or nil.
+  private func rejection(of operation: ClientOperation) -> Result<ClientAnswer, ClientFailure>? {
+    guard !events.isOver else { return .failure(.unavailable("The client was closed.")) }
+    return operation.withView { view in
+      if let answer = MemoryLimits.rejection(of: view) { return .success(answer) }
+      if view.record.value.count > MemoryLimits.editedValue, isJob(operation) {
+        return .success(MemoryLimits.tooLarge("A value of a checked map"))
+      }
+      guard let concern = view.concern, concern.write.nodes(copies: 1) > 1 else { return nil }
+      return .failure(.unavailable("The write concern asks for more nodes than this cluster has."))
+    }
   }
 
   /// Asks after each change, and for the last time at `end`, until there is an answer.
@@ -103,19 +120,30 @@ final class MemoryNode: Backend {
 }
 
 extension ClientOperation {
-  /// Until when its node would wait for something to tell; nil if it doesn't say.
-  fileprivate func patience(from now: UInt64) -> UInt64? {
-    let timeout = bytes.withUnsafeBytes { OperationView($0.baseAddress!).concern?.timeout ?? 0 }
+  /// When the operation's own timeout ends; nil if it has none.
+  fileprivate func deadline(from now: UInt64) -> UInt64? {
+    let timeout = withView { $0.concern?.timeout ?? 0 }
     return timeout == 0 ? nil : now + UInt64(timeout)
   }
 }
 
 extension KVClient {
-  /// A client with a cluster of its own, in the memory of this process: for unit tests of code that takes a `KVClient`.
-  /// It does what a real one does, but for failures; every map permits atomic batches.
+  /// Creates a client with its own empty cluster in the memory of this process, for unit tests.
   ///
-  /// - Parameter checkedMaps: the names of the maps that have the mode `checked`.
+  /// It behaves like a client of a single node with the default limits. <doc:Testing> lists the differences.
+  ///
+  /// - Parameter checkedMaps: The maps that have the mode `checked`.
   public static func inMemory(checkedMaps: Set<String> = []) -> KVClient {
-    KVClient(MemoryNode(checkedMaps: checkedMaps))
+    inMemory(atomicMaps: [], checkedMaps: checkedMaps)
+  }
+
+  /// Creates an in-memory client in which some maps accept batches.
+  ///
+  /// - Parameters:
+  ///   - atomicMaps: The maps that have the mode `atomic`, which ``KVMap/batch(_:concern:)`` requires.
+  ///   - checkedMaps: The maps that have the mode `checked`. A map has only one mode, so the sets must be disjoint.
+  public static func inMemory(atomicMaps: Set<String>, checkedMaps: Set<String> = []) -> KVClient {
+    precondition(atomicMaps.isDisjoint(with: checkedMaps), "A map cannot be both atomic and checked.")
+    return KVClient(MemoryNode(maps: MemoryMaps(atomic: atomicMaps, checked: checkedMaps)))
   }
 }

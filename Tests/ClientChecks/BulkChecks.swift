@@ -38,7 +38,7 @@ extension Checks {
   }
 
   /// The map `bank` has the mode `atomic`, so its keys aren't where those of others are.
-  static func bulkErrors(_ kv: KVClient, _ address: String) async throws {
+  static func bulkErrors(_ kv: KVClient) async throws {
     let bank = kv.map("bank", of: Int.self)
     try await bank.update(["eve": 1, "joe": 2])
     expect(try await bank.get(["eve", "joe"]) == ["eve": 1, "joe": 2])
@@ -54,15 +54,5 @@ extension Checks {
       expect(error.errors.count == 1)
     }
     expect(try await blobs.get(["a", "b", "c"]) == ["a": [1], "c": [3]])
-
-    let closed = try await connect(address)
-    closed.close()
-    do {
-      try await closed.map("blobs", of: [UInt8].self).update(["a": [], "b": []])
-      expect(false)
-    } catch let error as KVPartialError {
-      guard case .unavailable? = error.errors["b"] else { return expect(false) }
-      expect(error.errors.count == 2)
-    }
   }
 }

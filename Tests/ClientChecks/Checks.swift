@@ -44,36 +44,23 @@ import Logging
       } catch {
         return print(error)
       }
-    default: break
+    case "memory": try await shared(.inMemory(atomicMaps: ["bank"], checkedMaps: ["checked", "unchecked"]))
+    case "node": try await shared(KVClient(join: [address]))
+    case "compare": try await compare(KVClient(join: [address]), seed: UInt64(arguments[3])!, count: 3000)
+    default: try await connections(address)
     }
-    try await memory()
+    finish()
+  }
+
+  /// The checks that need a real node, because they concern connections or several clients.
+  static func connections(_ address: String) async throws {
     let kv = try await KVClient(join: [address])
-    try await values(kv)
-    try await conditions(kv)
-    try await parts(kv)
-    try await edits(kv)
-    try await counters(kv)
-    try await timesToLive(kv)
-    try await listings(kv)
-    try await batches(kv)
-    try await bulk(kv)
-    try await bulkErrors(kv, address)
-    try await events(kv, address)
     try await restores(kv, address)
+    try await events(kv, address)
     try await errors(kv, address)
-    try await firstCursor(kv)
-    try await changes(kv)
-    try await logs(kv)
-    try await replicas(kv)
     try await threads(address)
-    try await handlers(kv)
-    try await unawaitedRequests(kv)
     try await unawaitedLimit(address)
-    try await oversizedChange(kv)
-    try await handlerLimits(kv)
-    try await writeChecks(kv)
     try await fero(address)
-    print("all is well")
   }
 
   /// A client of the nodes at these addresses, or of those that it finds.
@@ -322,22 +309,5 @@ import Logging
       expect(false)
     } catch KVError.unavailable {}
     expect(try await texts["word"] == "word")
-  }
-
-  static func expectConflict<Result>(
-    file: String = #fileID, line: Int = #line, _ body: () async throws -> Result
-  ) async {
-    do {
-      _ = try await body()
-      expect(false, file: file, line: line)
-    } catch {
-      expect((error as? KVError)?.isConflict == true, file: file, line: line)
-    }
-  }
-
-  static func expect(_ isTrue: Bool, file: String = #fileID, line: Int = #line) {
-    guard !isTrue else { return }
-    print("\(file):\(line) isn't true")
-    exit(1)
   }
 }

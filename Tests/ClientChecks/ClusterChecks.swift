@@ -28,32 +28,4 @@ extension Checks {
       value.store(true, ordering: .relaxed)
     }
   }
-
-  /// The same checks as on a real node.
-  static func memory() async throws {
-    let kv = KVClient.inMemory(checkedMaps: ["checked"])
-    try await values(kv)
-    try await conditions(kv)
-    try await parts(kv)
-    try await edits(kv)
-    try await counters(kv)
-    try await timesToLive(kv)
-    try await listings(kv)
-    try await batches(kv)
-    try await bulk(kv)
-    try await changes(kv)
-    try await logs(kv)
-    try await replicas(kv)
-    try await handlers(kv)
-    try await unawaitedRequests(kv)
-    try await handlerLimits(kv)
-    try await writeChecks(kv)
-    expect(try await kv.restoreIfNew { _ in })
-    expect(try await !kv.restoreIfNew { _ in })
-    kv.close()
-    do {
-      _ = try await kv.map("texts", of: String.self)["word"]
-      expect(false)
-    } catch KVError.unavailable {}
-  }
 }

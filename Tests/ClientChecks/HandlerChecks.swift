@@ -38,15 +38,6 @@ extension Checks {
     for number in 0..<5 { expect(try await users["u\(number)"]?.age == 40) }
     server.cancel()
     if case .success = await server.result { expect(false) }
-    // A worker ends with its client.
-    let closed = KVClient.inMemory()
-    closed.close()
-    do {
-      try await closed.map("handled", of: User.self).handle("login", of: String.self) { _ in "" }
-      expect(false)
-    } catch {
-      expect(error is KVError)
-    }
   }
 
   /// Requests that nobody waits for: more than may be under way at once.

@@ -160,15 +160,4 @@ extension Checks {
     expect(try await users["0"] == 1)
     expect(try await !kv.restoreIfNew { _ in expect(false) })
   }
-
-  static func expectRefusal<Result>(
-    _ status: Int, file: String = #fileID, line: Int = #line, _ body: () async throws -> Result
-  ) async {
-    do {
-      _ = try await body()
-      expect(false, file: file, line: line)
-    } catch {
-      guard case KVError.refused(status, _) = error else { return expect(false, file: file, line: line) }
-    }
-  }
 }

@@ -17,12 +17,32 @@ def address(node):
     return "{}:{}".format(*node.peer_address)
 
 
-def test_what_a_program_does_with_it(programs, start):
-    node = start()
-    for name, mode in ("bank", "atomic"), ("checked", "checked"):
+def check(programs, *arguments):
+    """Runs a part of Tests/ClientChecks, which must pass."""
+    result = subprocess.run([programs / "client-checks", *arguments], capture_output=True, text=True, timeout=150)
+    assert (result.returncode, result.stdout) == (0, "all is well\n"), result.stdout + result.stderr
+
+
+def with_modes(node):
+    for name, mode in ("bank", "atomic"), ("checked", "checked"), ("unchecked", "checked"):
         assert node.call("PUT", f"/v1/maps/{name}", f'{{"mode":"{mode}"}}').status == 200
-    result = subprocess.run([programs / "client-checks", address(node)], capture_output=True, text=True, timeout=150)
-    assert (result.returncode, result.stdout) == (0, "all is well\n"), result
+    return node
+
+
+def test_a_node_and_the_in_memory_client_pass_the_same_checks(programs, start):
+    # Both runs spend most of their time waiting for timeouts.
+    with ThreadPoolExecutor(1) as pool:
+        memory = pool.submit(check, programs, "", "memory")
+        check(programs, address(with_modes(start())), "node")
+        memory.result()
+
+
+def test_random_operations_have_the_same_results_on_a_node_and_in_memory(programs, start):
+    check(programs, address(with_modes(start())), "compare", "1")
+
+
+def test_connections_events_and_concurrent_clients(programs, start):
+    check(programs, address(start()))
 
 
 def connections(process):
