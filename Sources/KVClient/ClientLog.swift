@@ -6,7 +6,7 @@ import Synchronization
 ///
 /// What heals by itself is logged at `info` at most, and what belongs to every day at `debug`.
 final class ClientLog: Sendable {
-  /// By address: the nodes that are connected, and those that don't know the token.
+  /// By address: the nodes that are connected, and those that reject the token or are in another cluster.
   private struct State {
     var connected: Set<String> = []
     var refusing: Set<String> = []
@@ -40,6 +40,15 @@ final class ClientLog: Sendable {
       let isNews = state.withLock { $0.refusing.insert(address).inserted }
       logger.log(
         level: isNews ? .warning : .debug, "A node refuses the token", metadata: ["kvd.address": "\(address)"])
+    case .foreignNode(let address):
+      let isFirst = state.withLock { $0.refusing.insert(address).inserted }
+      logger.log(
+        level: isFirst ? .warning : .debug, "Ignoring a node that is not a member of this cluster",
+        metadata: ["kvd.address": "\(address)"])
+    case .clusterReplaced(let old, let new):
+      logger.warning(
+        "Connected to a new cluster; earlier data may be lost",
+        metadata: ["kvd.cluster": "\(new)", "kvd.previous_cluster": "\(old)"])
     case .repeated(let count, let reason):
       logger.debug("Repeating operations", metadata: ["kvd.operations": "\(count)", "kvd.reason": "\(reason)"])
     case .joined(let node): logger.debug("A node has joined the cluster", metadata: ["kvd.node": "\(node)"])

@@ -43,7 +43,7 @@ extension KVEvent {
     case .changed(let node, let state):
       guard let state = KVNodeState(rawValue: state) else { return nil }
       self = .changed(node: node, state: state)
-    case .tokenRefused, .repeated: return nil
+    case .tokenRefused, .repeated, .foreignNode, .clusterReplaced: return nil
     }
   }
 }

@@ -138,6 +138,13 @@ extension ClientCore {
 
   private mutating func open(_ link: Int, _ greeting: Greeting, now: UInt64) {
     let isFirst = firstOpen == nil
+    let isConfigured = places.contains { $0.isGiven && $0.address == links[link].address }
+    guard pin.admits(greeting.cluster, isConfigured: isConfigured, hasConnection: !isFirst) else {
+      effects.append(.disconnect(link: links[link].number))
+      effects.append(.tell(.foreignNode(address: links[link].address)))
+      return leave(link, "The node is not a member of this client's cluster.", now: now)
+    }
+    if let event = pin.move(to: greeting.cluster) { effects.append(.tell(event)) }
     links[link].node = greeting.sender
     if let place = places.firstIndex(where: { $0.address == links[link].address }) {
       places[place].failures = 0
@@ -281,6 +288,7 @@ extension ClientCore {
     let before = ring.page
     guard ring.take(page) else { return }
     cluster = page.cluster
+    if let event = pin.move(to: cluster) { effects.append(.tell(event)) }
     writes.move(to: cluster, isStillConnected: true)
     tellChanges(before)
     learnPlaces()

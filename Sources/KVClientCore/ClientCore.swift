@@ -25,7 +25,9 @@ package struct ClientCore: ~Copyable {
   final class Job {
     /// Nil to wait only for a connection.
     let operation: ClientOperation?
-    let deadline: UInt64
+    var deadline: UInt64
+    /// For a request to a worker: when its timeout ends. The deadline is a little later, to allow for the response.
+    var timeoutEnd = UInt64.max
     /// When it may be sent again; 0 while it isn't put off.
     var notBefore: UInt64 = 0
     var attempts = 0
@@ -64,6 +66,7 @@ package struct ClientCore: ~Copyable {
   var firstOpen: Int?
   var next: Int
   var cluster = UniqueID.none
+  var pin = ClusterPin()
   var ring = ClientRing()
   /// The connection that was asked for another ring, 0 for none, and when to ask again.
   var ringLink = 0
@@ -102,8 +105,12 @@ package struct ClientCore: ~Copyable {
   ///   - addresses: of nodes, `host:port`; at least one.
   ///   - token: see `ClientConnection`.
   ///   - seed: any number; it decides on which node the client begins, and how long its delays are.
-  package init(addresses: [String], sender: UniqueID, token: [UInt8] = [], seed: UInt64) {
+  ///   - followsNewCluster: see `ClusterPin`.
+  package init(
+    addresses: [String], sender: UniqueID, token: [UInt8] = [], seed: UInt64, followsNewCluster: Bool = true
+  ) {
     precondition(!addresses.isEmpty, "no address")
+    pin.followsNewCluster = followsNewCluster
     self.sender = sender
     self.token = token
     places = addresses.map { ClientPlace(address: $0, isGiven: true) }
@@ -121,7 +128,9 @@ package struct ClientCore: ~Copyable {
     _ operation: ClientOperation?, _ tag: ClientConnection.Tag, deadline: UInt64, now: UInt64
   ) {
     if operation != nil { hasOperations = true }
-    jobs.insert(Job(operation, deadline: deadline), tag)
+    let job = Job(operation, deadline: deadline)
+    if let timeout = operation?.workerTimeout { job.timeoutEnd = now + UInt64(timeout) }
+    jobs.insert(job, tag)
     firstDeadline = min(firstDeadline, deadline)
     waiting.append(tag)
   }
@@ -244,6 +253,11 @@ package struct ClientCore: ~Copyable {
     job.reason = answer.sentence
     // In steps, so that those of one moment return together.
     job.notBefore = (now + delay(job.attempts)) / 8 * 8 + 8
+    if job.notBefore >= job.timeoutEnd {
+      // There is no time for another attempt.
+      job.deadline = min(job.deadline, job.timeoutEnd)
+      firstDeadline = min(firstDeadline, job.deadline)
+    }
     job.attempts += 1
     job.refusedBy = links[link].number
     delayed.append(tag)
@@ -343,6 +357,10 @@ package struct ClientCore: ~Copyable {
       finish(tag, .success(ClientAnswer(status: 200)))
       return true
     }
+    guard now < job.timeoutEnd else {
+      giveUp(tag, "The request timed out.")
+      return true
+    }
     if operation.isNew, !links.contains(where: \.connection.hasRing) {
       refuse(tag, 503, "This needs version 0.2.0 of kvd or later on all nodes.")
       return true
@@ -374,6 +392,9 @@ package struct ClientCore: ~Copyable {
     {
       job.asksForRevision = true
       links[place].connection.add(operation.asking(for: minimum), tag, in: partition)
+    } else if job.timeoutEnd != .max {
+      // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
+      links[place].connection.add(operation.withWorkerTimeout(UInt32(job.timeoutEnd - now)), tag, in: partition)
     } else {
       links[place].connection.add(operation, tag, in: partition)
     }

@@ -8,6 +8,10 @@ package enum ClientEvent: Equatable, Sendable {
   case disconnected(address: String, reason: String)
   /// The node at this address doesn't know the client's token.
   case tokenRefused(address: String)
+  /// The node at this address belongs to a different cluster, so the client doesn't use it.
+  case foreignNode(address: String)
+  /// The client has moved to a cluster with a different ID.
+  case clusterReplaced(old: String, new: String)
   /// So many operations are given to nodes once more, for this reason.
   case repeated(count: Int, reason: String)
   /// A node has joined the cluster, or was there when the client came.

@@ -64,7 +64,7 @@ package struct ClientTerms: Sendable {
 /// until there is an answer, so that it can be sent again.
 package struct ClientOperation: Sendable {
   /// The operation with its padding.
-  package let bytes: [UInt8]
+  package private(set) var bytes: [UInt8]
   /// Bytes without the padding.
   let count: Int
   /// Where its record starts, and the value of that.
@@ -214,6 +214,27 @@ package struct ClientOperation: Sendable {
     valueStart = other.valueStart + FrameRevision.count
     (isRepeatable, isWrite, isPatient) = (other.isRepeatable, other.isWrite, other.isPatient)
     (partition, hasKey, isNew, isContent) = (other.partition, other.hasKey, other.isNew, false)
+  }
+
+  /// The timeout of a request for a worker, in milliseconds; nil for other operations, or if it has none.
+  var workerTimeout: UInt32? {
+    bytes.withUnsafeBytes {
+      let view = OperationView($0.baseAddress!)
+      guard view.operation == .send, let timeout = view.concern?.timeout, timeout > 0 else { return nil }
+      return timeout
+    }
+  }
+
+  /// The same request with another timeout. Precondition: `workerTimeout` isn't nil.
+  func withWorkerTimeout(_ timeout: UInt32) -> ClientOperation {
+    guard timeout != workerTimeout else { return self }
+    var copy = self
+    copy.bytes.withUnsafeMutableBytes {
+      // The timeout is the last field of the concern, which only a range can follow in such a request.
+      let end = recordStart - (OperationView($0.baseAddress!).range == nil ? 0 : FrameRange.count)
+      $0.storeBytes(of: timeout.littleEndian, toByteOffset: end - 4, as: UInt32.self)
+    }
+    return copy
   }
 
   // MARK: - Writing

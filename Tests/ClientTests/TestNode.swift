@@ -20,6 +20,8 @@ struct TestStore {
   var ring: RingPage?
   /// The status of all answers; nil for those of nodes that are well.
   var status: Int?
+  /// The timeouts of the operations that were received.
+  var timeouts: [UInt32] = []
 
   /// The number of a key.
   func number(_ key: String) -> Int64 {
@@ -156,6 +158,7 @@ struct TestNode {
     _ operation: OperationView, _ index: Int, isLong: Bool, _ store: inout TestStore
   ) -> [UInt8] {
     let (key, partition) = (Array(operation.record.key), PartitionID(hash: operation.record.hash))
+    if let concern = operation.concern { store.timeouts.append(concern.timeout) }
     if let status = status ?? store.status {
       return TestNode.result(index, status, .sentence, Array("The node says \(status).".utf8))
     }
