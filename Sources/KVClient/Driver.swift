@@ -1,5 +1,4 @@
 import KVClientCore
-import Logging
 import Synchronization
 import Wire
 
@@ -51,15 +50,17 @@ final class Driver: Backend, TaskExecutor {
   let events: EventList
 
   /// - Throws: `KVError.unavailable` if the system has no thread or descriptor left.
-  static func start(addresses: [String], token: [UInt8], logger: Logger?) throws(KVError) -> Driver {
+  static func start(addresses: [String], _ configuration: KVClient.Configuration) throws(KVError) -> Driver {
     guard let (alarm, bell) = socketPair() else {
       throw .unavailable(reason: "There is no descriptor for the client: \(errorText(errno)).")
     }
-    let driver = Driver(alarm: alarm, bell: bell, events: EventList(logger: logger))
+    let driver = Driver(alarm: alarm, bell: bell, events: EventList(configuration))
     let isStarted = startThread {
       var random = SystemRandomNumberGenerator()
       let sender = UniqueID(high: random.next() | 1, low: random.next())
-      let core = ClientCore(addresses: addresses, sender: sender, token: token, seed: random.next())
+      let core = ClientCore(
+        addresses: addresses, sender: sender, token: Array(configuration.token.utf8), seed: random.next(),
+        followsNewCluster: configuration.followsNewCluster)
       var loop = DriverLoop(core: core, driver: driver)
       loop.run()
     }

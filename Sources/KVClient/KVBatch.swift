@@ -3,7 +3,7 @@ import Wire
 
 /// One operation of an atomic batch: see ``KVMap/batch(_:concern:)``.
 public struct KVStep<Value: Codable & Sendable>: Sendable {
-  let make: @Sendable () throws -> ClientStep
+  let make: @Sendable (any KVCoder) throws -> ClientStep
 
   /// Reads a key.
   public static func get(_ key: String) -> KVStep { KVStep(.get, key) }
@@ -12,8 +12,8 @@ public struct KVStep<Value: Codable & Sendable>: Sendable {
   public static func update(
     _ key: String, to value: Value, if condition: KVCondition? = nil, ttl: Duration? = nil
   ) -> KVStep {
-    KVStep {
-      let (bytes, contentType) = try KVCoding.encode(value)
+    KVStep { coder in
+      let (bytes, contentType) = try KVCoding.encode(value, coder)
       var step = ClientStep(.put, key, condition)
       step.value = bytes
       step.terms.contentType = contentType
@@ -31,7 +31,7 @@ public struct KVStep<Value: Codable & Sendable>: Sendable {
   public static func increment(
     _ key: String, by number: Int = 1, min minimum: Int? = nil, max maximum: Int? = nil
   ) -> KVStep {
-    KVStep {
+    KVStep { _ in
       var step = ClientStep(.increment, key, nil)
       step.value = withUnsafeBytes(of: Int64(number).littleEndian) { [UInt8]($0) }
       if minimum != nil || maximum != nil {
@@ -43,10 +43,10 @@ public struct KVStep<Value: Codable & Sendable>: Sendable {
   }
 
   private init(_ operation: FrameOperation, _ key: String, _ condition: KVCondition? = nil) {
-    self.init { ClientStep(operation, key, condition) }
+    self.init { _ in ClientStep(operation, key, condition) }
   }
 
-  private init(_ make: @escaping @Sendable () throws -> ClientStep) { self.make = make }
+  private init(_ make: @escaping @Sendable (any KVCoder) throws -> ClientStep) { self.make = make }
 }
 
 /// What a step consists of.
@@ -81,8 +81,8 @@ extension KVMap {
     _ steps: [KVStep<Value>], concern: KVConcern = .majority
   ) async throws -> [KVResult<Value>] {
     guard !steps.isEmpty else { return [] }
+    let steps = try steps.map { try $0.make(client.coder) }
     let body = try steps.flatMap { step -> [UInt8] in
-      let step = try step.make()
       do throws(ClientFailure) {
         return try ClientOperation(step.operation, map: [], key: step.key, value: step.value, terms: step.terms).bytes
       } catch {
@@ -92,14 +92,14 @@ extension KVMap {
     let answer = try await client.call(.batch, map: map, key: "-", value: body, terms: terms(nil, concern))
     let results = try KVCoding.json(answer.bytes, as: [BatchResult].self)
     guard results.count == steps.count else { throw unexpected(answer) }
-    return try results.map { result in
+    return try zip(steps, results).map { step, result in
       let value = try result.value.map { text in
         var bytes = Array(text.utf8)
         if result.base64 == true {
           let count = bytes.withUnsafeMutableBufferPointer { Base64.decode($0.baseAddress!, $0.count) }
           bytes.removeLast(bytes.count - (count ?? 0))
         }
-        return try KVCoding.decode(bytes, as: Value.self)
+        return try decoder.decode(bytes, key: String(decoding: step.key, as: UTF8.self)) as Value
       }
       return KVResult(revision: result.etag.flatMap { KVRevision($0) }, value: value)
     }

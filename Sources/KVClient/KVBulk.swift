@@ -33,7 +33,7 @@ extension KVMap {
     for start in stride(from: 0, to: keys.count, by: ClientOperations.maximumCount) {
       let results = try await callAll(.get, part(of: keys, from: start), terms: terms(reading: level))
       let others = try results.others.mapValues { try client.check($0) }
-      let found = try KVCoding.decode(results, others, as: Value.self)
+      let found = try KVCoding.decode(results, others, as: Value.self, decoder) { keys[start + $0] }
       if start == 0 { values = found } else { values += found }
     }
     return values
@@ -49,7 +49,7 @@ extension KVMap {
   public func update(
     _ values: [String: Value], concern: KVConcern = .majority, ttl: Duration? = nil
   ) async throws {
-    let (keys, encoded, contentType) = try KVCoding.encode(values)
+    let (keys, encoded, contentType) = try KVCoding.encode(values, client.coder)
     var terms = ClientTerms()
     terms.contentType = contentType
     terms.timeToLive = ttl.map(timeToLive) ?? 0

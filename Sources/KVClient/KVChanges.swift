@@ -75,26 +75,33 @@ public struct KVChanges<Value: Codable & Sendable>: AsyncSequence, Sendable {
 
   let client: KVClient
   let map: [UInt8]
+  let decoder: ValueDecoder
   let prefix: String
   let cursor: KVCursor?
 
   /// Begins to read.
   public func makeAsyncIterator() -> Iterator {
     let watch = ClientWatch(map: map, prefix: Array(prefix.utf8), offsets: cursor?.places)
-    return Iterator(reader: ChangeReader(client, watch, cursor))
+    return Iterator(reader: ChangeReader(client, watch, cursor), decoder: decoder)
   }
 
   /// Reads one change after the other. What isn't asked for stays at the nodes: at most one answer of each is kept.
   public struct Iterator: AsyncIteratorProtocol {
     let reader: ChangeReader
+    let decoder: ValueDecoder
 
     /// Waits for the next change. Never nil: the sequence ends with an error or when its task is cancelled.
     public mutating func next() async throws -> KVChange<Value>? {
-      let (change, cursor) = try await reader.next()
-      return KVChange(
-        key: String(decoding: change.key, as: UTF8.self),
-        value: try change.value.map { try KVCoding.decode($0, as: Value.self) }, revision: KVRevision(change.revision),
-        cursor: cursor)
+      while true {
+        let (change, cursor) = try await reader.next()
+        let key = String(decoding: change.key, as: UTF8.self)
+        var value: Value?
+        if let bytes = change.value {
+          guard let decoded: Value = try decoder.decodeOrSkip(bytes, key: key) else { continue }
+          value = .some(decoded)
+        }
+        return KVChange(key: key, value: value, revision: KVRevision(change.revision), cursor: cursor)
+      }
     }
   }
 }
@@ -125,6 +132,9 @@ final class ChangeReader {
 
   /// Whether all that existed in the beginning has been handed out.
   var isWhole: Bool { place == changes.count && watch.isWhole }
+
+  /// Whether any partition has a record. Only meaningful once `isWhole` is true.
+  var hasRecords: Bool { watch.offsets.contains { $0 > 0 } }
 
   /// Waits for the next change.
   func next() async throws -> (ClientWatch.Change, KVCursor) {
@@ -242,6 +252,6 @@ extension KVMap {
   ///   been forgotten, as after some hundred of them, or if it is from before the last of the values that existed.
   ///   The same if the map's mode changes to or from `atomic`. Begin without a cursor then.
   public func changes(prefix: String = "", from cursor: KVCursor? = nil) -> KVChanges<Value> {
-    KVChanges(client: client, map: map, prefix: prefix, cursor: cursor)
+    KVChanges(client: client, map: map, decoder: decoder, prefix: prefix, cursor: cursor)
   }
 }

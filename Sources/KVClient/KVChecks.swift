@@ -34,12 +34,12 @@ extension KVMap {
       var new: Value?
       if !job.removes {
         do {
-          new = try KVCoding.decode(job.body, as: Value.self)
+          new = try KVCoding.decode(job.body, as: Value.self, client.coder)
         } catch {
           throw KVError.refused(status: 422, reason: "The value isn't one of this map: \(error)")
         }
       }
-      let old = try job.value.map { try KVCoding.decode($0, as: Value.self) }
+      let old = try job.value.map { try KVCoding.decode($0, as: Value.self, client.coder) }
       try await check(KVWrite(key: String(decoding: job.key, as: UTF8.self), old: old, new: new))
       return ClientJob.answer(status: 200, reply: ([], 0))
     }

@@ -17,7 +17,8 @@ public final class KVClient: Sendable {
   /// The same if it is the thread of this client. To call it as any backend takes longer.
   private let thread: Driver?
   /// Milliseconds that an operation may take.
-  private let timeout: UInt64
+  let timeout: UInt64
+  let coder: any KVCoder
   let logger: Logger?
   private let identity = UInt64.random(in: 0 ... .max)
   private let writes = Atomic<UInt64>(0)
@@ -35,17 +36,32 @@ public final class KVClient: Sendable {
   ///   - timeout: how long an operation may take, with all its repetitions.
   ///   - logger: gets what happens to the connections and nodes. What heals by itself is logged at `info` at most.
   /// - Throws: ``KVError`` if an address is malformed, no node answers in time, or the nodes don't know the token.
-  public init(
+  public convenience init(
     join addresses: [String], token: String = "", timeout: Duration = .seconds(10), logger: Logger? = nil
   ) async throws {
-    let addresses = try SocketPlace.addresses(in: addresses)
+    var configuration = Configuration(join: addresses)
+    (configuration.token, configuration.timeout, configuration.logger) = (token, timeout, logger)
+    try await self.init(configuration: configuration)
+  }
+
+  /// Connects to a cluster.
+  ///
+  /// - Throws: ``KVError`` if an address is malformed, no node responds in time, or the nodes reject the token.
+  public init(configuration: Configuration) async throws {
+    let addresses: [String]
+    switch configuration.nodes {
+    case .addresses(let texts): addresses = try SocketPlace.addresses(in: texts)
+    case .discovered(let cluster):
+      addresses = try SocketPlace.addresses(in: await Discovery.find(cluster, timeout: configuration.timeout))
+    }
     guard !addresses.isEmpty else { throw KVError.unavailable(reason: "There is no address to connect to.") }
-    guard token.utf8.count <= Greeting.maximumToken else {
+    guard configuration.token.utf8.count <= Greeting.maximumToken else {
       throw KVError.refused(status: 401, reason: "A token has at most \(Greeting.maximumToken) bytes.")
     }
-    self.logger = logger
-    self.timeout = UInt64(max(0, timeout.milliseconds))
-    driver = metered(try Driver.start(addresses: addresses, token: Array(token.utf8), logger: logger))
+    logger = configuration.logger
+    coder = configuration.coder
+    timeout = UInt64(max(0, configuration.timeout.milliseconds))
+    driver = metered(try Driver.start(addresses: addresses, configuration))
     thread = driver as? Driver
     if case .failure(let failure) = await driver.call(nil, timeout: self.timeout) {
       driver.stop()
@@ -53,7 +69,8 @@ public final class KVClient: Sendable {
     }
   }
 
-  init(_ backend: any Backend) {
+  init(_ backend: any Backend, coder: any KVCoder) {
+    self.coder = coder
     driver = metered(backend)
     thread = nil
     logger = nil
@@ -72,8 +89,9 @@ public final class KVClient: Sendable {
   public convenience init(
     cluster: String = "kvd", token: String = "", timeout: Duration = .seconds(10), logger: Logger? = nil
   ) async throws {
-    let addresses = try await Discovery.find(cluster, timeout: timeout)
-    try await self.init(join: addresses, token: token, timeout: timeout, logger: logger)
+    var configuration = Configuration(cluster: cluster)
+    (configuration.token, configuration.timeout, configuration.logger) = (token, timeout, logger)
+    try await self.init(configuration: configuration)
   }
 
   deinit { driver.stop() }
@@ -140,16 +158,24 @@ public final class KVClient: Sendable {
     await driver.call(operation, timeout: UInt64(max(0, wait.milliseconds)) + timeout)
   }
 
-  /// Begins an operation whose result nobody wants. Waits for it only if too many such operations are under way.
+  /// Sends a request for a worker, which has its own timeout.
+  func send(_ operation: ClientOperation, timeout: Duration) async -> Result<ClientAnswer, ClientFailure> {
+    await driver.call(operation, timeout: Self.limit(forRequest: timeout))
+  }
+
+  /// Milliseconds to wait for such a request. The margin lets the node report that the request was not applied.
+  private static func limit(forRequest timeout: Duration) -> UInt64 { UInt64(max(0, timeout.milliseconds)) + 500 }
+
+  /// Sends a request whose result nobody wants. Waits for it only if too many such requests are pending.
   func begin(_ operation: ClientOperation, wait: Duration) async {
     let size = max(1024, operation.bytes.count)
     guard unawaited.add(size, ordering: .relaxed).oldValue < Self.maximumUnawaited else {
       unawaited.subtract(size, ordering: .relaxed)
-      _ = await patientCall(operation, wait: wait)
+      _ = await send(operation, timeout: wait)
       return
     }
     // The client lives until then.
-    driver.begin(operation, timeout: UInt64(max(0, wait.milliseconds)) + timeout) { _ in
+    driver.begin(operation, timeout: Self.limit(forRequest: wait)) { _ in
       self.unawaited.subtract(size, ordering: .relaxed)
     }
   }

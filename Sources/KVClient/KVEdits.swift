@@ -10,7 +10,12 @@ extension KVMap {
     var terms = terms(reading: level)
     terms.pointer = Array(pointer.utf8)
     let answer = try await client.call(.pointerGet, map: map, key: key, terms: terms)
-    return answer.status == 404 ? nil : try KVCoding.json(answer.bytes, as: type)
+    guard answer.status != 404 else { return nil }
+    do {
+      return try client.coder.decode(type, from: answer.bytes)
+    } catch {
+      throw decoder.annotate(error, key: key)
+    }
   }
 
   /// Sets the part of a JSON value that a JSON Pointer names. What is missing on the way to it is created.
@@ -20,7 +25,7 @@ extension KVMap {
   ) async throws -> KVRevision {
     var terms = terms(condition, concern)
     terms.pointer = Array(pointer.utf8)
-    return try await write(.pointerSet, key, KVCoding.json(part), terms)
+    return try await write(.pointerSet, key, client.coder.encode(part), terms)
   }
 
   /// Removes a part of a JSON value. Returns whether it was there.
@@ -55,7 +60,7 @@ extension KVMap {
   public func merge<Patch: Encodable>(
     _ key: String, _ patch: Patch, if condition: KVCondition? = nil, concern: KVConcern = .majority
   ) async throws -> KVRevision {
-    try await write(.mergePatch, key, KVCoding.json(patch), terms(condition, concern))
+    try await write(.mergePatch, key, client.coder.encode(patch), terms(condition, concern))
   }
 
   /// Makes several edits of a JSON value, or none if one of them isn't possible (409): a JSON patch (RFC 6902).
@@ -66,7 +71,7 @@ extension KVMap {
     var text: [UInt8] = [UInt8(ascii: "[")]
     for edit in edits {
       if text.count > 1 { text.append(UInt8(ascii: ",")) }
-      text += try edit.json()
+      text += try edit.json(client.coder)
     }
     text.append(UInt8(ascii: "]"))
     return try await write(.jsonPatch, key, text, terms(condition, concern))
@@ -76,10 +81,10 @@ extension KVMap {
 /// One edit of a JSON value, for ``KVMap/patch(_:_:if:concern:)``. Places are JSON Pointers, as in `/tags/0`.
 public struct KVEdit: Sendable {
   /// Makes its text.
-  let json: @Sendable () throws -> [UInt8]
+  let json: @Sendable (any KVCoder) throws -> [UInt8]
 
   private init(_ name: String, _ path: String, from: String? = nil) {
-    json = {
+    json = { _ in
       var members = ["op": name, "path": path]
       if let from { members["from"] = from }
       return try KVCoding.json(members)
@@ -87,13 +92,14 @@ public struct KVEdit: Sendable {
   }
 
   private init<Part: Encodable & Sendable>(_ name: String, _ path: String, _ part: Part) {
-    json = { try KVCoding.json(Edit(op: name, path: path, value: part)) }
-  }
-
-  private struct Edit<Part: Encodable>: Encodable {
-    let op: String
-    let path: String
-    let value: Part
+    json = { coder in
+      // Only the value goes through the coder, which may rename members.
+      var text = try KVCoding.json(["op": name, "path": path])
+      text.removeLast()
+      text += #","value":"#.utf8
+      text += try coder.encode(part)
+      return text + "}".utf8
+    }
   }
 
   /// Puts an element in front of the one at this place, behind the last one with `-`, or sets a member.

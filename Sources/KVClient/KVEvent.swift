@@ -64,9 +64,12 @@ final class EventList: Sendable {
   private let state = Mutex(State())
   private let log: ClientLog?
   private let metrics = ConnectionMetrics()
+  private let onClusterChange: (@Sendable (String, String) -> Void)?
 
-  /// - Parameter logger: gets what happens, too.
-  init(logger: Logger? = nil) { log = logger.map(ClientLog.init) }
+  init(_ configuration: KVClient.Configuration? = nil) {
+    log = configuration?.logger.map(ClientLog.init)
+    onClusterChange = configuration?.onClusterChange
+  }
 
   /// A stream that begins with what is true now.
   func stream() -> AsyncStream<KVEvent> {
@@ -90,6 +93,7 @@ final class EventList: Sendable {
   func tell(_ event: ClientEvent) {
     log?.tell(event)
     metrics.tell(event)
+    if case .clusterReplaced(let old, let new) = event { onClusterChange?(old, new) }
     guard let event = KVEvent(event) else { return }
     state.withLock { state in
       switch event {

@@ -6,20 +6,20 @@ public struct KVAnswer<Reply>: Sendable {
   enum Level: Sendable { case reply, accepted, nothing }
 
   let level: Level
-  let decode: @Sendable ([UInt8]) throws -> Reply
+  let decode: @Sendable ([UInt8], any KVCoder) throws -> Reply
 }
 
 extension KVAnswer where Reply: Decodable & Sendable {
   /// For the worker's reply: the request is done, and the change of the key as safe as any other write.
-  public static var reply: KVAnswer { KVAnswer(level: .reply) { try KVCoding.decode($0, as: Reply.self) } }
+  public static var reply: KVAnswer { KVAnswer(level: .reply) { try KVCoding.decode($0, as: Reply.self, $1) } }
 }
 
 extension KVAnswer where Reply == Void {
   /// Until the key's owner has the request in its memory and knows of a worker. It is lost if that node fails.
-  public static var ack: KVAnswer { KVAnswer(level: .accepted) { _ in } }
+  public static var ack: KVAnswer { KVAnswer(level: .accepted) { _, _ in } }
   /// For nothing: nobody hears of a failure, and what isn't sent when the client is closed is lost. While 4,096 such
   /// requests or 4 MiB are under way, the next one waits as with ``ack``.
-  public static var none: KVAnswer { KVAnswer(level: .nothing) { _ in } }
+  public static var none: KVAnswer { KVAnswer(level: .nothing) { _, _ in } }
 }
 
 /// A request that a handler serves: see `handle` of ``KVMap``.
@@ -50,12 +50,13 @@ extension KVMap {
   ///   - type: which handler it is for, such as `login`.
   ///   - body: what the handler gets.
   ///   - answer: what to wait for.
-  ///   - timeout: how long to wait for a worker that finishes it.
+  ///   - timeout: how long to wait for a worker to finish it, including retries. If the node doesn't respond at
+  ///     all, the call takes half a second longer.
   /// - Throws: ``KVError/refused(status:reason:)`` with what the worker has thrown.
   public func send<Body: Encodable, Reply>(
     _ key: String, _ type: String, _ body: Body, answer: KVAnswer<Reply>, timeout: Duration = .seconds(30)
   ) async throws -> Reply {
-    let (bytes, contentType) = try KVCoding.encode(body)
+    let (bytes, contentType) = try KVCoding.encode(body, client.coder)
     var terms = ClientTerms()
     terms.contentType = contentType
     terms.pointer = Array(type.utf8)
@@ -70,11 +71,11 @@ extension KVMap {
     }
     if answer.level == .nothing {
       await client.begin(operation, wait: timeout)
-      return try answer.decode([])
+      return try answer.decode([], client.coder)
     }
-    let result = try client.check(await client.patientCall(operation, wait: timeout))
+    let result = try client.check(await client.send(operation, timeout: timeout))
     guard !result.isFailure else { throw KVError.refused(status: result.status, reason: result.sentence) }
-    return try answer.decode(result.bytes)
+    return try answer.decode(result.bytes, client.coder)
   }
 
   /// The same, and waits for the worker's reply.
@@ -88,7 +89,7 @@ extension KVMap {
   public func send<Body: Encodable>(
     _ key: String, _ type: String, _ body: Body, timeout: Duration = .seconds(30)
   ) async throws {
-    try await send(key, type, body, answer: KVAnswer<Void>(level: .reply) { _ in }, timeout: timeout)
+    try await send(key, type, body, answer: KVAnswer<Void>(level: .reply) { _, _ in }, timeout: timeout)
   }
 
   /// Serves requests of one type for the map's keys, until the task is cancelled.
@@ -116,14 +117,15 @@ extension KVMap {
     _ handler: @escaping @Sendable (inout KVRequest<Value, Body>) async throws -> Reply
   ) async throws {
     let worker = Worker(map: self, type: type) { job in
-      let value = try job.value.map { try KVCoding.decode($0, as: Value.self) }
+      let value = try job.value.map { try KVCoding.decode($0, as: Value.self, client.coder) }
       var request = KVRequest(
-        key: String(decoding: job.key, as: UTF8.self), body: try KVCoding.decode(job.body, as: Body.self), value: value)
-      let reply = try KVCoding.encode(try await handler(&request))
+        key: String(decoding: job.key, as: UTF8.self), body: try KVCoding.decode(job.body, as: Body.self, client.coder),
+        value: value)
+      let reply = try KVCoding.encode(try await handler(&request), client.coder)
       guard request.isChanged else { return ClientJob.answer(status: 200, reply: reply) }
       guard let value = request.value else { return ClientJob.answer(status: 200, reply: reply, change: .removal) }
       return ClientJob.answer(
-        status: 200, reply: reply, change: .value, value: try KVCoding.encode(value),
+        status: 200, reply: reply, change: .value, value: try KVCoding.encode(value, client.coder),
         timeToLive: request.ttl.map(timeToLive) ?? 0)
     }
     try await worker.run(concurrency: concurrency)

@@ -80,12 +80,14 @@ public struct KVItems<Value: Codable & Sendable>: AsyncSequence, Sendable {
     public mutating func next() async throws -> KVItem<Value>? {
       while let found = try await reader.next() {
         let key = String(decoding: found.key, as: UTF8.self)
-        if let bytes = found.value {
-          return KVItem(
-            key: key, value: try KVCoding.decode(bytes, as: Value.self), revision: KVRevision(found.revision))
+        var (bytes, revision) = (found.value, found.revision)
+        if bytes == nil {
+          // Listings omit large values. The key may be gone by now.
+          let answer = try await map.client.call(.get, map: map.map, key: key, terms: ClientTerms())
+          if answer.status != 404, let current = answer.revision { (bytes, revision) = (answer.bytes, current) }
         }
-        // Long values don't come with listings. It may be gone by now.
-        if let entry = try await map.get(key) { return KVItem(key: key, value: entry.value, revision: entry.revision) }
+        guard let bytes, let value: Value = try map.decoder.decodeOrSkip(bytes, key: key) else { continue }
+        return KVItem(key: key, value: value, revision: KVRevision(revision))
       }
       return nil
     }

@@ -11,7 +11,7 @@ public struct KVLog<Message: Codable & Sendable>: Sendable {
   /// Appends a message and returns its position. It is stored once, also if an answer is lost.
   @discardableResult
   public func append(_ message: Message, concern: KVConcern = .majority) async throws -> Int {
-    let (bytes, contentType) = try KVCoding.encode(message)
+    let (bytes, contentType) = try KVCoding.encode(message, client.coder)
     var terms = ClientTerms()
     terms.contentType = contentType
     terms.once = client.idempotencyNumbers(1)
@@ -81,8 +81,10 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
       while page.isEmpty { try await advance() }
       let record = page.removeLast()
       let followsGap = position.pass(record.position, record.epoch)
+      let decoder = ValueDecoder(coder: log.client.coder, name: log.name, isLog: true)
       return KVMessage(
-        position: Int(truncatingIfNeeded: record.position), value: try KVCoding.decode(record.bytes, as: Message.self),
+        position: Int(truncatingIfNeeded: record.position),
+        value: try decoder.decode(record.bytes, key: "\(record.position)"),
         followsGap: followsGap)
     }
 

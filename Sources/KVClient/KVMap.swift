@@ -11,11 +11,13 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   public let name: String
   /// The name as it is sent: nothing for the map `default`.
   let map: [UInt8]
+  var decoder: ValueDecoder
 
   init(client: KVClient, name: String) {
     self.client = client
     self.name = name
     map = name == "default" ? [] : Array(name.utf8)
+    decoder = ValueDecoder(coder: client.coder, name: name)
   }
 
   /// The value of a key; nil if there is none.
@@ -23,7 +25,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     get async throws {
       let answer = try await client.call(.get, map: map, key: key, terms: ClientTerms())
       guard answer.status != 404, answer.revision != nil else { return nil }
-      return try KVCoding.decode(answer.bytes, as: Value.self)
+      return try decoder.decode(answer.bytes, key: key) as Value
     }
   }
 
@@ -31,7 +33,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   public func get(_ key: String, read level: KVReadLevel = .local) async throws -> KVEntry<Value>? {
     let answer = try await client.call(.get, map: map, key: key, terms: terms(reading: level))
     guard answer.status != 404, let revision = answer.revision else { return nil }
-    return KVEntry(value: try KVCoding.decode(answer.bytes, as: Value.self), revision: KVRevision(revision))
+    return KVEntry(value: try decoder.decode(answer.bytes, key: key) as Value, revision: KVRevision(revision))
   }
 
   /// Gives a key a value.
@@ -47,7 +49,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     _ key: String, to value: Value, if condition: KVCondition? = nil, concern: KVConcern = .majority,
     ttl: Duration? = nil
   ) async throws -> KVRevision {
-    let (bytes, contentType) = try KVCoding.encode(value)
+    let (bytes, contentType) = try KVCoding.encode(value, client.coder)
     var terms = terms(condition, concern)
     terms.contentType = contentType
     terms.timeToLive = ttl.map(timeToLive) ?? 0
@@ -63,31 +65,55 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   }
 
   /// Gives a key another value, and returns the one that it had; nil if it had none. Nobody sees one between the two.
-  /// The old value must have less than 4 KiB, since nodes remember it for repetitions (413).
+  /// The old value must have less than 4 KiB, since nodes remember it for repetitions (413). If it can't be decoded,
+  /// the new value has been stored nevertheless.
   @discardableResult
   public func exchange(
     _ key: String, for value: Value, if condition: KVCondition? = nil, concern: KVConcern = .majority,
     ttl: Duration? = nil
   ) async throws -> Value? {
-    let (bytes, contentType) = try KVCoding.encode(value)
+    let (bytes, contentType) = try KVCoding.encode(value, client.coder)
     var terms = terms(condition, concern)
     terms.contentType = contentType
     terms.timeToLive = ttl.map(timeToLive) ?? 0
     terms.bounds = FrameBounds(returnsOld: true)
     let answer = try await client.call(.put, map: map, key: key, value: bytes, terms: terms)
-    return answer.status == 200 ? try KVCoding.decode(answer.bytes, as: Value.self) : nil
+    return answer.status == 200 ? try decoder.decode(answer.bytes, key: key) as Value : nil
   }
 
   /// Removes a key and returns the value that it had; nil if it had none. Of several callers only one gets it. It
   /// must have less than 4 KiB, as for ``exchange(_:for:if:concern:ttl:)``.
+  ///
+  /// - Throws: `DecodingError` if the value has another type. The key is then left unchanged.
   @discardableResult
   public func take(
     _ key: String, if condition: KVCondition? = nil, concern: KVConcern = .majority
   ) async throws -> Value? {
+    if KVCoding.isRaw(Value.self) { return try await removeReturningValue(key, condition, concern) }
+    // Decode first, and remove only the revision that was decoded.
+    let deadline = Driver.now() + client.timeout
+    var entry = try await get(key, read: .linearizable)
+    while condition?.isMet(by: entry?.revision) != false {
+      guard let revision = entry?.revision else { return nil }
+      do {
+        return try await removeReturningValue(key, .revision(revision), concern)
+      } catch let error as KVError where error.isConflict {
+        entry = try await get(key, read: .linearizable)
+        // If the revision is the same, the conflict came from the map's check.
+        guard entry?.revision != revision else { throw error }
+        guard Driver.now() < deadline else { throw KVError.unavailable(reason: "The key kept changing.") }
+      }
+    }
+    throw KVError(.conditionFailed, reason: "The key does not meet the condition.")
+  }
+
+  private func removeReturningValue(
+    _ key: String, _ condition: KVCondition?, _ concern: KVConcern
+  ) async throws -> Value? {
     var terms = terms(condition, concern)
     terms.bounds = FrameBounds(returnsOld: true)
     let answer = try await client.call(.delete, map: map, key: key, terms: terms)
-    return answer.status == 404 ? nil : try KVCoding.decode(answer.bytes, as: Value.self)
+    return answer.status == 404 ? nil : try decoder.decode(answer.bytes, key: key) as Value
   }
 
   // MARK: - Times to live
@@ -102,7 +128,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   public func get(_ key: String, touch ttl: Duration) async throws -> KVEntry<Value>? {
     let answer = try await touch(key, ttl, isRead: true)
     guard answer.status != 404, let revision = answer.revision else { return nil }
-    return KVEntry(value: try KVCoding.decode(answer.bytes, as: Value.self), revision: KVRevision(revision))
+    return KVEntry(value: try decoder.decode(answer.bytes, key: key) as Value, revision: KVRevision(revision))
   }
 
   private func touch(_ key: String, _ ttl: Duration, isRead: Bool) async throws -> ClientAnswer {

@@ -7,7 +7,8 @@ import Wire
 /// hash table. Make one with ``KVMap/replica()``.
 ///
 /// It has a change a moment after the nodes do. If the client loses them, it keeps what it has, and catches up later.
-/// A key that is given a value of another type is missing here, and the client's logger gets a warning.
+/// ``isStale`` and ``lastError`` show when that is the case. A key whose value can't be decoded is missing here, and is
+/// listed in ``undecodableKeys``. The client's logger gets a warning about both.
 public final class KVReplica<Value: Codable & Sendable>: Sendable {
   private let copy = MapCopy<Value>()
   private let follower = Mutex<Task<Void, Never>?>(nil)
@@ -28,11 +29,28 @@ public final class KVReplica<Value: Codable & Sendable>: Sendable {
 
   /// All keys and values of this moment. They are copied for each call.
   public var dictionary: [String: Value] { copy.values.withLock { $0 }.dictionary }
+
+  /// Whether the replica is known not to follow the map: some keys have no reachable owner, or the client is closed.
+  /// An outage of all nodes is detected after at most the client's timeout plus 5 seconds.
+  public var isStale: Bool { copy.health.withLock { $0.isStale } }
+
+  /// The error that interrupted the replica; nil once it has caught up. It retries until the client is closed.
+  public var lastError: (any Error)? { copy.health.withLock { $0.error } }
+
+  /// The keys that are missing because their current values can't be decoded.
+  public var undecodableKeys: Set<String> { copy.health.withLock { $0.undecodableKeys } }
 }
 
 /// What a replica has, apart from it: whoever follows the changes doesn't keep the replica alive.
 private final class MapCopy<Value: Codable & Sendable>: Sendable {
   let values = Mutex(KeyTable<Value>())
+  let health = Mutex(Health())
+
+  struct Health {
+    var isStale = false
+    var error: (any Error)?
+    var undecodableKeys: Set<String> = []
+  }
 
   /// Follows the map until the task is cancelled or the client closed. An error ends it only before everything is
   /// there for the first time.
@@ -46,34 +64,50 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
         }
       } catch {
         guard isComplete else { return arrival.finish(throwing: error) }
+        guard !Task.isCancelled else { return }
+        report(error, of: map)
         try? await Task.sleep(for: .milliseconds(200))
       }
     } while !Task.isCancelled && !map.client.eventList.isOver
+  }
+
+  /// Marks the replica as stale, and logs the first error of an outage.
+  private func report(_ error: any Error, of map: KVMap<Value>) {
+    let isFirst = health.withLock { health in
+      defer { (health.isStale, health.error) = (true, error) }
+      return health.error == nil
+    }
+    guard isFirst, !map.client.eventList.isOver else { return }
+    map.client.logger?.warning("A replica is stale", metadata: ["kvd.map": "\(map.name)", "kvd.reason": "\(error)"])
   }
 
   /// Reads everything anew, puts it in the place of what was there, and then notes the changes.
   private func read(_ map: KVMap<Value>, isFirst: Bool, _ hasAll: () -> Void) async throws {
     let reader = ChangeReader(map.client, ClientWatch(map: map.map, prefix: []), nil)
     var fresh: KeyTable<Value>? = KeyTable()
+    var undecodable: Set<String> = []
     while true {
       for change in try await reader.page() {
+        var key: String { String(decoding: change.key, as: UTF8.self) }
         var value: Value?
         do {
-          value = try change.value.map { try KVCoding.decode($0, as: Value.self) }
+          value = try change.value.map { try map.decoder.decode($0, key: key) as Value }
+          if !undecodable.isEmpty { undecodable.remove(key) }
         } catch {
-          // At first the caller can be told. Later, one such value must not keep all others from changing.
-          if isFirst && fresh != nil { throw error }
-          let (name, key) = (String(decoding: map.map, as: UTF8.self), String(decoding: change.key, as: UTF8.self))
+          // During the first load the caller gets the error. Later, one bad value must not block all other changes.
+          if isFirst, fresh != nil, map.decoder.onSkip == nil { throw error }
+          undecodable.insert(key)
+          map.decoder.onSkip?(key, error)
           map.client.logger?.warning(
-            "A live copy leaves out a value of another type", metadata: ["kvd.map": "\(name)", "kvd.key": "\(key)"])
+            "A live copy leaves out a value of another type", metadata: ["kvd.map": "\(map.name)", "kvd.key": "\(key)"])
         }
         if fresh == nil { values.withLock { $0[change.key] = value } } else { fresh![change.key] = value }
       }
-      if reader.isWhole, let all = fresh {
-        values.withLock { $0 = all }
-        fresh = nil
-        hasAll()
-      }
+      let isWhole = reader.isWhole
+      guard isWhole || fresh == nil else { continue }
+      if let all = fresh { values.withLock { $0 = all } }
+      health.withLock { $0 = Health(isStale: !isWhole, undecodableKeys: undecodable) }
+      if fresh.take() != nil { hasAll() }
     }
   }
 }
@@ -81,6 +115,7 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
 extension KVMap {
   /// A copy of the map in this process, which follows every change. Returns when all that the map has is there.
   ///
-  /// - Throws: ``KVError``, or `DecodingError` if the map has a value of another type.
+  /// - Throws: ``KVError``, or `DecodingError` if the map has a value of another type. See
+  ///   ``skippingUndecodableValues(_:)``.
   public func replica() async throws -> KVReplica<Value> { try await KVReplica(self) }
 }

@@ -15,6 +15,9 @@ extension KVClient {
   /// }
   /// ```
   ///
+  /// A cluster is new if nothing was written to it before the first call, so call this before any other write. In any
+  /// other cluster, including one that was restored from a snapshot, `fill` doesn't run.
+  ///
   /// One client at a time runs `fill`. If it ends in the middle, or throws, another one begins anew, so `fill` must
   /// bear that. Once it has run to its end, it never runs again in this cluster. A process that was stopped for longer
   /// than 10 seconds may still be writing when the next one begins.
@@ -24,6 +27,7 @@ extension KVClient {
   public func restoreIfNew(_ fill: @escaping @Sendable (KVClient) async throws -> Void) async throws -> Bool {
     let marks = map(KVClient.marks, of: String.self)
     while try await marks.get("done", read: .linearizable) == nil {
+      guard try await wasNew(marks) else { return false }
       guard let lock = try await RestoreLock(marks) else {
         try await marks.wait(for: "done", .seconds(1))
         continue
@@ -36,6 +40,33 @@ extension KVClient {
       if hasFilled { return true }
     }
     return false
+  }
+
+  /// Whether the cluster was empty when a client first asked. The verdict is stored, so that all clients agree on it
+  /// and an interrupted fill is repeated.
+  private func wasNew(_ marks: KVMap<String>) async throws -> Bool {
+    while true {
+      if let verdict = try await marks.get("verdict", read: .linearizable) { return verdict.value == "new" }
+      // Clients of version 0.2.0 take the lock without storing a verdict.
+      var isNew = try await !hasRecords()
+      if !isNew { isNew = try await marks.get("lock", read: .linearizable) != nil }
+      do {
+        try await marks.update("verdict", to: isNew ? "new" : "used", if: .absent)
+        return isNew
+      } catch let error as KVError where error.isConflict {}
+    }
+  }
+
+  /// Whether anything was ever written. A watch of any map reports the end of every partition's log.
+  private func hasRecords() async throws -> Bool {
+    let watch = ClientWatch(map: Array(KVClient.marks.utf8), prefix: [], offsets: KVCursor.now.places)
+    let reader = ChangeReader(self, watch, nil)
+    let deadline = Driver.now() + timeout
+    while !reader.isWhole {
+      guard Driver.now() < deadline else { throw KVError.unavailable(reason: "Some partitions have no owner.") }
+      _ = try await reader.page()
+    }
+    return reader.hasRecords
   }
 }
 

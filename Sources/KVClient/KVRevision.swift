@@ -32,6 +32,15 @@ public enum KVCondition: Hashable, Sendable {
   /// The key has a value: replace it.
   case present
 
+  /// Whether a key with this revision, or without a value, meets the condition.
+  func isMet(by current: KVRevision?) -> Bool {
+    switch self {
+    case .revision(let known): current == known
+    case .absent: current == nil
+    case .present: current != nil
+    }
+  }
+
   var revision: Revision {
     switch self {
     case .revision(let known): known.revision

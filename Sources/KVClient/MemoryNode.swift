@@ -137,13 +137,16 @@ extension KVClient {
     inMemory(atomicMaps: [], checkedMaps: checkedMaps)
   }
 
-  /// Creates an in-memory client in which some maps accept batches.
+  /// Creates an in-memory client with atomic maps or a custom coder.
   ///
   /// - Parameters:
   ///   - atomicMaps: The maps that have the mode `atomic`, which ``KVMap/batch(_:concern:)`` requires.
   ///   - checkedMaps: The maps that have the mode `checked`. A map has only one mode, so the sets must be disjoint.
-  public static func inMemory(atomicMaps: Set<String>, checkedMaps: Set<String> = []) -> KVClient {
+  ///   - coder: Encodes and decodes values.
+  public static func inMemory(
+    atomicMaps: Set<String> = [], checkedMaps: Set<String> = [], coder: any KVCoder = KVJSONCoder()
+  ) -> KVClient {
     precondition(atomicMaps.isDisjoint(with: checkedMaps), "A map cannot be both atomic and checked.")
-    return KVClient(MemoryNode(maps: MemoryMaps(atomic: atomicMaps, checked: checkedMaps)))
+    return KVClient(MemoryNode(maps: MemoryMaps(atomic: atomicMaps, checked: checkedMaps)), coder: coder)
   }
 }

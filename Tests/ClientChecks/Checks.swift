@@ -47,6 +47,15 @@ import Logging
     case "memory": try await shared(.inMemory(atomicMaps: ["bank"], checkedMaps: ["checked", "unchecked"]))
     case "node": try await shared(KVClient(join: [address]))
     case "compare": try await compare(KVClient(join: [address]), seed: UInt64(arguments[3])!, count: 3000)
+    case "outlive": try await outliveCluster(address)
+    case "used":
+      var configuration = KVClient.Configuration(join: [address])
+      configuration.coder = KVJSONCoder(dates: .iso8601)
+      for kv in [try await KVClient(configuration: configuration), .inMemory(coder: configuration.coder)] {
+        try await restoreInUsedCluster(kv)
+        try await isoDates(kv)
+      }
+    case "restore": try await restores(KVClient(join: [address]), address)
     default: try await connections(address)
     }
     finish()

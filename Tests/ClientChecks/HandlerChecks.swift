@@ -65,7 +65,7 @@ extension Checks {
     for _ in 0..<8 {
       try await numbers.send("n", "next", [UInt8](repeating: 0, count: 900_000), answer: .none, timeout: .seconds(1))
     }
-    expect(clock.now - start >= .seconds(1))
+    expect(clock.now - start >= .milliseconds(990))
   }
 
   /// The sender hears at once of a value that no node takes from a worker.

@@ -34,7 +34,13 @@ extension Checks {
     try await batchLimits(kv)
     try await handlerErrors(kv)
     try await readPositions(kv)
+    try await undecodableValues(kv)
+    try await concurrentTakes(kv)
+    try await dates(kv)
+    try await errorCodes(kv)
+    try await skipping(kv)
     try await timeouts
+    try await staleReplica(kv)
     try await closed(kv)
   }
 

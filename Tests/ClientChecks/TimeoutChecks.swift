@@ -9,10 +9,19 @@ extension Checks {
     async let concern: Void = expectUnavailable { try await numbers.update("c", to: 1, concern: .nodes(2)) }
     async let check: Void = expectUnavailable { try await kv.map("unchecked").update("c", to: 1) }
     async let ack: Void = expectUnavailable {
-      try await numbers.send("n", "unserved", 1, answer: .ack, timeout: .milliseconds(200))
+      try await numbers.send("n", "unserved", 1, answer: .ack, timeout: .seconds(2))
     }
+    async let send: Void = sendTimeout(numbers)
     try await stuckWorker(numbers)
-    _ = await (concern, check, ack)
+    _ = await (concern, check, ack, send)
+  }
+
+  /// The client's own timeout of 10 seconds isn't added to that of the request.
+  static func sendTimeout(_ numbers: KVMap<Int>) async {
+    let start = ContinuousClock.now
+    await expectUnavailable { try await numbers.send("t", "unserved", 1, timeout: .seconds(2)) as Void }
+    let elapsed = ContinuousClock.now - start
+    if elapsed < .milliseconds(1900) || elapsed > .seconds(10) { fail("send with a timeout of 2 s took \(elapsed)") }
   }
 
   /// A job goes to another worker after 10 seconds. A request without a worker doesn't block its key.

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from node import ROOT, Node, own_cluster, until
+from node import ROOT, Node, free_port, own_cluster, until
 from timing import within
 
 
@@ -43,6 +43,37 @@ def test_random_operations_have_the_same_results_on_a_node_and_in_memory(program
 
 def test_connections_events_and_concurrent_clients(programs, start):
     check(programs, address(start()))
+
+
+def test_a_used_cluster_is_not_restored_and_the_coder_is_configurable(programs, start):
+    check(programs, address(start()), "used")
+
+
+def test_a_new_cluster_of_three_nodes_is_restored(programs, start):
+    name = own_cluster()
+    nodes = [start("--cluster", name, "--expect", "3", memory="128MiB", is_ready=False) for _ in range(3)]
+    until(lambda: all(node.is_ready() for node in nodes), "a cluster")
+    check(programs, address(nodes[0]), "restore")
+
+
+def test_a_client_reports_a_stale_replica_and_a_new_cluster(programs, start, io):
+    peer = f"127.0.0.1:{free_port()}"
+
+    def fill(node, value):
+        assert node.call("PUT", "/k", value).status == 201
+        return node.call("GET", "/").json()["cluster"]["id"]
+
+    first = Node("--peer", peer, io=io)
+    try:
+        old = fill(first, "old")
+        program = subprocess.Popen([programs / "client-checks", peer, "outlive"], stdout=subprocess.PIPE, text=True)
+        assert program.stdout.readline() == "old\n"
+    finally:
+        first.stop()
+    with program:
+        assert program.stdout.readline() == "stale\n"
+        new = fill(start("--peer", peer), "new")
+        assert program.stdout.read() == f"{old} {new}\nall is well\n"
 
 
 def connections(process):
