@@ -82,6 +82,8 @@ let isThreadedOnly = Context.environment["KVD_THREADED_ONLY"] != nil
 
 let package = Package(
   name: "kvd",
+  // Only for KVClient. Wire uses InlineArray, which needs this version.
+  platforms: [.macOS(.v26)],
   products: isThreadedOnly
     ? [] : [.executable(name: "kvd", targets: ["kvd"]), .library(name: "KVClient", targets: ["KVClient"])],
   // What only some users of KVClient want. Nobody else fetches or compiles these packages.

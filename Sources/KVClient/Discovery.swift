@@ -1,7 +1,9 @@
 import Synchronization
 import Wire
 
-#if canImport(Glibc)
+#if canImport(Darwin)
+  import Darwin
+#elseif canImport(Glibc)
   import Glibc
 #else
   import Musl
@@ -103,8 +105,7 @@ struct Discovery: ~Copyable {
   }
 
   private mutating func bind(_ family: Int32, _ place: SocketPlace) -> Int32? {
-    let kind = Int32(SOCK_DGRAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
-    let descriptor = socket(family, kind, 0)
+    let descriptor = Platform.openSocket(family, Platform.datagram)
     guard descriptor >= 0 else { return nil }
     var one: Int32 = 1
     setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, socklen_t(MemoryLayout<Int32>.size))

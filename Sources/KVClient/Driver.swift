@@ -2,7 +2,9 @@ import KVClientCore
 import Synchronization
 import Wire
 
-#if canImport(Glibc)
+#if canImport(Darwin)
+  import Darwin
+#elseif canImport(Glibc)
   import Glibc
 #else
   import Musl

@@ -1,7 +1,9 @@
 import KVClientCore
 import Wire
 
-#if canImport(Glibc)
+#if canImport(Darwin)
+  import Darwin
+#elseif canImport(Glibc)
   import Glibc
 #else
   import Musl

@@ -1,6 +1,8 @@
 import Wire
 
-#if canImport(Glibc)
+#if canImport(Darwin)
+  import Darwin
+#elseif canImport(Glibc)
   import Glibc
 #else
   import Musl
@@ -13,10 +15,16 @@ func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
     init(_ body: @escaping @Sendable () -> Void) { self.body = body }
   }
   let box = Unmanaged.passRetained(Box(body))
-  var thread = pthread_t()
+  #if canImport(Darwin)
+    var thread: pthread_t?
+  #else
+    var thread = pthread_t()
+  #endif
   let code = pthread_create(
     &thread, nil,
     { context in
+      // Darwin declares the argument as non-optional.
+      let context: UnsafeMutableRawPointer? = context
       Unmanaged<Box>.fromOpaque(context!).takeRetainedValue().body()
       return nil
     }, box.toOpaque())
@@ -24,7 +32,11 @@ func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
     box.release()
     return false
   }
-  pthread_detach(thread)
+  #if canImport(Darwin)
+    pthread_detach(thread!)
+  #else
+    pthread_detach(thread)
+  #endif
   return true
 }
 
@@ -39,11 +51,13 @@ struct SocketError: Error {
 /// Two sockets that are connected with each other; nil with `errno` set if there are none.
 func socketPair() -> (Int32, Int32)? {
   var pair: (Int32, Int32) = (-1, -1)
-  let kind = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
   let code = withUnsafeMutableBytes(of: &pair) {
-    socketpair(AF_UNIX, kind, 0, $0.baseAddress!.assumingMemoryBound(to: Int32.self))
+    socketpair(AF_UNIX, Platform.stream | Platform.socketFlags, 0, $0.baseAddress!.assumingMemoryBound(to: Int32.self))
   }
-  return code == 0 ? pair : nil
+  guard code == 0 else { return nil }
+  Platform.configure(pair.0)
+  Platform.configure(pair.1)
+  return pair
 }
 
 /// The pending error of a socket; 0 for none.
@@ -84,7 +98,7 @@ struct SocketPlace: Sendable {
   /// `address:port` of a `sockaddr`, as `split` reads it; nil for one of another family.
   static func text(_ address: UnsafeRawBufferPointer) -> String? {
     let port = UInt16(bigEndian: address.loadUnaligned(fromByteOffset: 2, as: UInt16.self))
-    switch Int32(address.loadUnaligned(as: sa_family_t.self)) {
+    switch Int32(address.loadUnaligned(fromByteOffset: Platform.familyOffset, as: sa_family_t.self)) {
     case AF_INET:
       let number = UInt32(bigEndian: address.loadUnaligned(fromByteOffset: 4, as: UInt32.self))
       return "\(PeerAddress(v4: number, port: port))"
@@ -141,7 +155,7 @@ struct SocketPlace: Sendable {
   /// name may take seconds.
   static func resolve(_ host: String, _ port: String, isNumeric: Bool) -> (places: [SocketPlace], reason: String) {
     var hints = addrinfo()
-    hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+    hints.ai_socktype = Platform.stream
     hints.ai_flags = AI_NUMERICSERV | (isNumeric ? AI_NUMERICHOST : 0)
     var first: UnsafeMutablePointer<addrinfo>?
     let code = getaddrinfo(host, port, &hints, &first)
@@ -161,8 +175,7 @@ struct SocketPlace: Sendable {
   func connect() -> Result<Int32, SocketError> {
     bytes.withUnsafeBytes { bytes in
       let address = bytes.baseAddress!.assumingMemoryBound(to: sockaddr.self)
-      let kind = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
-      let descriptor = socket(Int32(address.pointee.sa_family), kind, 0)
+      let descriptor = Platform.openSocket(Int32(address.pointee.sa_family), Platform.stream)
       guard descriptor >= 0 else { return .failure(SocketError(code: errno)) }
       var one: Int32 = 1
       setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
@@ -191,5 +204,5 @@ func closeSocket(_ descriptor: Int32) { _ = close(descriptor) }
 
 /// Sends what the socket has room for. Returns how many bytes that are, or -1.
 func sendSocket(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer) -> Int {
-  send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+  send(descriptor, bytes.baseAddress, bytes.count, Platform.sendFlags)
 }

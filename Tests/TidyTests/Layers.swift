@@ -12,7 +12,7 @@ let permittedImports: [String: Set<String>] = [
   "KVClientCore": ["Wire"],
   "KVClient": [
     "KVClientCore", "Wire", "Logging", "Metrics", "ServiceLifecycle", "Foundation", "FoundationEssentials", "Glibc",
-    "Musl", "Synchronization",
+    "Musl", "Darwin", "Synchronization",
   ],
   "Simulator": ["Wire", "Engine", "KVClientCore"],
   "simulate": ["Engine", "Reactor", "Simulator", "Glibc", "Musl", "Synchronization"],

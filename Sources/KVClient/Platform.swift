@@ -1,0 +1,42 @@
+#if canImport(Darwin)
+  import Darwin
+#elseif canImport(Glibc)
+  import Glibc
+#else
+  import Musl
+#endif
+
+/// The differences between the socket interfaces of Linux and Darwin. The Darwin branch is untested.
+enum Platform {
+  #if canImport(Darwin)
+    static var stream: Int32 { SOCK_STREAM }
+    static var datagram: Int32 { SOCK_DGRAM }
+    static var socketFlags: Int32 { 0 }
+    static var sendFlags: Int32 { 0 }
+
+    /// Sets the options that Linux takes as flags: non-blocking, close on exec, and no SIGPIPE.
+    static func configure(_ descriptor: Int32) {
+      _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
+      _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+      var one: Int32 = 1
+      _ = setsockopt(descriptor, SOL_SOCKET, SO_NOSIGPIPE, &one, socklen_t(MemoryLayout<Int32>.size))
+    }
+  #else
+    static var stream: Int32 { Int32(SOCK_STREAM.rawValue) }
+    static var datagram: Int32 { Int32(SOCK_DGRAM.rawValue) }
+    static var socketFlags: Int32 { Int32(SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue) }
+    static var sendFlags: Int32 { Int32(MSG_NOSIGNAL) }
+
+    static func configure(_ descriptor: Int32) {}
+  #endif
+
+  /// The offset of the address family in a `sockaddr`. On Darwin a length comes first.
+  static var familyOffset: Int { MemoryLayout<sockaddr>.offset(of: \.sa_family)! }
+
+  /// Opens a non-blocking socket. Returns -1 and sets `errno` on failure.
+  static func openSocket(_ family: Int32, _ type: Int32) -> Int32 {
+    let descriptor = socket(family, type | socketFlags, 0)
+    if descriptor >= 0 { configure(descriptor) }
+    return descriptor
+  }
+}
