@@ -24,7 +24,8 @@ extension Checks {
 
   static func errorCodes(_ kv: KVClient) async throws {
     let numbers = kv.map("coded", of: Int.self)
-    await expectError(matching: { KVError.Code.invalidState ~= $0 }) { try await numbers.increment("k", max: 0) }
+    func isInvalidState(_ error: any Error) -> Bool { KVError.Code.invalidState ~= error }
+    await expectError(matching: isInvalidState) { try await numbers.increment("k", max: 0) }
     do {
       try await numbers.update("k", to: 1, if: .present)
       expect(false)

@@ -20,7 +20,8 @@ extension Checks {
     await expectError(matching: namesKey) { try await numbers.take("odd-key") }
     if try await texts["odd-key"] != "x" { fail("take has lost a value that it couldn't decode") }
     try await kv.log("mixed").append("x")
-    await expectError(matching: { "\($0)".contains("message 1 of log") }) {
+    func namesPosition(_ error: any Error) -> Bool { "\(error)".contains("message 1 of log") }
+    await expectError(matching: namesPosition) {
       for try await _ in kv.log("mixed", of: Int.self).messages() {}
     }
   }

@@ -6,14 +6,22 @@ import Synchronization
 extension Checks {
   static func timeouts(_ kv: KVClient) async throws {
     let numbers = kv.map("late", of: Int.self)
-    async let concern: Void = expectUnavailable { try await numbers.update("c", to: 1, concern: .nodes(2)) }
-    async let check: Void = expectUnavailable { try await kv.map("unchecked").update("c", to: 1) }
+    async let concern: Void = expectTimeout { try await numbers.update("c", to: 1, concern: .nodes(2)) }
+    async let check: Void = expectTimeout { try await kv.map("unchecked").update("c", to: 1) }
     async let ack: Void = expectUnavailable {
       try await numbers.send("n", "unserved", 1, answer: .ack, timeout: .seconds(2))
     }
     async let send: Void = sendTimeout(numbers)
     try await stuckWorker(numbers)
     _ = await (concern, check, ack, send)
+    expect(try await numbers["c"] == nil)
+    expect(try await kv.map("unchecked", of: Int.self)["c"] == nil)
+  }
+
+  /// A write that is retried until the client's timeout has an unknown outcome if its last attempt is still in flight.
+  private static func expectTimeout<Result>(line: Int = #line, _ body: () async throws -> Result) async {
+    await expectError(
+      line: line, matching: { KVError.Code.unavailable ~= $0 || KVError.Code.unknownOutcome ~= $0 }, body)
   }
 
   /// The client's own timeout of 10 seconds isn't added to that of the request.

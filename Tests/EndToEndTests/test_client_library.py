@@ -49,6 +49,7 @@ def test_a_used_cluster_is_not_restored_and_the_coder_is_configurable(programs, 
     check(programs, address(start()), "used")
 
 
+@pytest.mark.extended
 def test_a_new_cluster_of_three_nodes_is_restored(programs, start):
     name = own_cluster()
     nodes = [start("--cluster", name, "--expect", "3", memory="128MiB", is_ready=False) for _ in range(3)]
