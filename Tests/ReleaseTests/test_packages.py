@@ -1,6 +1,7 @@
 """The Debian package and `make install`, each in a bare Debian 12 and a bare Debian 13."""
 
 import gzip
+import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -125,6 +126,26 @@ def test_the_service_of_the_package(boot, packages):
     wait_for_node(system)
     assert system.run("stat --format %U /proc/$(pidof kvd)") == "kvd\n"
     assert system.run("kvd set key value; systemctl restart kvd; kvd get key") == "value"
+
+
+@pytest.mark.parametrize("release", [12], indirect=True)
+def test_the_package_warns_until_its_instructions_are_followed(boot, packages):
+    system = boot({"/packages": packages})
+    warning = "open to the network"
+    said = system.run("apt-get install --yes /packages/kvd.deb").replace("\r", "")
+    assert warning in said
+
+    def indented(after):
+        return "".join(re.findall(r"^  (.*\n)", said.split(after)[1].split("\n\n")[0] + "\n", re.MULTILINE))
+
+    def warns(settings):
+        return warning in system.run(f"printf '{settings}' >/etc/default/kvd; dpkg-reconfigure kvd")
+
+    assert not warns(indented("To restrict it"))
+    assert warns("KVD_HTTP=127.0.0.1:3000\n")
+    assert warning not in system.run(indented("Or require a token") + "dpkg-reconfigure kvd; systemctl restart kvd")
+    assert "token" in system.run("! kvd set key value")
+    assert system.run("export KVD_TOKEN_FILE=/etc/kvd/tokens; kvd set key value; kvd get key") == "value"
 
 
 # What these commands do is the same in both releases.
