@@ -9,6 +9,7 @@ from helm_python import HelmError
 from helm_python.chart import Chart, lint
 
 from kubernetes import MANIFESTS, find, kustomize
+from manual import edited, example
 from node import ROOT, run_kvd
 
 CHART = MANIFESTS / "chart"
@@ -89,18 +90,36 @@ def test_pods_have_no_rights_and_are_judged_by_themselves(objects):
     assert paths == ["/livez", "/livez", "/readyz"]
 
 
-def test_the_chart_and_the_kustomization_describe_the_same():
-    release = render()
+def as_kustomized(release):
+    """The objects without what only the chart has: Helm's labels, and the pull policy of the placeholder image."""
+    for one in release:
+        for label in ("helm.sh/chart", "app.kubernetes.io/managed-by", "app.kubernetes.io/version"):
+            del one["metadata"]["labels"][label]
+    del find(release, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["imagePullPolicy"]
+    return release
+
+
+def overlay(folder, text):
+    """The objects of a kustomization whose paths start at the repository's root."""
+    kustomization = yaml.safe_load(text)
+    for field in ("resources", "components"):
+        kustomization[field] = [os.path.relpath(ROOT / path, folder) for path in kustomization[field]]
+    (folder / "kustomization.yaml").write_text(yaml.dump(kustomization))
+    return kustomize(folder)
+
+
+def test_the_chart_and_the_kustomization_describe_the_same(tmp_path):
+    release = as_kustomized(render({"serviceMonitor": {"enabled": True}}))
     assert find(release, "Secret", "kvd-key")["data"]["key"]
     others = [one for one in release if one["kind"] != "Secret"]
-    base = kustomize("base")
+    base = overlay(tmp_path, "{resources: [docker/kubernetes/base], components: [docker/kubernetes/monitoring]}")
     assert len(others) == len(base)
     for one in others:
         assert one == find(base, one["kind"], one["metadata"]["name"])
 
 
 def test_both_give_each_pod_the_same_volume():
-    workload = find(render({"storage": "8Gi"}), "StatefulSet")
+    workload = find(as_kustomized(render({"storage": "8Gi"})), "StatefulSet")
     assert workload == find(kustomize("persistent"), "StatefulSet")
     container, = workload["spec"]["template"]["spec"]["containers"]
     claim, = workload["spec"]["volumeClaimTemplates"]
@@ -108,16 +127,14 @@ def test_both_give_each_pod_the_same_volume():
     assert {"name": claim["metadata"]["name"], "mountPath": directory} in container["volumeMounts"]
 
 
-def test_the_examples_of_the_manual_fit_the_manifests(tmp_path):
-    pieces = (ROOT / "docs/kubernetes.md").read_text().split("```yaml\n")[1:]
-    assert len(pieces) == 2
-    example = yaml.safe_load("".join(piece.split("```")[0] for piece in pieces))
-    example["resources"] = [os.path.relpath(ROOT / path, tmp_path) for path in example["resources"]]
-    (tmp_path / "kustomization.yaml").write_text(yaml.dump(example))
-    workload = find(kustomize(tmp_path), "StatefulSet")
+@pytest.mark.parametrize("way, kind", [("base", "StatefulSet"), ("deployment", "Deployment")])
+def test_the_examples_of_the_manual_fit_the_manifests(tmp_path, way, kind):
+    text = edited(example("With kustomize", "yaml"), "/base", f"/{way}") + example("Settings", "yaml")
+    workload = find(overlay(tmp_path, text), kind)
     container, = workload["spec"]["template"]["spec"]["containers"]
     assert container["image"] == "registry.example.com/kvd:0.3.0"
-    assert container["env"][-1] == {"name": "KVD_REPLICAS", "value": "5"}
+    assert container["env"][-1] == {"name": "KVD_EVICT", "value": "lru"}
+    assert container["resources"]["requests"]["cpu"] == "100m"
     assert workload["metadata"]["namespace"] == "kvd"
 
 
@@ -132,13 +149,15 @@ def test_the_chart_is_tidy():
     assert lint(CHART, strict=True)["errors"] == []
     lines = (CHART / "values.yaml").read_text().splitlines()
     for number, line in enumerate(lines):
-        if line and line[0].isalpha() and not line.startswith("cpu"):
-            assert lines[number - 1].startswith("#"), f"{line} has no explanation"
+        # Consecutive values may share a comment.
+        if line and line[0].isalpha():
+            assert lines[number - 1][:1].strip(), f"{line} has no explanation"
 
 
 @pytest.mark.parametrize("values", [
-    {"replica": 3}, {"replicas": "three"}, {"memory": "2"}, {"env": {"REPLICAS": "5"}}, {"env": {"KVD_REPLICAS": 5}},
-    {"env": {"KVD_JOIN": "elsewhere"}}])
+    {"replica": 3}, {"replicas": "three"}, {"memory": "2"}, {"env": {"REPLICAS": "5"}}, {"env": {"KVD_REPLICAS": [5]}},
+    {"env": {"KVD_JOIN": "elsewhere"}}, {"config": {"join": "elsewhere"}}, {"image": {"pullPolicy": "never"}},
+    {"service": {"typ": "NodePort"}}, {"fullnameOverride": "Shop"}])
 def test_a_wrong_value_is_refused(values):
     with pytest.raises(HelmError), Chart.load(CHART) as chart:
         chart.validate_schema(values)

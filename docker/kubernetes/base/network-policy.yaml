@@ -30,6 +30,8 @@ spec:
               app.kubernetes.io/name: kvd
               app.kubernetes.io/instance: kvd
       ports:
+        # For `kvd ls` and `kvd recover` in a pod.
+        - port: 3000
         - port: 3100
         - protocol: UDP
           port: 3100

@@ -37,6 +37,7 @@ spec:
               app.kubernetes.io/instance: kvd
       containers:
         - name: kvd
+          # A placeholder: replace it with `images` in your kustomization.
           image: kvd:0.3.0
           env:
             - name: NAMESPACE
@@ -69,7 +70,8 @@ spec:
               path: /livez
               port: http
             periodSeconds: 1
-            failureThreshold: 60
+            # A node verifies its snapshots before it responds.
+            failureThreshold: 600
           livenessProbe:
             httpGet:
               path: /livez

@@ -1,12 +1,14 @@
+{{- if dig "enabled" true (.Values.podDisruptionBudget | default dict) }}
 # Draining machines takes away one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "kvd.fullname" . | quote }}
   labels:
     {{- include "kvd.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      {{- include "kvd.labels" . | nindent 6 }}
+      {{- include "kvd.selectorLabels" . | nindent 6 }}
+{{- end }}

@@ -1,122 +1,119 @@
+{{- $name := include "kvd.fullname" . }}
+{{- $selector := include "kvd.selectorLabels" . | fromYaml }}
+{{- $annotations := dict }}
+{{- with .Values.config }}
+{{- /* Nodes read the file only when they start, so a change has to replace the pods. */}}
+{{- $_ := set $annotations "checksum/config" (toJson . | sha256sum) }}
+{{- end }}
+{{- $security := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- if ne (toString .Values.fixedUser) "false" }}
+{{- $security = merge $security (dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name | quote }}
   labels:
     {{- include "kvd.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-nodes
+  serviceName: {{ $name }}-nodes
   # Pods that start or stop together do so at once. Updates still replace one after the other.
   podManagementPolicy: Parallel
+  {{- with .Values.updateStrategy }}
+  updateStrategy:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   selector:
     matchLabels:
-      {{- include "kvd.labels" . | nindent 6 }}
+      {{- toYaml $selector | nindent 6 }}
   template:
     metadata:
       labels:
-        {{- include "kvd.labels" . | nindent 8 }}
+        {{- include "kvd.strings" (list .Values.commonLabels .Values.podLabels $selector) | nindent 8 }}
+      {{- if or $annotations .Values.podAnnotations }}
+      annotations:
+        {{- include "kvd.strings" (list .Values.podAnnotations $annotations) | nindent 8 }}
+      {{- end }}
     spec:
       # Longer than a node needs to hand over its data: 16 s per GiB and core, and up to a minute for its clients.
-      terminationGracePeriodSeconds: 600
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 600 | int }}
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- range $field := list "serviceAccountName" "priorityClassName" "affinity" "tolerations" "initContainers" }}
+      {{- with index $.Values $field }}
+      {{- dict $field . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector:
+        {{- include "kvd.strings" (list .) | nindent 8 }}
+      {{- end }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ if kindIs "string" . }}{{ quote . }}{{ else }}{{ quote .name }}{{ end }}
+        {{- end }}
+      {{- end }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        seccompProfile:
-          type: RuntimeDefault
+        {{- include "kvd.merged" (list $security .Values.podSecurityContext) | nindent 8 }}
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
+        {{- range .Values.topologySpreadConstraints }}
+        - {{- toYaml . | nindent 10 }}
+          {{- if not .labelSelector }}
+          labelSelector:
+            matchLabels:
+              {{- toYaml $selector | nindent 14 }}
+          {{- end }}
+        {{- else }}
+        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+        - topologyKey: {{ . }}
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              {{- include "kvd.labels" . | nindent 14 }}
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              {{- include "kvd.labels" . | nindent 14 }}
+              {{- toYaml $selector | nindent 14 }}
+        {{- end }}
+        {{- end }}
       containers:
-        - name: kvd
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
-          env:
-            - name: NAMESPACE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.namespace
-            - name: KVD_CLUSTER
-              value: $(NAMESPACE).{{ .Release.Name }}
-            - name: KVD_CLUSTER_KEY_FILE
-              value: /etc/kvd/key
-            - name: KVD_JOIN
-              value: {{ .Release.Name }}-nodes
-            {{- if .Values.storage }}
-            - name: KVD_DATA_DIR
-              value: /var/lib/kvd
-            {{- end }}
-            {{- range $name, $value := .Values.env }}
-            - name: {{ $name }}
-              value: {{ $value | quote }}
-            {{- end }}
-          ports:
-            - name: http
-              containerPort: 3000
-            - name: peer
-              containerPort: 3100
-            - name: peer-udp
-              protocol: UDP
-              containerPort: 3100
-          resources:
-            requests:
-              cpu: {{ .Values.cpu | quote }}
-              memory: {{ .Values.memory }}
-            # kvd sizes itself by the memory limit. It needs no CPU limit, which would only slow it down.
-            limits:
-              memory: {{ .Values.memory }}
-          startupProbe:
-            httpGet:
-              path: /livez
-              port: http
-            periodSeconds: 1
-            failureThreshold: 60
-          livenessProbe:
-            httpGet:
-              path: /livez
-              port: http
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet:
-              path: /readyz
-              port: http
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 2
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop:
-                - ALL
-          volumeMounts:
-            - name: key
-              mountPath: /etc/kvd
-              readOnly: true
-            {{- if .Values.storage }}
-            - name: data
-              mountPath: /var/lib/kvd
-            {{- end }}
+        - {{- include "kvd.container" . | nindent 10 }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: key
           secret:
-            secretName: {{ .Values.keySecret | default (printf "%s-key" .Release.Name) }}
+            secretName: {{ .Values.keySecret | default (printf "%s-key" $name) | quote }}
             defaultMode: 0440
+        {{- with .Values.acceptedKeySecret }}
+        - name: accepted-key
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 0440
+        {{- end }}
+        {{- with .Values.tokenSecret }}
+        - name: tokens
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 0440
+        {{- end }}
+        {{- if .Values.config }}
+        - name: config
+          configMap:
+            name: {{ $name }}-config
+        {{- end }}
+        {{- if (.Values.restore).file }}
+        {{- if not .Values.restore.volume }}
+        {{- fail "restore.file is a path in restore.volume, which is not set." }}
+        {{- end }}
+        - name: restore
+          {{- toYaml .Values.restore.volume | nindent 10 }}
+        {{- else if (.Values.restore).volume }}
+        {{- fail "restore.volume is set without restore.file, so nothing would be restored." }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   {{- if .Values.storage }}
   volumeClaimTemplates:
     - metadata:
