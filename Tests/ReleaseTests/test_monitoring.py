@@ -34,7 +34,8 @@ def queries():
     """The query of each panel, of all nodes."""
     panels = json.loads((FOLDER / "dashboard.json").read_text())["panels"]
     texts = {panel["title"]: target["expr"] for panel in panels for target in panel["targets"]}
-    values = {"$job": "kvd", "$instance": ".*", "$__rate_interval": "10s"}
+    values = {"$job": "kvd", "$__rate_interval": "10s"}
+    values |= {f"${name}": ".*" for name in ("cluster", "namespace", "service", "instance")}
     return {title: re.sub(r"\$\w+", lambda name: values[name[0]], text) for title, text in texts.items()}
 
 

@@ -1,4 +1,5 @@
 # Prometheus alert rules for kvd. The scrape job must be called "kvd"; each of its targets is a node's /metrics.
+# Several clusters must differ in one of the target labels cluster, namespace and service.
 # Test them with: promtool test rules alerts_test.yaml
 groups:
   - name: kvd
@@ -11,6 +12,30 @@ groups:
           summary: "kvd node {{ $labels.instance }} doesn't answer"
           description: Other nodes have taken over its keys. Start it again, or a new node in its place.
 
+      - alert: KvdPodsMissing
+        # A deleted or Pending pod is not a target, so KvdNodeDown can't see it. Needs kube-state-metrics.
+        expr: |
+          max by (cluster, namespace, service) (
+              label_replace(kube_statefulset_replicas, "service", "$1", "statefulset", "(.+)")
+              or label_replace(kube_deployment_spec_replicas, "service", "$1", "deployment", "(.+)"))
+            - on (cluster, namespace, service) group_right () (
+              count by (job, cluster, namespace, service) (up{job="kvd"})
+              or 0 * count by (job, cluster, namespace, service) (last_over_time(up{job="kvd"}[1d])))
+            > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} pods of kvd {{ $labels.namespace }}/{{ $labels.service }} are not running"
+          description: kubectl describe pod shows why a pod is Pending.
+
+      - alert: KvdNotScraped
+        expr: absent(up{job="kvd"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus has no kvd targets
+          description: No node is running, or the scrape job is missing or not named kvd.
+
       - alert: KvdNoQuorum
         expr: kvd_cluster_quorum{job="kvd"} == 0
         for: 1m
@@ -20,7 +45,7 @@ groups:
           description: It can't reach a majority of its cluster. Check the network, and whether enough nodes run.
 
       - alert: KvdPartitionsStalled
-        expr: max by (job) (kvd_cluster_partitions_stalled{job="kvd"}) > 0
+        expr: max by (job, cluster, namespace, service) (kvd_cluster_partitions_stalled{job="kvd"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -29,17 +54,32 @@ groups:
 
       - alert: KvdDataLost
         expr: |
-          max by (job) (increase(kvd_cluster_partitions_lost{job="kvd"}[1h])) > 0
-            or sum by (job) (increase(kvd_lost_writes_total{job="kvd"}[1h])) > 0
+          max by (job, cluster, namespace, service) (increase(kvd_cluster_partitions_lost{job="kvd"}[1h])) > 0
+            or sum by (job, cluster, namespace, service) (increase(kvd_lost_writes_total{job="kvd"}[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: kvd has lost data
           description: GET /v1/lost lists the partitions that began anew, and the writes that a failover dropped.
 
+      - alert: KvdRestartedEmpty
+        # All nodes are new, and together they have less than half the keys that one node had. Scaling can't cause that.
+        expr: |
+          sum by (job, cluster, namespace, service) (kvd_keys{job="kvd"})
+              < 0.5 * max by (job, cluster, namespace, service) (max_over_time(kvd_keys{job="kvd"}[1h]))
+            and max by (job, cluster, namespace, service) (kvd_uptime_seconds{job="kvd"}) < 1800
+            and max by (job, cluster, namespace, service) (kvd_cluster_quorum{job="kvd"}) == 1
+            unless max by (job, cluster, namespace, service) (kvd_restoring{job="kvd"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: All kvd nodes have restarted, and most keys are gone
+          description: Restore a snapshot. With --data-dir, data survives a stop of all nodes.
+
       - alert: KvdRestoredOldData
         expr: |
-          max by (job) (kvd_restored_loss_timestamp_seconds{job="kvd"}) > 0
-            unless on (job) max by (job) (kvd_uptime_seconds{job="kvd"}) > 3600
+          max by (job, cluster, namespace, service) (kvd_restored_loss_timestamp_seconds{job="kvd"}) > 0
+            unless on (job, cluster, namespace, service)
+              max by (job, cluster, namespace, service) (kvd_uptime_seconds{job="kvd"}) > 3600
         labels: {severity: critical}
         annotations:
           summary: "kvd was restored from a snapshot of {{ $value | humanizeTimestamp }}"
@@ -56,7 +96,8 @@ groups:
       - alert: KvdMissingCopies
         # A node that is meant to be alone has no copies.
         expr: |
-          max by (job) (kvd_cluster_partitions_short{job="kvd"}) > 0 and count by (job) (up{job="kvd"}) > 1
+          max by (job, cluster, namespace, service) (kvd_cluster_partitions_short{job="kvd"}) > 0
+            and count by (job, cluster, namespace, service) (up{job="kvd"}) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -72,7 +113,7 @@ groups:
           description: kvd ls names the cause and the remedy. Do not stop other nodes until the copies have caught up.
 
       - alert: KvdTwoClusters
-        expr: max by (job) (kvd_cluster_rivals{job="kvd"}) > 0
+        expr: max by (job, cluster, namespace, service) (kvd_cluster_rivals{job="kvd"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -80,7 +121,7 @@ groups:
           description: Clients may read and write different data. kvd ls says which nodes to restart.
 
       - alert: KvdMemoryFull
-        expr: max by (job) (max_over_time(kvd_full_nodes{job="kvd"}[2m])) > 0
+        expr: max by (job, cluster, namespace, service) (max_over_time(kvd_full_nodes{job="kvd"}[2m])) > 0
         labels: {severity: critical}
         annotations:
           summary: kvd refuses writes because memory is full
@@ -97,8 +138,10 @@ groups:
 
       - alert: KvdErrors
         expr: |
-          sum by (job, instance) (rate(kvd_requests_total{job="kvd", code="5xx", route!="probe"}[5m]))
-            / sum by (job, instance) (rate(kvd_requests_total{job="kvd", route!="probe"}[5m])) > 0.01
+          sum by (job, cluster, namespace, service, instance) (
+              rate(kvd_requests_total{job="kvd", code="5xx", route!="probe"}[5m]))
+            / sum by (job, cluster, namespace, service, instance) (
+              rate(kvd_requests_total{job="kvd", route!="probe"}[5m])) > 0.01
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -107,13 +150,14 @@ groups:
 
       - alert: KvdSlow
         expr: |
-          histogram_quantile(0.99, sum by (job, instance, le) (
+          histogram_quantile(0.99, sum by (job, cluster, namespace, service, instance, le) (
             rate(kvd_request_duration_seconds_bucket{job="kvd", route=~"get|put|delete|patch"}[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "kvd node {{ $labels.instance }} is slow"
-          description: "1 % of its requests take longer than {{ $value | humanizeDuration }}. See its processor and network."
+          description: >-
+            1 % of its requests take longer than {{ $value | humanizeDuration }}. See its processor and network.
 
       - alert: KvdRestarting
         expr: resets(kvd_uptime_seconds{job="kvd"}[30m]) >= 3
@@ -123,7 +167,9 @@ groups:
           description: Each time its data must be copied from other nodes. Its log says why it ends.
 
       - alert: KvdMixedVersions
-        expr: count by (job) (count by (job, version) (kvd_info{job="kvd"})) > 1
+        expr: |
+          count by (job, cluster, namespace, service) (
+            count by (job, cluster, namespace, service, version) (kvd_info{job="kvd"})) > 1
         for: 1h
         labels: {severity: info}
         annotations:

@@ -112,3 +112,78 @@ tests:
         eval_time: 80m
         exp_samples:
           - {labels: '{alertname="KvdSnapshotFailed"}', value: 1}
+
+  - name: Clusters of one job are judged separately
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kvd", namespace="a", service="kvd", instance="n1"}', values: 1x400}
+      - {series: 'up{job="kvd", namespace="b", service="kvd", instance="n2"}', values: 1x400}
+      - {series: 'up{job="kvd", namespace="b", service="cache", instance="n3"}', values: 1x400}
+      - {series: 'kvd_info{job="kvd", namespace="a", service="kvd", version="1.0"}', values: 1x400}
+      - {series: 'kvd_info{job="kvd", namespace="b", service="kvd", version="1.1"}', values: 1x400}
+      - {series: 'kvd_cluster_partitions_short{job="kvd", namespace="b", service="kvd"}', values: 1024x400}
+      - {series: 'kvd_cluster_partitions_stalled{job="kvd", namespace="b", service="cache"}', values: 5x400}
+    promql_expr_test:
+      - expr: count by (alertname, namespace, service) (ALERTS)
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="KvdPartitionsStalled", namespace="b", service="cache"}', value: 1}
+
+  - name: Pods that are deleted and stay Pending
+    interval: 15s
+    input_series:
+      - {series: 'kube_statefulset_replicas{namespace="one", statefulset="kvd"}', values: 2x400}
+      - {series: 'up{job="kvd", namespace="one", service="kvd", instance="n1"}', values: 1x400}
+      - {series: 'up{job="kvd", namespace="one", service="kvd", instance="n2"}', values: 1x19 stale}
+      - {series: 'kube_deployment_spec_replicas{namespace="all", deployment="kvd"}', values: 1x400}
+      - {series: 'up{job="kvd", namespace="all", service="kvd", instance="n3"}', values: 1x19 stale}
+      - {series: 'kube_statefulset_replicas{namespace="scaled", statefulset="kvd"}', values: 2x19 1x380}
+      - {series: 'up{job="kvd", namespace="scaled", service="kvd", instance="n4"}', values: 1x400}
+      - {series: 'up{job="kvd", namespace="scaled", service="kvd", instance="n5"}', values: 1x19 stale}
+      - {series: 'kube_statefulset_replicas{namespace="one", statefulset="other"}', values: 3x400}
+    promql_expr_test:
+      - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="KvdPodsMissing", namespace="one"}', value: 1}
+          - {labels: '{alertname="KvdPodsMissing", namespace="all"}', value: 1}
+
+  - name: No targets
+    interval: 15s
+    input_series:
+      - {series: 'up{job="other", instance="n1"}', values: 1x100}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="KvdNotScraped"}', value: 1}
+
+  - name: Restarts at 10 min that lose the data, keep it, restore it or wait for a keeper; and a deletion of all keys
+    interval: 1m
+    input_series:
+      - {series: 'kvd_keys{job="kvd", cluster="lost", instance="old"}', values: 1000x9 stale}
+      - {series: 'kvd_keys{job="kvd", cluster="lost", instance="new"}', values: _x10 0+5x50}
+      - {series: 'kvd_uptime_seconds{job="kvd", cluster="lost"}', values: 9000+60x9 0+60x50}
+      - {series: 'kvd_cluster_quorum{job="kvd", cluster="lost"}', values: 1x60}
+      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="old"}', values: 1000x9 stale}
+      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="n1"}', values: _x10 400x50}
+      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="n2"}', values: _x10 400x50}
+      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="n3"}', values: _x10 200x50}
+      - {series: 'kvd_uptime_seconds{job="kvd", cluster="kept"}', values: 9000+60x9 0+60x50}
+      - {series: 'kvd_cluster_quorum{job="kvd", cluster="kept"}', values: 1x60}
+      - {series: 'kvd_keys{job="kvd", cluster="restoring"}', values: 1000x9 0+5x50}
+      - {series: 'kvd_uptime_seconds{job="kvd", cluster="restoring"}', values: 9000+60x9 0+60x50}
+      - {series: 'kvd_cluster_quorum{job="kvd", cluster="restoring"}', values: 1x60}
+      - {series: 'kvd_restoring{job="kvd", cluster="restoring"}', values: 0x9 1x50}
+      - {series: 'kvd_keys{job="kvd", cluster="waiting"}', values: 1000x9 0x50}
+      - {series: 'kvd_uptime_seconds{job="kvd", cluster="waiting"}', values: 9000+60x9 0+60x50}
+      - {series: 'kvd_cluster_quorum{job="kvd", cluster="waiting"}', values: 1x9 0x50}
+      - {series: 'kvd_keys{job="kvd", cluster="deleted"}', values: 1000x9 0x50}
+      - {series: 'kvd_uptime_seconds{job="kvd", cluster="deleted"}', values: 9000+60x60}
+      - {series: 'kvd_cluster_quorum{job="kvd", cluster="deleted"}', values: 1x60}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertstate="firing", alertname="KvdRestartedEmpty"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{cluster="lost"}', value: 1}
+      - {expr: 'ALERTS{alertname="KvdRestartedEmpty"}', eval_time: 45m, exp_samples: []}
