@@ -33,12 +33,7 @@ def running(folder, images):
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as launcher:
         pid = launcher.stdout.readline()
         assert pid, "Kubernetes did not start"
-        cluster = RealKubernetes(folder, int(pid))
-        try:
-            yield cluster
-        except BaseException:
-            print(cluster.report())
-            raise
+        yield RealKubernetes(folder, int(pid))
     assert launcher.returncode == 0, "Kubernetes did not stop"
 
 
@@ -56,7 +51,7 @@ class RealKubernetes:
         script = f"trap 'jobs -p | xargs -r kill 2>/dev/null || true' EXIT\n{script}"
         done = subprocess.run([LAUNCHER, "run", self.folder / "state", "bash", "-euo", "pipefail", "-c", script],
                               cwd=self.folder, input=stdin, capture_output=True, text=True, timeout=330)
-        assert not check or done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
+        assert not check or done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}{self.report()}"
         return done.stdout
 
     def start(self, script):
@@ -78,7 +73,10 @@ class RealKubernetes:
             pods = self.pods()
             return len(pods) == count and all(map(is_ready, pods))
 
-        until(settled, f"{count} pods are ready", 120, 1)
+        try:
+            until(settled, f"{count} pods are ready", 120, 1)
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.report()}") from None
 
     def add_volume(self):
         """Adds a volume of the default class for one claim; returns its folder."""
@@ -175,10 +173,14 @@ class Clients:
         connect = self._connector()
 
         def read(keys):
+            lost = []
             with connect() as connection:
-                responses = {key: self._call(connection, "GET", key) for key in keys}
-            assert {status for status, _ in responses.values()} <= {200, 404}, "some keys can't be read"
-            return [key for key, response in responses.items() if response != (200, value_of(key))]
+                for key in keys:
+                    status, body = self._call(connection, "GET", key)
+                    assert status in (200, 404), f"{key}: {status} {body}\n{self.cluster.report()}"
+                    if body != value_of(key):
+                        lost.append(key)
+            return lost
 
         with self.cluster.threads(2) as pool:
             return sum(pool.map(read, [self.confirmed[::2], self.confirmed[1::2]]), [])
