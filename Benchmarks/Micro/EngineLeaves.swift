@@ -99,10 +99,10 @@ private func request(_ name: String, _ head: String, value: Int = 0, budget: Dou
     core.pointee.receive(id, bytes, count)
     core.pointee.endTurn()
     var sent: UInt64 = 0
-    for position in 0..<core.pointee.effects.count {
-      if case .send(_, _, let count, _) = core.pointee.effects[position] { sent &+= UInt64(count) }
+    for position in 0..<core.pointee.shard.effects.count {
+      if case .send(_, _, let count, _) = core.pointee.shard.effects[position] { sent &+= UInt64(count) }
     }
-    core.pointee.effects.removeAll()
+    core.pointee.shard.effects.removeAll()
     if core.pointee.wantsTurnEnd { core.pointee.turnEnded(monotonic: (wall - 1_700_000_000_000) * 1_000_000) }
     core.pointee.sent(id)
     return sent
@@ -110,7 +110,7 @@ private func request(_ name: String, _ head: String, value: Int = 0, budget: Dou
   core.pointee.beginTurn(wall: wall, monotonic: 1)
   core.pointee.opened(id)
   core.pointee.endTurn()
-  core.pointee.effects.removeAll()
+  core.pointee.shard.effects.removeAll()
   let (put, putCount) = bytes(of: plainPut + String(repeating: "v", count: 100))
   for number in 0..<keyTotal {
     write(number, to: put + 5)

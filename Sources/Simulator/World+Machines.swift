@@ -156,8 +156,8 @@ extension World {
   // MARK: Out
 
   private mutating func carryOut(_ number: Int, _ core: Int, _ machine: Machine) {
-    for position in 0..<machine.cores[core].effects.count {
-      switch machine.cores[core].effects[position] {
+    for position in 0..<machine.cores[core].shard.effects.count {
+      switch machine.cores[core].shard.effects[position] {
       case .send(let id, let bytes, let count, let isAwaited):
         send(number, core, machine, id, UnsafeRawBufferPointer(start: bytes, count: count), nil, isAwaited)
       case .sendPair(let id, let head, let count, let tail, let tailCount, let isAwaited):
@@ -196,7 +196,7 @@ extension World {
         trace.add(now, name(number), "\(level): \(text)")
       }
     }
-    machine.cores[core].effects.removeAll()
+    machine.cores[core].shard.effects.removeAll()
   }
 
   /// Finds an effect's connection, which must be there.

@@ -203,8 +203,8 @@ struct CoreThread: ~Copyable {
   @inline(__always)
   private mutating func carryOut() {
     var position = 0
-    while position < core.effects.count {
-      switch core.effects[position] {
+    while position < core.shard.effects.count {
+      switch core.shard.effects[position] {
       case .send(let id, let bytes, let count, let isAwaited):
         loop.send(SocketID(id), bytes, count, isAwaited: isAwaited)
       case .sendPair(let id, let head, let count, let tail, let tailCount, let isAwaited):
@@ -229,7 +229,7 @@ struct CoreThread: ~Copyable {
       }
       position &+= 1
     }
-    core.effects.removeAll()
+    core.shard.effects.removeAll()
   }
 
   /// Bytes to other nodes that the kernel takes beyond those under way. What a write waits for goes behind no more than

@@ -11,7 +11,7 @@ struct CoreHangUpTests {
 
   private static func pending(_ node: TestNode) -> Int {
     (0..<node.count).reduce(0) {
-      $0 + node.cores[$1].operations.postponed.count + node.cores[$1].resources.gathers.count
+      $0 + node.cores[$1].operations.postponed.count + node.cores[$1].tasks.requestCount
     }
   }
 

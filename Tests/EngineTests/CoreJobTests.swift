@@ -79,7 +79,7 @@ struct CoreJobTests {
     for client in node.clients { client.reset() }
     node.advance(80_000)
     node.checkAtRest()
-    #expect(node.cores[0].operations.jobs.isEmpty && node.cores[0].resources.pools.isEmpty)
+    #expect(node.cores[0].operations.jobs.isEmpty && node.cores[0].tasks.pools.isEmpty)
   }
 
   @Test(

@@ -276,7 +276,7 @@ struct CoreReplicationTests {
         let bytes = UnsafeMutableRawPointer(mutating: record.base)
         bytes.storeBytes(of: record.checksum ^ 1, toByteOffset: 4, as: UInt32.self)
       }
-      cluster.nodes[2].cores[core].resources.digests = DataDigests()
+      cluster.nodes[2].cores[core].reports.digests = DataDigests()
     }
     let third = data(2)
     #expect(third != second && Set(third.keys) == Set(second.keys))

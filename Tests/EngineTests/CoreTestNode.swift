@@ -171,8 +171,8 @@ final class TestNode {
       TestNode.spoil(block)
       block.deallocate()
     }
-    for position in 0..<cores[core].effects.count { carryOut(cores[core].effects[position], core) }
-    cores[core].effects.removeAll()
+    for position in 0..<cores[core].shard.effects.count { carryOut(cores[core].shard.effects[position], core) }
+    cores[core].shard.effects.removeAll()
     sendMail(core)
     if cores[core].wantsTurnEnd { cores[core].turnEnded(monotonic: monotonic + 20_000) }
   }
@@ -398,7 +398,7 @@ final class TestNode {
     for core in 0..<count {
       #expect(cores[core].connections.open == 0)
       #expect(cores[core].connections.chunks.used == 0)
-      #expect(cores[core].resources.gathers.count == 0)
+      #expect(cores[core].tasks.requestCount == 0)
       #expect(cores[core].connections.collectedBytes == 0)
       #expect(cores[core].responses.logged.count == 0)
       #expect(cores[core].hasMail == false)

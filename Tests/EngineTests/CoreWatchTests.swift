@@ -111,10 +111,10 @@ struct CoreWatchTests {
     let early = Follower(node)
     early.client.holdsSends = true
     node.advance(100)
-    #expect(node.cores[0].resources.watches.readers.values.contains { $0.client != nil })
+    #expect(node.cores[0].tasks.all.values.contains { ($0 as? WatchReader)?.client != nil })
     early.client.reset()
     node.settle()
-    #expect(!node.cores[0].resources.watches.readers.values.contains { $0.client != nil })
+    #expect(!node.cores[0].tasks.all.values.contains { ($0 as? WatchReader)?.client != nil })
     for index in others.indices {
       _ = node.ask("DELETE", "/k7")
       node.advance(100)

@@ -50,3 +50,8 @@ final class TestShard {
     Array(key.utf8).withUnsafeBytes { shard.store.find(KeyRef($0), now: shard.wall)?.value }
   }
 }
+
+extension Tasks {
+  /// Those that a client waits for.
+  var requestCount: Int { all.values.count { $0 is HTTPTask || $0 is MapSettingsTask } }
+}

@@ -1,21 +1,40 @@
-/// What a part of the core reports to its owner, oldest first. Its memory is reused, and the owner may cause more events
-/// while it handles one.
-struct EventQueue<Event> {
-  private var events: [Event] = []
+/// What a part of the core reports to its owner, oldest first. The owner may cause more events while it handles one.
+///
+/// It is not an array because every replicated write passes through it, and an array checks its uniqueness each time.
+struct EventQueue<Event>: ~Copyable {
+  private var events = UnsafeMutablePointer<Event>.allocate(capacity: 16)
+  private var capacity = 16
+  /// The events are at `next..<end`. Both are 0 when there are none.
   private var next = 0
+  private var end = 0
 
-  @inline(__always) var isEmpty: Bool { events.isEmpty }
+  deinit {
+    (events + next).deinitialize(count: end - next)
+    events.deallocate()
+  }
 
-  @inline(__always) mutating func append(_ event: Event) { events.append(event) }
+  @inline(__always) var isEmpty: Bool { end == 0 }
+
+  @inline(__always) mutating func append(_ event: Event) {
+    if end == capacity { grow() }
+    (events + end).initialize(to: event)
+    end &+= 1
+  }
 
   @inline(__always) mutating func pop() -> Event? {
-    guard next < events.count else { return nil }
-    let event = events[next]
+    guard end != 0 else { return nil }
+    let event = (events + next).move()
     next &+= 1
-    if next == events.count {
-      events.removeAll(keepingCapacity: true)
-      next = 0
-    }
+    if next == end { (next, end) = (0, 0) }
     return event
+  }
+
+  @inline(never) private mutating func grow() {
+    let count = end - next
+    capacity = max(capacity, 2 * count)
+    let larger = UnsafeMutablePointer<Event>.allocate(capacity: capacity)
+    larger.moveInitialize(from: events + next, count: count)
+    events.deallocate()
+    (events, next, end) = (larger, 0, count)
   }
 }

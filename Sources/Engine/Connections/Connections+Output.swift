@@ -3,6 +3,7 @@ import Wire
 // Sends output chunks.
 extension Connections {
   /// Hands the next chunk to the reactor, unless one is in flight or the first is a gap.
+  @inline(__always)
   mutating func flush(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     guard connection.pointee.output.inFlight == nil else { return }
     guard let first = connection.pointee.output.first else { return }

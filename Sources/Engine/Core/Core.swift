@@ -8,7 +8,8 @@ import Wire
 /// parsed and its key hashed and its table slot prefetched as it comes; when the batch runs, all records are prefetched
 /// and then each is answered, so that cache and TLB misses of independent requests overlap.
 package struct Core: ~Copyable {
-  var shard: Shard
+  /// The state that the parts share, and the effects of the turn.
+  package var shard: Shard
   var replicator = Replicator()
   var keyspace = Keyspace()
   /// Operations that wait.
@@ -33,12 +34,6 @@ package struct Core: ~Copyable {
     connections = Connections(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
     frames = FrameBatch(frame: configuration.limits.frame)
-  }
-
-  /// What the turn asks of the world, in order. The core's owner carries it out and empties it.
-  package var effects: EffectBuffer {
-    @inline(__always) _read { yield shard.effects }
-    @inline(__always) _modify { yield &shard.effects }
   }
 
   /// This core's number, and how many share the node.

@@ -5,9 +5,15 @@ extension Core {
   /// Handles the replicator's events.
   @inline(__always)
   mutating func drainReplicator() {
+    if !replicator.events.isEmpty { handleReplicatorEvents() }
+  }
+
+  @inline(never)
+  private mutating func handleReplicatorEvents() {
     while let event = replicator.events.pop() { handle(event) }
   }
 
+  @inline(__always)
   private mutating func handle(_ event: Replicator.Event) {
     switch event {
     case .frame(let slot, let page, let length, let sections): send(page, length: length, sections: sections, to: slot)
@@ -91,6 +97,7 @@ extension Core {
 
   // MARK: Sending
 
+  @inline(never)
   private mutating func send(_ page: UnsafeMutableRawPointer, length: Int, sections: Int, to slot: MemberSlot) {
     guard let connection = connection(to: Int(slot)) else { return shard.pages.give(page) }
     if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }

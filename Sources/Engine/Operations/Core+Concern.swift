@@ -209,7 +209,7 @@ extension Core {
   @inline(__always)
   mutating func notify(_ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true) {
     replicator.notify(token, revision, concern, isAwaited: isAwaited, &shard)
-    if !replicator.events.isEmpty { drainReplicator() }
+    drainReplicator()
   }
 
   /// Until when an operation may wait, in monotonic milliseconds.

@@ -83,8 +83,14 @@ struct Replicator: ~Copyable {
   func hasDroppedCopy(_ part: Int) -> Bool { state.surplus.dropped.contains(part) }
 
   /// The partitions' requests to the control plane; nil if they have not changed.
+  @inline(__always)
   mutating func takePartitionRequests() -> [PartitionRequest]? {
     guard state.hasNewPartitionRequests else { return nil }
+    return collectPartitionRequests()
+  }
+
+  @inline(never)
+  private mutating func collectPartitionRequests() -> [PartitionRequest] {
     state.hasNewPartitionRequests = false
     return state.partitionRequests.sorted { $0.key < $1.key }.map(\.value)
   }

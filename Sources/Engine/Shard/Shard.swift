@@ -3,7 +3,7 @@ import Wire
 /// The state that all parts of a core share: its partitions' data, its view of the cluster, and the current turn.
 ///
 /// `Keyspace`, `Connections`, `Replicator` and the tasks get it as an argument. It knows none of them.
-struct Shard: ~Copyable {
+package struct Shard: ~Copyable {
   let configuration: CoreConfiguration
   var turn: Turn
   var store: Store
@@ -11,7 +11,8 @@ struct Shard: ~Copyable {
   /// A read-only view of the `Replicator`'s state, by part. Nil while the node has never had other members.
   var replicas: UnsafePointer<PartitionReplication>?
   var metrics = Metrics()
-  var effects = EffectBuffer()
+  /// What the turn asks of the world, in order. The core's owner carries it out and empties it.
+  package var effects = EffectBuffer()
   /// Mail for the other cores, by core.
   var outboxes: [Outbox]
   var pages = PagePool()

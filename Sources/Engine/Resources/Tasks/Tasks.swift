@@ -1,6 +1,6 @@
 /// The tasks of a core that wait for something, and when they continue.
 struct Tasks: ~Copyable {
-  private var all: [UInt32: any RequestTask] = [:]
+  private(set) var all: [UInt32: any RequestTask] = [:]
   private var nextID: UInt32 = 1
   /// Those that continue in the next turn.
   private var ready: [UInt32] = []
@@ -11,8 +11,6 @@ struct Tasks: ~Copyable {
   var proposals: [MapSettingsTask] = []
   var watches = WatchState()
   var pools = WorkerPools()
-
-  var count: Int { all.count }
 
   subscript(id: UInt32) -> (any RequestTask)? { all[id] }
 
