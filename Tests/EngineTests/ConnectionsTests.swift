@@ -71,6 +71,22 @@ private final class Bench {
 
 @Suite("Connections without a core")
 struct ConnectionsTests {
+  @Test("responses that fill several chunks leave in one send, up to a page, and their pins are released")
+  func coalescing() throws {
+    let bench = Bench()
+    let value = String(repeating: "v", count: 10_000)
+    _ = try bench.home.put("k", value)
+    for _ in 0..<8 { bench.attach(bench.home.value(of: "k")!, isInLog: true) }
+    let response = "head " + value
+    #expect(bench.flush() == [String(repeating: response, count: 6)])
+    #expect(bench.pins == 2)
+    bench.sent()
+    #expect(bench.flush() == [response + response])
+    bench.sent()
+    let (unsent, chunks) = (bench.connection.pointee.output.unsent, bench.connections.chunks.used)
+    #expect(bench.pins == 0 && unsent == 0 && chunks == 0)
+  }
+
   @Test("nothing behind a gap is sent until it is filled, and then all is in the order of the requests")
   func order() {
     let bench = Bench()

@@ -69,6 +69,21 @@ struct CorePlainTests {
     return cluster
   }
 
+  @Test("a PUT that is relayed gets the same response on the fast path as on the slow one")
+  func relayedTwins() {
+    let responses = [LogLevel.info, .debug].map { level in
+      let cluster = replicated(logLevel: level)
+      let client = cluster.nodes[1].connect()
+      return (0..<20).map { round in
+        client.send(Array("PUT /k\(round % 7) HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nv".utf8))
+        cluster.advance(5)
+        return String(decoding: client.received, as: UTF8.self)
+      }.last!
+    }
+    #expect(responses[0] == responses[1])
+    #expect(responses[0].split(separator: "\r\n").count { $0.hasPrefix("HTTP/1.1 20") } == 20)
+  }
+
   @Test("they do where answers wait for other nodes, too", arguments: [1, 2, 3, 4] as [UInt64])
   func replicatedTwins(seed: UInt64) {
     let twins = [replicated(logLevel: .info), replicated(logLevel: .debug)]

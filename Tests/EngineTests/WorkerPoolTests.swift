@@ -5,7 +5,7 @@ import Testing
 @Suite struct WorkerPoolTests {
   @Test("a reply to a poll from before a restart is never taken for a current one")
   func staleReplies() {
-    let pool = WorkerPool(id: 1, JobTopic(map: [], type: [1]))
+    let pool = WorkerPool(JobTopic(map: [], type: [1]))
     pool.findSources { $0 % 4 }
     let stale = WorkerPool.Question(packed: pool.question(to: 3, takesOne: true).packed)
     #expect(pool.index(of: stale) == 3 && stale.takesOne)

@@ -8,7 +8,10 @@ extension Connections {
     guard connection.pointee.output.inFlight == nil else { return }
     guard let first = connection.pointee.output.first else { return }
     guard !first.pointee.isGap, !connection.pointee.output.awaitsImminent else { return }
-    mergeChunks(connection, first)
+    if first.pointee.next != nil {
+      mergeChunks(connection, first)
+      coalesce(connection, first, &shard)
+    }
     let chunk = connection.pointee.output.removeFirst()
     connection.pointee.output.inFlight = chunk
     let count = Int(chunk.pointee.count)
@@ -84,7 +87,13 @@ extension Connections {
   }
 
   /// Frees a chunk and what it pins.
+  @inline(__always)
   mutating func release(_ chunk: UnsafeMutablePointer<Chunk>, _ shard: inout Shard) {
+    if chunk.pointee.pin.kind != .none { releaseTail(chunk, &shard) }
+    chunks.give(chunk)
+  }
+
+  private mutating func releaseTail(_ chunk: UnsafeMutablePointer<Chunk>, _ shard: inout Shard) {
     switch chunk.pointee.pin.kind {
     case .none: break
     case .segment: shard.unpin(chunk.pointee.pin)
@@ -97,7 +106,6 @@ extension Connections {
     case .frame: releasedFrames.append(chunk.pointee.frame!)
     case .shared: release(shared: chunk.pointee.pin)
     }
-    chunks.give(chunk)
   }
 
   /// Releases a value that won't be sent.
@@ -139,6 +147,33 @@ extension Connections {
     }
     shard.effects.append(.shutdownWrite(connection.pointee.id))
     schedule(shard.monotonicMilliseconds + UInt64(shard.limits.lingerTimeout))
+  }
+
+  /// Copies what is ready behind a chunk's own bytes into a page, which becomes its tail, if that saves a send. A send
+  /// costs as much as copying tens of kilobytes. Replies of frames fill pages by themselves.
+  @inline(never)
+  private mutating func coalesce(
+    _ connection: UnsafeMutablePointer<Connection>, _ first: UnsafeMutablePointer<Chunk>, _ shard: inout Shard
+  ) {
+    var used = first.pointee.tailCount
+    func next() -> UnsafeMutablePointer<Chunk>? {
+      guard let next = first.pointee.next, !next.pointee.isGap else { return nil }
+      return used + Int(next.pointee.count) + next.pointee.tailCount <= PagePool.pageBytes ? next : nil
+    }
+    guard connection.pointee.client == .http, next() != nil else { return }
+    let page = shard.pages.take()
+    if let tail = first.pointee.tail { page.copyMemory(from: tail, byteCount: used) }
+    releaseTail(first, &shard)
+    while let chunk = next() {
+      (page + used).copyMemory(from: chunk.bytes, byteCount: Int(chunk.pointee.count))
+      used += Int(chunk.pointee.count)
+      if let tail = chunk.pointee.tail { (page + used).copyMemory(from: tail, byteCount: chunk.pointee.tailCount) }
+      used += chunk.pointee.tailCount
+      first.pointee.next = chunk.pointee.next
+      if connection.pointee.output.last == chunk { connection.pointee.output.last = first }
+      release(chunk, &shard)
+    }
+    (first.pointee.tail, first.pointee.tailCount, first.pointee.pin) = (UnsafeRawPointer(page), used, .page)
   }
 
   /// Frees all output of a connection that is gone.

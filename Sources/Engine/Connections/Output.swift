@@ -118,7 +118,7 @@ struct Output {
   var isEmpty: Bool { first == nil && inFlight == nil }
 
   /// Whether it is better to send nothing yet.
-  @inline(__always) var awaitsImminent: Bool { imminent > 0 && unsent < Chunk.capacity }
+  @inline(__always) var awaitsImminent: Bool { imminent > 0 && unsent < PagePool.pageBytes }
 
   /// Notes that another core fills a gap without waiting for anything.
   @inline(__always) mutating func expectSoon(_ gap: UnsafeMutablePointer<Chunk>, now: UInt64) {

@@ -7,8 +7,8 @@ import Wire
 extension Core {
   // MARK: In
 
-  /// Takes the request at the start of `bytes` into the batch if it is plain, all there, for a key of this node's, and
-  /// its head is one of the connection's templates. Answers its bytes; 0 if it has to go the long way.
+  /// Takes the request at the start of `bytes` into the batch if it is plain and complete, and its head is one of the
+  /// connection's templates. Returns its length, or 0 if it takes the slow path, as a GET for another node does.
   @inline(always)
   mutating func receivePlain(
     _ connection: UnsafeMutablePointer<Connection>, _ bytes: UnsafePointer<UInt8>, _ count: Int
@@ -31,13 +31,18 @@ extension Core {
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
-    guard !shard.cluster.routes.isRouted || mayTakePlain(hash, isPut, connection) else { return 0 }
+    let isOwn = !shard.cluster.routes.isRouted || mayTakePlain(hash, isPut, connection)
+    guard isOwn || isPut else { return 0 }
     let operation = requests.operations + requests.count
     operation.pointee.setPlain(
       isPut ? .put : .get, KeyRef(map: key, mapCount: 0, key: key, keyCount: keyCount, hash: hash),
       UnsafeRawBufferPointer(start: bytes + headCount, count: template.pointee.bodyCount),
       contentType: template.pointee.contentType)
     let request = requests.entries + requests.count
+    guard isOwn else {
+      joinRelayed(operation, request, connection)
+      return whole
+    }
     guard shard.isHere(hash) else {
       request.initialize(to: BatchEntry(plain: operation.pointee.kind, connection, started: monotonic))
       request.pointee.core = Int32(truncatingIfNeeded: shard.core(of: PartitionID(hash: hash)))
@@ -49,6 +54,19 @@ extension Core {
     request.pointee.isPlain = true
     joinBatch(hash, isWrite: isPut)
     return whole
+  }
+
+  /// Adds a plain PUT of a key that another node owns to the batch.
+  @inline(never)
+  private mutating func joinRelayed(
+    _ operation: UnsafePointer<Operation>, _ request: UnsafeMutablePointer<BatchEntry>,
+    _ connection: UnsafeMutablePointer<Connection>
+  ) {
+    let place = destination(of: operation)
+    if place < 0 { connection.pointee.noteRelayed(operation.pointee.key.hash) }
+    request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
+    (request.pointee.core, request.pointee.isPlain) = (Int32(truncatingIfNeeded: place), false)
+    joinBatch(nil, isWrite: true)
   }
 
   /// Whether a plain request goes the short way although other nodes own or copy partitions: one that reads what this

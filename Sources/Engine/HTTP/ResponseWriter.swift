@@ -63,6 +63,11 @@ extension ResponseWriter {
         write(connection, gap, style, result, pin: .none, &connections, &shard)
       }
       connections.release(pin, of: given.value, &shard)
+    } else if style.route == .put, result.isPlainlyStored, pin.kind == .none, style.keepAlive, !style.isHTTP10,
+      !connection.pointee.isShared, !shard.logsRequests
+    {
+      let count = plainHead.writeStored(isNew: result.status == .created, revision: result.revision, to: gap.bytes)
+      connections.advance(connection, gap, count)
     } else {
       write(connection, gap, style, result, pin: pin, &connections, &shard)
     }

@@ -268,6 +268,12 @@ struct OperationResult {
   /// Why it failed. Empty if another node gave no reason.
   var message: UnsafeRawBufferPointer { problem.message.isEmpty ? value : problem.message }
 
+  /// Whether it says that a value was stored, with its revision, and nothing else.
+  @inline(__always) var isPlainlyStored: Bool {
+    (status == .ok || status == .created) && hasRevision && value.isEmpty && form == .value && contentType.code == 0
+      && !isInLog && !isReplayed && timeToLive == 0 && staleness == .none
+  }
+
   /// Whether the operation was not executed, and may wait until it can be.
   @inline(__always) var isTransientFailure: Bool { status == .unavailable && problem.isTransient }
 
