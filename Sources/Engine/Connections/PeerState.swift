@@ -58,7 +58,7 @@ struct PeerState {
   var pageChunk: UnsafeMutablePointer<Chunk>?
   var page: UnsafeMutableRawPointer?
   static var pageCount: Int { ReplicationPeer.frameCount }
-  /// Bytes of `input` that are counted in `Core.collectedBytes`.
+  /// Bytes of `input` that are counted in `Connections.collectedBytes`.
   var counted = 0
 
   /// A value is being received behind a frame of the other side's.

@@ -308,7 +308,7 @@ extension Core {
       let bindings = handshake.bindings(welcome, key)
       peer.pointee.incoming = bindings.toNode
       peer.pointee.outgoing = bindings.back
-      return connections.didWriteFrame(connection, chunk, Greeting.keyedWelcomeCount, &shard)  // and the PROOF is waited for
+      return connections.didWriteFrame(connection, chunk, Greeting.keyedWelcomeCount, &shard)
     }
     welcome.write(.welcome, to: chunk.end)
     connections.didWriteFrame(connection, chunk, Greeting.frameCount, &shard)

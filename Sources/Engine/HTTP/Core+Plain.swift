@@ -1,7 +1,7 @@
 import Wire
 
 // The short way of the plain GET and PUT, which nearly all requests are: from the received bytes to the operation
-// without parsing a head that was parsed before, and from the store to the answer's bytes without an `OperationResult` and a
+// without parsing a head that was parsed before, and from the store to the response without an `OperationResult` and a
 // `ResponseHead` between them. Whatever is rarer goes the long way (`dispatch`, `execute`, `answer`), which would give
 // the same bytes for these too; a node that logs every request always goes that way.
 extension Core {

@@ -6,24 +6,24 @@ enum OperationKind: UInt8, CaseIterable {
   case get = 1
   case put, delete, increment, append
   case pointerGet, pointerSet, pointerRemove, mergePatch, jsonPatch
-  /// Lists keys of one node's partitions, for another node: see `Core+List`.
+  /// Lists keys of one node's partitions, for another node: see `Keyspace+Listing`.
   case list
-  /// Lists lost writes of one core's ledger, for another node: see `Core+Lost`.
+  /// Lists lost writes of one core's ledger, for another node: see `Replicator+Losses`.
   case lost
-  /// Messages of an ordered log: see `Core+Messages`.
+  /// Messages of an ordered log: see `Keyspace+Logs`.
   case appendMessage, readMessages, setLog
   /// Changes of a map: see `Core+Changes`.
   case readChanges
-  /// Several operations on one map, all or nothing: see `Core+AtomicBatch`.
+  /// Several operations on one map, all or nothing: see `Keyspace+AtomicBatch`.
   case batch
-  /// Lists keys with values or in an order, for another node: see `Core+SortedList`.
+  /// Lists keys with values or in an order, for another node: see `ListingTask`.
   case listValues
-  /// Another expiry for a value that stays: see `Core+Touch`.
+  /// Another expiry for a value that stays: see `Keyspace+Touch`.
   case touch
   /// Who owns what: see `Core+FrameRing`.
   case readRing
-  /// All that a partition has, page by page; and messages at the positions that they had: see `Core+ReadPartition` and
-  /// `Core+RestoreLog`.
+  /// All that a partition has, page by page; and messages at the positions that they had: see
+  /// `Keyspace+ReadPartition` and `Keyspace+RestoreLog`.
   case readPartition, restoreLog
   /// Requests that workers serve, and what workers ask for: see `Core+Jobs`.
   case send, takeJob, finishJob, pullJob

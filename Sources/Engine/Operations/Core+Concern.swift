@@ -1,18 +1,15 @@
 import Wire
 
-// Write concerns (`w`, `timeout`). The core that owns a partition executes its writes; what other nodes hold of them is
-// replication's business. In this order:
+// Write concerns (`w`, `timeout`), on the core that owns the partition:
 //
-// 1. before a write, `refusal(of:in:)` says why it isn't applied, if so
-// 2. behind it, `isHeld` says whether enough nodes have that revision already
-// 3. if not, the answer is postponed, and `notify` names its token beside the revision
-// 4. `concernMet` gives the answer, `concernFailed` says why there is none; if its time is over before, `forget` does
-//    what its name says
+// 1. Before a write, `Replicator.refusal` says why it can't be applied, if so.
+// 2. After it, `Replicator.isDurable` says whether enough nodes have the revision already.
+// 3. If not, the response is postponed, and `notify` gives its token to the replicator.
+// 4. The replicator's events lead to `concernMet` or `concernFailed`. A timeout cancels the token.
 //
-// All of it happens on the core that owns the partition. A token whose answer was given names nothing any more: to name
-// it again does nothing. A node that replicates nothing has `shard.isReplicated` false, and pays for no more than that.
+// A token becomes invalid with its response, so a late event does nothing.
 extension Core {
-  /// The write's concern is met: its answer is given. Whether there was one still.
+  /// The write's concern is met: its answer is given. Returns false if it was already answered.
   @discardableResult
   mutating func concernMet(_ token: WaitToken) -> Bool {
     if operations.postponed.isPlain(token) {
@@ -25,7 +22,7 @@ extension Core {
   }
 
   /// The write's concern will not be met: the answer is this problem, 504 with "unknown" unless it is certain that the
-  /// write is gone. Whether there was one still.
+  /// write is gone. Returns false if it was already answered.
   @discardableResult
   mutating func concernFailed(_ token: WaitToken, _ problem: Problem) -> Bool {
     guard let answer = operations.postponed.remove(token) else { return false }
@@ -205,7 +202,7 @@ extension Core {
     return true
   }
 
-  /// Has the token answered when enough nodes have the revision. Nobody awaits that if another node may answer by itself.
+  /// Has the token answered when enough nodes have the revision. That is not awaited if another node may answer.
   @inline(__always)
   mutating func notify(_ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true) {
     replicator.notify(token, revision, concern, isAwaited: isAwaited, &shard)

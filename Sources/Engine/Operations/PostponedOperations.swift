@@ -1,6 +1,6 @@
 import Wire
 
-/// Whom an operation's result goes to: a gap, an element of a gather or a frame's operation, on this core or on the
+/// Whom an operation's result goes to: a gap, a task or a frame's operation, on this core or on the
 /// one that mailed the operation here.
 struct Requester {
   var reply: ReplyTarget

@@ -19,7 +19,7 @@ struct ReplicationPeer {
   /// Whether such followers wait for room or credit.
   var hasBehind = false
   /// Whether the frame that is being written must leave when this turn ends, and until when it is kept at most if it
-  /// needn't (monotonic nanoseconds; `.max` while it isn't): see `Core.endFrame`.
+  /// needn't (monotonic nanoseconds; `.max` while it isn't): see `Replicator.endFrame`.
   var isAwaited = false
   var keptUntil = UInt64.max
   /// When a record last came for it that could wait (monotonic nanoseconds).
@@ -132,7 +132,7 @@ struct ReplicationState: ~Copyable {
   /// of: see `Dedup.remember`. `.max` for none.
   var untold: [Int] = []
   /// Partitions of other cores that are told nothing of their owners' writes, since a result was lost: see
-  /// `Core.mayPass`.
+  /// `Replicator.mayPass`.
   var deaf: Set<UInt16> = []
   var ledger = LossLedger()
   /// Copies that are to be dropped, and when they are reviewed next (monotonic nanoseconds).

@@ -1,6 +1,9 @@
 import Wire
 
-extension Core: TaskContext {
+extension Core: TaskContext {}
+
+// What `TaskContext` needs beyond the members that the core has anyway, and the turns of tasks.
+extension Core {
   var mayPostpone: Bool { operations.postponed.count < limits.waitingAnswers }
 
   func pending(_ token: WaitToken) -> PostponedOperation? { operations.postponed.find(token)?.pointee }
@@ -27,9 +30,7 @@ extension Core: TaskContext {
     query.post(for: asker, to: &shard.outboxes[core])
     return nil
   }
-}
 
-extension Core {
   /// Answers the query of a task on another core.
   mutating func receiveQuery(_ payload: UnsafeRawPointer) {
     let (query, asker) = CoreQuery.read(payload)

@@ -10,7 +10,7 @@ struct Pin {
     case page
     /// The same, of which the first bytes, a frame's head, precede the tail.
     case frameRest
-    /// A heap block whose bytes are counted in `Core.collectedBytes`.
+    /// A heap block whose bytes are counted in `Connections.collectedBytes`.
     case counted
     /// A frame on its way over a link, held by `Chunk.frame`.
     case frame

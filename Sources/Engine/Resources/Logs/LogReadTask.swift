@@ -10,7 +10,7 @@ final class LogReadTask: HTTPTask, RequestTask {
   private let form: LogPage.Form
   private let isStream: Bool
   private var reader: LogReader
-  private var stream: ResponseStream?
+  private var stream: StreamedResponse?
   private var isReading = false
 
   /// Milliseconds after which an idle stream sends a heartbeat.
@@ -77,7 +77,7 @@ final class LogReadTask: HTTPTask, RequestTask {
 
   func start(_ context: inout some TaskHost) {
     if isStream {
-      stream = ResponseStream(entry, for: self, defersHead: reader.range.from == .max, &context)
+      stream = StreamedResponse(entry, for: self, defersHead: reader.range.from == .max, &context)
       guard stream != nil else { return }
     }
     read(&context)
@@ -159,7 +159,7 @@ final class LogReadTask: HTTPTask, RequestTask {
 
   /// Writes a page as events. The next one is read when they have been sent.
   private func write(
-    _ result: OperationResult, _ page: LogPage?, to stream: ResponseStream, _ context: inout some TaskHost
+    _ result: OperationResult, _ page: LogPage?, to stream: StreamedResponse, _ context: inout some TaskHost
   ) {
     guard stream.client(&context) != nil else { return }
     let (now, limit) = (context.shard.monotonic, context.shard.limits.collectedBytes)

@@ -8,7 +8,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
   private let snapshot: SnapshotStream
   /// The origin and the maps' settings, until `start`.
   private var preamble: [UInt8]
-  private var stream: ResponseStream?
+  private var stream: StreamedResponse?
   private var isReading = false
 
   /// Empty pages that one turn reads.
@@ -47,7 +47,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
   }
 
   func start(_ context: inout some TaskHost) {
-    stream = ResponseStream(entry, for: self, hasEvents: false, &context)
+    stream = StreamedResponse(entry, for: self, hasEvents: false, &context)
     if stream != nil { send(preamble, entry.connection, &context) }
     preamble = []
   }

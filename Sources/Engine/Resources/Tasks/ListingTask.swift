@@ -7,7 +7,7 @@ import Wire
 /// successor.
 ///
 /// Any other order needs the whole map. Each slice returns its first records, and the task keeps the first of all.
-/// Later slices omit what would come behind those. If their results had no space for enough keys, another round follows.
+/// Later slices omit what would come behind those. If too few keys fit their results, another round follows.
 final class ListingTask: HTTPTask, RequestTask {
   /// With the mark of its mode.
   private let map: [UInt8]

@@ -68,7 +68,7 @@ extension Subscription {
     let (count, now) = (members.count, context.shard.monotonic)
     for _ in 0..<min(count, count / Int(WatchState.heartbeat / WatchState.beatInterval) + 1) {
       beat = (beat + 1) % count
-      let stream: ResponseStream = members[beat].stream
+      let stream: StreamedResponse = members[beat].stream
       guard now >= stream.wroteAt + WatchState.heartbeat / 2, stream.isDrained(&context) else { continue }
       stream.rest.append(.heartbeat)
       stream.flush(&context)

@@ -8,7 +8,7 @@ final class WatchTask: HTTPTask, RequestTask {
   private enum Origin { case beginning, now, knownMark, unknownMark }
 
   /// Nil before `start`.
-  private(set) var stream: ResponseStream!
+  private(set) var stream: StreamedResponse!
   private(set) weak var reader: WatchReader?
   private weak var subscription: Subscription?
   /// In a subscription: the number of the events that it gets next.
@@ -74,7 +74,7 @@ final class WatchTask: HTTPTask, RequestTask {
 
   func start(_ context: inout some TaskHost) {
     guard let (watch, events) = initial.take() else { preconditionFailure("a watch starts once") }
-    stream = ResponseStream(entry, for: self, defersHead: origin == .now, &context)
+    stream = StreamedResponse(entry, for: self, defersHead: origin == .now, &context)
     guard stream != nil else { return }
     // The subscription may still have all that the client has missed.
     if origin == .knownMark, let shared = context.tasks.watches[watch.topic], shared.covers(watch, isChecked: false) {

@@ -2,7 +2,7 @@ import Wire
 
 /// A response that ends with its connection. Only a bounded part of it is in the connection's output, so a client that
 /// stops reading costs little.
-final class ResponseStream {
+final class StreamedResponse {
   let connection: ConnectionID
   /// The id of its task, which resumes when the client has taken what was written.
   let task: UInt32
