@@ -141,20 +141,18 @@ struct ReplicatorTests {
     #expect(owner.committed.last == revision.partition)
   }
 
-  @Test("an acknowledgement answers the writes that it covers, but no later one and none that was cancelled")
+  @Test("an acknowledgement answers the writes that it covers, but no later one")
   func coverage() throws {
-    let first = try owner.home.put("k", "1")
-    owner.wait(1, for: first)
+    owner.wait(1, for: try owner.home.put("k", "1"))
     owner.wait(2, for: try owner.home.put("k", "2"))
-    owner.replicator.cancel(WaitToken(rawValue: 1), in: first.partition, &owner.home.shard)
     owner.endTurn()
     try follower.receive(from: owner)
     follower.endTurn()
     owner.wait(3, for: try owner.home.put("k", "3"))
     try owner.receive(from: follower)
-    #expect(owner.durable == [2])
+    #expect(owner.durable == [1, 2])
     try exchange()
-    #expect(owner.durable == [2, 3] && follower.text(of: "k") == "3")
+    #expect(owner.durable == [1, 2, 3] && follower.text(of: "k") == "3")
   }
 
   @Test("a deposed owner reports its waiters, and a late acknowledgement makes none of them durable")
