@@ -37,7 +37,7 @@
     "promisesTwice": 16,
     "relaysOn": 3,
     "repeatsBlindly": 16,
-    "repeatsMessages": 3,
+    "repeatsMessages": 5,
     "resetsVersions": 1,
     "reusesEpochs": 1,
     "sendsTwice": 1,
