@@ -1,5 +1,6 @@
 """Settings of maps in a cluster, and caches: values on their owner, copies at readers, none older than a write."""
 
+import json
 import signal
 import threading
 import time
@@ -52,6 +53,16 @@ def test_a_cache_is_coherent_and_forgets_what_its_owner_had(cluster):
     until(lambda: all(node.call("GET", "/v1/maps/c/large").status == 404 for node in rest), "a miss", 20)
     until(lambda: rest[0].call("PUT", "/v1/maps/c/large", "again").status in (200, 201), "a write", 20)
     assert all(node.call("GET", "/v1/maps/c/large").body == b"again" for node in rest)
+
+
+def test_a_batch_reads_its_own_write_on_every_core(cluster):
+    cluster.cores = 2
+    node = started(cluster, '{"mode":"cache"}')[0]
+    for number in range(200):
+        key = {"map": "c", "key": f"k{number % 40}"}
+        operations = [{"op": "put", **key, "value": f"v{number}"}, {"op": "get", **key}]
+        answer = node.call("POST", "/v1/batch", json.dumps(operations))
+        assert answer.json()[1].get("value") == f"v{number}", answer.body
 
 
 def test_nobody_reads_what_is_older_than_an_acknowledged_write(cluster):

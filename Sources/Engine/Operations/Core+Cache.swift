@@ -19,10 +19,12 @@ extension Core {
     // Another node asks the owner, not a copy: what it is told it may keep, by the owner's leave.
     if operation.pointee.isRelayed { return Destination(owner: owner).rawValue }
     if operation.pointee.hasOptions && operation.pointee.options.redirects { return Destination(owner: owner).rawValue }
+    // A read from the owner takes the same path as a write. Through another core, it could overtake that write.
+    let isLocal = !operation.pointee.hasOptions || operation.pointee.options.readLevel == .local
+    guard isLocal else { return Destination(owner: owner).rawValue }
     let home = shard.core(of: partition)
     if home != index { return home }
-    let isLocal = !operation.pointee.hasOptions || operation.pointee.options.readLevel == .local
-    if isLocal, keyspace.cachedCopies.find(operation.pointee.key, monotonic: monotonic, wall: wall) != nil {
+    if keyspace.cachedCopies.find(operation.pointee.key, monotonic: monotonic, wall: wall) != nil {
       return index
     }
     return Destination(owner: owner).rawValue
