@@ -205,7 +205,7 @@ extension Core {
     page.feed = operations.feed.id
     page.next = request.next
     var bytes = 0
-    while page.next < operations.feed.next, bytes < Keyspace.pageBytes {
+    while page.next < operations.feed.next, bytes < Core.pageBytes {
       let change = operations.feed[page.next]
       page.next += 1
       guard change.map == map else { continue }
@@ -261,7 +261,7 @@ extension Core {
       if resets { (from, asOf) = (0, nil) }
       // Who reads it for the first time has nothing yet that was removed before.
       let removalsFrom = asOf ?? (from == 0 ? end : 0)
-      var isDone = left > 0 && bytes < Keyspace.pageBytes
+      var isDone = left > 0 && bytes < Core.pageBytes
       if isDone {
         records.removeAll()
         let next = shard.store.scan(id, from: Offset(from + 1), maximumBytes: min(left, 64 << 10), into: &records)
@@ -270,7 +270,7 @@ extension Core {
           let record = records[index]
           let offset = record.offset.rawValue
           guard offset <= end else { break }
-          guard bytes < Keyspace.pageBytes else {
+          guard bytes < Core.pageBytes else {
             isDone = false
             break
           }
