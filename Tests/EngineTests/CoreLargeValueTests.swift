@@ -205,11 +205,11 @@ struct CoreLargeValueTests {
     node.checkAtRest()
   }
 
-  @Test("long polls for another node's key share its value")
-  func relayedPolls() {
-    let cluster = TestCluster(2)
-    let (key, value) = (cluster.key(of: 0), Self.binary(200_000))
-    let clients = (0..<8).map { _ in cluster.nodes[1].connect() }
+  @Test("long polls for another node's key share its value", arguments: [0, 1])
+  func relayedPolls(core: Int) {
+    let cluster = TestCluster(2, cores: 2)
+    let (key, value) = (cluster.key(of: 0, core: 0), Self.binary(200_000))
+    let clients = (0..<8).map { _ in cluster.nodes[1].connect(core) }
     for client in clients {
       client.holdsSends = true
       client.send(request("GET", "/\(key)?wait=1m"))
@@ -223,6 +223,45 @@ struct CoreLargeValueTests {
     #expect(clients.allSatisfy { $0.takeAnswers().map(\.body) == [value] })
     cluster.advance(70_000)
     cluster.checkAtRest()
+  }
+
+  @Test("large values that another core relays are refused beyond limits.collectedBytes")
+  func relayedValuesAreBounded() {
+    var limits = TestNode.limits
+    limits.collectedBytes = 500_000
+    let cluster = TestCluster(2, cores: 2, limits: limits)
+    let clients = (0..<4).map { number in
+      let (key, client) = (cluster.key(of: 0, number, core: 0), cluster.nodes[1].connect(1))
+      #expect(cluster.nodes[0].ask("PUT", "/" + key, [], Self.binary(200_000, seed: number)).status == 201)
+      client.holdsSends = true
+      client.send(request("GET", "/" + key))
+      cluster.settle()
+      return client
+    }
+    #expect(Self.held(cluster.nodes[1]) == 400_000)
+    for client in clients { client.holdsSends = false }
+    cluster.settle()
+    #expect(clients.map { $0.takeAnswers().first?.status } == [200, 200, 503, 503])
+    cluster.checkAtRest()
+  }
+
+  @Test("a page of changes ends with its first large value")
+  func changePageEndsAtLargeValue() {
+    let node = TestNode()
+    let keys = ["a", "b", "c"]
+    for key in keys { #expect(node.ask("PUT", "/" + key, [], Self.binary(70_000)).status == 201) }
+    var wanted = ChangePage()
+    wanted.places = Set(keys.map(node.partition)).sorted().map { ChangePage.Place($0, 0) }
+    var step = FrameClient.Step(operation: .readChanges, answer: .reply, key: "/", value: wanted.bytes)
+    step.terms.listing = FrameListing(partition: 0, keys: 1, slots: 1)
+    let reader = FrameClient(node)
+    reader.send(step)
+    node.settle()
+    guard case .reply(_, _, 200, let body)? = reader.take().first else {
+      Issue.record("no page")
+      return
+    }
+    #expect(body.withUnsafeBytes { ChangePage($0)?.count } == 1)
   }
 
   @Test("clients of frames are sent a large change from the log", arguments: [100_001, 17 << 20], [0, 1])

@@ -257,6 +257,30 @@ struct CoreRelayTests {
     cluster.checkAtRest()
   }
 
+  @Test("a read on another core doesn't see the write that follows it", arguments: [false, true])
+  func writeAfterRead(isBatch: Bool) {
+    let cluster = TestCluster(2, cores: 2, factor: 2)
+    cluster.govern()
+    let (node, key) = (cluster.nodes[0], cluster.key(of: 1, core: 1))
+    let client = node.connect(0)
+    client.send(request("PUT", "/" + key, body: "old"))
+    cluster.advance(10)
+    #expect(client.takeAnswers().map(\.status) == [201])
+    let batch = #"[{"op":"get","key":"\#(key)"},{"op":"put","key":"\#(key)","value":"new"}]"#
+    node.holdsMail = true
+    client.send(
+      isBatch
+        ? request("POST", "/v1/batch", body: batch)
+        : request("GET", "/" + key) + request("PUT", "/" + key, body: "new"))
+    cluster.settle()
+    #expect(cluster.nodes[1].ask("GET", "/" + key).text == "old")
+    node.holdsMail = false
+    cluster.advance(10)
+    #expect(client.takeAnswers().first?.text.contains("old") == true)
+    #expect(node.ask("GET", "/" + key).text == "new")
+    cluster.checkAtRest()
+  }
+
   @Test("one frame per link and turn carries what a turn's clients ask")
   func batching() {
     let cluster = TestCluster(2)

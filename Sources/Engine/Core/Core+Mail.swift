@@ -174,7 +174,7 @@ extension Core {
     }
   }
 
-  mutating func reply(to core: Int, _ target: ReplyTarget, _ result: OperationResult) {
+  mutating func reply(to core: Int, _ target: ReplyTarget, _ result: OperationResult, isShared: Bool = false) {
     var reply = MailReply(target: target, pin: .none, result: result)
     if result.value.count > limits.copiedValue && result.isInLog {
       let segment = shard.store.pin(result.value)
@@ -187,7 +187,7 @@ extension Core {
       let block = UnsafeMutableRawBufferPointer.allocate(byteCount: result.value.count, alignment: 16)
       block.copyMemory(from: result.value)
       reply.result.value = UnsafeRawBufferPointer(block)
-      reply.pin = .heap
+      (reply.pin, reply.isShared) = (.heap, isShared)
     }
     let value = reply.pin.kind == .none || result.isInPlace ? result.value.count : 0
     let literal = Int(result.contentType.literalCount)
@@ -210,7 +210,9 @@ extension Core {
       let value = at + literal
       result.value = UnsafeRawBufferPointer(start: value, count: result.value.count)
     }
-    finish(reply.target, result, pin: reply.pin)
+    guard reply.isShared else { return finish(reply.target, result, pin: reply.pin) }
+    let pin = connections.share(mailed: &result, limit: limits.collectedBytes)
+    finish(reply.target, result, pin: pin)
   }
 }
 

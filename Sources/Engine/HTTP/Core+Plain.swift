@@ -62,10 +62,11 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ request: UnsafeMutablePointer<BatchEntry>,
     _ connection: UnsafeMutablePointer<Connection>
   ) {
-    let place = destination(of: operation)
-    if place < 0 { connection.pointee.noteRelayed(operation.pointee.key.hash) }
+    let core = relayingCore(of: operation)
+    connection.pointee.noteRelayed(operation.pointee.key.hash)
     request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
-    (request.pointee.core, request.pointee.isPlain) = (Int32(truncatingIfNeeded: place), false)
+    request.pointee.core = Int32(truncatingIfNeeded: core == index ? destination(of: operation) : core)
+    (request.pointee.isPlain, request.pointee.isPlainElsewhere) = (false, core != index)
     joinBatch(nil, isWrite: true)
   }
 

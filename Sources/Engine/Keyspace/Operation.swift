@@ -69,6 +69,12 @@ enum OperationKind: UInt8, CaseIterable {
     rawValue >= OperationKind.send.rawValue && rawValue <= OperationKind.pullJob.rawValue
   }
 
+  /// Whether clients rely on its order among the operations on its key. Only the core of the key's partition relays
+  /// such an operation, so that they all take one path.
+  @inline(__always) var isOrdered: Bool {
+    rawValue <= OperationKind.jsonPatch.rawValue || self == .batch || self == .touch || self == .send
+  }
+
   /// Whether it may change the key.
   @inline(__always) var isWrite: Bool {
     switch self {

@@ -19,7 +19,6 @@ extension Core {
     // Another node asks the owner, not a copy: what it is told it may keep, by the owner's leave.
     if operation.pointee.isRelayed { return Destination(owner: owner).rawValue }
     if operation.pointee.hasOptions && operation.pointee.options.redirects { return Destination(owner: owner).rawValue }
-    // A read from the owner takes the same path as a write. Through another core, it could overtake that write.
     let isLocal = !operation.pointee.hasOptions || operation.pointee.options.readLevel == .local
     guard isLocal else { return Destination(owner: owner).rawValue }
     let home = shard.core(of: partition)
@@ -28,26 +27,6 @@ extension Core {
       return index
     }
     return Destination(owner: owner).rawValue
-  }
-
-  /// A read of a cached key that another core mailed here, since the copy would be here: it isn't, so the owner is
-  /// asked. False if it is. The same for a read that was routed by an older topology to a copy that has been dropped.
-  mutating func relayCached(_ operation: UnsafePointer<Operation>, for target: Requester) -> Bool {
-    guard shard.cluster.routes.isRouted, !operation.pointee.kind.isWrite else { return false }
-    let (kind, partition) = (operation.pointee.kind, Int(operation.pointee.key.partition.rawValue))
-    let readsDropped =
-      (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues)
-      && shard.partitions.contains(partition)
-      && replicator.hasDroppedCopy(partition - shard.partitions.lowerBound)
-    guard readsDropped || (operation.pointee.key.isCached && !operation.pointee.isRelayed) else { return false }
-    let place = Destination(rawValue: destination(of: operation))
-    guard place.rawValue < 0 else { return false }
-    if let refusal = refusal(place, operation) {
-      deliver(target, refusal)
-    } else {
-      relay(operation, over: place.link!, for: target)
-    }
-    return true
   }
 
   /// Keeps a copy of a record that its owner has sent.

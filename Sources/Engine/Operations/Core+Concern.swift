@@ -267,7 +267,7 @@ extension Core {
     if target.core == index {
       finish(target.reply, result, pin: pin)
     } else {
-      reply(to: target.core, target.reply, result)
+      reply(to: target.core, target.reply, result, isShared: pin.kind == .shared)
       connections.release(pin, of: result.value, &shard)
     }
   }

@@ -17,20 +17,30 @@ extension Core {
     _ operation: UnsafePointer<Operation>, at place: Destination, over connection: UnsafeMutablePointer<Connection>?,
     mayQueue: Bool = false, _ target: (inout Core) -> ReplyTarget
   ) -> OperationResult? {
-    let core = place.rawValue
+    var core = place.rawValue
     if operations.postponed.count > 0, let connection, core < 0 || mayWait(operation), hasItsShare(connection) {
       return refuse(operation, .tooManyWaiting)
     }
     if core == index {
       return perform(operation) { core in Requester(reply: target(&core), core: core.index) }
     }
-    if core < 0 { return pass(operation, to: place, target) }
+    if core < 0 {
+      core = relayingCore(of: operation)
+      if core == index { return pass(operation, to: place) { Requester(reply: target(&$0), core: $0.index) } }
+    }
     guard mayQueue || !shard.isOverloaded(core) else {
       shard.metrics.count(.overloaded)
       return refuse(operation, .overloaded)
     }
     forward(operation, to: core, target(&self))
     return nil
+  }
+
+  /// The core that sends an operation to another node.
+  @inline(__always)
+  func relayingCore(of operation: UnsafePointer<Operation>) -> Int {
+    let isOrdered = operation.pointee.kind.isOrdered && !operation.pointee.isRelayed
+    return isOrdered ? shard.core(of: operation.pointee.key.partition) : index
   }
 
   /// Executes an operation of this core's; nil if its result has to wait, for other nodes to hold the write or for an
@@ -89,17 +99,17 @@ extension Core {
   /// Sends an operation to the node that owns its partition, or keeps it until that can be reached.
   @inline(never)
   private mutating func pass(
-    _ operation: UnsafePointer<Operation>, to place: Destination, _ target: (inout Core) -> ReplyTarget
+    _ operation: UnsafePointer<Operation>, to place: Destination, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     guard let refusal = refusal(place, operation) else {
-      relay(operation, over: place.link!, target(&self))
+      relay(operation, over: place.link!, for: target(&self))
       return nil
     }
     guard mayHold(refusal, operation) else {
       if let staged = operation.pointee.staged { shard.discard(staged) }
       return refusal
     }
-    hold(refusal, operation, Requester(reply: target(&self), core: index))
+    hold(refusal, operation, target(&self))
     return nil
   }
 
@@ -112,11 +122,26 @@ extension Core {
 
   /// Executes an operation of another core, or one that waited, and gives its result to whoever asked.
   mutating func execute(_ operation: UnsafePointer<Operation>, for target: Requester) {
-    if relayCached(operation, for: target) { return }
+    if shard.cluster.routes.isRouted, mayBeRemote(operation) {
+      let place = Destination(rawValue: destination(of: operation))
+      if place.rawValue < 0 {
+        if let refusal = pass(operation, to: place, { _ in target }) { deliver(target, refusal) }
+        return
+      }
+    }
     guard var result = perform(operation, { _ in target }) else { return }
     if target.reply.wantsRecord && operation.pointee.kind == .get {
       result.wrapInRecord(operation.pointee.key, &shard.turn.scratch)
     }
     deliver(target, result)
+  }
+
+  /// Whether an operation that was sent to this core may have to go on to another node. Besides ordered operations,
+  /// that is a read that an older topology routed to a copy that has been dropped since.
+  private func mayBeRemote(_ operation: UnsafePointer<Operation>) -> Bool {
+    let (kind, partition) = (operation.pointee.kind, operation.pointee.key.partition)
+    if !operation.pointee.isRelayed, kind.isOrdered || operation.pointee.key.isCached && !kind.isWrite { return true }
+    return (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues)
+      && shard.partitions.contains(Int(partition.rawValue)) && replicator.hasDroppedCopy(shard.part(partition))
   }
 }

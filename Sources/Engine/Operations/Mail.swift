@@ -24,5 +24,7 @@ struct MailRequest {
 struct MailReply {
   var target: ReplyTarget
   var pin: Pin
+  /// The sender had the value in its `SharedBuffers`, and the receiver keeps it there too.
+  var isShared = false
   var result: OperationResult
 }
