@@ -222,7 +222,7 @@ final class TestCluster {
   func keepBusy(_ node: Int) {
     for core in 0..<nodes[node].count {
       for case let peer? in nodes[node].cores[core].replicator.state.peers {
-        peer.pointee.patientAt = nodes[node].monotonic
+        peer.pointee.deferredAt = nodes[node].monotonic
       }
     }
   }

@@ -101,9 +101,9 @@ func appendJSONString(_ string: String, to text: inout [UInt8]) {
 
 /// Appends a revision as `partition-epoch-offset`.
 func appendRevision(_ revision: Revision, to text: inout [UInt8]) {
-  withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Text.maximumRevision) { room in
-    let count = Text.writeRevision(revision, to: room.baseAddress!)
-    text.append(contentsOf: room[..<count])
+  withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Text.maximumRevision) { buffer in
+    let count = Text.writeRevision(revision, to: buffer.baseAddress!)
+    text.append(contentsOf: buffer[..<count])
   }
 }
 

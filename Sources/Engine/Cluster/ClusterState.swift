@@ -25,7 +25,7 @@ struct ClusterState: ~Copyable {
   var routes = Routes()
   var gate = ClusterGate.open
   /// Since when requests wait for the gate, and until when (monotonic nanoseconds); `.max` when none does.
-  var patience = UInt64.max
+  var waitDeadline = UInt64.max
   /// Whether the node may act as an owner: its lease lasts in this turn.
   var hasLease = true
   /// When it had a lease last, while it has none (monotonic nanoseconds).

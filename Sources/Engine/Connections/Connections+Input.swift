@@ -21,19 +21,19 @@ extension Connections {
   private mutating func lend(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
     guard connection.pointee.state == .open, !connection.pointee.isLast, !connection.pointee.hasEnded,
       connection.pointee.lent == nil, connection.pointee.input.isEmpty,
-      let (room, remaining) = roomOfValue(connection, shard),
+      let (buffer, remaining) = unfilledPart(connection, shard),
       connection.pointee.wasLent || remaining >= Connections.lendingMinimum
     else {
       connection.pointee.wasLent = false
       return
     }
     connection.pointee.wasLent = true
-    connection.pointee.lent = room
-    shard.effects.append(.receive(connection.pointee.id, into: room, count: remaining))
+    connection.pointee.lent = buffer
+    shard.effects.append(.receive(connection.pointee.id, into: buffer, count: remaining))
   }
 
   /// The destination and count of the value's remaining bytes; nil if unknown.
-  private func roomOfValue(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> (
+  private func unfilledPart(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> (
     UnsafeMutableRawPointer, Int
   )? {
     if let long = connection.pointee.peer?.pointee.long {

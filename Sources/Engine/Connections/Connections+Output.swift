@@ -22,11 +22,11 @@ extension Connections {
     let isAwaited = isAwaited(connection, chunk, shard)
     connection.pointee.isSendAwaited = isAwaited
     if let tail = chunk.pointee.tail {
-      let piece = min(chunk.pointee.tailCount, Chunk.tailPiece)
-      chunk.pointee.tailSent = piece
+      let length = min(chunk.pointee.tailCount, Chunk.maximumSend)
+      chunk.pointee.tailSent = length
       shard.effects.append(
         .sendPair(
-          connection.pointee.id, UnsafeRawPointer(chunk.bytes), count: count, tail, tailCount: piece,
+          connection.pointee.id, UnsafeRawPointer(chunk.bytes), count: count, tail, tailCount: length,
           isAwaited: isAwaited))
     } else {
       shard.effects.append(
@@ -78,12 +78,12 @@ extension Connections {
   private mutating func sendTail(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ shard: inout Shard
   ) {
-    let piece = min(chunk.pointee.tailCount - chunk.pointee.tailSent, Chunk.tailPiece)
+    let length = min(chunk.pointee.tailCount - chunk.pointee.tailSent, Chunk.maximumSend)
     connection.pointee.sendStart = shard.monotonicMilliseconds
     schedule(shard.monotonicMilliseconds + UInt64(shard.limits.sendTimeout))
     shard.effects.append(
-      .send(connection.pointee.id, chunk.pointee.tail! + chunk.pointee.tailSent, count: piece, isAwaited: true))
-    chunk.pointee.tailSent += piece
+      .send(connection.pointee.id, chunk.pointee.tail! + chunk.pointee.tailSent, count: length, isAwaited: true))
+    chunk.pointee.tailSent += length
   }
 
   /// Frees a chunk and what it pins.

@@ -50,7 +50,7 @@ struct Connections: ~Copyable {
   func checkInvariants() -> String? {
     let used = (0..<high).count { slots[$0].state != .free }
     if used != open { return "\(used) connections are in use and \(open) counted" }
-    for place in dirty + borrowers + blocked where Int(place) >= high { return "connection \(place) was never used" }
+    for index in dirty + borrowers + blocked where Int(index) >= high { return "connection \(index) was never used" }
     return nil
   }
 

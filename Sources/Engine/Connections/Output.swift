@@ -25,7 +25,7 @@ struct Chunk {
   static var headerCount: Int { 96 }
   /// Bytes of a tail that go into one send: small enough that the loop isn't held up while the kernel copies them and
   /// that a client's progress shows, large enough that the send's own cost doesn't.
-  static var tailPiece: Int { 512 << 10 }
+  static var maximumSend: Int { 512 << 10 }
   static var capacity: Int { pageCount - headerCount }
 }
 

@@ -63,7 +63,7 @@ extension Core {
     // What the store removes by itself is a write like any other.
     shard.store.isPassive = !hasLease
     shard.cluster.writable = UnsafePointer(hasLease ? shard.cluster.owned : shard.cluster.none)
-    if monotonic >= shard.cluster.patience { endPatience() }
+    if monotonic >= shard.cluster.waitDeadline { endClusterWait() }
   }
 
   @inline(never)
@@ -82,12 +82,12 @@ extension Core {
 
   private mutating func hold(_ gate: ClusterGate) {
     shard.cluster.gate = gate
-    shard.cluster.patience = monotonic + UInt64(limits.clusterWait) * 1_000_000
+    shard.cluster.waitDeadline = monotonic + UInt64(limits.clusterWait) * 1_000_000
   }
 
   /// Whoever waited has waited long enough, or in vain since the node goes down: it is told so.
   @inline(never)
-  mutating func endPatience() {
+  mutating func endClusterWait() {
     guard shard.cluster.gate == .holdsAll || shard.cluster.gate == .holdsWrites else { return }
     let wasHoldingAll = shard.cluster.gate == .holdsAll
     releaseHeld()
@@ -97,7 +97,7 @@ extension Core {
   /// Lets what waits go on.
   private mutating func releaseHeld() {
     shard.cluster.gate = .open
-    shard.cluster.patience = .max
+    shard.cluster.waitDeadline = .max
     shard.cluster.hasAskedForWrites = false
     forEachConnection { core, connection in core.connections.unblock(connection, &core.shard) }
   }
@@ -130,7 +130,7 @@ extension Core {
     guard shard.cluster.hasLease || shard.awaitsLease(), !isShuttingDown else { return false }
     if !shard.cluster.hasAskedForWrites {
       shard.cluster.hasAskedForWrites = true
-      shard.cluster.patience = monotonic + UInt64(limits.clusterWait) * 1_000_000
+      shard.cluster.waitDeadline = monotonic + UInt64(limits.clusterWait) * 1_000_000
       shard.effects.append(.askForWrites)
     }
     return true

@@ -50,7 +50,7 @@ extension Core {
     shard.isShuttingDown = true
     shutdown.graceEnd = shard.cluster.isLeaving ? monotonic + UInt64(limits.leaveGrace) * 1_000_000 : 0
     if !closesIdle { shutdown.deadline = 0 }  // else everything was closed at once
-    endPatience()
+    endClusterWait()
     forEachConnection { core, connection in
       guard connection.pointee.state == .open else { return }
       if connection.pointee.stream != 0 { return core.cancelStream(connection) }

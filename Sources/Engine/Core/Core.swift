@@ -139,7 +139,8 @@ package struct Core: ~Copyable {
   package var deadline: UInt64 {
     if shard.turn.hasMaintenance || reports.digests.part != nil { return 0 }
     var next = min(connections.deadline, tasks.deadline, operations.deadline(now: monotonic))
-    next = min(next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.patience, shutdown.deadline)
+    next = min(
+      next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.waitDeadline, shutdown.deadline)
     let expiry = min(shard.store.nextExpiry, shard.store.nextIdleLook)
     if expiry != .max {
       // A time to live may outlast what nanoseconds can count (584 years): a day at a time is soon enough to look

@@ -241,7 +241,7 @@ extension Core {
       entry.pointee.id, operationsBefore: entry.pointee.operationsBefore, now: monotonic)
     connection.pointee.output.gaps += 1
     let kind = operation.pointee.kind
-    let isLongPoll = operation.pointee.isPatient && !kind.isWrite
+    let isLongPoll = operation.pointee.mayLongPoll && !kind.isWrite
     return .frame(
       connection.pointee.id, request: number,
       FrameTarget(index: entry.pointee.index, answer: entry.pointee.answer, kind: kind, isLongPoll: isLongPoll))

@@ -294,7 +294,7 @@ extension Core {
   /// The partition has become this node's in the meantime.
   mutating func runHere(_ operation: UnsafeMutablePointer<Operation>, _ token: WaitToken, core: Int) {
     guard let answer = operations.postponed.remove(token) else { preconditionFailure("nobody waits for \(token)") }
-    if operation.pointee.isPatient {
+    if operation.pointee.mayLongPoll {
       operation.pointee.options.timeout = UInt32(
         clamping: answer.deadline - min(answer.deadline, monotonicMilliseconds))
     }

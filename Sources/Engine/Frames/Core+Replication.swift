@@ -18,7 +18,7 @@ extension Core {
     switch event {
     case .frame(let slot, let page, let length, let sections): send(page, length: length, sections: sections, to: slot)
     case .longRecord(let slot, let long): send(long, to: slot)
-    case .durable(let token): answerDurable(token)
+    case .durable(let token): respondDurable(token)
     case .deposed(let token): concernFailed(token, .ownerDeposed)
     case .committed(let partition): wakeReaders(partition)
     case .ownerChanged(let partition): operations.held.wake(partition)
@@ -35,14 +35,14 @@ extension Core {
   }
 
   @inline(__always)
-  private mutating func answerDurable(_ token: WaitToken) {
+  private mutating func respondDurable(_ token: WaitToken) {
     guard let pending = operations.postponed.find(token) else { return }
     if pending.pointee.isPlain { return respondReplicated(token) }
     // The node that relayed the write has the record and answers by itself, so the result can wait for other traffic.
     if pending.pointee.grantee != .max, pending.pointee.target.core == index, !isShuttingDown,
       replicator.isAcknowledged(pending.pointee.result.revision, by: pending.pointee.grantee, shard)
     {
-      return operations.giveLater(token, due: monotonic + Replicator.patience)
+      return operations.giveLater(token, due: monotonic + Replicator.deferral)
     }
     concernMet(token)
   }
@@ -193,8 +193,8 @@ extension Core {
       section.index < request.pointee.count, !request.pointee.entries[section.index].isDone
     else { return }
     let token = request.pointee.entries[section.index].token
-    guard let answer = operations.postponed.find(token), answer.pointee.kind.isWrite,
-      answer.pointee.partition == section.partition
+    guard let pending = operations.postponed.find(token), pending.pointee.kind.isWrite,
+      pending.pointee.partition == section.partition
     else { return }
     var result = OperationResult(status: Status(rawValue: section.status))
     result.hasRevision = true

@@ -14,7 +14,7 @@ enum RelayedPoll {
   static func needsRenewal(_ operation: UnsafePointer<Operation>) -> Bool {
     guard operation.pointee.hasOptions, operation.pointee.options.timeout > interval else { return false }
     let kind = operation.pointee.kind
-    return operation.pointee.isPatient && !kind.isWrite && !kind.concernsJobs
+    return operation.pointee.mayLongPoll && !kind.isWrite && !kind.concernsJobs
   }
 
   /// Makes the operation continue where an empty result ends. Returns false if the result isn't empty.

@@ -9,7 +9,7 @@ struct ReplyWriter: ~Copyable {
   private var replyChunk: UnsafeMutablePointer<Chunk>?
   /// The open REPLY's start, capacity, request id, result count and length.
   private var replyBase: UnsafeMutableRawPointer?
-  private var replyRoom = 0
+  private var replyCapacity = 0
   private var replyID: UInt64 = 0
   private var replyCount = 0
   private var replyEnd = 0
@@ -77,21 +77,21 @@ extension ReplyWriter {
     if result.form == .currentRecord, !connection.pointee.peer.unsafelyUnwrapped.pointee.isNode {
       revision = RecordView(body.baseAddress.unsafelyUnwrapped).revision(in: revision.partition)
     }
-    let room = ResultLayout.headCount &+ FrameLayout.padded(body.count)
-    if FrameLayout.headCount &+ room > Chunk.capacity || (kind == .record && isLong(body, shard)) {
+    let size = ResultLayout.headCount &+ FrameLayout.padded(body.count)
+    if FrameLayout.headCount &+ size > Chunk.capacity || (kind == .record && isLong(body, shard)) {
       let large = LargeResult(
         id: id, index: position, status: result.status, kind: kind, revision: revision, body: body,
         isInLog: result.isInLog, pin: pin, staleness: result.staleness.rawValue)
       return writeLarge(large, connection, &connections, &shard)
     }
-    let at = reserveResult(connection, id, room, &connections, &shard)
+    let at = reserveResult(connection, id, size, &connections, &shard)
     let isReplayed = result.isReplayed && connection.pointee.peer.unsafelyUnwrapped.pointee.isNode
     ResultLayout.write(
       to: at, index: position, status: result.status.rawValue, kind, length: body.count, revision: revision,
       staleness: result.isGrant
         ? ResultLayout.granted : isReplayed ? ResultLayout.replayed : result.staleness.rawValue)
     if body.count > 0 {
-      at.storeBytes(of: 0, toByteOffset: room &- 8, as: UInt64.self)
+      at.storeBytes(of: 0, toByteOffset: size &- 8, as: UInt64.self)
       (at + ResultLayout.headCount).copyMemory(from: body.baseAddress.unsafelyUnwrapped, byteCount: body.count)
     }
     if pin.kind != .none { connections.release(pin, of: result.value, &shard) }
@@ -118,10 +118,10 @@ extension ReplyWriter {
   private mutating func mortal(_ result: OperationResult, _ connections: inout Connections, _ shard: inout Shard)
     -> UnsafeRawBufferPointer
   {
-    let piece = shard.turn.scratch.take(8 + result.value.count)
-    piece.storeBytes(of: result.timeToLive.littleEndian, as: UInt64.self)
-    if let value = result.value.baseAddress { (piece + 8).copyMemory(from: value, byteCount: result.value.count) }
-    return UnsafeRawBufferPointer(start: piece, count: 8 + result.value.count)
+    let buffer = shard.turn.scratch.take(8 + result.value.count)
+    buffer.storeBytes(of: result.timeToLive.littleEndian, as: UInt64.self)
+    if let value = result.value.baseAddress { (buffer + 8).copyMemory(from: value, byteCount: result.value.count) }
+    return UnsafeRawBufferPointer(start: buffer, count: 8 + result.value.count)
   }
 
   /// Whether a record's value is sent from the log instead of being copied.
@@ -139,17 +139,17 @@ extension ReplyWriter {
     _ connections: inout Connections, _ shard: inout Shard
   ) -> Bool {
     let count = record.length
-    let room = ResultLayout.headCount &+ FrameLayout.padded(count)
+    let size = ResultLayout.headCount &+ FrameLayout.padded(count)
     // The first limit is the stricter one, except for records with long keys.
-    guard count <= shard.limits.copiedValue, FrameLayout.headCount &+ room <= Chunk.capacity, !record.isTouched else {
+    guard count <= shard.limits.copiedValue, FrameLayout.headCount &+ size <= Chunk.capacity, !record.isTouched else {
       return false
     }
-    let at = reserveResult(entry.pointee.connection, entry.pointee.id, room, &connections, &shard)
+    let at = reserveResult(entry.pointee.connection, entry.pointee.id, size, &connections, &shard)
     ResultLayout.write(
       to: at, index: Int(entry.pointee.index), status: Status.ok.rawValue, .record, length: count,
       revision: record.revision(in: partition),
       staleness: shard.isReplicated ? shard.staleness(of: partition).rawValue : 0)
-    at.storeBytes(of: 0, toByteOffset: room &- 8, as: UInt64.self)
+    at.storeBytes(of: 0, toByteOffset: size &- 8, as: UInt64.self)
     (at + ResultLayout.headCount).copyMemory(from: record.base, byteCount: count)
     return true
   }
@@ -169,23 +169,23 @@ extension ReplyWriter {
   /// Reserves space for a result in a REPLY to this request.
   @inline(__always)
   private mutating func reserveResult(
-    _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ room: Int, _ connections: inout Connections,
+    _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ size: Int, _ connections: inout Connections,
     _ shard: inout Shard
   ) -> UnsafeMutableRawPointer {
     if reply == connection && replyID == id,
-      replyEnd &+ room <= replyRoom, replyCount < Int(UInt16.max)
+      replyEnd &+ size <= replyCapacity, replyCount < Int(UInt16.max)
     {
       let at = replyBase.unsafelyUnwrapped + replyEnd
-      replyEnd &+= room
+      replyEnd &+= size
       replyCount &+= 1
       return at
     }
     sealReply(&connections, &shard)
-    startReply(connection, FrameLayout.headCount &+ room, &connections, &shard)
+    startReply(connection, FrameLayout.headCount &+ size, &connections, &shard)
     reply = connection
     replyID = id
     replyCount = 1
-    replyEnd = FrameLayout.headCount &+ room
+    replyEnd = FrameLayout.headCount &+ size
     return replyBase.unsafelyUnwrapped + FrameLayout.headCount
   }
 
@@ -201,7 +201,7 @@ extension ReplyWriter {
     let chunk = connections.reserve(connection, count)
     replyChunk = chunk
     replyBase = chunk.end
-    replyRoom = chunk.room
+    replyCapacity = chunk.room
   }
 
   @inline(never)
@@ -222,11 +222,11 @@ extension ReplyWriter {
     {
       replyChunk = connections.reserve(connection, count)
       replyBase = replyChunk!.end
-      replyRoom = replyChunk!.room
+      replyCapacity = replyChunk!.room
       return
     }
     replyBase = peer.pointee.page! + last.pointee.tailCount
-    replyRoom = PeerState.pageCount - last.pointee.tailCount
+    replyCapacity = PeerState.pageCount - last.pointee.tailCount
   }
 
   /// Completes the REPLY that is being written.

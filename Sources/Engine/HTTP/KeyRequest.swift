@@ -51,15 +51,15 @@ enum KeyRequest {
     let mapCount = isDefault ? 0 : map.count
     guard key.count > 0 else { throw .keyEmpty }
     guard key.count <= shard.limits.key * 3 else { throw .keyTooLong }
-    let room = shard.turn.scratch.take(mapCount + key.count)
-    if mapCount > 0 { room.copyMemory(from: map.baseAddress!, byteCount: mapCount) }
-    let text = (room + mapCount).assumingMemoryBound(to: UInt8.self)
+    let buffer = shard.turn.scratch.take(mapCount + key.count)
+    if mapCount > 0 { buffer.copyMemory(from: map.baseAddress!, byteCount: mapCount) }
+    let text = (buffer + mapCount).assumingMemoryBound(to: UInt8.self)
     let count = Text.decodePercent(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count, into: text)
     guard count >= 0 else { throw .badEscape }
     guard count <= shard.limits.key else { throw .keyTooLong }
     guard Text.isUTF8(text, count) else { throw .keyNotText }
     let decoded = UnsafeRawBufferPointer(start: text, count: count)
-    let name = UnsafeRawBufferPointer(start: room, count: mapCount)
+    let name = UnsafeRawBufferPointer(start: buffer, count: mapCount)
     guard maps.hasModes else { return KeyRef(map: name, key: decoded) }
     maps.noteCheck(name, operation)
     return KeyRef(map: maps.marked(name), key: decoded)

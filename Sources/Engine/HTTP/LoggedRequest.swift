@@ -1,6 +1,6 @@
 import Wire
 
-/// What a log line says of a request whose bytes are gone when it is answered.
+/// The fields of a log line, kept because the bytes of the request are gone when it is answered.
 struct LoggedRequest {
   let method: HTTPMethod
   let path: [UInt8]

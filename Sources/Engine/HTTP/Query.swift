@@ -35,14 +35,14 @@ extension Shard {
     _ body: (inout Shard, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
   ) throws(Problem) {
     guard head.pointee.hasQuery else { return }
-    let room = turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
+    let buffer = turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
     var query = QueryIterator(head.pointee.query)
     var names = QueryNames(scratch: &turn.scratch)
     while true {
-      switch query.next(bytes, into: room) {
+      switch query.next(bytes, into: buffer) {
       case .pair(let pair):
-        let name = UnsafeRawBufferPointer(start: room, slice: pair.name)
-        let value = UnsafeRawBufferPointer(start: room, slice: pair.value)
+        let name = UnsafeRawBufferPointer(start: buffer, slice: pair.name)
+        let value = UnsafeRawBufferPointer(start: buffer, slice: pair.value)
         guard allowsRepeats || names.add(name, value) else {
           let shown = String(decoding: name.prefix(64), as: UTF8.self)
           throw turn.problem(.invalid, "The query has \"\(shown)\" twice, with different values.")

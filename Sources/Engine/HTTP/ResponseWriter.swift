@@ -181,8 +181,8 @@ extension ResponseWriter {
     let isFixed = !result.problem.message.isEmpty
     let count = isFixed ? given.count : min(given.count, 300)
     // The message is short enough to fit in a page after the head, even when escaped.
-    withUnsafeTemporaryAllocation(byteCount: Wire.Problem.maximumCount(detail: count), alignment: 8) { room in
-      let bodyCount = Wire.Problem.write(status, detail: text, count, into: room.baseAddress!)
+    withUnsafeTemporaryAllocation(byteCount: Wire.Problem.maximumCount(detail: count), alignment: 8) { buffer in
+      let bodyCount = Wire.Problem.write(status, detail: text, count, into: buffer.baseAddress!)
       var head = ResponseHead(status)
       head.contentLength = bodyCount
       head.contentType = ContentType.problem
@@ -201,7 +201,7 @@ extension ResponseWriter {
       let start = target.bytes + Int(target.pointee.count)
       var written = head.write(into: start, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
       if !style.isHead {
-        (start + written).copyMemory(from: room.baseAddress!, byteCount: bodyCount)
+        (start + written).copyMemory(from: buffer.baseAddress!, byteCount: bodyCount)
         written += bodyCount
       }
       connections.advance(connection, target, written)
@@ -224,26 +224,26 @@ extension OperationResult {
     func number(_ offset: Int) -> UInt64 {
       UInt64(littleEndian: value.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
     }
-    let room = scratch.take(name.count + 256).assumingMemoryBound(to: UInt8.self)
-    var at = Text.write("/v1/logs/", to: room)
-    UnsafeMutableRawPointer(room + at).copyMemory(from: name.baseAddress!, byteCount: name.count)
+    let buffer = scratch.take(name.count + 256).assumingMemoryBound(to: UInt8.self)
+    var at = Text.write("/v1/logs/", to: buffer)
+    UnsafeMutableRawPointer(buffer + at).copyMemory(from: name.baseAddress!, byteCount: name.count)
     at += name.count
-    at += Text.write("/", to: room + at)
-    at += Text.writeDecimal(number(0), to: room + at)
+    at += Text.write("/", to: buffer + at)
+    at += Text.writeDecimal(number(0), to: buffer + at)
     locationCount = UInt8(at)
     if value.count == 8 {
-      at += Text.write("{\"position\":", to: room + at)
-      at += Text.writeDecimal(number(0), to: room + at)
+      at += Text.write("{\"position\":", to: buffer + at)
+      at += Text.writeDecimal(number(0), to: buffer + at)
     } else {
-      at += Text.write("{\"first\":", to: room + at)
-      at += Text.writeDecimal(number(0), to: room + at)
-      at += Text.write(",\"last\":", to: room + at)
-      at += Text.writeDecimal(number(8), to: room + at)
+      at += Text.write("{\"first\":", to: buffer + at)
+      at += Text.writeDecimal(number(0), to: buffer + at)
+      at += Text.write(",\"last\":", to: buffer + at)
+      at += Text.writeDecimal(number(8), to: buffer + at)
     }
-    at += Text.write(",\"revision\":\"", to: room + at)
-    at += Text.writeRevision(revision, to: room + at)
-    at += Text.write("\"}\n", to: room + at)
-    value = UnsafeRawBufferPointer(start: room, count: at)
+    at += Text.write(",\"revision\":\"", to: buffer + at)
+    at += Text.writeRevision(revision, to: buffer + at)
+    at += Text.write("\"}\n", to: buffer + at)
+    value = UnsafeRawBufferPointer(start: buffer, count: at)
     contentType = RecordContentType(code: ContentType.json)
   }
 }

@@ -86,7 +86,7 @@ struct AtomicBatch {
   /// Returns the key's index, looking the key up on first use.
   mutating func place(of key: KeyRef, _ lookUp: (KeyRef) -> RecordView?) -> Int {
     if let first = places[key.hash] {
-      if let place = keys[first...].firstIndex(where: { $0.key.isSame(as: key) }) { return place }
+      if let index = keys[first...].firstIndex(where: { $0.key.isSame(as: key) }) { return index }
     } else {
       places[key.hash] = keys.count
     }
@@ -99,15 +99,15 @@ struct AtomicBatch {
 
   /// The space that the records need.
   func room(map mapCount: Int) -> Store.RunRoom {
-    var room = Store.RunRoom()
+    var space = Store.RunRoom()
     for key in keys where key.isChanged && (key.exists || key.found != nil) {
       let head = RecordHead(
         kind: .put, epoch: Epoch(0), offset: Offset(0), time: 0, expiry: key.exists ? key.expiry : 0,
         contentType: key.exists ? key.contentType : RecordContentType())
-      room.add(
+      space.add(
         RecordLayout.padded(head.prefixCount + mapCount + key.key.keyCount + key.value.count), expires: key.expiry > 0)
     }
-    return room
+    return space
   }
 
   /// Assigns offsets to the records.
@@ -115,8 +115,8 @@ struct AtomicBatch {
     let changed = keys.indices.filter { keys[$0].isChanged }
     order = changed.filter { keys[$0].exists } + changed.filter { !keys[$0].exists && keys[$0].found != nil }
     var offset = first
-    for place in order {
-      keys[place].written = Revision(partition: partition, epoch: epoch, offset: offset)
+    for index in order {
+      keys[index].written = Revision(partition: partition, epoch: epoch, offset: offset)
       offset = offset.next
     }
   }

@@ -3,7 +3,7 @@ import Wire
 /// The results of writes that carried an Idempotency-Key, so that a retry is answered with the first result
 /// (draft-ietf-httpapi-idempotency-key-header).
 ///
-/// Bounded in age and number; the oldest is forgotten first. Each partition has room for `limits.idempotencyKeys`. One
+/// Bounded in age and number; the oldest is forgotten first. Each partition holds up to `limits.idempotencyKeys`. One
 /// that is busy keeps more, as long as they take no more than `windowBytes`, and all of a core together no more than
 /// `spareShares` times that number.
 struct Dedup: ~Copyable {
@@ -85,7 +85,7 @@ struct Dedup: ~Copyable {
     let number = window.pointee.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
     while window.pointee.bytes > Dedup.windowBytes, window.pointee.surplus(share) > 0 { window.pointee.forgetFirst() }
     surplus &+= window.pointee.surplus(share) &- before
-    if surplus > Dedup.spareShares &* share { makeRoom(share) }
+    if surplus > Dedup.spareShares &* share { evict(share) }
     return number
   }
 
@@ -97,9 +97,9 @@ struct Dedup: ~Copyable {
     return new
   }
 
-  /// Those that have most give way, until half of the room is free: so the next thousands cost nothing.
+  /// Evicts from the fullest partitions until half of the spare capacity is free, which amortizes the cost.
   @inline(never)
-  private mutating func makeRoom(_ share: Int) {
+  private mutating func evict(_ share: Int) {
     guard let windows else { return }
     let crowded = (0..<partitionCount).filter { windows[$0].surplus(share) > 0 }
     let most = Dedup.spareShares * share / 2 / crowded.count

@@ -22,11 +22,11 @@ extension Keyspace {
     for _ in 0..<4 {
       var batch = AtomicBatch(partition)
       if let failure = dryRun(operation, &batch, &shard) { return failure }
-      let room = batch.room(map: operation.pointee.key.mapCount)
-      guard room.bytes <= AtomicBatch.maximumBytes else { return OperationResult(.batchTooLarge) }
-      guard shard.store.hasRoom(room, in: partition) else {
+      let space = batch.room(map: operation.pointee.key.mapCount)
+      guard space.bytes <= AtomicBatch.maximumBytes else { return OperationResult(.batchTooLarge) }
+      guard shard.store.hasRoom(space, in: partition) else {
         do throws(StoreError) {
-          try shard.store.reserve(room, in: partition, for: batch.hasValues ? .write : .removal, time: shard.wall)
+          try shard.store.reserve(space, in: partition, for: batch.hasValues ? .write : .removal, time: shard.wall)
         } catch {
           return OperationResult(Problem(error))
         }
@@ -46,8 +46,8 @@ extension Keyspace {
     -> OperationResult?
   {
     let map = UnsafeRawBufferPointer(start: batch.pointee.key.map, count: batch.pointee.key.mapCount)
-    return withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { room in
-      let operation = room.baseAddress!
+    return withUnsafeTemporaryAllocation(of: Operation.self, capacity: 1) { buffer in
+      let operation = buffer.baseAddress!
       operation.initialize(to: Operation(kind: .get, key: batch.pointee.key))
       var rest = batch.pointee.body
       while rest.count > 0 {
@@ -90,37 +90,37 @@ extension Keyspace {
   private mutating func dryRun(
     one operation: UnsafeMutablePointer<Operation>, _ batch: inout AtomicBatch, _ shard: inout Shard
   ) throws(Problem) -> AtomicBatch.Result {
-    let place = batch.place(of: operation.pointee.key) { self.lookUp($0, shard) }
+    let index = batch.place(of: operation.pointee.key) { self.lookUp($0, shard) }
     if operation.pointee.hasOptions,
-      let failure = operation.pointee.options.checkConditions(against: batch.keys[place].revision)
+      let failure = operation.pointee.options.checkConditions(against: batch.keys[index].revision)
     {
       throw failure.problem
     }
-    let isNew = !batch.keys[place].exists
+    let isNew = !batch.keys[index].exists
     switch operation.pointee.kind {
     case .get:
-      if isNew { return AtomicBatch.Result(.notFound, place) }
-      return AtomicBatch.Result(.ok, place, batch.keys[place].value, isRead: true)
+      if isNew { return AtomicBatch.Result(.notFound, index) }
+      return AtomicBatch.Result(.ok, index, batch.keys[index].value, isRead: true)
     case .delete:
-      if isNew { return AtomicBatch.Result(.notFound, place) }
-      batch.keys[place].remove()
-      return AtomicBatch.Result(.noContent, place)
+      if isNew { return AtomicBatch.Result(.notFound, index) }
+      batch.keys[index].remove()
+      return AtomicBatch.Result(.noContent, index)
     case .put:
-      let expiry = expiry(of: operation, replacing: isNew ? nil : batch.keys[place].expiry, shard)
-      batch.keys[place].set(operation.pointee.body, operation.pointee.contentType, expiry)
-      return AtomicBatch.Result(isNew ? .created : .ok, place)
+      let expiry = expiry(of: operation, replacing: isNew ? nil : batch.keys[index].expiry, shard)
+      batch.keys[index].set(operation.pointee.body, operation.pointee.contentType, expiry)
+      return AtomicBatch.Result(isNew ? .created : .ok, index)
     default:
-      guard let number = isNew ? 0 : Text.parseSigned(batch.keys[place].value) else { throw .notANumber }
+      guard let number = isNew ? 0 : Text.parseSigned(batch.keys[index].value) else { throw .notANumber }
       let value = try sum(number, operation, &shard)
-      let old = isNew ? nil : batch.keys[place].expiry
-      var type = isNew ? RecordContentType(code: ContentType.plainText) : batch.keys[place].contentType
+      let old = isNew ? nil : batch.keys[index].expiry
+      var type = isNew ? RecordContentType(code: ContentType.plainText) : batch.keys[index].contentType
       // The literal may point into the log, which is about to be written.
       if let literal = type.literal, type.literalCount > 0 {
         let bytes = UnsafeRawBufferPointer(start: literal, count: Int(type.literalCount))
         type = RecordContentType(literal: shard.turn.scratch.copy([UInt8](bytes)))
       }
-      batch.keys[place].set(value, type, expiry(of: operation, replacing: old, shard))
-      return AtomicBatch.Result(isNew ? .created : .ok, place, value)
+      batch.keys[index].set(value, type, expiry(of: operation, replacing: old, shard))
+      return AtomicBatch.Result(isNew ? .created : .ok, index, value)
     }
   }
 
@@ -164,13 +164,13 @@ extension Keyspace {
     defer { shard.store.writeFlags = flags }
     let run = shard.store.begin(batch.partition)
     do throws(StoreError) {
-      for place in batch.order {
-        shard.store.writeFlags = place == last ? flags : flags | RecordLayout.isContinued
-        try write(batch.keys[place], &shard)
+      for index in batch.order {
+        shard.store.writeFlags = index == last ? flags : flags | RecordLayout.isContinued
+        try write(batch.keys[index], &shard)
       }
     } catch {
       let isDone = shard.store.takeBack(run, of: batch.partition)
-      precondition(isDone, "there is room for all that values had replaced")
+      precondition(isDone, "there is space for all that values had replaced")
       return OperationResult(Problem(error))
     }
     shard.store.end(run, of: batch.partition)

@@ -125,7 +125,7 @@ extension Keyspace {
     operation.pointee.options.range = view.range
     // Long polls go to the owner, which sees changes first. A replica would delay them and the reads queued behind
     // them.
-    if operation.pointee.isPatient, operation.pointee.options.readLevel == .local {
+    if operation.pointee.mayLongPoll, operation.pointee.options.readLevel == .local {
       operation.pointee.options.readLevel = .committed
     }
     if let bounds = view.bounds {

@@ -43,35 +43,35 @@ extension Keyspace {
     let key = operation.pointee.key
     let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
     var keys: [UInt8] = []
-    var question = operation.pointee.options.listing
-    if shard.cluster.routes.isRouted { question.end = endOfCopies(question, ownersOnly: key.isCached, shard) }
+    var slice = operation.pointee.options.listing
+    if shard.cluster.routes.isRouted { slice.end = endOfCopies(slice, ownersOnly: key.isCached, shard) }
     let page = listHere(
-      map: map, prefix: UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1), question,
-      terms: operation.pointee.body, into: &keys, &shard)
+      map: map, prefix: UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1), slice,
+      options: operation.pointee.body, into: &keys, &shard)
     return page.result(keys, &shard.turn.scratch)
   }
 
-  /// Produces this core's part of a page: comma-separated quoted keys, or records if `terms` holds listing options.
+  /// Produces this core's part of a page: comma-separated quoted keys, or records if `options` holds listing options.
   mutating func listHere(
-    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing,
-    terms: UnsafeRawBufferPointer, into text: inout [UInt8], _ shard: inout Shard
+    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ slice: FrameListing,
+    options: UnsafeRawBufferPointer, into text: inout [UInt8], _ shard: inout Shard
   ) -> ListingPage {
-    if let terms = ListingTerms(terms) {
-      return listRecords(map: map, prefix: prefix, question, terms, into: &text, &shard)
+    if let options = ListingTerms(options) {
+      return listRecords(map: map, prefix: prefix, slice, options, into: &text, &shard)
     }
     var page = ListingPage()
-    var cursor: ListCursor? = ListCursor(partition: PartitionID(question.partition), tag: question.tag)
+    var cursor: ListCursor? = ListCursor(partition: PartitionID(slice.partition), tag: slice.tag)
     var records = RecordList()
     var sorted = 0
-    while let from = cursor, page.keys < question.keys, Int(page.slots) + sorted < question.slots,
+    while let from = cursor, page.keys < slice.keys, Int(page.slots) + sorted < slice.slots,
       text.count < Keyspace.pageBytes
     {
       // Scan in small steps so that long keys cannot overfill the page, even if JSON escapes one byte as six.
-      let keys = min(64, Int(question.keys - page.keys))
+      let keys = min(64, Int(slice.keys - page.keys))
       records.removeAll()
       cursor = shard.store.list(
         map: map, prefix: prefix, from: from, maximumKeys: keys, maximumSlots: 512,
-        maximumBytes: (Keyspace.pageBytes - text.count) / 6, before: question.end, now: shard.wall, into: &records)
+        maximumBytes: (Keyspace.pageBytes - text.count) / 6, before: slice.end, now: shard.wall, into: &records)
       page.slots += UInt32(max(1, records.slots))
       sorted += records.sortedSlots
       for index in 0..<records.count {
@@ -81,24 +81,24 @@ extension Keyspace {
       }
       page.keys += UInt32(records.count)
     }
-    finish(&page, question, cursor, shard)
+    finish(&page, slice, cursor, shard)
     return page
   }
 
   /// Records where this core's part of a page ends.
   private func finish(
-    _ page: inout ListingPage, _ question: FrameListing, _ cursor: ListCursor?, _ shard: borrowing Shard
+    _ page: inout ListingPage, _ slice: FrameListing, _ cursor: ListCursor?, _ shard: borrowing Shard
   ) {
-    if shard.isReplicated { page.staleness = staleness(of: question, shard) }
-    page.partition = cursor?.partition.rawValue ?? min(question.end, UInt16(shard.partitions.upperBound))
+    if shard.isReplicated { page.staleness = staleness(of: slice, shard) }
+    page.partition = cursor?.partition.rawValue ?? min(slice.end, UInt16(shard.partitions.upperBound))
     page.tag = cursor?.tag ?? 0
   }
 
   /// The worst staleness among the partitions that this part of the listing covers.
-  private func staleness(of question: FrameListing, _ shard: borrowing Shard) -> Staleness {
+  private func staleness(of slice: FrameListing, _ shard: borrowing Shard) -> Staleness {
     var worst = Staleness.none
-    let first = Int(question.partition)
-    for partition in first..<max(first, min(Int(question.end), shard.partitions.upperBound)) {
+    let first = Int(slice.partition)
+    for partition in first..<max(first, min(Int(slice.end), shard.partitions.upperBound)) {
       let one = shard.staleness(of: PartitionID(UInt16(partition)))
       if one.rawValue > worst.rawValue { worst = one }
     }
@@ -107,9 +107,9 @@ extension Keyspace {
 
   /// The first partition that this node has no copy of. The page ends there, and the next request is routed to a node
   /// that has one.
-  private func endOfCopies(_ question: FrameListing, ownersOnly: Bool, _ shard: borrowing Shard) -> UInt16 {
-    var end = question.partition + 1
-    while end < min(question.end, UInt16(partitionCount)) {
+  private func endOfCopies(_ slice: FrameListing, ownersOnly: Bool, _ shard: borrowing Shard) -> UInt16 {
+    var end = slice.partition + 1
+    while end < min(slice.end, UInt16(partitionCount)) {
       let route = shard.cluster.routes.table[Int(end)]
       guard route.owner == Routes.own || (route.isReadable && !ownersOnly) else { break }
       end += 1
@@ -119,23 +119,23 @@ extension Keyspace {
 
   /// Produces this core's part of a page as consecutive records.
   private mutating func listRecords(
-    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ question: FrameListing, _ terms: ListingTerms,
+    map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ slice: FrameListing, _ options: ListingTerms,
     into bytes: inout [UInt8], _ shard: inout Shard
   ) -> ListingPage {
     var page = ListingPage()
-    var cursor: ListCursor? = ListCursor(partition: PartitionID(question.partition), tag: question.tag)
+    var cursor: ListCursor? = ListCursor(partition: PartitionID(slice.partition), tag: slice.tag)
     var records = RecordList()
-    records.showsValues = terms.showsValues
-    var first = FirstRecords(terms, limit: Int(question.keys))
-    let isSorted = terms.order != .place
+    records.showsValues = options.showsValues
+    var first = FirstRecords(options, limit: Int(slice.keys))
+    let isSorted = options.order != .place
     var sorted = 0
-    while let from = cursor, Int(page.slots) + sorted < question.slots,
-      isSorted || (page.keys < question.keys && bytes.count < shard.limits.listedBytes)
+    while let from = cursor, Int(page.slots) + sorted < slice.slots,
+      isSorted || (page.keys < slice.keys && bytes.count < shard.limits.listedBytes)
     {
       records.removeAll()
       cursor = shard.store.list(
-        map: map, prefix: prefix, from: from, maximumKeys: isSorted ? 64 : min(64, Int(question.keys - page.keys)),
-        maximumSlots: 512, maximumBytes: isSorted ? .max : shard.limits.listedBytes - bytes.count, before: question.end,
+        map: map, prefix: prefix, from: from, maximumKeys: isSorted ? 64 : min(64, Int(slice.keys - page.keys)),
+        maximumSlots: 512, maximumBytes: isSorted ? .max : shard.limits.listedBytes - bytes.count, before: slice.end,
         now: shard.wall,
         into: &records)
       page.slots += UInt32(max(1, records.slots))
@@ -146,7 +146,7 @@ extension Keyspace {
         if isSorted {
           first.add(record)
         } else {
-          append(record, withValue: terms.showsValues, to: &bytes, &shard)
+          append(record, withValue: options.showsValues, to: &bytes, &shard)
           page.keys += 1
         }
       }
@@ -158,11 +158,11 @@ extension Keyspace {
           page.isCut = true
           break
         }
-        append(item.record, withValue: terms.showsValues || terms.order == .number, to: &bytes, &shard)
+        append(item.record, withValue: options.showsValues || options.order == .number, to: &bytes, &shard)
         page.keys += 1
       }
     }
-    finish(&page, question, cursor, shard)
+    finish(&page, slice, cursor, shard)
     return page
   }
 
@@ -178,21 +178,21 @@ extension Keyspace {
       bytes.append(contentsOf: record.bytes)
     } else if withValue && hasRoom {
       let count = RecordLayout.padded(record.writtenCount(hasValue: true))
-      withUnsafeTemporaryAllocation(byteCount: count, alignment: 8) { room in
-        record.writeAsWritten(to: room.baseAddress!, hasValue: true)
-        bytes.append(contentsOf: room)
+      withUnsafeTemporaryAllocation(byteCount: count, alignment: 8) { buffer in
+        record.writeAsWritten(to: buffer.baseAddress!, hasValue: true)
+        bytes.append(contentsOf: buffer)
       }
     } else {
       let length = RecordLayout.headerCount + record.mapCount + record.keyCount
       let tag = record.tag(in: PartitionID(0))
-      withUnsafeTemporaryAllocation(byteCount: length, alignment: 8) { room in
-        let target = room.baseAddress!
+      withUnsafeTemporaryAllocation(byteCount: length, alignment: 8) { buffer in
+        let target = buffer.baseAddress!
         let head = RecordHead(kind: bareKind, epoch: tag.epoch, offset: tag.offset, time: record.time)
         head.write(to: target, length: length, mapCount: record.mapCount, keyCount: record.keyCount)
         (target + RecordLayout.headerCount).copyMemory(
           from: record.map.baseAddress!, byteCount: record.mapCount + record.keyCount)
         RecordLayout.seal(target, valueStart: length, valueHash: xxh3(nil, count: 0, seed: 0))
-        bytes.append(contentsOf: room)
+        bytes.append(contentsOf: buffer)
       }
     }
     while bytes.count % RecordLayout.alignment != 0 { bytes.append(0) }
@@ -212,47 +212,47 @@ struct FirstRecords {
     let record: RecordView
   }
 
-  let terms: ListingTerms
+  let options: ListingTerms
   let limit: Int
   private var heap: [Item] = []
   /// Whether any records were dropped because of the limit.
   private(set) var isCut = false
 
-  init(_ terms: ListingTerms, limit: Int) {
-    self.terms = terms
+  init(_ options: ListingTerms, limit: Int) {
+    self.options = options
     self.limit = limit
   }
 
   /// Adds a record if it is among the first `limit`.
   mutating func add(_ record: RecordView) {
     var number = ListingNumber(0)
-    if terms.order == .number {
+    if options.order == .number {
       guard let value = ListingNumber(record.value) else { return }
       number = value
     }
-    guard terms.isWithin(number, record.key) else { return }
+    guard options.isWithin(number, record.key) else { return }
     let item = Item(number: number, record: record)
     if heap.count < limit {
       heap.append(item)
-      var place = heap.count - 1
-      while place > 0, isBefore(heap[(place - 1) / 2], heap[place]) {
-        heap.swapAt(place, (place - 1) / 2)
-        place = (place - 1) / 2
+      var index = heap.count - 1
+      while index > 0, isBefore(heap[(index - 1) / 2], heap[index]) {
+        heap.swapAt(index, (index - 1) / 2)
+        index = (index - 1) / 2
       }
       return
     }
     isCut = true
     guard isBefore(item, heap[0]) else { return }
     heap[0] = item
-    var place = 0
+    var index = 0
     while true {
-      var last = place
-      for child in [2 * place + 1, 2 * place + 2] where child < heap.count && isBefore(heap[last], heap[child]) {
+      var last = index
+      for child in [2 * index + 1, 2 * index + 2] where child < heap.count && isBefore(heap[last], heap[child]) {
         last = child
       }
-      if last == place { break }
-      heap.swapAt(last, place)
-      place = last
+      if last == index { break }
+      heap.swapAt(last, index)
+      index = last
     }
   }
 
@@ -260,6 +260,6 @@ struct FirstRecords {
   var sorted: [Item] { heap.sorted { isBefore($0, $1) } }
 
   private func isBefore(_ a: Item, _ b: Item) -> Bool {
-    terms.isBefore(a.number, a.record.key, b.number, b.record.key)
+    options.isBefore(a.number, a.record.key, b.number, b.record.key)
   }
 }

@@ -55,11 +55,11 @@ extension Keyspace {
       var revision = Revision(partition: key.partition, epoch: Epoch(0), offset: Offset(0))
       if isSplit {
         var lines = Lines(body)
-        var place = start
+        var index = start
         while let line = lines.next() {
           revision = try shard.store.appendMessage(
-            line, contentType, to: key.name, at: place, in: key.partition, time: shard.wall)
-          place += 1
+            line, contentType, to: key.name, at: index, in: key.partition, time: shard.wall)
+          index += 1
         }
       } else {
         revision = try shard.store.appendMessage(
@@ -78,10 +78,10 @@ extension Keyspace {
     _ first: UInt64, _ count: Int, _ isSplit: Bool, _ revision: Revision, _ shard: inout Shard
   ) -> OperationResult {
     var result = OperationResult(stored: .created, revision)
-    let room = shard.turn.scratch.take(16)
-    room.storeBytes(of: first.littleEndian, as: UInt64.self)
-    room.storeBytes(of: (first + UInt64(count) - 1).littleEndian, toByteOffset: 8, as: UInt64.self)
-    result.value = UnsafeRawBufferPointer(start: room, count: isSplit ? 16 : 8)
+    let buffer = shard.turn.scratch.take(16)
+    buffer.storeBytes(of: first.littleEndian, as: UInt64.self)
+    buffer.storeBytes(of: (first + UInt64(count) - 1).littleEndian, toByteOffset: 8, as: UInt64.self)
+    result.value = UnsafeRawBufferPointer(start: buffer, count: isSplit ? 16 : 8)
     return result
   }
 
@@ -137,20 +137,20 @@ extension Keyspace {
     let (from, overflow) = range.from.addingReportingOverflow(settings.base)
     let start = max(overflow ? .max : from, first)
     let most = min(UInt64(max(1, range.count)), UInt64(MessagePage.maximumCount))
-    let places = start..<max(start, min(end, start.addingReportingOverflow(most).partialValue))
-    let room = shard.turn.scratch.take(MessagePage.headCount + places.count * MemoryLayout<RecordView>.stride)
-    let records = (room + MessagePage.headCount).bindMemory(to: RecordView.self, capacity: places.count)
+    let indices = start..<max(start, min(end, start.addingReportingOverflow(most).partialValue))
+    let buffer = shard.turn.scratch.take(MessagePage.headCount + indices.count * MemoryLayout<RecordView>.stride)
+    let records = (buffer + MessagePage.headCount).bindMemory(to: RecordView.self, capacity: indices.count)
     var (count, bytes) = (0, 0)
-    if let log, !places.isEmpty {
+    if let log, !indices.isEmpty {
       (count, bytes) = shard.store.findMessages(
-        places, of: log, bytes: min(Int(range.bytes), MessagePage.maximumBytes), to: records)
+        indices, of: log, bytes: min(Int(range.bytes), MessagePage.maximumBytes), to: records)
     }
     events.append(.readMessages(bytes))
     page.count = UInt64(count)
     page.next = start + page.count - settings.base
     var result = OperationResult(status: .ok)
     result.isInPlace = operation.pointee.options.staysHere && count > 0
-    var value = room
+    var value = buffer
     if result.isInPlace {
       bytes = count * MemoryLayout<RecordView>.stride
     } else {
@@ -165,10 +165,10 @@ extension Keyspace {
   /// Converts a read of future messages into a read from a fixed position: the end of the log, including uncommitted
   /// messages.
   func readingOn(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Operation {
-    var question = operation.pointee
-    let settings = logSettings(question.key, shard)
-    question.options.range?.from = end(of: question.key, settings, shard) - settings.base
-    return question
+    var poll = operation.pointee
+    let settings = logSettings(poll.key, shard)
+    poll.options.range?.from = end(of: poll.key, settings, shard) - settings.base
+    return poll
   }
 
   /// The first position retained under the log's limits.

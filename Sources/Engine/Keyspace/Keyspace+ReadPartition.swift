@@ -63,14 +63,14 @@ extension Keyspace {
   /// With `read=committed` the result waits until all of it is committed. With `local` a replica may serve it.
   mutating func readPartition(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
-    let question = operation.pointee.options.listing
-    let readsCopy = operation.pointee.options.readLevel == .local && shard.partitions.contains(Int(question.partition))
-    guard readsCopy || shard.isSettledOwner(of: Int(question.partition)) else {
+    let slice = operation.pointee.options.listing
+    let readsCopy = operation.pointee.options.readLevel == .local && shard.partitions.contains(Int(slice.partition))
+    guard readsCopy || shard.isSettledOwner(of: Int(slice.partition)) else {
       return operation.pointee.isRelayed
-        ? shard.wrongOwner(PartitionID(question.partition)) : OperationResult(.noOwnerRead)
+        ? shard.wrongOwner(PartitionID(slice.partition)) : OperationResult(.noOwnerRead)
     }
-    var page = PartitionPage(question.partition)
-    page.last = shard.store.nextOffset(of: PartitionID(question.partition)).rawValue - 1
+    var page = PartitionPage(slice.partition)
+    page.last = shard.store.nextOffset(of: PartitionID(slice.partition)).rawValue - 1
     var bytes = [UInt8](repeating: 0, count: PartitionPage.count)
     let key = operation.pointee.key.name
     let rest = UnsafeRawBufferPointer(rebasing: key[1...])
@@ -87,7 +87,7 @@ extension Keyspace {
       } else {
         SavedResult.read(results, from: known, &page, into: &bytes, now: shard.wall) { shard.stillHas($0) }
       }
-    default: readKeys(from: question.tag, isFinal: key[0] == PartitionPage.finalKeysMark, &page, into: &bytes, &shard)
+    default: readKeys(from: slice.tag, isFinal: key[0] == PartitionPage.finalKeysMark, &page, into: &bytes, &shard)
     }
     bytes.withUnsafeMutableBytes { page.write(to: $0.baseAddress!) }
     var result = OperationResult(status: .ok)
@@ -170,10 +170,10 @@ extension Keyspace {
       return
     }
     let settings = name.withUnsafeBytes { logSettings(KeyRef.log($0), shard) }
-    var piece = LogPiece(name: name)
-    piece.position = settings.first - settings.base
-    piece.limits = (settings.messages, settings.age, settings.bytes)
-    bytes += piece.bytes
+    var chunk = LogPiece(name: name)
+    chunk.position = settings.first - settings.base
+    chunk.limits = (settings.messages, settings.age, settings.bytes)
+    bytes += chunk.bytes
     page.listing.keys = 1
   }
 

@@ -6,33 +6,33 @@ extension Keyspace {
   /// restore can be repeated. A log that has different messages or ends elsewhere is left unchanged.
   mutating func restoreLog(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
-    guard let piece = LogPiece(operation.pointee.body) else { return OperationResult(.badLogPiece) }
+    guard let chunk = LogPiece(operation.pointee.body) else { return OperationResult(.badLogPiece) }
     let key = operation.pointee.key
-    guard shard.store.hasRoomForMessages(piece.count, bytes: piece.records.count, name: key.keyCount, time: shard.wall)
+    guard shard.store.hasRoomForMessages(chunk.count, bytes: chunk.records.count, name: key.keyCount, time: shard.wall)
     else {
       return OperationResult(.logFull)
     }
     do throws(StoreError) {
-      let settings = try begin(piece, key, &shard)
-      let messages = RecordCursor(shard.turn.scratch.copy(piece.records))
-      return try append(messages, from: piece.position + settings.base, key, settings, &shard)
+      let settings = try begin(chunk, key, &shard)
+      let messages = RecordCursor(shard.turn.scratch.copy(chunk.records))
+      return try append(messages, from: chunk.position + settings.base, key, settings, &shard)
     } catch {
       return OperationResult(error == .full ? .logFull : Problem(error))
     }
   }
 
   /// Starts a new or replaced log at the chunk's position. Returns the resulting settings.
-  private mutating func begin(_ piece: LogPiece, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> LogSettings
+  private mutating func begin(_ chunk: LogPiece, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> LogSettings
   {
     let old = logSettings(key, shard)
     let isNew = old == LogSettings() && shard.store.messageLog(key.name, in: key.partition) == nil
-    guard isNew || piece.replaces else { return old }
+    guard isNew || chunk.replaces else { return old }
     let end = end(of: key, old, shard)
     var settings = LogSettings()
     // Stored positions continue after those of the replaced messages.
-    settings.base = max(piece.base, end > piece.position ? end - piece.position : 0)
-    settings.first = settings.base + piece.position
-    (settings.messages, settings.age, settings.bytes) = piece.limits
+    settings.base = max(chunk.base, end > chunk.position ? end - chunk.position : 0)
+    settings.first = settings.base + chunk.position
+    (settings.messages, settings.age, settings.bytes) = chunk.limits
     // This may be a retry after the replaced messages were freed.
     guard settings != old else { return old }
     try put(settings, key, &shard)
@@ -44,27 +44,27 @@ extension Keyspace {
   private mutating func append(
     _ messages: RecordCursor, from first: UInt64, _ key: KeyRef, _ settings: LogSettings, _ shard: inout Shard
   ) throws(StoreError) -> OperationResult {
-    var (messages, place) = (messages, first)
+    var (messages, index) = (messages, first)
     var last = shard.store.peek(key)?.revision(in: key.partition)
     while let message = messages.next() {
       let log = shard.store.messageLog(key.name, in: key.partition)
       let end = end(of: key, settings, shard)
-      if place < end {
+      if index < end {
         // Trimmed messages cannot be compared.
-        if let log, let known = shard.store.message(at: place, of: log) {
+        if let log, let known = shard.store.message(at: index, of: log) {
           guard known.time == message.time, known.value.elementsEqual(message.value) else {
             return OperationResult(.otherMessages)
           }
           last = known.revision(in: key.partition)
         }
       } else {
-        guard place == end else { return OperationResult(.otherMessages) }
+        guard index == end else { return OperationResult(.otherMessages) }
         // Replicas free the replaced messages only once the replacement is committed.
-        if let log, log.pointee.end != place, log.pointee.count > 0 { return OperationResult(.logGivesWay) }
+        if let log, log.pointee.end != index, log.pointee.count > 0 { return OperationResult(.logGivesWay) }
         last = try shard.store.appendMessage(
-          message.value, message.contentType, to: key.name, at: place, in: key.partition, time: message.time)
+          message.value, message.contentType, to: key.name, at: index, in: key.partition, time: message.time)
       }
-      place += 1
+      index += 1
     }
     events.append(.changedLog(key.partition))
     if settings.hasLimits { trim(key, settings, &shard) }

@@ -17,15 +17,15 @@ extension Keyspace {
     let isShown = operation.pointee.options.bounds?.returnsOld == true && !isKnown
     guard record.value.count <= shard.limits.editedValue else { return OperationResult(.touchTooLarge) }
     if isShown, let problem = showProblem(record, operation, shard) { return OperationResult(problem) }
-    let room = shard.turn.scratch.take(256)
-    guard let count = record.writeTouch(to: room) else { return OperationResult(.touchedTypeTooLong) }
+    let buffer = shard.turn.scratch.take(256)
+    guard let count = record.writeTouch(to: buffer) else { return OperationResult(.touchedTypeTooLong) }
     let partition = operation.pointee.key.partition
     let expiry = expiry(of: operation, replacing: record.expiry, shard)
     let stored: PutResult
     do {
       stored = try shard.store.put(
         operation.pointee.key, record.value,
-        contentType: RecordContentType(literal: UnsafeRawBufferPointer(start: room, count: count)), expiry: expiry,
+        contentType: RecordContentType(literal: UnsafeRawBufferPointer(start: buffer, count: count)), expiry: expiry,
         flags: RecordLayout.isTouched, time: shard.wall)
     } catch {
       return OperationResult(Problem(error))
@@ -64,7 +64,8 @@ extension Problem {
       .tooLarge, "Not applied: touch repeats the value, which is longer than limits.editedValue (1 MiB by default).")
   }
   static var touchedTypeTooLong: Problem {
-    Problem(.invalid, "Not applied: the value's Content-Type is longer than the 244 bytes that touch leaves room for.")
+    Problem(
+      .invalid, "Not applied: the value's Content-Type is longer than the 244 bytes that touch leaves buffer for.")
   }
   static var shownTooLarge: Problem {
     Problem(

@@ -86,7 +86,7 @@ enum OperationKind: UInt8, CaseIterable {
   }
 }
 
-/// The rarer terms of an operation; present only when `Operation.hasOptions`, so that a plain GET or PUT doesn't pay
+/// The rarer options of an operation; present only when `Operation.hasOptions`, so that a plain GET or PUT doesn't pay
 /// for them. Empty buffers mean absent.
 struct OperationOptions {
   var ifMatch = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -104,12 +104,12 @@ struct OperationOptions {
   var delta: Int64 = 1
   /// Milliseconds to live from now; 0 when the request names none.
   var timeToLive: UInt64 = 0
-  /// How many nodes must hold a write, and the milliseconds that its answer may wait for that; 0 when the request
+  /// How many nodes must hold a write, and the milliseconds that its response may wait for that; 0 when the request
   /// names none.
   var concern = WriteConcern.majority
   var timeout: UInt32 = 0
   var readLevel = ReadLevel.local
-  /// Of a `list`: where to go on.
+  /// Of a `list`: where to continue.
   var listing = FrameListing()
   /// Which messages of a log, or how they are appended.
   var range: FrameRange?
@@ -119,14 +119,14 @@ struct OperationOptions {
   var isChecked = false
   /// Whether whoever asks reads the result at once, on this core: then messages needn't be copied.
   var staysHere = false
-  /// Rather be told where the owner is than have the value passed on.
+  /// Redirect to the owner instead of relaying the read.
   var redirects = false
   var hasMinRevision = false
   var minRevision = Revision(partition: PartitionID(0), epoch: Epoch(0), offset: Offset(0))
 }
 
 /// One request to one key, as pointers into memory that the current turn keeps still. Trivial: it is copied into a
-/// mailbox as it is and its pointers are set anew on the other side.
+/// mailbox as it is and its pointers are rebuilt on the other side.
 ///
 /// A plain GET or PUT is its first 88 bytes; what is rarer follows and is only written, or looked at, when a flag in
 /// front says that it is there.
@@ -145,7 +145,7 @@ struct Operation {
   private var stagedValue: StagedValue?
 
   /// Whether it waits for what it reads: for a message, or a change of its map or its key; or for a worker.
-  @inline(__always) var isPatient: Bool {
+  @inline(__always) var mayLongPoll: Bool {
     hasOptions
       && (kind.concernsJobs || options.isChecked || (options.range != nil ? !kind.isWrite : kind == .readChanges))
   }
@@ -215,9 +215,9 @@ struct OperationResult {
   var isGrant = false
   /// Of a write with an idempotency key: whether an earlier attempt had this result.
   var isReplayed = false
-  /// Whether the value is the answer even of a failure, instead of a problem document.
+  /// Whether the value is the response even of a failure, instead of a problem document.
   var showsValue = false
-  /// Of messages that are read: whether the value has the places of their records, and not these themselves. Of a
+  /// Of messages that are read: whether the value has the addresses of their records, not the records. Of a
   /// page of changes: whether it is an `InPlaceChange`.
   var isInPlace = false
   /// What the value is.
@@ -240,13 +240,13 @@ struct OperationResult {
 
   /// What a result's value is. The numbers are on the wire between nodes.
   enum Form: UInt8 {
-    /// What is answered.
+    /// The body of the response.
     case value = 0
-    /// A whole record. What is answered is its value, which the key had before.
+    /// A whole record. The response has its value, which the key had before.
     case oldRecord = 1
-    /// A whole record, whose revision clients know the key's value by. What is answered is its value.
+    /// A whole record, whose revision clients know the key's value by. The response has its value.
     case currentRecord = 2
-    /// What is answered; it lies in the log, in a record that was touched.
+    /// The body of the response; it lies in the log, in a record that was touched.
     case touchedValue = 3
   }
 
@@ -283,8 +283,8 @@ struct OperationResult {
   /// Whether the operation was not executed, and may wait until it can be.
   @inline(__always) var isTransientFailure: Bool { status == .unavailable && problem.isTransient }
 
-  /// What another node or a retry must be told of it beside the status: the value, unless it is read from the log, or
-  /// the sentence.
+  /// What another node or a retry needs besides the status: the value, unless it is read from the log, or
+  /// the message.
   var essence: UnsafeRawBufferPointer {
     if status.isError && !showsValue { return message }
     return isInLog ? UnsafeRawBufferPointer(start: nil, count: 0) : value

@@ -85,7 +85,7 @@ struct RecordRun {
     return cursor.isAtEnd ? nil : .badRecordRun
   }
 
-  /// The answer, which waits for replicas like that of any write.
+  /// The result, which waits for replicas like that of any write.
   ///
   /// - Parameter last: the partition's last record. Keys that were kept may be from an attempt that no replica has yet.
   func result(_ last: Revision, _ scratch: inout Scratch) -> OperationResult {

@@ -6,7 +6,7 @@ import Wire
 /// A result is a head and its key. Only one that is more than a revision is followed by its result and value.
 struct ResultWindow: ~Copyable {
   fileprivate struct Head {
-    /// When it is forgotten, milliseconds since 1970; 0 if it is void, since its write came about anew behind it.
+    /// When it is forgotten, milliseconds since 1970; 0 if it is void, because its write was executed again later.
     var end: UInt64
     var fingerprint: Fingerprint
     /// The record that it is the result of, or the last there was when the write was refused: without it the result is
@@ -90,7 +90,7 @@ struct ResultWindow: ~Copyable {
     var offset = max(start, number &<< 3 &- gone)
     while offset < end {
       let entry = entry(at: offset)
-      offset += entry.room
+      offset += entry.size
       if entry.end > now {
         number = self.number(at: offset)
         return entry
@@ -118,13 +118,13 @@ struct ResultWindow: ~Copyable {
       keyCount: UInt16(key.count),
       success: isStored ? UInt8(truncatingIfNeeded: result.status.rawValue &- Status.ok.rawValue) : 0,
       hasResult: !isStored)
-    let room = Entry.room(key: key.count, value: isStored ? nil : result.essence.count)
+    let size = Entry.size(key: key.count, value: isStored ? nil : result.essence.count)
     if let known = find(key, hash) {
       let number = number(at: UnsafeMutableRawPointer(known.head) - base.unsafelyUnwrapped)
       bytes -= known.bytes
-      // Said again, it keeps its place. One that was void and came about anew is the newest: it must not be forgotten
+      // A repeated entry keeps its position. One that was void and executed again is the newest: it must not be forgotten
       // for its first attempt's age.
-      if known.basis == basis && known.room == room {
+      if known.basis == basis && known.size == size {
         known.write(head, key, result)
         bytes += known.bytes
         return number
@@ -132,12 +132,12 @@ struct ResultWindow: ~Copyable {
       numbers.remove(hash, number)
       known.head.pointee.end = 0
     }
-    if end &+ room > capacity { makeRoom(room) }
+    if end &+ size > capacity { grow(size) }
     let entry = entry(at: end)
     let number = number(at: end)
     entry.write(head, key, result)
     numbers.insert(hash, number)
-    end &+= room
+    end &+= size
     bytes &+= entry.bytes
     // Those that are void, too.
     while start < end, self.entry(at: start).end <= now { forgetNext() }
@@ -156,20 +156,20 @@ struct ResultWindow: ~Copyable {
       numbers.remove(UInt64(old.head.pointee.hash), number(at: start))
       bytes &-= old.bytes
     }
-    start &+= old.room
+    start &+= old.size
   }
 
   /// Gives memory back after many were forgotten.
   mutating func shrink() {
-    if (end - start) * 4 < capacity { makeRoom(0) }
+    if (end - start) * 4 < capacity { grow(0) }
   }
 
   /// Moves the results to the start of the buffer; of another one if less than a quarter would be free then, since the
   /// next move would be too soon, or if most of it would be.
   @inline(never)
-  private mutating func makeRoom(_ room: Int) {
+  private mutating func grow(_ size: Int) {
     let used = end - start
-    let wanted = used + room
+    let wanted = used + size
     if wanted * 4 <= capacity * 3 && (wanted * 4 >= capacity || capacity == Self.smallest) {
       let base = base.unsafelyUnwrapped
       base.copyMemory(from: base + start, byteCount: used)
@@ -206,13 +206,13 @@ extension ResultWindow.Entry {
 
   /// Bytes in the buffer, with a value of so many bytes; nil for an entry that is only a status and a revision.
   @inline(__always)
-  fileprivate static func room(key: Int, value: Int?) -> Int {
+  fileprivate static func size(key: Int, value: Int?) -> Int {
     headCount &+ FrameLayout.padded(key) &+ (value.map { resultCount &+ FrameLayout.padded($0) } ?? 0)
   }
 
   @inline(__always)
-  fileprivate var room: Int {
-    Self.room(key: Int(head.pointee.keyCount), value: head.pointee.hasResult ? rest.pointee.value.count : nil)
+  fileprivate var size: Int {
+    Self.size(key: Int(head.pointee.keyCount), value: head.pointee.hasResult ? rest.pointee.value.count : nil)
   }
 
   /// What follows the key, if it is there. The address of its value is of no use.

@@ -51,7 +51,7 @@ enum SavedResult {
 
   // MARK: Other writes
 
-  /// Adds a page of a partition's results from a number on. `page.last` gets the number to go on with.
+  /// Adds a page of a partition's results from a number on. `page.last` gets the number to continue from.
   ///
   /// - Parameter isValid: whether the log still has the record that a result is based on.
   static func read(

@@ -77,7 +77,7 @@ extension Core {
     let asked = operation.pointee.concern
     if operation.pointee.key.isCached { return asked == .majority || asked == .one ? nil : .cacheConcern }
     guard let owner = shard.owner(of: operation.pointee.key.partition) else { return nil }
-    return owner.canReach(concern) ? nil : .notInStep
+    return owner.canReach(concern) ? nil : .notInSync
   }
 
   /// Why an operation isn't executed now; nil if it is.

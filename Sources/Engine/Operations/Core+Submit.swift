@@ -49,7 +49,7 @@ extension Core {
   mutating func perform(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
-    if operation.pointee.isPatient { return readPatiently(operation, target) }
+    if operation.pointee.mayLongPoll { return readPatiently(operation, target) }
     guard shard.isReplicated && mayWait(operation) else { return execute(operation) }
     let result = executeReplicated(operation)
     guard mustPark(result, operation) else { return result }

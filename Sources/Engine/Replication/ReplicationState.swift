@@ -23,7 +23,7 @@ struct ReplicationPeer {
   var isAwaited = false
   var keptUntil = UInt64.max
   /// When a record last came for it that could wait (monotonic nanoseconds).
-  var patientAt: UInt64 = 0
+  var deferredAt: UInt64 = 0
   /// Whether it said last that its memory is full.
   var isShort = false
   /// When a majority had a record last by its acknowledgement (monotonic nanoseconds).

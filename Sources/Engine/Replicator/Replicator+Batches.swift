@@ -43,25 +43,25 @@ extension Replicator {
   mutating func appendTogether(_ payload: UnsafeRawBufferPointer, _ part: Int, _ shard: inout Shard) -> Int? {
     let id = shard.partition(part)
     let first = RecordView(payload.baseAddress!)
-    var room = Store.RunRoom()
+    var space = Store.RunRoom()
     var record = first
     while true {
-      room.add(record.room, expires: record.hasExpiry)
-      let next = RecordView(payload.baseAddress! + room.bytes)
-      guard record.isContinued, room.bytes < payload.count, next.offset == record.offset.next else { break }
+      space.add(record.room, expires: record.hasExpiry)
+      let next = RecordView(payload.baseAddress! + space.bytes)
+      guard record.isContinued, space.bytes < payload.count, next.offset == record.offset.next else { break }
       record = next
     }
     // Offsets skipped by compaction before the batch must not be rolled back with it.
     shard.store.cover(id, upTo: first.offset.previous)
     do throws(StoreError) {
-      try shard.store.reserve(room, in: id, for: .copy, time: shard.wall)
+      try shard.store.reserve(space, in: id, for: .copy, time: shard.wall)
     } catch {
       fallShort(of: first.offset, part, error, &shard)
       return nil
     }
     let run = shard.store.begin(id)
     var at = 0
-    while at < room.bytes {
+    while at < space.bytes {
       let record = RecordView(payload.baseAddress! + at)
       do throws(StoreError) {
         try shard.store.append(record, to: id, time: shard.wall)
@@ -79,7 +79,7 @@ extension Replicator {
       at += record.room
     }
     shard.store.end(run, of: id)
-    return room.bytes
+    return space.bytes
   }
 }
 
@@ -91,11 +91,11 @@ extension RecordList {
 
   /// The end index and total size of the batch that starts at `index`.
   func run(from index: Int) -> (end: Int, room: Int) {
-    var (end, room) = (index + 1, self[index].room)
+    var (end, space) = (index + 1, self[index].room)
     while end < count, self[end - 1].isContinued, self[end - 1].offset.next == self[end].offset {
-      room += self[end].room
+      space += self[end].room
       end += 1
     }
-    return (end, room)
+    return (end, space)
   }
 }

@@ -10,7 +10,7 @@ import Wire
 extension Replicator {
   /// Maximum delay in nanoseconds, measured from the first deferred message. Waiting for a pause in traffic instead
   /// would set a new deadline on every write.
-  static var patience: UInt64 { 2_000_000 }
+  static var deferral: UInt64 { 2_000_000 }
   /// Records further apart than this are not deferred: too few would be batched to justify the risk that the nodes with
   /// the only copies fail.
   private static var rarity: UInt64 { 1_000_000 }
@@ -20,8 +20,8 @@ extension Replicator {
   /// Whether the previous deferrable record for this member is older than `rarity`.
   mutating func isRare(_ slot: Int, _ shard: inout Shard) -> Bool {
     let peer = state.peers[slot].unsafelyUnwrapped
-    defer { peer.pointee.patientAt = shard.monotonic }
-    return shard.monotonic > peer.pointee.patientAt + Replicator.rarity
+    defer { peer.pointee.deferredAt = shard.monotonic }
+    return shard.monotonic > peer.pointee.deferredAt + Replicator.rarity
   }
 
   /// Sends a relayed write's record to the relaying node without delay, since its client may read the write there.
@@ -39,7 +39,7 @@ extension Replicator {
     let isAwaited = peer.pointee.isAwaited
     peer.pointee.isAwaited = false
     if !isAwaited, !peer.pointee.writer.pointee.isEmpty, !shard.isShuttingDown, !isLinkBusy {
-      if peer.pointee.keptUntil == .max { peer.pointee.keptUntil = shard.monotonic + Replicator.patience }
+      if peer.pointee.keptUntil == .max { peer.pointee.keptUntil = shard.monotonic + Replicator.deferral }
       if shard.monotonic < peer.pointee.keptUntil {
         state.keptUntil = min(state.keptUntil, peer.pointee.keptUntil)
         return

@@ -6,12 +6,12 @@ extension Replicator {
   private static var lostBytes: Int { 128 << 10 }
 
   /// Appends this core's part of a page; see `LostPage`.
-  func appendLost(_ place: LossPlace, _ limit: UInt32, to text: inout [UInt8], _ shard: borrowing Shard) {
+  func appendLost(_ cursor: LossPlace, _ limit: UInt32, to text: inout [UInt8], _ shard: borrowing Shard) {
     let start = text.count
     text.append(contentsOf: [UInt8](repeating: 0, count: FrameListing.count))
     var count: UInt32 = 0
     var isCut = false
-    for entry in state.ledger.entries.sorted(by: { LossPlace($0) < LossPlace($1) }) where place < LossPlace(entry) {
+    for entry in state.ledger.entries.sorted(by: { LossPlace($0) < LossPlace($1) }) where cursor < LossPlace(entry) {
       guard count < limit, text.count - start < Replicator.lostBytes else {
         isCut = true
         break

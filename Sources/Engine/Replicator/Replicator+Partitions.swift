@@ -31,7 +31,7 @@ extension Replicator {
       adopt(topology.partitions[partition], partition, slot, hasCaches: hasCaches, &shard)
     }
     handOverMore(&shard)
-    tellSync(&shard)
+    reportSync(&shard)
     state.nextTick = min(state.nextTick, shard.monotonic + ReplicationState.tick)
     if isNew || state.hasOtherOwners { events.append(.ownersChanged) }
     state.hasOtherOwners = false
@@ -140,7 +140,7 @@ extension Replicator {
     // configured.
     let isNumber = concern != .majority && concern != .all
     if isNumber ? concern.nodes(copies: 0) > max(state.copies, owner.synced.count) : !owner.canReach(concern) {
-      return isNumber ? .concernUnreachable : concern == .all ? .notAllInStep : .notInStep
+      return isNumber ? .concernUnreachable : concern == .all ? .notAllInSync : .notInSync
     }
     // The count may include abandoned waiters, which are removed when they reach the front.
     let isFull =
@@ -235,7 +235,7 @@ extension Replicator {
       for case let peer? in state.peers where peer.pointee.isShort { shard.noteFull(peer.pointee.node) }
     }
     tickCaches(&shard)
-    tellSync(&shard)
+    reportSync(&shard)
     dropReleasedCopies(&shard, &results)
     if shard.monotonic >= state.nextReview, let own = state.slot {
       state.nextReview = shard.monotonic + SurplusCopies.interval
@@ -262,7 +262,7 @@ extension Replicator {
         state.owner(part).pointee.retry(after: ReplicationState.patience, last: last, now: shard.monotonic)
         state.owner(part).pointee.askAgain()
         state.connectFollowers(part, now: shard.monotonic)
-        tellCommitted(part, last, &shard)
+        sendCommit(part, last, &shard)
         state.touchWritten(part)
       }
       updatePartitionRequest(part, &shard)
@@ -317,21 +317,21 @@ extension Replicator {
   }
 
   /// Sends the commit offset to the followers of an idle partition.
-  private mutating func tellCommitted(_ part: Int, _ last: Offset, _ shard: inout Shard) {
+  private mutating func sendCommit(_ part: Int, _ last: Offset, _ shard: inout Shard) {
     guard state.owner(part).pointee.isResting(last: last) else { return }
-    tellCommitted(part, upTo: last, isAwaited: true, &shard)
+    sendCommit(part, upTo: last, isAwaited: true, &shard)
   }
 
-  /// Tells followers that the last record is committed, unless a later record will. Used when a commit frees so much
+  /// Notifies followers that the last record is committed, unless a later record will. Used when a commit frees so much
   /// memory that the partitions cannot all wait until they are idle.
   @inline(never)
-  mutating func tellCommittedSoon(_ part: Int, _ shard: inout Shard) {
+  mutating func sendCommitSoon(_ part: Int, _ shard: inout Shard) {
     let last = state[part].replica.last
     guard state[part].owner?.committed == last else { return }
-    tellCommitted(part, upTo: last, isAwaited: false, &shard)
+    sendCommit(part, upTo: last, isAwaited: false, &shard)
   }
 
-  private mutating func tellCommitted(_ part: Int, upTo last: Offset, isAwaited: Bool, _ shard: inout Shard) {
+  private mutating func sendCommit(_ part: Int, upTo last: Offset, isAwaited: Bool, _ shard: inout Shard) {
     state[part].owner!.told = last
     let id = shard.partition(part)
     let epoch = state[part].owner!.epoch
@@ -382,9 +382,9 @@ extension Replicator {
 }
 
 extension Problem {
-  static var notInStep: Problem { Problem(.unavailable, tooFewCopies, isTransient: true) }
+  static var notInSync: Problem { Problem(.unavailable, tooFewCopies, isTransient: true) }
   /// Not transient, because one of the copies may be down.
-  static var notAllInStep: Problem { Problem(.unavailable, tooFewCopies) }
+  static var notAllInSync: Problem { Problem(.unavailable, tooFewCopies) }
   private static var tooFewCopies: StaticString {
     """
     Not applied: too few copies of this key's partition are in step with its owner. Try again shortly, or ask for w=1.

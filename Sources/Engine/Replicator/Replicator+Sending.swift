@@ -10,7 +10,7 @@ extension Replicator {
   private static var catchUp: Int { 128 << 10 }
   /// Bytes of catch-up traffic, per follower and in total, in a turn without responses. This is the least that
   /// justifies a turn, because a request that arrives meanwhile has to wait.
-  private static var catchUpPiece: Int { 16 << 10 }
+  private static var catchUpChunk: Int { 16 << 10 }
   /// The cost of visiting a partition, expressed in bytes sent.
   private static var catchUpLook: Int { 1 << 10 }
 
@@ -76,7 +76,7 @@ extension Replicator {
       state.hasNewCatchUp = false
     }
     // A busy core uses all available credit, because its next opportunity is a millisecond away.
-    state.catchUpLeft = shard.metrics.hasTurn ? .max : Replicator.catchUpPiece
+    state.catchUpLeft = shard.metrics.hasTurn ? .max : Replicator.catchUpChunk
     while state.catchUpRound > 0, state.catchUpLeft > 0,
       state.peers.indices.contains(where: { mayCatchUp($0) })
     {
@@ -93,14 +93,14 @@ extension Replicator {
     let id = shard.partition(part)
     let last = state[part].replica.last
     var isBehind = false
-    for (place, follower) in owner.followers.enumerated() where !owner.isUrgent(place) {
+    for (index, follower) in owner.followers.enumerated() where !owner.isUrgent(index) {
       let slot = Int(follower.slot)
       guard follower.phase == .streaming, slot < state.peers.count,
         state.peers[slot]?.pointee.isConnected == true,
-        case .append(let stream, let from) = state[part].owner!.instruction(place, last: last)
+        case .append(let stream, let from) = state[part].owner!.instruction(index, last: last)
       else { continue }
       if follower.lacksResults || !mayCatchUp(slot)
-        || sendPaced(part, id, owner.epoch, stream, place, slot, from: from, last: last, &shard)
+        || sendPaced(part, id, owner.epoch, stream, index, slot, from: from, last: last, &shard)
       {
         state.peers[slot]!.pointee.hasBehind = true
         isBehind = true
@@ -111,14 +111,14 @@ extension Replicator {
 
   /// Sends records to a lagging follower. Returns whether more remain.
   private mutating func sendPaced(
-    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ place: Int, _ slot: Int, from: Offset,
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ index: Int, _ slot: Int, from: Offset,
     last: Offset, _ shard: inout Shard
   ) -> Bool {
     let credit = state.peers[slot]!.pointee.credit
     var read: ReadRecords?
     let isBehind = sendRecords(
-      part, id, epoch, stream, place, slot, from: from, last: last, &read, isUrgent: false, &shard)
-    let end = state[part].owner!.followers[place].next.previous
+      part, id, epoch, stream, index, slot, from: from, last: last, &read, isUrgent: false, &shard)
+    let end = state[part].owner!.followers[index].next.previous
     let bytes = credit - state.peers[slot]!.pointee.credit
     state.peers[slot]!.pointee.pace.sent(part, upTo: end.rawValue, bytes: bytes, now: shard.monotonic)
     state.catchUpLeft -= bytes
@@ -184,27 +184,27 @@ extension Replicator {
     if state.untold[part] != .max { sendResults(part, id, epoch, &shard, &results) }
     var isBehind = false
     var isStalled = false
-    var place = 0
+    var index = 0
     var nearest: Int?
     var read: ReadRecords?
-    while place < owner.pointee.followers.count {
-      let follower = owner.pointee.followers[place]
+    while index < owner.pointee.followers.count {
+      let follower = owner.pointee.followers[index]
       let slot = Int(follower.slot)
-      defer { place += 1 }
+      defer { index += 1 }
       guard slot < state.peers.count, let peer = state.peers[slot], peer.pointee.isConnected else {
         continue
       }
-      if let round = owner.pointee.question(place) {
+      if let round = owner.pointee.question(index) {
         makeRoom(24, slot, &shard)
         peer.pointee.writer.pointee.round(.confirm, id, epoch, round)
       }
       if follower.lacksResults && follower.phase == .streaming
-        && !sendSavedResults(part, id, epoch, place, slot, &shard, &results)
+        && !sendSavedResults(part, id, epoch, index, slot, &shard, &results)
       {
         isStalled = true
         continue
       }
-      let instruction = owner.pointee.instruction(place, last: last)
+      let instruction = owner.pointee.instruction(index, last: last)
       switch instruction {
       case .nothing: continue
       case .open(let stream):
@@ -222,14 +222,14 @@ extension Replicator {
         peer.pointee.writer.pointee.start(
           id, epoch, stream: stream, resets: resets, next: next, epochs: epochs, forgotten: forgotten)
       case .append(let stream, let from):
-        guard owner.pointee.isUrgent(place) else {
+        guard owner.pointee.isUrgent(index) else {
           state.catchUp(part)
           continue
         }
         if nearest == nil { nearest = state.nearest(part) }
-        let isFirst = nearest! < 0 || nearest! == place || isRare(slot, &shard)
+        let isFirst = nearest! < 0 || nearest! == index || isRare(slot, &shard)
         let isLeft = sendRecords(
-          part, id, epoch, stream, place, slot, from: from, last: last, &read, isUrgent: true, isFirst: isFirst, &shard)
+          part, id, epoch, stream, index, slot, from: from, last: last, &read, isUrgent: true, isFirst: isFirst, &shard)
         if isLeft {
           if mayTake(slot) { isBehind = true } else { isStalled = true }
         }
@@ -247,14 +247,14 @@ extension Replicator {
   /// Sends records to a follower and returns whether more remain. `read` caches the partition's last read in this turn,
   /// since most followers need the same records.
   private mutating func sendRecords(
-    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ place: Int, _ slot: Int, from: Offset,
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ follower: Int, _ slot: Int, from: Offset,
     last: Offset, _ read: inout ReadRecords?, isUrgent: Bool, isFirst: Bool = true, _ shard: inout Shard
   ) -> Bool {
     guard mayTake(slot) else { return true }
     let owner = state.owner(part)
     let isAwaited = !isUrgent || owner.pointee.isAwaited(from: from)
     let committed = state[part].replica.committed
-    let most = isUrgent || shard.metrics.hasTurn ? Replicator.catchUp : Replicator.catchUpPiece
+    let most = isUrgent || shard.metrics.hasTurn ? Replicator.catchUp : Replicator.catchUpChunk
     if read?.from != from { read = readRecords(of: id, from: from, maximumBytes: most, &shard) }
     let (count, next) = (read!.count, read!.next)
     var covered = from
@@ -273,7 +273,7 @@ extension Replicator {
         sendLong(record, from: covered, id, epoch, stream, committed: committed, to: slot, &shard)
         if !isUrgent { state.peers[slot]!.pointee.credit -= length }
         covered = record.offset.next
-        owner.pointee.didSend(place, upTo: record.offset, now: shard.monotonic)
+        owner.pointee.didSend(follower, upTo: record.offset, now: shard.monotonic)
         if record.offset < last, !(isUrgent ? mayTake(slot) : mayCatchUp(slot)) { return true }
         continue
       }
@@ -289,9 +289,9 @@ extension Replicator {
       state.peers[slot]!.pointee.writer.pointee.cover(
         from: covered, to: end, id, epoch, stream: stream, committed: committed, isAwaited: isAwaited)
     }
-    owner.pointee.didSend(place, upTo: end, now: shard.monotonic)
-    if next == nil && !owner.pointee.followers[place].isKeptUp {
-      owner.pointee.followers[place].isKeptUp = true
+    owner.pointee.didSend(follower, upTo: end, now: shard.monotonic)
+    if next == nil && !owner.pointee.followers[follower].isKeptUp {
+      owner.pointee.followers[follower].isKeptUp = true
       state.wake(part)
     }
     return next != nil
@@ -313,27 +313,27 @@ extension Replicator {
   ) {
     let first = state.untold[part]
     state.untold[part] = .max
-    for place in state[part].owner!.followers.indices {
-      let follower = state[part].owner!.followers[place]
+    for index in state[part].owner!.followers.indices {
+      let follower = state[part].owner!.followers[index]
       guard follower.phase == .streaming, !follower.lacksResults else { continue }
       if mayTake(Int(follower.slot)) {
         sendResults(from: first, id, epoch, follower.stream, Int(follower.slot), &shard, &results)
       } else {
-        state[part].owner!.followers[place].lacksResults = true
+        state[part].owner!.followers[index].lacksResults = true
       }
     }
   }
 
   /// Sends all saved results to a follower. Returns false if its link is congested.
   private mutating func sendSavedResults(
-    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ place: Int, _ slot: Int, _ shard: inout Shard,
+    _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ index: Int, _ slot: Int, _ shard: inout Shard,
     _ results: inout Dedup
   ) -> Bool {
     var oldest = 0
     guard mayTake(slot) || results.next(&oldest, of: id, now: shard.wall) == nil else { return false }
-    let stream = state[part].owner!.followers[place].stream
+    let stream = state[part].owner!.followers[index].stream
     sendResults(from: 0, id, epoch, stream, slot, &shard, &results)
-    state[part].owner!.followers[place].lacksResults = false
+    state[part].owner!.followers[index].lacksResults = false
     return true
   }
 
@@ -358,14 +358,14 @@ extension Replicator {
   private mutating func send(
     _ saved: ResultWindow.Entry, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard
   ) {
-    let outcome = saved.result
-    guard outcome.value.count <= shard.limits.copiedValue else { return }
-    makeRoom(FrameLayout.padded(SectionLayout.resultCount + saved.key.count + outcome.value.count), slot, &shard)
+    let result = saved.result
+    guard result.value.count <= shard.limits.copiedValue else { return }
+    makeRoom(FrameLayout.padded(SectionLayout.resultCount + saved.key.count + result.value.count), slot, &shard)
     state.peers[slot]!.pointee.writer.pointee.result(
       id, epoch, stream: stream, offset: saved.basis.offset, fingerprint: told(saved.fingerprint, shard),
-      time: saved.end - UInt64(shard.limits.idempotencyWindow), status: outcome.status.rawValue,
-      record: outcome.form.flags,
-      key: saved.key, value: outcome.value)
+      time: saved.end - UInt64(shard.limits.idempotencyWindow), status: result.status.rawValue,
+      record: result.form.flags,
+      key: saved.key, value: result.value)
   }
 
   /// Sends a replica's reply to its owner.
@@ -411,7 +411,7 @@ extension Replicator {
   /// Handles an advance of the partition's commit offset.
   private mutating func noteCommitted(_ part: Int, _ shard: inout Shard) {
     let id = shard.partition(part)
-    if shard.store.commit(id, upTo: state[part].replica.committed) { tellCommittedSoon(part, &shard) }
+    if shard.store.commit(id, upTo: state[part].replica.committed) { sendCommitSoon(part, &shard) }
     events.append(.committed(id))
   }
 

@@ -12,44 +12,46 @@ extension Replicator {
       before.isActive, entry.synced.contains(own), !before.synced.contains(own)
     else { return }
     let id = PartitionID(UInt16(partition))
-    let place: Int
+    let index: Int
     if let known = state.syncNews.firstIndex(where: { $0.owner == owner }) {
-      place = known
+      index = known
     } else {
-      place = state.syncNews.count
+      index = state.syncNews.count
       state.syncNews.append(SyncNews(owner: owner))
     }
-    state.syncNews[place].partitions += 1
-    state.syncNews[place].records += shard.store.count(of: id)
-    state.syncNews[place].bytes += shard.store.liveBytes(of: id)
+    state.syncNews[index].partitions += 1
+    state.syncNews[index].records += shard.store.count(of: id)
+    state.syncNews[index].bytes += shard.store.liveBytes(of: id)
     if state.syncSince == 0 { state.syncSince = shard.monotonic }
   }
 
   /// Logs what was received, one line per owner: when nothing is missing, and every few seconds until then. This limits
   /// the output to one line per member per interval.
-  mutating func tellSync(_ shard: inout Shard) {
+  mutating func reportSync(_ shard: inout Shard) {
     guard !state.syncNews.isEmpty, let own = state.slot else { return }
     let missing = shard.partitions.count {
       let entry = state[$0 - shard.partitions.lowerBound].entry
       return entry.replicas.contains(own) && !entry.synced.contains(own)
     }
     guard missing == 0 || shard.monotonic >= state.syncSince + ReplicationState.syncInterval else { return }
-    for news in state.syncNews where shard.configuration.logLevel <= .notice { logSync(news, missing: missing, &shard) }
+    for progress in state.syncNews where shard.configuration.logLevel <= .notice {
+      logSync(progress, missing: missing, &shard)
+    }
     state.syncNews.removeAll(keepingCapacity: true)
     state.syncSince = 0
   }
 
-  private mutating func logSync(_ news: SyncNews, missing: Int, _ shard: inout Shard) {
+  private mutating func logSync(_ progress: SyncNews, missing: Int, _ shard: inout Shard) {
     let members = shard.cluster.view?.topology?.members ?? []
-    let owner = Int(news.owner) < members.count ? members[Int(news.owner)] : nil
+    let owner = Int(progress.owner) < members.count ? members[Int(progress.owner)] : nil
     let (node, core) = (shard.configuration.name, shard.index)
     shard.log(.notice, "received copies", type: "SYNC") {
       $0.add("from", owner?.label ?? "?")
       $0.add("node", node)
       $0.add("core", core)
-      $0.add("partitions", news.partitions)
-      $0.add("records", news.records)
-      $0.add("bytes", news.bytes)
+      $0.add("partitions", progress.partitions)
+      $0.add("records", progress.records)
+      $0.add("bytes", progress.bytes)
       $0.add("missing", missing)
     }
   }

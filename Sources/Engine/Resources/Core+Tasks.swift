@@ -61,7 +61,7 @@ extension Core {
     if !spansDroppedCopy {
       let (map, prefix) = (shard.turn.scratch.copy(query.map), shard.turn.scratch.copy(query.prefix))
       page = keyspace.listHere(
-        map: map, prefix: prefix, slice, terms: shard.turn.scratch.copy(query.terms), into: &keys, &shard)
+        map: map, prefix: prefix, slice, options: shard.turn.scratch.copy(query.options), into: &keys, &shard)
     }
     return page.result(keys, &shard.turn.scratch)
   }

@@ -17,8 +17,8 @@ extension WorkerPool: RequestTask {
 
   /// Whether a worker still waits.
   private func isThere(_ worker: Worker, _ context: inout some TaskHost) -> Bool {
-    guard let answer = context.pending(worker.token) else { return false }
-    return answer.target.reply.connection.flatMap { context.connections.find($0) }?.pointee.state == .open
+    guard let pending = context.pending(worker.token) else { return false }
+    return pending.target.reply.connection.flatMap { context.connections.find($0) }?.pointee.state == .open
   }
 
   /// The node goes down: its workers go elsewhere.
@@ -31,20 +31,20 @@ extension WorkerPool: RequestTask {
   }
 
   /// Which node, or core of this node, has the jobs of a partition; nil if none has.
-  private func jobPlace(_ partition: Int, _ context: inout some TaskHost) -> Int? {
+  private func jobSource(_ partition: Int, _ context: inout some TaskHost) -> Int? {
     let owner = context.shard.cluster.routes.isRouted ? context.shard.cluster.routes.table[partition].owner : Routes.own
     if owner == Routes.own { return context.shard.core(of: PartitionID(UInt16(partition))) }
     return owner == Routes.nobody ? nil : Int(owner) + partitionCount
   }
 
-  /// Asks for a job for each worker that waits, and where there is none, to be told of the next one.
+  /// Requests a job for each waiting worker, and long-polls the sources that have none.
   func serve(_ context: inout some TaskHost) {
     workers.removeAll { !isThere($0, &context) }
     guard !workers.isEmpty else { return }
     usedAt = context.shard.monotonic
     guard context.shard.monotonic >= pausedUntil else { return retryLater(&context) }
     if version != context.shard.cluster.routes.version { restart(version: context.shard.cluster.routes.version) }
-    findSources { jobPlace($0, &context) }
+    findSources { jobSource($0, &context) }
     while self.asked < workers.count, let source = nextSource() { ask(source, takesOne: true, &context) }
     guard asked < workers.count else { return }
     for number in sources.indices where number < sources.count {
@@ -70,7 +70,7 @@ extension WorkerPool: RequestTask {
       sources[number].isWatched = true
       sources[number].watchedAt = context.shard.monotonicMilliseconds
     }
-    let question = self.question(to: number, takesOne: takesOne)
+    let poll = self.question(to: number, takesOne: takesOne)
     let result: OperationResult? = topic.type.withUnsafeBytes { type in
       topic.map.withUnsafeBytes { map in
         let partition = PartitionID(UInt16(source.partition))
@@ -79,20 +79,20 @@ extension WorkerPool: RequestTask {
         operation.options.listing = FrameListing(partition: partition.rawValue, keys: 1, slots: 1)
         operation.options.readLevel = .committed
         operation.options.range = FrameRange(count: takesOne ? 1 : 0)
-        // The first answer says which partitions it is about, and so who else is to be asked.
+        // The first result names the partitions that it covers, which shows what other sources to poll.
         operation.options.timeout = takesOne || !source.isKnown ? 0 : UInt32(context.shard.limits.jobTimeout / 2)
-        return context.submit(operation, replyTo: .task(id, element: question.packed, client: nil))
+        return context.submit(operation, replyTo: .task(id, element: poll.packed, client: nil))
       }
     }
-    if let result { noteJob(result, question, &context) }
+    if let result { noteJob(result, poll, &context) }
   }
 
   /// What a source answers.
-  private func noteJob(_ result: OperationResult, _ question: Question, _ context: inout some TaskHost) {
+  private func noteJob(_ result: OperationResult, _ poll: Question, _ context: inout some TaskHost) {
     context.tasks.pools.wake(self)
-    let number = index(of: question)
+    let number = index(of: poll)
     if let number {
-      if question.takesOne {
+      if poll.takesOne {
         sources[number].asked -= 1
       } else {
         sources[number].isWatched = false
@@ -106,10 +106,10 @@ extension WorkerPool: RequestTask {
     }
     if let number {
       let source = sources[number]
-      learn(page, from: number) { jobPlace($0, &context) }
-      // One that has too much to do doesn't wait with its answer.
+      learn(page, from: number) { jobSource($0, &context) }
+      // An overloaded source replies at once.
       let isEarly = context.shard.monotonicMilliseconds < source.watchedAt + Self.pause
-      if source.isKnown, !question.takesOne, page.waiting == 0, isEarly {
+      if source.isKnown, !poll.takesOne, page.waiting == 0, isEarly {
         sources[number].notBefore = context.shard.monotonicMilliseconds + Self.pause
       }
     }

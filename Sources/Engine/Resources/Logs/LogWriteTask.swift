@@ -5,7 +5,7 @@ struct LogRequest {
   let head: UnsafePointer<RequestHead>
   let bytes: UnsafePointer<UInt8>
   let body: UnsafeRawBufferPointer
-  /// Whom to answer.
+  /// Who gets the response.
   let entry: BatchEntry
   /// The log, and behind it the position of one message.
   let name: UnsafeRawBufferPointer

@@ -129,8 +129,8 @@ struct Readiness {
     case .cannotTakeOver(let member):
       return warning("memory", "without \(member) there would be too little memory for the data. \(remedy)")
     case .missingCopies(let count, let members) where hasCopies:
-      let place = members.isEmpty ? "" : " on \(members.joined(separator: ", "))"
-      return warning("copies", "copies are missing\(place) (partitions: \(count)). Do not stop another node.")
+      let location = members.isEmpty ? "" : " on \(members.joined(separator: ", "))"
+      return warning("copies", "copies are missing\(location) (partitions: \(count)). Do not stop another node.")
     case .missingVoters where hasCopies: return warning("voters", "the cluster could not lose another voter.")
     default: return nil
     }

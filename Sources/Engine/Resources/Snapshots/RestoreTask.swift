@@ -81,12 +81,12 @@ final class RestoreTask: HTTPTask, RequestTask {
         count += 1
       }
       return count
-    case .log(let piece):
-      guard !piece.name.isEmpty else { throw .badLogName }
-      let name = context.shard.turn.scratch.copy(piece.name)
+    case .log(let chunk):
+      guard !chunk.name.isEmpty else { throw .badLogName }
+      let name = context.shard.turn.scratch.copy(chunk.name)
       try context.shard.checkMapName(name)
       restore.hasLogs = true
-      return piece.count
+      return chunk.count
     case .results(_, let bytes):
       var (results, count) = (RecordCursor(bytes), 0)
       while let record = results.next() {

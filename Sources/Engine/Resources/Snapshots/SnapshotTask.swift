@@ -61,7 +61,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
       guard context.shard.monotonic >= snapshot.notBefore else {
         return context.tasks.sleep(id, until: snapshot.notBefore)
       }
-      guard let question = snapshot.question else { return complete(client, &context) }
+      guard let request = snapshot.question else { return complete(client, &context) }
       if snapshot.kind == .partial {
         let partition = PartitionID(UInt16(snapshot.partition))
         snapshot.readsCopy = !context.shard.cluster.hasLease || context.shard.cluster.isStalled(partition)
@@ -71,16 +71,16 @@ final class SnapshotTask: HTTPTask, RequestTask {
         }
       }
       isReading = true
-      guard let result = read(question, &context) else { return }
+      guard let result = read(request, &context) else { return }
       isReading = false
-      guard add(result, question, isHere: true, &context) else { return }
+      guard add(result, request, isHere: true, &context) else { return }
     }
     context.tasks.wake(id)
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
     isReading = false
-    guard let question = snapshot.question, add(result, question, isHere: false, &context) else { return }
+    guard let request = snapshot.question, add(result, request, isHere: false, &context) else { return }
     // Otherwise it resumes when the client has taken what was written.
     if stream!.isDrained(&context) { context.tasks.wake(id) }
   }
@@ -90,12 +90,12 @@ final class SnapshotTask: HTTPTask, RequestTask {
   // MARK: Reading
 
   /// Asks the partition's owner. Returns nil if the result comes later.
-  private func read(_ question: SnapshotStream.Question, _ context: inout some TaskHost) -> OperationResult? {
+  private func read(_ request: SnapshotStream.Question, _ context: inout some TaskHost) -> OperationResult? {
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
-    switch question {
+    switch request {
     case .keys, .changes, .results, .log:
       let key =
-        switch question {
+        switch request {
         case .changes: [Keyspace.changesMark] + Array("\(snapshot.known!)".utf8)
         case .results: [PartitionPage.resultsMark] + Array("\(snapshot.nextResult!)".utf8)
         case .log: [Keyspace.logsMark] + snapshot.log.name
@@ -134,11 +134,11 @@ final class SnapshotTask: HTTPTask, RequestTask {
   ///
   /// - Parameter isHere: the result is from this core's store.
   private func add(
-    _ result: OperationResult, _ question: SnapshotStream.Question, isHere: Bool, _ context: inout some TaskHost
+    _ result: OperationResult, _ request: SnapshotStream.Question, isHere: Bool, _ context: inout some TaskHost
   ) -> Bool {
     guard let client = stream?.client(&context) else { return false }
     let now = context.shard.monotonic
-    if isUseful(result, question), write(result, question, client, isHere: isHere, &context) {
+    if isUseful(result, request), write(result, request, client, isHere: isHere, &context) {
       snapshot.progressAt = now
       guard snapshot.isHopeless(now: now, patience: Self.timeout) else { return true }
       abort("maps in mode atomic change too fast", &context)
@@ -154,17 +154,17 @@ final class SnapshotTask: HTTPTask, RequestTask {
   // MARK: Writing
 
   /// Whether the owner has answered. A value may be gone since its key was listed.
-  private func isUseful(_ result: OperationResult, _ question: SnapshotStream.Question) -> Bool {
-    result.status == .ok || (question == .value && result.status == .notFound)
+  private func isUseful(_ result: OperationResult, _ request: SnapshotStream.Question) -> Bool {
+    result.status == .ok || (request == .value && result.status == .notFound)
   }
 
-  /// Adds an answer to the snapshot; false if there is no room for it now, or it isn't one.
+  /// Adds a result to the snapshot. Returns false if it is malformed, or doesn't fit yet.
   private func write(
-    _ result: OperationResult, _ question: SnapshotStream.Question, _ connection: UnsafeMutablePointer<Connection>,
+    _ result: OperationResult, _ request: SnapshotStream.Question, _ connection: UnsafeMutablePointer<Connection>,
     isHere: Bool, _ context: inout some TaskHost
   ) -> Bool {
     var text: [UInt8] = []
-    switch question {
+    switch request {
     case .keys:
       guard snapshot.take(keys: result.value, life: context.shard.cluster.life, now: context.shard.monotonic, to: &text)
       else { return false }

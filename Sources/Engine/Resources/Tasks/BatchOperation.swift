@@ -142,9 +142,9 @@ struct BatchOperation {
     _ value: JSONValue, else problem: Problem, _ scratch: inout Scratch
   ) throws(Problem) -> UnsafeRawBufferPointer {
     guard value.kind == .string else { throw problem }
-    let room = scratch.take(Swift.max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard let count = value.string(to: room) else { throw .keyNotText }
-    return UnsafeRawBufferPointer(start: room, count: count)
+    let buffer = scratch.take(Swift.max(1, value.count)).assumingMemoryBound(to: UInt8.self)
+    guard let count = value.string(to: buffer) else { throw .keyNotText }
+    return UnsafeRawBufferPointer(start: buffer, count: count)
   }
 }
 
@@ -156,17 +156,17 @@ extension Operation {
       contentType = RecordContentType(code: ContentType.json)
       return
     }
-    let room = scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard var count = value.string(to: room) else { throw Problem(.invalid, "A value has half of a surrogate pair.") }
+    let buffer = scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
+    guard var count = value.string(to: buffer) else { throw Problem(.invalid, "A value has half of a surrogate pair.") }
     if isBase64 {
-      guard let decoded = Base64.decode(room, count) else {
+      guard let decoded = Base64.decode(buffer, count) else {
         throw Problem(.invalid, "A value is not base64 (RFC 4648).")
       }
       count = decoded
     } else {
       contentType = RecordContentType(code: ContentType.plainText)
     }
-    body = UnsafeRawBufferPointer(start: room, count: count)
+    body = UnsafeRawBufferPointer(start: buffer, count: count)
   }
 }
 

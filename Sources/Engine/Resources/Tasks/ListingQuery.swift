@@ -59,16 +59,16 @@ struct ListingQuery {
   /// The state of a listing with values or in an order; nil for one of keys alone.
   func sortedListing(_ limits: Limits) throws(Problem) -> SortedListing? {
     var listing = SortedListing()
-    listing.terms.order = order ?? .place
-    listing.terms.isDescending = isDescending
-    listing.terms.showsValues = showsValues ?? (order == .number)
+    listing.options.order = order ?? .place
+    listing.options.isDescending = isDescending
+    listing.options.showsValues = showsValues ?? (order == .number)
     listing.limit = limit
-    switch listing.terms.order {
-    case .place: guard listing.terms.showsValues else { return nil }
+    switch listing.options.order {
+    case .place: guard listing.options.showsValues else { return nil }
     case .key:
       guard after.count <= limits.key else { throw .keyTooLong }
-      if !after.isEmpty { listing.terms.behind = ListingTerms.Bound(key: after) }
-    case .number: if !after.isEmpty { listing.terms.behind = try bound(after, limits) }
+      if !after.isEmpty { listing.options.behind = ListingTerms.Bound(key: after) }
+    case .number: if !after.isEmpty { listing.options.behind = try bound(after, limits) }
     }
     return listing
   }

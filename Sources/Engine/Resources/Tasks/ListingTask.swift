@@ -56,13 +56,15 @@ final class ListingTask: HTTPTask, RequestTask {
   func resume(_ context: inout some TaskHost) {
     slice.slots = UInt32(min(Keyspace.sliceSlots, slotsLeft))
     slice.end = UInt16(scope.upperBound)
-    let terms = sorted?.terms.bytes ?? []
+    let options = sorted?.options.bytes ?? []
     let result: OperationResult?
     if context.shard.cluster.routes.isRouted, case let node = limitSlice(&context), node.rawValue < 0 {
-      result = relay(to: node, terms, &context)
+      result = relay(to: node, options, &context)
     } else {
       let core = context.shard.core(of: PartitionID(slice.partition))
-      result = context.ask(core, CoreQuery(kind: .list(slice), map: map, prefix: prefix, terms: terms)) { target(&$0) }
+      result = context.ask(core, CoreQuery(kind: .list(slice), map: map, prefix: prefix, options: options)) {
+        target(&$0)
+      }
     }
     if let result { receive(result, element: 0, &context) }
   }
@@ -84,15 +86,15 @@ final class ListingTask: HTTPTask, RequestTask {
     return first
   }
 
-  private func relay(to node: Destination, _ terms: [UInt8], _ context: inout some TaskHost) -> OperationResult? {
+  private func relay(to node: Destination, _ options: [UInt8], _ context: inout some TaskHost) -> OperationResult? {
     // The prefix follows a mark, since a record's key can't be empty.
     let key = context.shard.turn.scratch.copy([UInt8(ascii: "/")] + prefix)
     let name = context.shard.turn.scratch.copy(map)
     var operation = Operation(
-      kind: terms.isEmpty ? .list : .listValues, key: KeyRef.listing(name, key, PartitionID(slice.partition)))
+      kind: options.isEmpty ? .list : .listValues, key: KeyRef.listing(name, key, PartitionID(slice.partition)))
     operation.hasOptions = true
     operation.options.listing = slice
-    operation.body = context.shard.turn.scratch.copy(terms)
+    operation.body = context.shard.turn.scratch.copy(options)
     if let refusal = context.refusal(node, &operation) { return refusal }
     let target = target(&context)
     context.relay(&operation, over: node.link!, target)
@@ -143,14 +145,14 @@ final class ListingTask: HTTPTask, RequestTask {
         return .ownerUnreachableRead
       }
       rest = UnsafeRawBufferPointer(rebasing: rest[record.room...])
-      items.append(item(record, sorted!.terms))
+      items.append(item(record, sorted!.options))
     }
     guard sorted!.hasOrder else {
       for item in items { append(item.text) }
       return nil
     }
     sorted!.add(items, isCut: head.end != 0, maximumBytes: Self.valuesBytes)
-    // Keys are spread evenly, so the first partitions tell how large the map is.
+    // Keys are spread evenly, so the first partitions show how large the map is.
     let (visited, done) = (slotBudget - slotsLeft, min(Int(head.partition), partitionCount))
     let isTooLarge =
       scope.count == partitionCount && sorted!.known == 0 && done >= 16
@@ -158,9 +160,9 @@ final class ListingTask: HTTPTask, RequestTask {
     return isTooLarge || (slotsLeft == 0 && done < scope.upperBound) ? .tooLargeToSort : nil
   }
 
-  private func item(_ record: RecordView, _ terms: ListingTerms) -> SortedListing.Item {
+  private func item(_ record: RecordView, _ options: ListingTerms) -> SortedListing.Item {
     var text: [UInt8] = []
-    if terms.showsValues {
+    if options.showsValues {
       var json = JSONWriter()
       let (key, value) = (record.key, record.value)
       json.object {
@@ -172,8 +174,8 @@ final class ListingTask: HTTPTask, RequestTask {
     } else {
       Wire.appendJSONString(record.key, to: &text)
     }
-    guard terms.order != .place else { return SortedListing.Item(number: ListingNumber(0), key: [], text: text) }
-    let number = terms.order == .number ? ListingNumber(record.value) : nil
+    guard options.order != .place else { return SortedListing.Item(number: ListingNumber(0), key: [], text: text) }
+    let number = options.order == .number ? ListingNumber(record.value) : nil
     return SortedListing.Item(number: number ?? ListingNumber(0), key: [UInt8](record.key), text: text)
   }
 

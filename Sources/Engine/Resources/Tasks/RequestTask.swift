@@ -41,12 +41,13 @@ protocol TaskContext: ~Copyable {
 
   /// Has an operation executed. Returns its result, or nil if that goes to `target` later.
   mutating func submit(
-    _ operation: UnsafePointer<Operation>, at place: Destination, over connection: UnsafeMutablePointer<Connection>?,
+    _ operation: UnsafePointer<Operation>, at destination: Destination,
+    over connection: UnsafeMutablePointer<Connection>?,
     mayQueue: Bool, _ target: (inout Self) -> ReplyTarget
   ) -> OperationResult?
 
   /// Why an operation can't be sent to another node now; nil if `relay` may send it.
-  mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult?
+  mutating func refusal(_ destination: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult?
   mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, _ target: ReplyTarget)
 
   /// Asks a core of this node. Returns the result, or nil if that goes to `target` later.
@@ -81,7 +82,7 @@ extension TaskContext where Self: ~Copyable {
   }
 }
 
-/// A question for one core of this node.
+/// A query for one core of this node.
 struct CoreQuery {
   enum Kind {
     /// Adopt the settings of `map`, unless they are older.
@@ -105,12 +106,12 @@ struct CoreQuery {
   var map: [UInt8] = []
   var prefix: [UInt8] = []
   /// Encoded `ListingTerms`.
-  var terms: [UInt8] = []
+  var options: [UInt8] = []
 
   func post(for asker: Requester, to outbox: inout Outbox) {
-    let (bytes, stride) = (map + prefix + terms, MemoryLayout<Header>.stride)
+    let (bytes, stride) = (map + prefix + options, MemoryLayout<Header>.stride)
     let payload = outbox.begin(.query, stride + bytes.count)
-    let header = Header(kind: kind, asker: asker, counts: (map.count, prefix.count, terms.count))
+    let header = Header(kind: kind, asker: asker, counts: (map.count, prefix.count, options.count))
     payload.storeBytes(of: header, as: Header.self)
     UnsafeMutableRawBufferPointer(start: payload + stride, count: bytes.count).copyBytes(from: bytes)
   }
@@ -122,7 +123,7 @@ struct CoreQuery {
       defer { next += count }
       return [UInt8](UnsafeRawBufferPointer(start: next, count: count))
     }
-    let (map, prefix, terms) = header.counts
-    return (CoreQuery(kind: header.kind, map: take(map), prefix: take(prefix), terms: take(terms)), header.asker)
+    let (map, prefix, options) = header.counts
+    return (CoreQuery(kind: header.kind, map: take(map), prefix: take(prefix), options: take(options)), header.asker)
   }
 }

@@ -2,16 +2,16 @@ import Wire
 
 /// What a listing that shows values or has an order of its own has come to, at the core that was asked.
 struct SortedListing {
-  /// A key as the answer shows it.
+  /// A key as it appears in the response.
   struct Item {
     let number: ListingNumber
     let key: [UInt8]
     let text: [UInt8]
   }
 
-  var terms = ListingTerms()
-  /// Whether it needs the whole map, rather than go on from place to place.
-  var hasOrder: Bool { terms.order != .place }
+  var options = ListingTerms()
+  /// Whether it needs the whole map, rather than continuing from a cursor.
+  var hasOrder: Bool { options.order != .place }
   /// How many keys are wanted.
   var limit = 0
   /// The first ones so far, in their order.
@@ -47,10 +47,10 @@ struct SortedListing {
     }
     if partIsCut || !left.isEmpty || !right.isEmpty { isCut = true }
     items = merged
-    if isCut, let last = merged.last { terms.before = ListingTerms.Bound(number: last.number, key: last.key) }
+    if isCut, let last = merged.last { options.before = ListingTerms.Bound(number: last.number, key: last.key) }
   }
 
-  /// Prepares another round, for what found no room in the answers to this one. False if that isn't why there are fewer
+  /// Prepares another round, for keys that didn't fit in the results of this one. False if that isn't why there are fewer
   /// than were wanted.
   mutating func goOn(maximumBytes: Int) -> Bool {
     guard isCut, items.count > known, items.count < limit else { return false }
@@ -58,18 +58,18 @@ struct SortedListing {
     for item in items[known...] { knownKeys.insert(item.key) }
     known = items.count
     isCut = false
-    terms.behind = terms.before
-    terms.before = nil
+    options.behind = options.before
+    options.before = nil
     return true
   }
 
   private func isBefore(_ a: Item, _ b: Item) -> Bool {
-    a.key.withUnsafeBytes { key in b.key.withUnsafeBytes { terms.isBefore(a.number, key, b.number, $0) } }
+    a.key.withUnsafeBytes { key in b.key.withUnsafeBytes { options.isBefore(a.number, key, b.number, $0) } }
   }
 
   /// Where the next page begins, as `after` takes it; nil when this one is the last.
   var next: [UInt8]? {
     guard isCut, let last = items.last else { return nil }
-    return terms.order == .number ? Array(last.number.text.utf8) + [UInt8(ascii: "/")] + last.key : last.key
+    return options.order == .number ? Array(last.number.text.utf8) + [UInt8(ascii: "/")] + last.key : last.key
   }
 }

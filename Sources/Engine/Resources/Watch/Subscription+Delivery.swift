@@ -9,8 +9,8 @@ extension Subscription {
   private static var retention: UInt64 { 60_000_000_000 }
 
   /// Has all clients get these events.
-  func publish(_ piece: WatchPiece, _ context: inout some TaskHost) {
-    append(piece)
+  func publish(_ chunk: WatchPiece, _ context: inout some TaskHost) {
+    append(chunk)
     if served == members.count {
       served = 0
       deliver(&context)

@@ -8,7 +8,7 @@ final class WatchReader: RequestTask {
   let client: WatchTask?
   weak var subscription: Subscription?
   /// Whether there were events since the last mark, and whether it has asked how far all logs are.
-  private(set) var hasNews = false
+  private(set) var hasChanges = false
   private var wantsPlaces = false
   /// When it last made a mark (monotonic nanoseconds); 0 for never.
   private var markedAt: UInt64
@@ -51,14 +51,14 @@ final class WatchReader: RequestTask {
   }
 
   /// Milliseconds without a change after which a mark is set, and after which a subscription asks again at the latest;
-  /// and those after which there is a mark although changes go on.
+  /// and those after which there is a mark although changes continue.
   private static var quiet: UInt64 { 1_000 }
 
   private static var longestWait: UInt64 { 10_000 }
 
   private static var markInterval: UInt64 { 5_000 }
 
-  /// Asks all who have something to tell, and for whoever tells about the other partitions.
+  /// Polls the idle sources, and looks for sources of the remaining partitions.
   func askAll(_ context: inout some TaskHost) {
     for number in watch.sources.indices {
       let source = watch.sources[number]
@@ -71,12 +71,12 @@ final class WatchReader: RequestTask {
       // All partitions of that owner, or of that core of this node; it says which of them it has.
       let owner = context.shard.cluster.routes.table[partition].owner
       let isOwn = !context.shard.cluster.routes.isRouted || owner == Routes.own
-      let place = isOwn ? context.shard.core(of: PartitionID(UInt16(partition))) : Int(owner) + partitionCount
-      guard tried.insert(place).inserted else { continue }
+      let origin = isOwn ? context.shard.core(of: PartitionID(UInt16(partition))) : Int(owner) + partitionCount
+      guard tried.insert(origin).inserted else { continue }
       let number = watch.addSource(partition) { other in
         guard isOwn else { return context.shard.cluster.routes.table[other].owner == owner }
         return (!context.shard.cluster.routes.isRouted || context.shard.cluster.routes.table[other].owner == Routes.own)
-          && context.shard.core(of: PartitionID(UInt16(other))) == place
+          && context.shard.core(of: PartitionID(UInt16(other))) == origin
       }
       guard let number else { return }
       ask(number, &context)
@@ -90,12 +90,12 @@ final class WatchReader: RequestTask {
       page.feed = source.feed
       page.next = source.next
     } else {
-      // Until it has told all there is, it goes on where the logs are known up to.
+      // Until the source has caught up, it continues from the known offsets.
       page.places = watch.places(of: number)
     }
     page.hasStubs = true
     page.wantsPlaces = source.isWhole && source.wantsPlaces
-    let wait = hasNews || wantsPlaces ? Self.quiet : Self.longestWait
+    let wait = hasChanges || wantsPlaces ? Self.quiet : Self.longestWait
     watch.setAsked(number, true)
     let (partition, timeout) = (PartitionID(UInt16(source.partition)), UInt32(page.wantsPlaces ? 0 : wait))
     let result = watch.topic.withOperation(page, partition, timeout: timeout) {
@@ -104,7 +104,7 @@ final class WatchReader: RequestTask {
     if let result { receive(result, element: number, &context) }
   }
 
-  /// What a source tells.
+  /// Handles a source's result.
   func receive(_ result: OperationResult, element number: Int, _ context: inout some TaskHost) {
     guard isWanted(&context) else {
       context.tasks.remove(id)
@@ -114,13 +114,13 @@ final class WatchReader: RequestTask {
     guard !context.shard.cluster.isCutOff(now: context.shard.monotonic, context.shard.limits),
       isCurrent(watch.topic, &context)
     else { return end(&context) }
-    var piece = WatchPiece()
+    var chunk = WatchPiece()
     guard watch.life == context.shard.cluster.life else {
       // What copies had is lost for good: all that there is now replaces what clients know.
       watch.life = context.shard.cluster.life
       watch.restart()
-      watch.reset(Array(0..<partitionCount), into: &piece)
-      give(piece, &context)
+      watch.reset(Array(0..<partitionCount), into: &chunk)
+      give(chunk, &context)
       return retryLater(&context)
     }
     let source = watch.sources[number]
@@ -141,23 +141,23 @@ final class WatchReader: RequestTask {
       watch.setAsked(number, true)
       return LargeValues.fetch(stub, page: result.value, for: self, source: number, &context)
     }
-    let isTold = watch.take(page, records, from: number, into: &piece) {
+    let isTold = watch.take(page, records, from: number, into: &chunk) {
       LargeValues.value(of: $0, in: PartitionID(hash: $0.hash), isInLog: false, &context)
     }
-    if !piece.events.isEmpty { hasNews = true }
+    if !chunk.events.isEmpty { hasChanges = true }
     let isQuiet = source.isWhole && page.isWhole && page.count == 0
     if mayMark(isQuiet: isQuiet, &context) {
-      piece.appendMark(watch.mark)
-      hasNews = false
+      chunk.appendMark(watch.mark)
+      hasChanges = false
       markedAt = context.shard.monotonic
     }
-    give(piece, &context)
+    give(chunk, &context)
     guard isTold else { return retry(after: source, &context) }
     if !source.isWhole || watch.isWhole { failingSince = nil }
     // Some of its partitions are somebody else's by now.
     if watch.untold > 0 { retryLater(&context) }
     guard client == nil, page.isWhole, depth < 4 else { return resumeSoon(&context) }
-    // There is nothing more to tell yet: so this waits, and costs no turn of its own.
+    // The source has caught up, so this is a long poll and needs no turn of its own.
     depth += 1
     ask(number, &context)
     depth -= 1
@@ -178,20 +178,20 @@ final class WatchReader: RequestTask {
     topic.map.withUnsafeBytes { context.keyspace.maps.marked(KeyRef.unmarked($0)).elementsEqual($0) }
   }
 
-  /// Whether clients are to be told where to go on from: when they know all there is for the first time, and after
+  /// Whether clients are due a mark to resume from: when they have first caught up, and after
   /// changes when it is quiet. Sources are asked first how far they are.
   private func mayMark(isQuiet: Bool, _ context: inout some TaskHost) -> Bool {
     guard watch.isWhole else { return false }
     if client != nil {
-      return markedAt == 0 || hasNews && context.shard.monotonic >= markedAt + Self.quiet * 1_000_000
+      return markedAt == 0 || hasChanges && context.shard.monotonic >= markedAt + Self.quiet * 1_000_000
     }
     if wantsPlaces {
       guard !watch.hasNews else { return false }
       wantsPlaces = false
-      return hasNews
+      return hasChanges
     }
     let isDue = isQuiet || context.shard.monotonic >= markedAt + Self.markInterval * 1_000_000
-    if isDue, hasNews || subscription?.members.contains(where: { $0.known != nil }) == true {
+    if isDue, hasChanges || subscription?.members.contains(where: { $0.known != nil }) == true {
       wantsPlaces = true
       watch.askForPlaces()
     }
@@ -214,16 +214,16 @@ final class WatchReader: RequestTask {
     return client.reader === self && client.isConnected(&context)
   }
 
-  private func give(_ piece: WatchPiece, _ context: inout some TaskHost) {
+  private func give(_ chunk: WatchPiece, _ context: inout some TaskHost) {
     if let subscription {
-      if !piece.events.isEmpty || !piece.places.isEmpty { subscription.publish(piece, &context) }
+      if !chunk.events.isEmpty || !chunk.places.isEmpty { subscription.publish(chunk, &context) }
     } else if let stream = client?.stream {
-      if needsStartID, let first = piece.events.first {
+      if needsStartID, let first = chunk.events.first {
         needsStartID = false
         // A line of the first event, unless that is a mark.
         if first.offset != .max { stream.rest.append(EventText(Array("id: ".utf8) + watch.startID + [10])) }
       }
-      stream.rest.append(piece.text)
+      stream.rest.append(chunk.text)
       stream.flush(&context)
     }
   }

@@ -18,7 +18,7 @@ final class WatchTask: HTTPTask, RequestTask {
   /// The number of the first events whose marks are newer than its own.
   private var marksFrom: UInt64 = 0
   private var wantsMark = false
-  /// Until `start`: where it begins, and the events that tell it so.
+  /// Until `start`: the starting position, and the events that announce it.
   private var initial: (watch: Watch, events: WatchPiece)?
   private let origin: Origin
 
@@ -55,7 +55,7 @@ final class WatchTask: HTTPTask, RequestTask {
     if context.keyspace.maps.hasModes { map = map.withUnsafeBytes { [UInt8](context.keyspace.maps.marked($0)) } }
     var watch = Watch(WatchTopic(map: map, prefix: prefix, showsValues: showsValues), life: context.shard.cluster.life)
     if let last = request.head.pointee.field("last-event-id", in: request.bytes) { from = [UInt8](last) }
-    var piece = WatchPiece()
+    var chunk = WatchPiece()
     var isResumed = false
     let isFromNow = from == Array("now".utf8)
     if isFromNow {
@@ -65,10 +65,10 @@ final class WatchTask: HTTPTask, RequestTask {
         throw Problem(.invalid, "from is now, or the id of a mark.")
       }
       isResumed = isKnown
-      if !isKnown { watch.reset(Array(0..<partitionCount), into: &piece) }
+      if !isKnown { watch.reset(Array(0..<partitionCount), into: &chunk) }
     }
     origin = from.isEmpty ? .beginning : isFromNow ? .now : isResumed ? .knownMark : .unknownMark
-    initial = (watch, piece)
+    initial = (watch, chunk)
     super.init(request.entry)
   }
 
@@ -97,7 +97,7 @@ final class WatchTask: HTTPTask, RequestTask {
 
   func cancel(_ context: inout some TaskHost) {
     var mark: [UInt8] = []
-    if let subscription, stream.rest.isEmpty, next == subscription.next, subscription.reader.hasNews,
+    if let subscription, stream.rest.isEmpty, next == subscription.next, subscription.reader.hasChanges,
       subscription.reader.watch.asOf.isEmpty, isConnected(&context)
     {
       // So that the client resumes behind the last event, and not behind the last mark.
