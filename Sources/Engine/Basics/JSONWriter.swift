@@ -1,6 +1,7 @@
 import Wire
 
-/// Writes JSON member by member and keeps track of the commas. Not for hot paths: it allocates.
+/// Writes JSON member by member and keeps track of the commas. It allocates, so the hot paths (log pages,
+/// watch events and the response to an append) write their fixed formats directly.
 struct JSONWriter {
   private(set) var bytes: [UInt8] = []
   private var needsComma = false

@@ -78,27 +78,18 @@ struct LogSettings: Equatable {
 
   /// The limits as `read` takes them.
   func text(_ name: UnsafeRawBufferPointer) -> [UInt8] {
-    var text: [UInt8] = []
-    appendJSON("{\"log\":", to: &text)
-    Wire.appendJSONString(name, to: &text)
-    appendJSON(",\"keep\":{", to: &text)
-    if messages > 0 {
-      appendJSON("\"messages\":", to: &text)
-      appendJSONInteger(messages, to: &text)
-    }
-    if age > 0 {
-      appendJSON(messages > 0 ? ",\"age\":\"" : "\"age\":\"", to: &text)
-      withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 32) { room in
-        text.append(contentsOf: room[..<Text.writeDuration(age, to: room.baseAddress!)])
+    var json = JSONWriter()
+    json.object { json in
+      json.add("log", utf8: name.bytes)
+      json.object("keep") {
+        if messages > 0 { $0.add("messages", messages) }
+        if age > 0 {
+          $0.add("age", String(unsafeUninitializedCapacity: 32) { Text.writeDuration(age, to: $0.baseAddress!) })
+        }
+        if bytes > 0 { $0.add("bytes", bytes) }
       }
-      appendJSON("\"", to: &text)
     }
-    if bytes > 0 {
-      appendJSON(messages | age > 0 ? ",\"bytes\":" : "\"bytes\":", to: &text)
-      appendJSONInteger(bytes, to: &text)
-    }
-    appendJSON("}}\n", to: &text)
-    return text
+    return json.finish()
   }
 }
 

@@ -105,35 +105,6 @@ struct LostPage {
     }
   }
 
-  /// Partitions of which writes of an epoch before `before` may be missing, since only nodes had them that are gone.
-  private func appendRemnants(to text: inout [UInt8]) {
-    let sorted = remnants.sorted { $0.partition.rawValue < $1.partition.rawValue }
-    for (index, remnant) in sorted.enumerated() {
-      appendJSON(index == 0 ? "{\"partition\":" : ",{\"partition\":", to: &text)
-      appendJSONInteger(Int64(remnant.partition.rawValue), to: &text)
-      appendJSON(",\"before\":", to: &text)
-      appendJSONInteger(Int64(remnant.before.rawValue), to: &text)
-      appendJSON("}", to: &text)
-    }
-  }
-
-  /// Partitions of which all copies were lost: every revision of an epoch before `before` is gone.
-  private func appendPartitions(to text: inout [UInt8]) {
-    var isFirst = true
-    for (partition, entry) in partitions.enumerated() where entry.losses > 0 {
-      if !isFirst { text.append(UInt8(ascii: ",")) }
-      isFirst = false
-      for (name, number) in [
-        ("{\"partition\":" as StaticString, partition), (",\"before\":", Int(entry.lostBefore.rawValue)),
-        (",\"times\":", Int(entry.losses)),
-      ] {
-        appendJSON(name, to: &text)
-        appendJSONInteger(Int64(number), to: &text)
-      }
-      text.append(UInt8(ascii: "}"))
-    }
-  }
-
   /// Bytes before an entry's JSON.
   static var entryHead: Int { 28 }
 
@@ -151,35 +122,38 @@ struct LostPage {
       }
       if revisions.insert(item.place.revision).inserted { shown.append(item) }
     }
-    var text = Array("{\"lost\":[".utf8)
-    for (index, item) in shown.enumerated() {
-      if index > 0 { text.append(UInt8(ascii: ",")) }
-      text.append(contentsOf: item.json)
+    var json = JSONWriter()
+    json.object { json in
+      json.array("lost") { for item in shown { $0.add(json: item.json) } }
+      json.add("next", isCut ? shown.last.map { String(decoding: $0.place.text, as: UTF8.self) } : nil)
+      json.add("total", total)
+      json.array("nodes") { for name in nodes { $0.add(nil, name) } }
+      json.array("missing") { for name in missing { $0.add(nil, name) } }
+      addPartitions(to: &json)
+      if let restored { json.add("restored", json: restored) }
     }
-    appendJSON("],\"next\":", to: &text)
-    if isCut, let last = shown.last {
-      appendJSON("\"", to: &text)
-      text.append(contentsOf: last.place.text)
-      appendJSON("\"", to: &text)
-    } else {
-      appendJSON("null", to: &text)
-    }
-    appendJSON(",\"total\":", to: &text)
-    appendJSONInteger(total, to: &text)
-    for (name, list) in [(",\"nodes\":[" as StaticString, nodes), ("],\"missing\":[", missing)] {
-      appendJSON(name, to: &text)
-      for (index, label) in list.enumerated() {
-        if index > 0 { text.append(UInt8(ascii: ",")) }
-        appendJSONString(label, to: &text)
+    return json.finish()
+  }
+
+  /// `partitions` lost all their copies, so every revision of an epoch below `before` is gone. In `incomplete` ones,
+  /// writes of those epochs may be missing.
+  private func addPartitions(to json: inout JSONWriter) {
+    json.array("partitions") { json in
+      for (partition, entry) in partitions.enumerated() where entry.losses > 0 {
+        json.object {
+          $0.add("partition", partition)
+          $0.add("before", entry.lostBefore.rawValue)
+          $0.add("times", entry.losses)
+        }
       }
     }
-    appendJSON("],\"partitions\":[", to: &text)
-    appendPartitions(to: &text)
-    appendJSON("],\"incomplete\":[", to: &text)
-    appendRemnants(to: &text)
-    text += "]".utf8
-    if let restored { text += Array(",\"restored\":".utf8) + restored }
-    appendJSON("}\n", to: &text)
-    return text
+    json.array("incomplete") { json in
+      for remnant in remnants.sorted(by: { $0.partition.rawValue < $1.partition.rawValue }) {
+        json.object {
+          $0.add("partition", remnant.partition.rawValue)
+          $0.add("before", remnant.before.rawValue)
+        }
+      }
+    }
   }
 }
