@@ -44,7 +44,7 @@ struct NodeReportTests {
       var metrics = CoreMetrics()
       metrics.set(.keys, value)
       metrics.set(.longestTurn, value)
-      (metrics.bytes + DigestTable().bytes).withUnsafeBytes { sum.add($0) }
+      (metrics.bytes + DigestTable().bytes).withUnsafeBytes { sum.add($0.bytes) }
     }
     #expect(string(sum.metricsText(lone)).contains("\nkvd_keys 8\n"))
     #expect(string(sum.metricsText(lone)).contains("\nkvd_turn_max_cpu_seconds 0.000000005\n"))

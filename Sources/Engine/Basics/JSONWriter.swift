@@ -107,9 +107,3 @@ func appendRevision(_ revision: Revision, to text: inout [UInt8]) {
     text.append(contentsOf: buffer[..<count])
   }
 }
-
-extension RawSpan {
-  var isUTF8: Bool {
-    withUnsafeBytes { $0.isEmpty || Text.isUTF8($0.baseAddress!.assumingMemoryBound(to: UInt8.self), $0.count) }
-  }
-}

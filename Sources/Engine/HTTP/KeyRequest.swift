@@ -46,7 +46,7 @@ enum KeyRequest {
     map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>,
     _ operation: UnsafeMutablePointer<Operation>, _ maps: borrowing MapTable, _ shard: inout Shard
   ) throws(Problem) -> KeyRef {
-    try shard.checkMapName(map)
+    try shard.checkMapName(map.bytes)
     let isDefault = map.isEmpty || map.equals("default")
     let mapCount = isDefault ? 0 : map.count
     guard key.count > 0 else { throw .keyEmpty }
@@ -168,7 +168,7 @@ enum KeyRequest {
       return
     }
     if name.equals("ttl") {
-      guard let milliseconds = Text.parseDuration(value), milliseconds > 0 else {
+      guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0 else {
         throw .badTimeToLive
       }
       operation.pointee.options.timeToLive = milliseconds
@@ -189,18 +189,20 @@ enum KeyRequest {
         throw Problem(.invalid, "touch goes with GET; use op=touch&ttl=30m.")
       }
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
-      guard let milliseconds = Text.parseDuration(value), milliseconds > 0 else { throw .badTimeToLive }
+      guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0 else { throw .badTimeToLive }
       operation.pointee.kind = .touch
       words.touch = milliseconds
     } else if name.equals("by") {
-      guard let delta = Text.parseSigned(value) else { throw Problem(.invalid, "by is a decimal 64-bit integer.") }
+      guard let delta = Text.parseSigned(value.bytes) else {
+        throw Problem(.invalid, "by is a decimal 64-bit integer.")
+      }
       operation.pointee.options.delta = delta
       words.hasDelta = true
     } else if name.equals("min") || name.equals("max") || name.equals("renew") {
       try read(bound: name, value, operation, &shard)
     } else if name.equals("wait") {
       guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
-      words.wait = try KeyRequest.readWait(value)
+      words.wait = try KeyRequest.readWait(value.bytes)
     } else {
       try read(clusterWord: name, value, operation, &shard)
     }
@@ -217,14 +219,14 @@ enum KeyRequest {
       guard value.equals("true") || value.equals("false") else { throw .badRenewal }
       bounds.keepsExpiry = value.equals("false")
     } else {
-      guard let bound = Text.parseSigned(value) else { throw .badBound }
+      guard let bound = Text.parseSigned(value.bytes) else { throw .badBound }
       if name.equals("min") { bounds.least = bound } else { bounds.most = bound }
     }
     operation.pointee.options.bounds = bounds
   }
 
   /// Parses a long poll's timeout, in milliseconds.
-  static func readWait(_ value: UnsafeRawBufferPointer) throws(Problem) -> UInt32 {
+  static func readWait(_ value: RawSpan) throws(Problem) -> UInt32 {
     guard let time = Text.parseDuration(value), time <= 3_600_000 else {
       throw Problem(.invalid, "wait is a duration such as 500ms, 30s or 5m, at most an hour.")
     }
@@ -240,7 +242,7 @@ enum KeyRequest {
       guard let concern = WriteConcern(text: value) else { throw .badConcern }
       operation.pointee.options.concern = concern
     } else if name.equals("timeout") {
-      guard let milliseconds = Text.parseDuration(value), milliseconds > 0, milliseconds <= 86_400_000 else {
+      guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0, milliseconds <= 86_400_000 else {
         throw Problem(
           .invalid, "timeout is a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
       }
@@ -251,7 +253,7 @@ enum KeyRequest {
       }
       operation.pointee.options.readLevel = level
     } else if name.equals("min-revision") {
-      guard let revision = Text.parseRevision(value) else {
+      guard let revision = Text.parseRevision(value.bytes) else {
         throw Problem(.invalid, "min-revision is a revision as ETag shows it, without quotes: partition-epoch-offset.")
       }
       operation.pointee.options.minRevision = revision
@@ -376,7 +378,7 @@ extension WriteConcern {
     } else if text.equals("all") {
       self = .all
     } else {
-      guard let nodes = Text.parseSigned(text) else { return nil }
+      guard let nodes = Text.parseSigned(text.bytes) else { return nil }
       self.init(nodes: nodes)
     }
   }
@@ -412,21 +414,18 @@ extension ReadLevel {
 }
 
 extension Text {
-  /// `parseDuration` over a buffer.
-  static func parseDuration(_ bytes: UnsafeRawBufferPointer) -> UInt64? {
-    guard let base = bytes.baseAddress else { return nil }
-    return parseDuration(base.assumingMemoryBound(to: UInt8.self), bytes.count)
+  /// `parseDuration` over a span.
+  static func parseDuration(_ text: RawSpan) -> UInt64? {
+    text.withText { parseDuration($0, $1) }
   }
 
-  /// `parseSigned` over a buffer.
-  static func parseSigned(_ bytes: UnsafeRawBufferPointer) -> Int64? {
-    guard let base = bytes.baseAddress else { return nil }
-    return parseSigned(base.assumingMemoryBound(to: UInt8.self), bytes.count)
+  /// `parseSigned` over a span.
+  static func parseSigned(_ text: RawSpan) -> Int64? {
+    text.withText { parseSigned($0, $1) }
   }
 
-  /// `parseRevision` over a buffer.
-  static func parseRevision(_ bytes: UnsafeRawBufferPointer) -> Revision? {
-    guard let base = bytes.baseAddress else { return nil }
-    return parseRevision(base.assumingMemoryBound(to: UInt8.self), bytes.count)
+  /// `parseRevision` over a span.
+  static func parseRevision(_ text: RawSpan) -> Revision? {
+    text.withText { parseRevision($0, $1) }
   }
 }

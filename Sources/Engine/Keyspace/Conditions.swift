@@ -24,19 +24,22 @@ extension OperationOptions {
   /// - Parameter current: nil if the key has no value.
   func checkConditions(against current: Revision?) -> ConditionFailure? {
     if !ifMatch.isEmpty {
-      guard let matches = EntityTagCondition.matches(ifMatch, current: current, weak: false) else { return .malformed }
+      guard let matches = EntityTagCondition.matches(ifMatch.bytes, current: current, weak: false) else {
+        return .malformed
+      }
       if !matches { return current == nil ? .missing : .changed }
     }
     guard !ifNoneMatch.isEmpty else { return nil }
-    guard let matches = EntityTagCondition.matches(ifNoneMatch, current: current, weak: true) else { return .malformed }
+    guard let matches = EntityTagCondition.matches(ifNoneMatch.bytes, current: current, weak: true) else {
+      return .malformed
+    }
     return matches ? .excluded : nil
   }
 }
 
 extension EntityTagCondition {
-  /// `matches` over a buffer.
-  static func matches(_ bytes: UnsafeRawBufferPointer, current: Revision?, weak: Bool) -> Bool? {
-    guard let base = bytes.baseAddress else { return nil }
-    return matches(base.assumingMemoryBound(to: UInt8.self), bytes.count, current: current, weak: weak)
+  /// `matches` over a span.
+  static func matches(_ text: RawSpan, current: Revision?, weak: Bool) -> Bool? {
+    text.withText { matches($0, $1, current: current, weak: weak) }
   }
 }

@@ -110,7 +110,7 @@ extension Keyspace {
       batch.keys[index].set(operation.pointee.body, operation.pointee.contentType, expiry)
       return AtomicBatch.Result(isNew ? .created : .ok, index)
     default:
-      guard let number = isNew ? 0 : Text.parseSigned(batch.keys[index].value) else { throw .notANumber }
+      guard let number = isNew ? 0 : Text.parseSigned(batch.keys[index].value.bytes) else { throw .notANumber }
       let value = try sum(number, operation, &shard)
       let old = isNew ? nil : batch.keys[index].expiry
       var type = isNew ? RecordContentType(code: ContentType.plainText) : batch.keys[index].contentType

@@ -54,7 +54,7 @@ extension Keyspace {
     throws(Problem) -> KeyRef
   {
     guard map.isEmpty, !name.isEmpty else { throw .badLogName }
-    try shard.checkMapName(name)
+    try shard.checkMapName(name.bytes)
     return KeyRef.log(name)
   }
 
@@ -66,7 +66,7 @@ extension Keyspace {
     guard key.count > 0 else { throw .frameKeyEmpty }
     guard key.count <= shard.limits.key else { throw .keyTooLong }
     // Only nodes may include the map's mode mark in its name.
-    try shard.checkMapName(keepsKey ? KeyRef.unmarked(map) : map)
+    try shard.checkMapName((keepsKey ? KeyRef.unmarked(map) : map).bytes)
     if map.isEmpty || map.equals("default") { return KeyRef(key) }
     guard maps.hasModes else { return KeyRef(map: map, key: key) }
     maps.noteCheck(map, operation)

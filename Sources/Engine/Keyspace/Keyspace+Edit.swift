@@ -33,7 +33,9 @@ extension Keyspace {
   mutating func incrementInside(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let old = pointerGet(operation, &shard)
     guard old.status == .ok || old.status == .notFound else { return old }
-    guard let number = old.status == .ok ? Text.parseSigned(old.value) : 0 else { return OperationResult(.notANumber) }
+    guard let number = old.status == .ok ? Text.parseSigned(old.value.bytes) : 0 else {
+      return OperationResult(.notANumber)
+    }
     var edited = operation.pointee
     edited.kind = .pointerSet
     do { edited.body = try sum(number, operation, &shard) } catch { return OperationResult(error) }

@@ -230,7 +230,7 @@ extension Keyspace {
     let record = lookUp(operation.pointee.key, shard)
     var number = Int64(0)
     if let record {
-      guard let stored = Text.parseSigned(record.value) else { return OperationResult(.notANumber) }
+      guard let stored = Text.parseSigned(record.value.bytes) else { return OperationResult(.notANumber) }
       number = stored
     }
     let value: UnsafeRawBufferPointer

@@ -67,7 +67,7 @@ enum JobOptions {
 
 extension Shard {
   /// Job types follow the naming rules for maps.
-  func checkJobType(_ type: UnsafeRawBufferPointer) throws(Problem) {
+  func checkJobType(_ type: RawSpan) throws(Problem) {
     guard !type.isEmpty else { throw .badJobType }
     do { try checkMapName(type) } catch { throw .badJobType }
   }

@@ -61,8 +61,8 @@ struct LogSettings: Equatable {
     var text: [UInt8] = []
     if !limit.value.string(into: &text) { text = [UInt8](limit.value.bytes) }
     let value: UInt64? = text.withUnsafeBytes { text in
-      if limit.name.isString("messages") { return Text.parseSigned(text).flatMap { $0 > 0 ? UInt64($0) : nil } }
-      if limit.name.isString("age") { return Text.parseDuration(text).flatMap { $0 > 0 ? $0 : nil } }
+      if limit.name.isString("messages") { return Text.parseSigned(text.bytes).flatMap { $0 > 0 ? UInt64($0) : nil } }
+      if limit.name.isString("age") { return Text.parseDuration(text.bytes).flatMap { $0 > 0 ? $0 : nil } }
       guard limit.name.isString("bytes"), let start = text.baseAddress else { return nil }
       return Text.parseSize(start.assumingMemoryBound(to: UInt8.self), text.count).flatMap { $0 > 0 ? $0 : nil }
     }

@@ -70,7 +70,7 @@ extension Core {
   private func formProblem(of operation: UnsafePointer<Operation>) -> Problem? {
     if operation.pointee.key.isCached { return .cacheHasNoJobs }
     let type = operation.pointee.options.pointer
-    do throws(Problem) { try shard.checkJobType(type) } catch { return error }
+    do throws(Problem) { try shard.checkJobType(type.bytes) } catch { return error }
     return type.elementsEqual(JobTopic.check) ? .checkTypeIsTaken : nil
   }
 
@@ -126,7 +126,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     let type = operation.pointee.key.name
-    do throws(Problem) { try shard.checkJobType(type) } catch { return OperationResult(error) }
+    do throws(Problem) { try shard.checkJobType(type.bytes) } catch { return OperationResult(error) }
     let topic = topic(operation.pointee.key, type: type)
     let now = monotonicMilliseconds
     guard operations.jobs.hasWorkers(topic) || operations.jobs.topicCount < limits.jobs else {

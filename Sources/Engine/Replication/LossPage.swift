@@ -24,8 +24,8 @@ extension LossPlace {
   /// The same; nil for anything else.
   init?(parsing text: UnsafeRawBufferPointer) {
     guard let dash = text.firstIndex(of: UInt8(ascii: "-")),
-      let dropped = Text.parseSigned(UnsafeRawBufferPointer(rebasing: text[..<dash])), dropped >= 0,
-      let revision = Text.parseRevision(UnsafeRawBufferPointer(rebasing: text[(dash + 1)...]))
+      let dropped = Text.parseSigned(UnsafeRawBufferPointer(rebasing: text[..<dash]).bytes), dropped >= 0,
+      let revision = Text.parseRevision(UnsafeRawBufferPointer(rebasing: text[(dash + 1)...]).bytes)
     else { return nil }
     self.init(dropped: UInt64(dropped), revision: revision)
   }

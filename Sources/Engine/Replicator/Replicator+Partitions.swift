@@ -9,6 +9,7 @@ extension Replicator {
   mutating func replicate(
     by topology: Topology, as slot: MemberSlot?, _ changed: [Int], hasCaches: Bool, _ shard: inout Shard
   ) {
+    precondition(slot.map { Int($0) < topology.members.count } ?? true, "this node's slot is not in the topology")
     // A node that is alone needs replication only to answer a fence, as when a restore raises the epochs.
     let isFenced = changed.contains { !topology.partitions[$0].isActive && !topology.partitions[$0].synced.isEmpty }
     guard shard.isReplicated || topology.memberCount > 1 || isFenced else {
@@ -171,6 +172,7 @@ extension Replicator {
     _ token: WaitToken, _ revision: Revision, _ concern: WriteConcern, isAwaited: Bool = true, _ shard: inout Shard
   ) {
     let part = shard.part(revision.partition)
+    precondition(part >= 0 && part < state.count, "the partition is not replicated by this core")
     guard state[part].leads else {
       return events.append(.deposed(token))
     }
@@ -185,6 +187,7 @@ extension Replicator {
   /// Stops waiting for a token.
   mutating func cancel(_ token: WaitToken, in partition: PartitionID, _ shard: inout Shard) {
     guard shard.isReplicated else { return }
+    precondition(shard.partitions.contains(Int(partition.rawValue)), "the partition is another core's")
     state[shard.part(partition)].owner?.waiters.remove(token.rawValue)
     state[shard.part(partition)].owner?.readers.removeAll { $0.token == token.rawValue }
     if !state.caches.pending.isEmpty { state.caches.pending.removeAll { $0.token == token } }

@@ -7,7 +7,7 @@ extension Replicator {
   mutating func takeSections(_ cursor: inout SectionCursor, from slot: MemberSlot, _ shard: inout Shard)
     -> UnsafeBufferPointer<SectionView>
   {
-    let sections = state.sections!
+    guard let sections = state.sections else { preconditionFailure("sections arrived before replication began") }
     var count = 0
     while count < ReplicationState.sectionsTogether, let section = cursor.take() {
       let isGrant = section.kind == .grant

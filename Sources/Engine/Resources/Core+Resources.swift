@@ -59,7 +59,7 @@ extension Core {
       if endpoint.route != .batch { try head.pointee.refuseConditions() }
       try endpoint.serve(&self, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry))
     case .map(let name):
-      try shard.checkMapName(name)
+      try shard.checkMapName(name.bytes)
       guard !name.isEmpty else { throw .badMapName }
       if head.pointee.method == .post || isRead && head.pointee.asksForJob(bytes) {
         entry.route = .job

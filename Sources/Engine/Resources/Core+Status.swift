@@ -67,7 +67,7 @@ extension Endpoint {
         key = Array(value)
       } else if name.equals("map") {
         guard !value.isEmpty else { throw .badMapName }
-        try shard.checkMapName(value)
+        try shard.checkMapName(value.bytes)
         map = value.equals("default") ? [] : Array(value)
       } else {
         throw shard.unknownParameter(name, known: "key, map")

@@ -76,7 +76,7 @@ extension MapSettings {
     } else if member.name.isString("ttl") {
       var text: [UInt8] = []
       if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
-      guard let milliseconds = text.withUnsafeBytes({ Text.parseDuration($0) }) else {
+      guard let milliseconds = text.withUnsafeBytes({ Text.parseDuration($0.bytes) }) else {
         throw Problem(.invalid, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
       }
       timeToLive = milliseconds

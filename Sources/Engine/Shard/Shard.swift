@@ -120,10 +120,11 @@ package struct Shard: ~Copyable {
   // MARK: Names and log lines
 
   /// Names of maps and logs appear in paths, metrics and records, so they are limited to a few characters.
-  func checkMapName(_ map: UnsafeRawBufferPointer) throws(Problem) {
+  func checkMapName(_ map: RawSpan) throws(Problem) {
     guard !map.isEmpty else { return }
-    guard map.count <= min(200, limits.mapName) else { throw .badMapName }
-    for (position, byte) in map.enumerated() {
+    guard map.byteCount <= min(200, limits.mapName) else { throw .badMapName }
+    for position in map.byteOffsets {
+      let byte = map.unsafeLoad(fromByteOffset: position, as: UInt8.self)
       let isLetter = (byte | 0x20) >= UInt8(ascii: "a") && (byte | 0x20) <= UInt8(ascii: "z")
       let isDigit = byte >= UInt8(ascii: "0") && byte <= UInt8(ascii: "9")
       let isMark = byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_") || byte == UInt8(ascii: ".")

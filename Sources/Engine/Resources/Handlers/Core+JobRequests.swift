@@ -48,7 +48,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     let type = operation.pointee.key.name
-    do throws(Problem) { try shard.checkJobType(type) } catch { return OperationResult(error) }
+    do throws(Problem) { try shard.checkJobType(type.bytes) } catch { return OperationResult(error) }
     guard operations.postponed.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
     var none = OperationResult(status: .ok)
     none.value = shard.turn.scratch.copy(JobPage().head)
@@ -82,10 +82,10 @@ extension Core {
     var wait: UInt32 = 0
     try shard.readQuery(head, bytes) { (shard, word, value) throws(Problem) in
       if word.equals("handle") {
-        try shard.checkJobType(value)
+        try shard.checkJobType(value.bytes)
         type = [UInt8](value)
       } else if word.equals("wait") {
-        wait = try KeyRequest.readWait(value)
+        wait = try KeyRequest.readWait(value.bytes)
       } else {
         throw Problem(.invalid, "handle goes with wait, and with no other word of the query.")
       }
@@ -106,7 +106,7 @@ extension Core {
     var ticket: Revision?
     try shard.readQuery(head, bytes) { (shard, word, value) throws(Problem) in
       guard word.equals("done") else { throw shard.unknownParameter(word, known: "done") }
-      ticket = Text.parseRevision(value)
+      ticket = Text.parseRevision(value.bytes)
     }
     guard let ticket else {
       throw Problem(.invalid, "A worker finishes a job with POST /v1/maps/{map}?done={ticket}, with the job's ticket.")

@@ -47,7 +47,7 @@ extension JobAnswer {
         reply = member.value
       } else if member.name.isString("status"), let number = member.value.integer {
         status = UInt16(clamping: number)
-      } else if member.name.isString("ttl"), let time = Text.parseDuration(member.value.unquoted), time > 0 {
+      } else if member.name.isString("ttl"), let time = Text.parseDuration(member.value.unquoted.bytes), time > 0 {
         timeToLive = time
       } else if member.name.isString("base64"), let flag = member.value.boolean {
         isBase64 = flag

@@ -4,12 +4,12 @@ import Wire
 extension Core {
   mutating func serveLog(_ request: LogRequest) throws(Problem) {
     guard !request.name.isEmpty else { throw .badLogName }
-    do { try shard.checkMapName(request.name) } catch { throw .badLogName }
+    do { try shard.checkMapName(request.name.bytes) } catch { throw .badLogName }
     if shard.cluster.gate == .refusesAll { throw shard.noCluster }
     guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
     var position: UInt64?
     if let text = request.position {
-      guard let number = Text.parseSigned(text), number > 0 else { throw .noSuchMessage }
+      guard let number = Text.parseSigned(text.bytes), number > 0 else { throw .noSuchMessage }
       position = UInt64(number)
     }
     try request.head.pointee.refuseConditions()

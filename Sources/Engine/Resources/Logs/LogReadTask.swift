@@ -29,7 +29,7 @@ final class LogReadTask: HTTPTask, RequestTask {
       if word.equals("from"), position == nil {
         try reader.start(from: value)
       } else if word.equals("limit"), position == nil {
-        guard let number = Text.parseSigned(value), number > 0 else {
+        guard let number = Text.parseSigned(value.bytes), number > 0 else {
           throw Problem(.invalid, "limit is a number of messages from 1 on.")
         }
         reader.range.count = UInt32(min(number, Int64(MessagePage.maximumCount)))
@@ -38,7 +38,7 @@ final class LogReadTask: HTTPTask, RequestTask {
         guard !isStream else {
           throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.")
         }
-        reader.timeout = UInt64(try KeyRequest.readWait(value))
+        reader.timeout = UInt64(try KeyRequest.readWait(value.bytes))
       } else if word.equals("read") {
         isLocal = value.equals("local")
         guard isLocal || value.equals("committed") else {

@@ -78,7 +78,7 @@ struct LogReader {
   mutating func start(from text: UnsafeRawBufferPointer) throws(Problem) {
     if text.equals("now") {
       range.from = .max
-    } else if let position = Text.parseSigned(text), position >= 0 {
+    } else if let position = Text.parseSigned(text.bytes), position >= 0 {
       range.from = UInt64(position)
     } else if let cursor = LogCursor(text) {
       (range.from, generation, isProbing) = (cursor.position + 1, cursor.generation, true)
@@ -92,7 +92,7 @@ struct LogReader {
     (isStream, isProbing) = (true, true)
     range.count = UInt32(min(UInt64(MessagePage.maximumCount), remaining))
     guard let lastEvent else { return }
-    if let position = Text.parseSigned(lastEvent), position >= 0 {
+    if let position = Text.parseSigned(lastEvent.bytes), position >= 0 {
       (range.from, generation, hasSeenPrevious) = (UInt64(position) + 1, nil, true)
     } else if let cursor = LogCursor(lastEvent) {
       (range.from, generation) = (cursor.position + 1, cursor.generation)

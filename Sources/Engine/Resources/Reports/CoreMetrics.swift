@@ -58,10 +58,10 @@ struct CoreMetrics {
   var bytes: [UInt8] { values.withUnsafeBytes { Array($0) } }
 
   /// Adds the `bytes` of another core's metrics.
-  mutating func add(_ bytes: UnsafeRawBufferPointer) {
-    precondition(bytes.count == values.count * 8, "metrics of another layout")
+  mutating func add(_ bytes: RawSpan) {
+    precondition(bytes.byteCount == values.count * 8, "metrics of another layout")
     for index in values.indices {
-      let value = bytes.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
+      let value = bytes.unsafeLoadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
       let isMaximum = index == Metrics.valueCount + Gauge.longestTurn.rawValue
       values[index] = isMaximum ? max(values[index], value) : values[index] &+ value
     }

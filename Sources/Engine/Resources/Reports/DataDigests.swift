@@ -106,9 +106,11 @@ struct DigestTable {
   var bytes: [UInt8] { words.withUnsafeBytes { Array($0) } }
 
   /// Adds the `bytes` of another core's table.
-  mutating func add(_ bytes: UnsafeRawBufferPointer) {
-    precondition(bytes.count == words.count * 8, "digests of another layout")
-    for index in words.indices { words[index] &+= bytes.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self) }
+  mutating func add(_ bytes: RawSpan) {
+    precondition(bytes.byteCount == words.count * 8, "digests of another layout")
+    for index in words.indices {
+      words[index] &+= bytes.unsafeLoadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
+    }
   }
 
   /// Appends `checksum`, which covers all data and is null while any digest is unknown. With `showsAll`, also appends

@@ -21,7 +21,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     var epoch: Epoch?
     try context.shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("epoch") {
-        guard let number = Text.parseSigned(value), 0...Topology.highestRestoredEpoch ~= number else {
+        guard let number = Text.parseSigned(value.bytes), 0...Topology.highestRestoredEpoch ~= number else {
           throw Problem(.invalid, "epoch is the middle number of a revision, at most 3221225472.")
         }
         epoch = Epoch(UInt32(number))
@@ -58,7 +58,7 @@ final class RestoreTask: HTTPTask, RequestTask {
   {
     switch block {
     case .map(let name, let text):
-      try context.shard.checkMapName(name)
+      try context.shard.checkMapName(name.bytes)
       var settings = try MapSettings(text)
       let isDefault = name.equals("default")
       let current = context.keyspace.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
@@ -74,7 +74,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     case .records(var records):
       var count = 0
       while let record = records.next() {
-        try context.shard.checkMapName(KeyRef.unmarked(record.map))
+        try context.shard.checkMapName(KeyRef.unmarked(record.map).bytes)
         let key = record.key
         guard key.count <= context.shard.limits.key else { throw .keyTooLong }
         guard Text.isUTF8(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count) else { throw .keyNotText }
@@ -84,7 +84,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     case .log(let chunk):
       guard !chunk.name.isEmpty else { throw .badLogName }
       let name = context.shard.turn.scratch.copy(chunk.name)
-      try context.shard.checkMapName(name)
+      try context.shard.checkMapName(name.bytes)
       restore.hasLogs = true
       return chunk.count
     case .results(_, let bytes):

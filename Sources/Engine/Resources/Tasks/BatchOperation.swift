@@ -99,7 +99,7 @@ struct BatchOperation {
     case .renew: bounds.keepsExpiry = try !Self.require(value.boolean, .badRenewal)
     case .ttl:
       let text = value.kind == .string ? try Self.string(value, else: .badBatchDuration, &scratch) : value.bytes
-      options.timeToLive = try Self.require(Text.parseDuration(text), .badBatchDuration)
+      options.timeToLive = try Self.require(Text.parseDuration(text.bytes), .badBatchDuration)
     case .ifMatch: options.ifMatch = try Self.entityTags(value, &scratch)
     case .ifNoneMatch: options.ifNoneMatch = try Self.entityTags(value, &scratch)
     case .w:

@@ -94,7 +94,7 @@ struct BatchRequest {
     _ given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>, _ maps: borrowing MapTable,
     _ access: borrowing AccessState, _ shard: inout Shard
   ) throws(Problem) -> Item {
-    try shard.checkMapName(given.map)
+    try shard.checkMapName(given.map.bytes)
     let isDefault = given.map.isEmpty || given.map.equals("default")
     let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : maps.marked(given.map)
     var item = Item(operation: try given.operation(in: map, scratch: &shard.turn.scratch))

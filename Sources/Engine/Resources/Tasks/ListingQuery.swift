@@ -24,7 +24,7 @@ struct ListingQuery {
       }
       prefix = [UInt8](value)
     } else if name.equals("limit") {
-      guard let number = Text.parseSigned(value), number >= 1, number <= shard.limits.listingKeys else {
+      guard let number = Text.parseSigned(value.bytes), number >= 1, number <= shard.limits.listingKeys else {
         throw Problem(.invalid, "limit is a number from 1 to limits.listingKeys (10000 by default).")
       }
       limit = Int(number)

@@ -15,7 +15,7 @@ final class LostWritesTask: HTTPTask, RequestTask {
     page.limit = 100
     try shard.readQuery(request.head, request.bytes) { (shard, name, value) throws(Problem) in
       if name.equals("limit") {
-        guard let limit = Text.parseSigned(value), 1...1000 ~= limit else {
+        guard let limit = Text.parseSigned(value.bytes), 1...1000 ~= limit else {
           throw Problem(.invalid, "limit is a number from 1 to 1000.")
         }
         page.limit = Int(limit)

@@ -26,7 +26,7 @@ final class MetricsTask: HTTPTask, RequestTask {
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
-    sum.add(result.value)
+    sum.add(result.value.bytes)
     missing -= 1
     guard missing == 0 else { return }
     switch page {
@@ -45,10 +45,10 @@ struct MetricsSum {
   init(withDigests: Bool) { digests = withDigests ? DigestTable() : nil }
 
   /// Adds one core's sample.
-  mutating func add(_ sample: UnsafeRawBufferPointer) {
-    let end = digests == nil ? sample.count : CoreMetrics.wordCount * 8
-    metrics.add(UnsafeRawBufferPointer(rebasing: sample[..<end]))
-    digests?.add(UnsafeRawBufferPointer(rebasing: sample[end...]))
+  mutating func add(_ sample: RawSpan) {
+    let end = digests == nil ? sample.byteCount : CoreMetrics.wordCount * 8
+    metrics.add(sample.extracting(first: end))
+    digests?.add(sample.extracting(droppingFirst: end))
   }
 
   /// The body of `/metrics`.

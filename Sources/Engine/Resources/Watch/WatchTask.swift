@@ -35,7 +35,7 @@ final class WatchTask: HTTPTask, RequestTask {
     var showsValues = true
     try context.shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("map") {
-        try shard.checkMapName(value)
+        try shard.checkMapName(value.bytes)
         map = value.equals("default") ? [] : [UInt8](value)
       } else if word.equals("prefix") {
         guard value.count <= shard.limits.key else { throw .keyTooLong }
