@@ -65,22 +65,6 @@ extension Connections {
     return shared.insert(key, block)
   }
 
-  /// Takes over the value of a read that another core relayed, a heap block. If a new buffer would exceed the limit, the
-  /// result becomes a refusal.
-  @inline(never)
-  mutating func share(mailed result: inout OperationResult, limit: Int) -> Pin {
-    let (block, before) = (result.value, collectedBytes)
-    let variant = [xxh3(block.baseAddress, count: block.count, seed: 0), UInt64(block.count)]
-    let buffer = share(block, as: SharedBuffers.Key(revision: result.revision, variant: variant))
-    guard collectedBytes <= max(limit, before) else {
-      release(shared: buffer.pin)
-      result = OperationResult(.overloaded)
-      return .none
-    }
-    result.value = buffer.bytes
-    return buffer.pin
-  }
-
   /// Ends one reference to a shared buffer.
   @inline(never)
   mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment) }

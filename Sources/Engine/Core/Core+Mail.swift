@@ -79,6 +79,7 @@ extension Core {
       shard.store.release(range.offset..<(range.offset + range.count))
     case .awaitCopy: receiveCopyRequest(payload)
     case .copied: receiveCopied(payload)
+    case .drained: links.drainedCores += 1
     case .full: shard.noteFull(payload.load(as: NodeID.self), isMail: true)
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)

@@ -326,9 +326,9 @@ extension Core {
     lose(link, .failed)
   }
 
-  /// During a shutdown: links go when all connections that may need them have gone.
+  /// During a shutdown: closes the links once no core has clients, because any core's client may need them.
   mutating func closeLinksAtEnd() {
-    guard links.connectionCount > 0, connections.open == links.connectionCount else { return }
+    guard connections.open == links.connectionCount, links.drain(&shard), links.connectionCount > 0 else { return }
     for link in links.all where link.pointee.connection != nil { lose(link.pointee.index, .removed) }
   }
 

@@ -6,6 +6,9 @@ struct LinkTable: ~Copyable {
   var all: [UnsafeMutablePointer<Link>] = []
   /// Connections that are links, or are becoming some.
   var connectionCount = 0
+  /// During a shutdown: how many other cores have no clients left, and whether this one has reported the same.
+  var drainedCores = 0
+  private var isDrained = false
   /// Whether a link came up or was lost, or the members changed, since the replicator was told.
   var hasChanged = false
   /// When to look at them, in monotonic milliseconds.
@@ -65,5 +68,16 @@ struct LinkTable: ~Copyable {
   /// Links of this core that are up, or that should be.
   func count(isUp: Bool) -> Int {
     all.count { $0.pointee.isWanted && ($0.pointee.state == .up) == isUp }
+  }
+}
+
+extension LinkTable {
+  /// Reports, once, that this core has no clients left. Returns whether all cores have.
+  mutating func drain(_ shard: inout Shard) -> Bool {
+    if !isDrained {
+      isDrained = true
+      for core in 0..<shard.coreCount where core != shard.index { shard.outboxes[core].post(.drained, shard.index) }
+    }
+    return drainedCores == shard.coreCount - 1
   }
 }

@@ -62,7 +62,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ request: UnsafeMutablePointer<BatchEntry>,
     _ connection: UnsafeMutablePointer<Connection>
   ) {
-    let core = relayingCore(of: operation)
+    let core = shard.relayingCore(of: operation)
     connection.pointee.noteRelayed(operation.pointee.key.hash)
     request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
     request.pointee.core = Int32(truncatingIfNeeded: core == index ? destination(of: operation) : core)

@@ -122,8 +122,8 @@ struct ResultWindow: ~Copyable {
     if let known = find(key, hash) {
       let number = number(at: UnsafeMutableRawPointer(known.head) - base.unsafelyUnwrapped)
       bytes -= known.bytes
-      // A repeated entry keeps its position. One that was void and executed again is the newest: it must not be forgotten
-      // for its first attempt's age.
+      // A repeated entry keeps its position. One that was void and executed again is the newest: it must not be
+      // forgotten for its first attempt's age.
       if known.basis == basis && known.size == size {
         known.write(head, key, result)
         bytes += known.bytes

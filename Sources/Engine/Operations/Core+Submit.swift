@@ -25,7 +25,7 @@ extension Core {
       return perform(operation) { core in Requester(reply: target(&core), core: core.index) }
     }
     if core < 0 {
-      core = relayingCore(of: operation)
+      core = shard.relayingCore(of: operation)
       if core == index { return pass(operation, to: place) { Requester(reply: target(&$0), core: $0.index) } }
     }
     guard mayQueue || !shard.isOverloaded(core) else {
@@ -34,13 +34,6 @@ extension Core {
     }
     forward(operation, to: core, target(&self))
     return nil
-  }
-
-  /// The core that sends an operation to another node.
-  @inline(__always)
-  func relayingCore(of operation: UnsafePointer<Operation>) -> Int {
-    let isOrdered = operation.pointee.kind.isOrdered && !operation.pointee.isRelayed
-    return isOrdered ? shard.core(of: operation.pointee.key.partition) : index
   }
 
   /// Executes an operation of this core's; nil if its result has to wait, for other nodes to hold the write or for an
@@ -143,5 +136,14 @@ extension Core {
     if !operation.pointee.isRelayed, kind.isOrdered || operation.pointee.key.isCached && !kind.isWrite { return true }
     return (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues)
       && shard.partitions.contains(Int(partition.rawValue)) && replicator.hasDroppedCopy(shard.part(partition))
+  }
+}
+
+extension Shard {
+  /// The core that sends an operation to another node.
+  @inline(__always)
+  func relayingCore(of operation: UnsafePointer<Operation>) -> Int {
+    let isOrdered = operation.pointee.kind.isOrdered && !operation.pointee.isRelayed
+    return isOrdered ? core(of: operation.pointee.key.partition) : index
   }
 }

@@ -28,3 +28,21 @@ struct MailReply {
   var isShared = false
   var result: OperationResult
 }
+
+extension Connections {
+  /// Takes over the value of a read that another core relayed, a heap block. If a new buffer would exceed the limit,
+  /// the result becomes a refusal.
+  @inline(never)
+  mutating func share(mailed result: inout OperationResult, limit: Int) -> Pin {
+    let (block, before) = (result.value, collectedBytes)
+    let variant = [xxh3(block.baseAddress, count: block.count, seed: 0), UInt64(block.count)]
+    let buffer = share(block, as: SharedBuffers.Key(revision: result.revision, variant: variant))
+    guard collectedBytes <= max(limit, before) else {
+      release(shared: buffer.pin)
+      result = OperationResult(.overloaded)
+      return .none
+    }
+    result.value = buffer.bytes
+    return buffer.pin
+  }
+}

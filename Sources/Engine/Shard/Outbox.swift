@@ -20,6 +20,8 @@ enum MailKind: UInt32 {
   case awaitCopy
   /// The copy has reached the revision: the `WaitToken`.
   case copied
+  /// The sender is shutting down and has no clients left: its index.
+  case drained
   /// A node's memory is full: its `NodeID`.
   case full
   /// Clients of the sender have hung up: see `HangUps`.

@@ -50,7 +50,7 @@ struct SortedListing {
     if isCut, let last = merged.last { options.before = ListingTerms.Bound(number: last.number, key: last.key) }
   }
 
-  /// Prepares another round, for keys that didn't fit in the results of this one. False if that isn't why there are fewer
+  /// Prepares another round, for keys that didn't fit in this one's results. False if that isn't why there are fewer
   /// than were wanted.
   mutating func goOn(maximumBytes: Int) -> Bool {
     guard isCut, items.count > known, items.count < limit else { return false }
