@@ -167,7 +167,7 @@ extension MemoryData {
   /// Applies a worker's result, unless the key has changed since the worker was given its value.
   mutating func finishJob(_ view: OperationView) -> ClientAnswer {
     guard let result = JobAnswer(view.record.value), let job = jobs.job(ticket: view.minimum!.offset.rawValue) else {
-      return ClientAnswer(error: 409, "Not applied: the job is no longer this worker's.")
+      return ClientAnswer(error: 409, "Not applied: the job is no longer assigned to this worker.")
     }
     defer { wake() }
     let isApproval = job.topic.type == MemoryJob.checkType && result.status < 400
@@ -183,7 +183,7 @@ extension MemoryData {
   /// Makes a handler's change, and returns the response for the sender.
   private mutating func apply(_ result: JobAnswer, _ name: Name) -> ClientAnswer {
     guard result.reply.length <= MemoryLimits.retainedResult else {
-      return ClientAnswer(error: 413, "Not applied: a worker's reply has at most 4 KiB.")
+      return ClientAnswer(error: 413, "Not applied: a worker's reply is limited to 4 KiB.")
     }
     var reply = [UInt8](result.reply.value)
     if result.status >= 400, reply.count > MemoryLimits.workerMessage {

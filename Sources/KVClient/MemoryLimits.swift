@@ -50,7 +50,8 @@ enum MemoryLimits {
 
   private static func invalidName(_ subject: String) -> ClientAnswer {
     ClientAnswer(
-      error: 400, "A \(subject) has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+      error: 400,
+      "A \(subject) must have 1 to 200 of the characters A-Z a-z 0-9 . _ - and start with a letter or digit.")
   }
 
   private static func isName(_ name: UnsafeRawBufferPointer) -> Bool {

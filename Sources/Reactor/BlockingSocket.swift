@@ -17,7 +17,7 @@ package struct BlockingSocket: ~Copyable {
     let type = SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
     descriptor = Glibc.socket(address.family, Int32(type), 0)
     self.patience = patience
-    guard descriptor >= 0 else { throw .system("no socket for connecting to \(address)", errno) }
+    guard descriptor >= 0 else { throw .system("can't create a socket to connect to \(address)", errno) }
     try connect(to: address)
   }
 
@@ -28,7 +28,7 @@ package struct BlockingSocket: ~Copyable {
     if code == EINPROGRESS { code = wait(for: POLLOUT) }
     var size = socklen_t(MemoryLayout<Int32>.size)
     if code == 0 { getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &code, &size) }
-    guard code == 0 else { throw .system("\(address) can't be connected to", code) }
+    guard code == 0 else { throw .system("can't connect to \(address)", code) }
   }
 
   /// Sends all bytes.

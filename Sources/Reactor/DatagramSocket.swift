@@ -62,7 +62,7 @@ package struct DatagramSocket: ~Copyable, Sendable {
 
   private static func open(_ address: SocketAddress, _ options: Options) throws(ReactorError) -> DatagramSocket {
     let descriptor = Glibc.socket(address.family, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    guard descriptor >= 0 else { throw .system("no socket for datagrams at \(address)", errno) }
+    guard descriptor >= 0 else { throw .system("can't create a UDP socket for \(address)", errno) }
     // From here on the descriptor closes itself on every way out.
     let unbound = DatagramSocket(descriptor: descriptor, address: address)
     if options.isShared { set(descriptor, SOL_SOCKET, SO_REUSEADDR, to: 1) }
@@ -99,7 +99,7 @@ package struct DatagramSocket: ~Copyable, Sendable {
     case EACCES, EPERM:
       ReactorError(
         .notPermitted,
-        "\(address) can't be used for UDP: ports below 1024 need a right that is missing. Choose a higher port.",
+        "\(address) can't be used for UDP: ports below 1024 require privileges. Choose a higher port.",
         errno: code)
     default: .system("\(address) can't be used for UDP", code)
     }

@@ -66,7 +66,7 @@ package struct Listener: ~Copyable, Sendable {
     _ address: SocketAddress, sharedBeforeBind: Bool, sharedAfterBind: Bool, backlog: Int32
   ) throws(ReactorError) -> Listener {
     let descriptor = Glibc.socket(address.family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    guard descriptor >= 0 else { throw .system("no socket for listening on \(address)", errno) }
+    guard descriptor >= 0 else { throw .system("can't create a socket to listen on \(address)", errno) }
     // From here on the descriptor closes itself on every way out.
     let unbound = Listener(descriptor: descriptor, address: address)
     set(descriptor, SOL_SOCKET, SO_REUSEADDR)
@@ -98,14 +98,14 @@ package struct Listener: ~Copyable, Sendable {
         errno: code)
     case EADDRNOTAVAIL:
       ReactorError(
-        .addressNotAvailable, "\(address) can't be listened on: no interface of this machine has that address.",
+        .addressNotAvailable, "can't listen on \(address): no interface of this machine has that address.",
         errno: code)
     case EACCES, EPERM:
       ReactorError(
         .notPermitted,
-        "\(address) can't be listened on: ports below 1024 need a right that this process lacks. Choose a higher port.",
+        "can't listen on \(address): ports below 1024 require privileges. Choose a higher port.",
         errno: code)
-    default: .system("\(address) can't be listened on", code)
+    default: .system("can't listen on \(address)", code)
     }
   }
 }

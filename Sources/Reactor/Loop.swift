@@ -181,7 +181,7 @@ package struct Loop: ~Copyable {
     let descriptor =
       steering?.socket(for: address)
       ?? Glibc.socket(address.family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    guard descriptor >= 0 else { throw .system("no socket for connecting to \(address)", errno) }
+    guard descriptor >= 0 else { throw .system("can't create a socket to connect to \(address)", errno) }
     var on: Int32 = 1
     setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
     var most = unsent

@@ -30,11 +30,11 @@ package enum ReactorProbe {
   package static func choose(
     _ preference: Preference, refusing refusal: (step: Step, errno: Int32)? = nil
   ) throws(ReactorError) -> Choice {
-    if preference == .epoll { return Choice(backend: .epoll, reason: "epoll was asked for") }
+    if preference == .epoll { return Choice(backend: .epoll, reason: "epoll was requested") }
     guard let (step, code) = attempt(refusal) else {
       let reason =
         preference == .auto
-        ? "io_uring works here (multishot receives into provided buffers were tried)" : "io_uring was asked for"
+        ? "io_uring works here (multishot receives into provided buffers were tried)" : "io_uring was requested"
       return Choice(backend: .ioUring, reason: reason)
     }
     let why = explain(step, code)
@@ -100,9 +100,9 @@ package enum ReactorProbe {
     case (.ring, ENOMEM), (.buffers, ENOMEM):
       return "the limit on locked memory is too small for it (ulimit -l)"
     case (.buffers, EINVAL), (.receive, EINVAL), (.receive, ENOSYS):
-      return "this kernel's lacks multishot receives into provided buffers (Linux 6.0 has them)"
+      return "this kernel lacks multishot receives into provided buffers (Linux 6.0 has them)"
     case (.ring, _): return "a ring can't be set up: \(describe(errno: code))"
-    case (.buffers, _): return "it takes no ring of receive buffers: \(describe(errno: code))"
+    case (.buffers, _): return "it rejects a ring of receive buffers: \(describe(errno: code))"
     case (.sockets, _), (.receive, _): return "a trial receive failed: \(describe(errno: code))"
     }
   }

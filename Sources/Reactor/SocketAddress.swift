@@ -88,16 +88,17 @@ package struct SocketAddress: Equatable, Sendable, CustomStringConvertible {
     var digits = text[...]
     if text.hasPrefix("[") {
       guard let close = text.firstIndex(of: "]"), text[close...].hasPrefix("]:") else {
-        throw ReactorError(.badAddress, "\"\(text)\" is no address: \(expected)")
+        throw ReactorError(.badAddress, "\"\(text)\" is not an address: \(expected)")
       }
       host = text[text.index(after: text.startIndex)..<close]
       digits = text[text.index(close, offsetBy: 2)...]
-      guard host.contains(":") else { throw ReactorError(.badAddress, "\"\(text)\" is no address: \(expected)") }
+      guard host.contains(":") else { throw ReactorError(.badAddress, "\"\(text)\" is not an address: \(expected)") }
     } else if let colon = text.lastIndex(of: ":") {
       host = text[..<colon]
       digits = text[text.index(after: colon)...]
       guard !host.contains(":") else {
-        throw ReactorError(.badAddress, "\"\(text)\" is no address: an IPv6 address needs brackets, as in [::1]:3000")
+        throw ReactorError(
+          .badAddress, "\"\(text)\" is not an address: an IPv6 address needs brackets, as in [::1]:3000")
       }
     }
     guard !digits.isEmpty, digits.utf8.count <= 5, digits.utf8.allSatisfy({ $0 >= 48 && $0 <= 57 }),

@@ -22,7 +22,7 @@ extension UringBackend {
       size: common.options.datagramStride, count: common.options.datagramsPerTurn,
       group: DatagramBuffers.group(index))
     let registered = ring.register(with: self.ring)
-    guard registered == 0 else { throw .system("io_uring takes no ring of datagram buffers", -registered) }
+    guard registered == 0 else { throw .system("io_uring rejects a ring of datagram buffers", -registered) }
     let buffers = UnsafeMutablePointer<DatagramBuffers>.allocate(capacity: 1)
     buffers.initialize(to: DatagramBuffers(ring: ring))
     return buffers

@@ -64,7 +64,7 @@ struct UringBackend: ~Copyable {
     guard registered == 0 else {
       io_uring_queue_exit(ring)
       ring.deallocate()
-      throw .system("io_uring takes no ring of receive buffers", -registered)
+      throw .system("io_uring rejects a ring of receive buffers", -registered)
     }
     self.common = common
     self.buffers = buffers

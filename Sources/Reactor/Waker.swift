@@ -21,7 +21,7 @@ package final class Waker: @unchecked Sendable {
   /// - Throws: `ReactorError` if no descriptor is left.
   package init() throws(ReactorError) {
     descriptor = eventfd(0, Int32(EFD_CLOEXEC | EFD_NONBLOCK))
-    guard descriptor >= 0 else { throw .system("no descriptor for waking a thread", errno) }
+    guard descriptor >= 0 else { throw .system("can't create an eventfd", errno) }
     words = .allocate(byteCount: 256, alignment: 128)
     words.initializeMemory(as: UInt64.self, repeating: 0, count: 32)
   }

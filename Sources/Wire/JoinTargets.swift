@@ -52,12 +52,12 @@ package struct JoinTargets: Equatable, Sendable {
     for part in text.utf8.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false) {
       let trimmed = JoinTargets.trimmed(part)
       guard !trimmed.isEmpty else {
-        throw JoinError(sentence: "\"\(text)\" has an empty place; \(JoinTargets.expected).")
+        throw JoinError(sentence: "\"\(text)\" has an empty entry; \(JoinTargets.expected).")
       }
       let target = try JoinTarget(parsing: trimmed, defaultPort: defaultPort)
       if targets.contains(target) { continue }
       guard targets.count < JoinTargets.maximumCount else {
-        throw JoinError(sentence: "there are more than \(JoinTargets.maximumCount) places; name a few that are known.")
+        throw JoinError(sentence: "there are more than \(JoinTargets.maximumCount) addresses; list only a few nodes.")
       }
       targets.append(target)
     }
@@ -71,7 +71,7 @@ package struct JoinTargets: Equatable, Sendable {
   }
 
   static var expected: String {
-    "expected are places such as 10.0.0.7, node-1:3100, 10.0.0.7:3100-3110 or [fd00::1]:3100, separated by commas"
+    "expected addresses such as 10.0.0.7, node-1:3100, 10.0.0.7:3100-3110 or [fd00::1]:3100, separated by commas"
   }
 
   private static func trimmed(_ part: Substring.UTF8View) -> Substring.UTF8View {
@@ -92,13 +92,13 @@ extension JoinTarget {
       host = text[text.index(after: text.startIndex)..<end]
       let rest = text[text.index(after: end)...]
       if let first = rest.first {
-        guard first == UInt8(ascii: ":") else { throw refusal("has something else than a port behind the bracket.") }
+        guard first == UInt8(ascii: ":") else { throw refusal("has something other than a port after the bracket.") }
         ports = rest.dropFirst()
       }
     } else {
       let pieces = text.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
       guard pieces.count <= 2 else {
-        throw refusal("is no host: an IPv6 address needs brackets, as in [fd00::1]:3100.")
+        throw refusal("is not a host: an IPv6 address needs brackets, as in [fd00::1]:3100.")
       }
       host = pieces[0]
       if pieces.count == 2 { ports = pieces[1] }
@@ -110,7 +110,7 @@ extension JoinTarget {
           : "has no valid host; \(JoinTargets.expected).")
     }
     if found == .v4(0) || found == .v6(high: 0, low: 0) {
-      throw refusal("stands for every address of this machine; name one that other nodes have.")
+      throw refusal("is a wildcard address; give the address of another node.")
     }
     self.host = found
     guard let ports else {
@@ -118,7 +118,7 @@ extension JoinTarget {
       return
     }
     guard let range = JoinTarget.range(ports) else {
-      throw refusal("has no port from 1 to 65535, or a range of ports such as 3100-3110, behind the colon.")
+      throw refusal("needs a port from 1 to 65535, or a range of ports such as 3100-3110, after the colon.")
     }
     guard range.count <= JoinTargets.maximumPorts else {
       throw refusal("has \(range.count) ports; a range may have \(JoinTargets.maximumPorts).")

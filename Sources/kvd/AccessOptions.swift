@@ -5,9 +5,10 @@ import Wire
 
 /// The command line's words about who may do what.
 struct AccessFlags: ParsableArguments {
-  @Option(name: .customLong("token-file"), help: "A file with the tokens that clients need. (default: they need none)")
+  @Option(name: .customLong("token-file"), help: "File of client tokens. (default: no token is required)")
   var tokenFile: String?
-  @Option(name: .customLong("allow-origin"), help: "Pages that may write, as https://app.example.com; repeatable.")
+  @Option(
+    name: .customLong("allow-origin"), help: "Origin that may write, such as https://app.example.com; repeatable.")
   var allowOrigin: [String] = []
 
   /// The words that were given, by name.
@@ -45,14 +46,14 @@ struct AccessOptions {
       content = []
       table = AccessTable(origins: origins)
       if origins.contains(Array("*".utf8)) {
-        warnings.append("with --allow-origin * and no --token-file, every page that somebody here opens can write")
+        warnings.append("with --allow-origin * and no --token-file, any web page opened on this network can write")
       }
       return
     }
     guard keys.contains(where: { $0 != nil }) else {
       throw SettingError(
-        sentence: "--token-file takes a --cluster-key-file, too: without a key everybody who reaches the --peer port "
-          + "can greet as a node, which needs no token.")
+        sentence: "--token-file requires --cluster-key-file: without a key, anyone who can reach the --peer port "
+          + "can connect as a node, which needs no token.")
     }
     guard let content = readFile(tokenFile, limit: TokenFile.maximumCount + 1) else {
       throw SettingError(sentence: "--token-file: the file \"\(tokenFile)\" can't be read.")
@@ -66,11 +67,11 @@ struct AccessOptions {
     }
     if keys.contains(where: { $0 == nil }) {
       warnings.append(
-        "as long as --cluster-key-file has none among its keys, everybody who reaches the --peer port can greet as a "
+        "while --cluster-key-file accepts none, anyone who can reach the --peer port can connect as a "
           + "node, which needs no token")
     }
     if isReadableByAll(tokenFile) {
-      warnings.append("everybody on this machine can read the file of --token-file: chmod 600 prevents that")
+      warnings.append("the --token-file is world-readable: restrict it with chmod 600")
     }
   }
 
@@ -96,7 +97,7 @@ struct AccessOptions {
       let isAddress = parts.count == 3 && parts[0].hasSuffix(":") && parts[1].isEmpty && !parts[2].isEmpty
       guard isAddress || ["*", "null"].contains(origin) else {
         throw SettingError(
-          sentence: "--allow-origin takes what a page's address begins with, as https://app.example.com, "
+          sentence: "--allow-origin takes an origin, such as https://app.example.com, "
             + "not \"\(word)\".")
       }
       origins.append(Array(origin.utf8))

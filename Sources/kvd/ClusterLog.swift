@@ -25,7 +25,7 @@ struct ClusterLog {
   /// It ends before they have; `departure` is nil if nobody knows what they lack.
   func gaveUp(_ departure: Departure?) {
     line(
-      .error, "ended before others had all that this node held: what they lack is lost", "GIVENUP",
+      .error, "stopped before other nodes had all of this node's data: the rest is lost", "GIVENUP",
       departure.map(ClusterLog.fields) ?? [])
   }
 
@@ -58,7 +58,8 @@ struct ClusterLog {
         [("leader", name(leader)), ("term", "\(term.rawValue)")])
     case .rallied(let count):
       line(
-        .warning, "most voters are gone for good: the members that are left go on", "RALLIED", [("voters", "\(count)")])
+        .warning, "most voters are permanently lost: the remaining members continue", "RALLIED",
+        [("voters", "\(count)")])
     case .health(let id, let state):
       line(state == .healthy ? .info : .warning, "health", "HEALTH", [("node", name(id)), ("state", "\(state)")])
     case .memberAdded(let id, let label):
@@ -74,41 +75,42 @@ struct ClusterLog {
     case .voters(let voters):
       line(.info, "voters", "VOTERS", [("voters", voters.map { name($0) }.joined(separator: ","))])
     case .level(let level):
-      line(.notice, "all nodes understand this feature level", "LEVEL", [("level", "\(level)")])
+      line(.notice, "all nodes support this feature level", "LEVEL", [("level", "\(level)")])
     case .refused(let id, let label, let address):
       line(
-        .error, "a node is too old for this cluster and isn't let in: upgrade it", "REFUSED",
+        .error, "a node is too old to join this cluster: upgrade it", "REFUSED",
         [("node", label), ("id", "\(id)"), ("address", "\(address)")])
     case .outdated(let level):
       line(
         .error, "this node's version is too old for its cluster, which doesn't let it in: upgrade it", "OUTDATED",
         [("level", "\(level)"), ("understood", "\(FeatureLevel.current)")])
     case .copies(let count):
-      line(.notice, "each partition gets so many copies now", "REPLICAS", [("replicas", "\(count)")])
+      line(.notice, "the number of copies per partition has changed", "REPLICAS", [("replicas", "\(count)")])
     case .copyDispute(let dispute?, let kept):
       line(
-        .warning, "nodes were started with different --replicas: the number of copies stays until all say the same",
+        .warning, "nodes were started with different --replicas: the number of copies is unchanged until all agree",
         "REPLICAS", [("replicas", "\(kept)"), ("asked", dispute)])
     case .copyDispute(nil, _): line(.info, "nodes agree on --replicas", "REPLICAS", [])
     case .partitions(let change, let count):
       line(.debug, "partitions", "PARTITIONS", [("change", "\(change)"), ("count", "\(count)")])
     case .lost(let count):
       line(
-        .error, "partitions begin anew, empty: all nodes that held them are dead or were away for too long", "LOST",
+        .error, "partitions restart empty: all nodes that held them are dead or were away for too long", "LOST",
         [("count", "\(count)")])
     case .remnants(let count):
       line(
-        .error, "partitions go on with the copies that are left: what only dead nodes had is missing", "REMNANT",
+        .error, "partitions continue with the remaining copies: writes that only dead nodes had are lost", "REMNANT",
         [("count", "\(count)")])
     case .stalled(let count):
       line(
         count > 0 ? .error : .notice,
-        count > 0 ? "partitions wait for nodes that are down and hold them" : "no partition waits any more", "STALLED",
+        count > 0 ? "partitions are unavailable until their nodes return" : "all partitions are available again",
+        "STALLED",
         [("count", "\(count)")])
     case .waiting(let waiting): line(.warning, waiting.sentence, "WAITING", [])
     case .rival(let cluster, let address):
       line(
-        .error, "another cluster of this name is there", "RIVAL",
+        .error, "another cluster of this name was found", "RIVAL",
         [("cluster", "\(cluster)"), ("address", "\(address)")])
     case .lease(let has):
       line(has ? .info : .warning, has ? "may take writes" : "read-only", "LEASE", [("quorum", "\(has)")])

@@ -6,17 +6,17 @@ import Wire
 
 /// The command line's words about the cluster.
 struct ClusterFlags: ParsableArguments {
-  @Option(help: "Where other nodes may be: host, host:port, host:first-last; a comma list, repeatable.")
+  @Option(help: "Addresses of other nodes: host, host:port or host:first-last; comma-separated, repeatable.")
   var join: [String] = []
   @Option(help: "Nodes to wait for before a cluster is founded. (default: 1)") var expect: String?
   @Option(help: "The cluster's name. (default: kvd)") var cluster: String?
-  @Option(help: "Nodes that hold each key, or all. (default: 3)")
+  @Option(help: "Number of copies of each key, or all. (default: 3)")
   var replicas: String?
   @Option(
     name: .customLong("cluster-key-file"),
-    help: "A file with the key that all nodes share. Repeated: also accept these keys; none is no key.")
+    help: "File with the key that all nodes share. Repeat it to accept more keys; none accepts nodes without a key.")
   var clusterKeyFile: [String] = []
-  @Option(name: .customLong("exit-when-isolated"), help: "End the process when it was cut off for so long.")
+  @Option(name: .customLong("exit-when-isolated"), help: "Exit after being cut off from the cluster for this long.")
   var exitWhenIsolated: String?
 
   /// The words that were given, by name.

@@ -44,7 +44,7 @@ struct ClusterSockets {
         let listener = try DatagramSocket.bind(to: place, options, patience: 0)
         listeners.append(try loop.add(listener, tag: ClusterSockets.beaconTag))
       } catch {
-        notice("beacons can't be heard: \(error.sentence)")
+        notice("can't receive beacons: \(error.sentence)")
       }
     }
     join(&loop)

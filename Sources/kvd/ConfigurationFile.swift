@@ -48,24 +48,24 @@ enum ConfigurationFile {
         values[name] = try text(member.value, isList: lists.contains(name))
       } else {
         let known = ServerSettings.names.joined(separator: ", ")
-        throw SettingError(sentence: "\"\(name)\" is not known; known are \(known) and limits.")
+        throw SettingError(sentence: "unknown setting \"\(name)\"; the settings are \(known) and limits.")
       }
     }
   }
 
   private static func parse(limits object: JSONValue, into limits: inout Limits) throws(SettingError) {
-    guard object.kind == .object else { throw SettingError(sentence: "limits is an object of names and numbers.") }
+    guard object.kind == .object else { throw SettingError(sentence: "limits must be an object of names and numbers.") }
     var members = object.members()
     while let member = members.next() {
       let name = try string(member.name)
       guard let limit = Limits.named.first(where: { $0.name == name }) else {
         let known = Limits.named.map(\.name).joined(separator: ", ")
-        throw SettingError(sentence: "the limit \"\(name)\" is not known; known are \(known).")
+        throw SettingError(sentence: "unknown limit \"\(name)\"; the limits are \(known).")
       }
       guard let value = member.value.integer, limit.range.contains(Int(value)) else {
         let range = limit.range
         throw SettingError(
-          sentence: "the limit \"\(name)\" is a number from \(range.lowerBound) to \(range.upperBound).")
+          sentence: "the limit \"\(name)\" must be a number from \(range.lowerBound) to \(range.upperBound).")
       }
       limits[keyPath: limit.path] = Int(value)
     }
@@ -81,13 +81,13 @@ enum ConfigurationFile {
       while let element = elements.next() { texts.append(try string(element)) }
       return texts.joined(separator: ",")
     case .number, .boolean: return String(decoding: value.bytes, as: UTF8.self)
-    default: throw SettingError(sentence: "a text or a number is expected, not \(value.kind).")
+    default: throw SettingError(sentence: "a string or a number is expected, not \(value.kind).")
     }
   }
 
   private static func string(_ value: JSONValue) throws(SettingError) -> String {
     var bytes: [UInt8] = []
-    guard value.string(into: &bytes) else { throw SettingError(sentence: "a text is expected.") }
+    guard value.string(into: &bytes) else { throw SettingError(sentence: "a string is expected.") }
     return String(decoding: bytes, as: UTF8.self)
   }
 }

@@ -16,7 +16,7 @@ final class Populator: @unchecked Sendable {
   func start(_ base: UnsafeMutableRawPointer) throws {
     var ends: [Int32] = [-1, -1]
     guard pipe(&ends) == 0 else {
-      throw ReactorError(.outOfResources, "no pipe for the thread that prepares memory", errno: errno)
+      throw ReactorError(.outOfResources, "can't create a pipe for the thread that prefaults memory", errno: errno)
     }
     let answering = ends[0]
     for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }

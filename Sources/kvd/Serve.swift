@@ -18,17 +18,17 @@ struct Serve: ParsableCommand {
   @Option(help: "This node's name. (default: the host's name)") var name: String?
   @Option(help: "Cores to use. (default: all, but 128MiB of memory for each)") var cores: String?
   @Option(help: "auto, io_uring or epoll. (default: auto)") var io: String?
-  @Option(help: "Memory for data. (default: 4GiB, or 1/2 to 3/4 of what there is)") var memory: String?
-  @Option(help: "What makes room when memory is full: none or lru. (default: none)") var evict: String?
+  @Option(help: "Memory for data. (default: 4GiB, or 1/2 to 3/4 of the available memory)") var memory: String?
+  @Option(help: "Eviction policy when memory is full: none or lru. (default: none)") var evict: String?
   @Option(help: "Ask the kernel for huge pages: on or off. (default: off)") var hugePages: String?
   @Option(name: .customLong("log-level"), help: "trace, debug, info, notice, warning, error. (default: info)")
   var logLevel: String?
-  @Option(help: "Form of log lines: json or text. (default: text)") var log: String?
-  @Option(help: "A JSON file with these names and limits.") var config: String?
-  @Option(help: "A file of `kvd snapshot`: what a cluster that this node founds begins with.") var restore: String?
+  @Option(help: "Log format: json or text. (default: text)") var log: String?
+  @Option(help: "JSON file with these options and limits.") var config: String?
+  @Option(help: "Snapshot to load if this node creates a new cluster.") var restore: String?
   @Option(name: .customLong("data-dir"), help: "Keep snapshots here, so that data survives a stop of all nodes.")
   var dataDirectory: String?
-  @Option(name: .customLong("snapshot-every"), help: "Time between two snapshots of --data-dir. (default: 5m)")
+  @Option(name: .customLong("snapshot-every"), help: "Interval between snapshots in --data-dir. (default: 5m)")
   var snapshotEvery: String?
   @OptionGroup var cluster: ClusterFlags
   @OptionGroup var access: AccessFlags

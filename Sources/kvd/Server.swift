@@ -46,7 +46,7 @@ struct Server {
       ])
     if settings.access.tokenFile == nil {
       logger.info(
-        "everybody who reaches this node may read and write: it has no --token-file", metadata: ["type": "ACCESS"])
+        "anyone who can reach this node can read and write: it has no --token-file", metadata: ["type": "ACCESS"])
     }
     try TokenWatch.start(shared)
     try DataThread.start(shared, control, http: address)
@@ -57,7 +57,7 @@ struct Server {
     let discarded = shared.keysAtEnd.load(ordering: .acquiring)
     if shared.endsUnsaved.load(ordering: .acquiring), discarded > 0 {
       logger.warning(
-        "the cluster ends with this node, and its keys are lost: --data-dir would keep them",
+        "this is the cluster's last node, so its keys are lost: --data-dir would keep them",
         metadata: ["type": "DISCARDED", "keys": "\(discarded)"])
     }
     logger.info("stopped")
@@ -108,8 +108,8 @@ extension Server {
     guard MachineShare.whole(memory: settings.memory) > bound.bytes else { return }
     logger.warning(
       """
-      --memory is too much for what this process may use: when the node fills up, the kernel ends it, and its data is \
-      gone, before it refuses writes
+      --memory exceeds this process's memory limit: the kernel would kill the node, with its data, before it starts \
+      to reject writes
       """,
       metadata: [
         "type": "MEMORY", "memory": "\(settings.memory)", "limit": "\(bound.bytes)", "by": "\(bound.source)",

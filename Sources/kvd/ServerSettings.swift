@@ -52,10 +52,10 @@ struct ServerSettings {
     http = try ServerSettings.address(values["http"] ?? ServerSettings.everywhere(3000), "http")
     peer = try ServerSettings.address(values["peer"] ?? ServerSettings.everywhere(3100), "peer")
     if http == peer && http.port != 0 {
-      throw SettingError(sentence: "--http and --peer take different ports, not both \(http).")
+      throw SettingError(sentence: "--http and --peer must use different ports, not both \(http).")
     }
     if peer.port == ClusterSockets.beaconPort {
-      throw SettingError(sentence: "--peer takes another port than \(peer.port), where all nodes listen for beacons.")
+      throw SettingError(sentence: "--peer must not use port \(peer.port), where all nodes listen for beacons.")
     }
     name = try ServerSettings.name(values["name"] ?? ServerSettings.hostName)
     cores = try ServerSettings.cores(values["cores"], memory: values["memory"])
@@ -139,7 +139,7 @@ struct ServerSettings {
     guard hasDirectory else { throw SettingError(sentence: "--snapshot-every needs --data-dir.") }
     let milliseconds = text.withUTF8 { bytes in bytes.baseAddress.flatMap { Text.parseDuration($0, bytes.count) } }
     guard let milliseconds, milliseconds >= 1000 else {
-      throw SettingError(sentence: "--snapshot-every takes a duration such as 30s or 5m, from 1s on, not \"\(text)\".")
+      throw SettingError(sentence: "--snapshot-every takes a duration such as 30s or 5m, at least 1s, not \"\(text)\".")
     }
     return milliseconds
   }
@@ -186,7 +186,7 @@ struct ServerSettings {
     guard size >= least else {
       let fits = size >> 24
       throw SettingError(
-        sentence: "--memory \(text) is too little for \(cores) cores, each of which takes 16MiB: say --memory "
+        sentence: "--memory \(text) is too little for \(cores) cores, each of which needs 16MiB: use --memory "
           + "\(least >> 20)MiB" + (fits > 0 ? ", or --cores \(fits)." : "."))
     }
     return Int(size)

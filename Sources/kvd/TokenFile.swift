@@ -36,7 +36,7 @@ enum TokenFile {
     for (number, words) in lines(bytes) {
       func wrong(_ what: String) -> SettingError { SettingError(sentence: "line \(number) \(what)") }
       guard let role = AccessRole(words[0]), words.count > 1 else {
-        throw wrong("is none of read TOKEN, write TOKEN and admin TOKEN, with beginnings of names behind that or not")
+        throw wrong("is not read TOKEN, write TOKEN or admin TOKEN, optionally followed by name prefixes")
       }
       guard tokenCount.contains(words[1].count) else {
         throw wrong(
@@ -44,12 +44,12 @@ enum TokenFile {
             + "and `head -c 24 /dev/urandom | base64` makes a good one")
       }
       guard words[1].allSatisfy(isOfToken) else {
-        throw wrong("has a token with other characters than letters, digits and -._~+/=")
+        throw wrong("has a token with characters other than letters, digits and -._~+/=")
       }
-      if let first = places[words[1]] { throw wrong("has the token of line \(first) again") }
+      if let first = places[words[1]] { throw wrong("repeats the token of line \(first)") }
       places[words[1]] = number
       guard let prefixes = prefixes(words[2...]) else {
-        throw wrong("has a name that no map or log can have behind the token")
+        throw wrong("has an invalid name prefix after the token")
       }
       let sessionKey = BeaconKey(secret: words[1])
       tokens.append(AccessTable.Token(text: words[1], role: role, prefixes: prefixes, sessionKey: sessionKey))

@@ -40,7 +40,7 @@ struct TokenWatch {
 
   private mutating func look() {
     guard let content = readFile(path, limit: TokenFile.maximumCount + 1) else {
-      if !isMissing { tell(.error, "the file of --token-file can't be read; the tokens that it had stay in force") }
+      if !isMissing { tell(.error, "--token-file can't be read; the previous tokens remain in effect") }
       isMissing = true
       return
     }
@@ -51,9 +51,9 @@ struct TokenWatch {
     current = code
     do throws(SettingError) {
       shared.publish(try shared.settings.access.table(content))
-      tell(.notice, "the tokens of --token-file changed and are in force")
+      tell(.notice, "--token-file was reloaded")
     } catch {
-      tell(.error, "the new --token-file can't be used, and the tokens before it stay in force: \(error.sentence)")
+      tell(.error, "the new --token-file is invalid; the previous tokens remain in effect: \(error.sentence)")
     }
   }
 

@@ -1,5 +1,6 @@
 """A cluster of released nodes is upgraded one node after the other while clients go on, as docs/upgrades.md tells."""
 
+import re
 import signal
 import subprocess
 import time
@@ -116,7 +117,7 @@ def refuses_what_old_nodes_lack(node):
         ("POST", "/v1/maps/m/k?send=a", b""), ("GET", "/v1/maps/m?handle=a"), ("POST", "/v1/maps/m?done=1-1-1", b"{}"))
     answers = [node.call(*request) for request in requests]
     return [answer.status for answer in answers] == [503] * len(requests) and all(
-        "all nodes of the cluster must run version" in answer.json()["detail"] for answer in answers)
+        re.search(r"version 0\.\d\.0 or later", answer.json()["detail"]) for answer in answers)
 
 
 @pytest.mark.timeout(600)

@@ -100,7 +100,7 @@ import Wire
       _ = sent()
     }
     let events = receive(node.close(.goingDown, lastID: 1))
-    #expect(events == [.closed(reason: 15, "This node is going down. Ask another one.")])
+    #expect(events == [.closed(reason: 15, "This node is shutting down. Use another node.")])
     #expect(connection.end().map(\.fate) == [.unknown, .notExecuted, .notExecuted])
   }
 

@@ -28,15 +28,15 @@ HEALTHY = {501, 503, 507}
 # exclude each other, or because a number is beyond a bound that a pattern can't say or is written like 13.0.
 STATEFUL = {412, 413, 414, 422}
 BEYOND_GRAMMAR = (
-    "min-revision belongs to another", "at goes with neither", "by goes with", "ttl goes with", "ttl is a duration",
-    "after is", "An atomic batch", "Nothing was changed", "wait goes with", "ttl and touch are", "touch goes with",
-    "op=touch needs", "renew=false leaves", "min and max go with", "min and max are", "min is greater",
-    "renew goes with", "timeout is a duration", "w is majority", "by is a", "replicas is a", "history is a size",
-    "map goes with", "Say what the log keeps", "mode is replicated", "The request is not JSON",
-    "A value is not base64", "Operation ", "send goes with", "answer goes with", "handle goes with",
-    "An error changes nothing", "Nothing was written", "There is no line", "op=incr and op=touch take no body",
-    "The lines are in UTF-16", "If-Match and If-None-Match go with", "w and meta.concern differ",
-    "The batch is said to be both", "data goes without", "lost names the members")
+    "min-revision belongs to a different", "at can't be combined with append", "by requires", "by applies only",
+    "ttl requires", "ttl must be", "after must be", "An atomic batch", "Nothing was changed", "wait requires",
+    "wait does not apply", "ttl and touch must", "touch requires", "renew=false can't", "min and max require",
+    "min and max must", "min is greater", "renew requires", "timeout must be", "w must be majority", "by must be",
+    "replicas must", "history must be", "map requires", "each limit is optional", "mode must be",
+    "mode cannot be changed", "The request is not JSON", "A value is not base64", "Operation ", "send requires",
+    "answer requires", "handle can only", "A job that fails", "Nothing was written", "contains no lines",
+    "op=incr and op=touch take no body", "The lines are in UTF-16", "If-Match and If-None-Match apply only",
+    "w and meta.concern differ", "different values for atomic", "data can't be combined", "lost must list")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
     "object": (b'{"a":{"b":[1,2,{"c":null}]},"":0,"~":"\\u00fc"}', "application/json"),

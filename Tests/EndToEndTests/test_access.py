@@ -234,9 +234,9 @@ class TestNewTokens:
     """The file is read while the node runs."""
 
     def new(self, node, files, text):
-        count = len(node.events_named("the tokens of --token-file changed and are in force"))
+        count = len(node.events_named("--token-file was reloaded"))
         files.replace(text)
-        until(lambda: len(node.events_named("the tokens of --token-file changed and are in force")) > count,
+        until(lambda: len(node.events_named("--token-file was reloaded")) > count,
               "new tokens are in force")
 
     @pytest.mark.parametrize("behind", [("/k", READER), ("/k", None), ("/v1/watch", READER), ("/v1/watch", WRITER)])
@@ -300,7 +300,7 @@ class TestNewTokens:
     def test_a_bad_file_changes_nothing(self, start, files):
         node = start(*files.arguments)
         files.replace(f"read {UNKNOWN}\nwrites {READER}\n")
-        event = until(lambda: [event for event in node.events if "can't be used" in event["message"]], "it is logged")
+        event = until(lambda: [event for event in node.events if "is invalid" in event["message"]], "it is logged")
         assert event[0]["type"] == "ACCESS" and event[0]["level"] == "error" and "line 2" in event[0]["message"]
         files.tokens.unlink()
         until(lambda: [event for event in node.events if "can't be read" in event["message"]], "it is logged")
@@ -323,7 +323,7 @@ class TestFile:
     @pytest.mark.parametrize("text, word", [
         ("", "no token"), ("# nothing\n", "no token"), (f"\n{READER} read\n", "line 2"), (READER, "line 1"),
         ("read short-word\n", "16 to 256"), (f"read {'x' * 257}\n", "16 to 256"), (f"read {READER}é\n", "letters"),
-        (f"read {READER}\n\nwrite {READER}\n", "line 3 has the token of line 1"), (f"read {READER} a/b\n", "name"),
+        (f"read {READER}\n\nwrite {READER}\n", "line 3 repeats the token of line 1"), (f"read {READER} a/b\n", "name"),
         (f"read {READER},{WRITER}", "letters"), ("#" * 300_000, "256 KiB"),
     ])
     def test_mistakes_are_told_without_the_token(self, files, text, word):
@@ -346,9 +346,9 @@ class TestFile:
         assert not warned(start(*files.arguments), "token")
         files.tokens.chmod(0o644)
         node = start(*files.arguments, "--cluster-key-file", "none")
-        assert warned(node, "chmod 600") and warned(node, "greet as a node")
+        assert warned(node, "chmod 600") and warned(node, "connect as a node")
         node = start("--allow-origin", "*")
-        assert warned(node, "every page")
+        assert warned(node, "any web page")
         assert len([event for event in node.events if event.get("type") == "ACCESS"]) == 1
 
 
@@ -467,7 +467,7 @@ class TestCommands:
             run("del", "command")
             assert "PARTITIONS" in run("ls")
             run("log", "append", "command", "1")
-            assert "Nothing waits" in run("recover")
+            assert "No partition is waiting" in run("recover")
             peer = "kvd://127.0.0.1:%d" % guarded.peer_address[1]
             for url in (guarded.url, peer):
                 assert "200" in run("bench", "--url", url, "--records", "100", "--connections", "1", "--fill",

@@ -53,7 +53,7 @@ class TestForming:
         for _ in range(5):
             nodes = cluster.start(cluster.network.hosts[:2], is_ready=False)
             cluster.until_one(nodes)
-            assert not any(node.events_named("another cluster of this name is there") for node in nodes)
+            assert not any(node.events_named("another cluster of this name was found") for node in nodes)
             cluster.stop()
 
 

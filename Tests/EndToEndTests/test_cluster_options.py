@@ -28,7 +28,7 @@ def refused(result, *words):
 WRONG = [
     ("join", "a,,b", "empty"), ("join", "300.1.1.1", "300.1.1.1"), ("join", "node:99999", "node:99999"),
     ("join", "node:5-1", "port"), ("join", "node:1-100", "100 ports"), ("join", "fd00::1", "brackets"),
-    ("join", "a b", "valid host"), ("join", "0.0.0.0", "every address"),
+    ("join", "a b", "valid host"), ("join", "0.0.0.0", "wildcard"),
     ("join", ",".join(f"n{i}" for i in range(65)), "more than 64"),
     ("expect", "0", "from 1 to 32"), ("expect", "33", "from 1 to 32"), ("expect", "three", "three"),
     ("cluster", " ", "1 to 200"), ("cluster", "two words", "without spaces"), ("cluster", "x" * 201, "1 to 200"),

@@ -75,8 +75,8 @@ class TestValues:
             assert len(page["keys"]) == 1 and page["next"] is None, query
 
     def test_what_is_wrong_in_a_query_is_said(self, node, map_path):
-        for query, word in {"order=foo": "order is", "values=maybe": "values is", "limit=0": "limit is",
-                            "order=value&after=x": "after is", "sort=key": "order"}.items():
+        for query, word in {"order=foo": "order must", "values=maybe": "values must", "limit=0": "limit must",
+                            "order=value&after=x": "after must", "sort=key": "order"}.items():
             answer = node.call("GET", f"{map_path}?{query}")
             assert answer.status == 400 and word in answer.json()["detail"], query
 

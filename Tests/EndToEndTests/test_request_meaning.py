@@ -40,7 +40,8 @@ class TestBatches:
         assert batch(node, {"op": "incr", "key": key[1:], "value": None, "base64": False}).json()[0]["value"] == "1"
 
     @pytest.mark.parametrize("members, words", [
-        ('"if-match":5', "If-Match"), ('"read":5', "read is"), ('"key":"again"', "twice"), ('"colour":1', "only op")])
+        ('"if-match":5', "If-Match"), ('"read":5', "read must"), ('"key":"again"', "duplicate"),
+        ('"colour":1', "only op")])
     def test_an_error_names_the_operation(self, node, key, members, words):
         body = f'[{{"op":"put","key":"{key[1:]}","value":"1"}},{{"op":"get","key":"k",{members}}}]'
         detail = node.call("POST", "/v1/batch", body).problem(400)["detail"]
@@ -189,7 +190,7 @@ class TestText:
 
     def test_names_stay_names_in_urls(self, node, key):
         for name in ("#x", "?w=1", " HTTP/1.1"):
-            assert "A log's name" in run_kvd("log", "append", key[1:] + name, "m", "--node", node.url).stderr
+            assert "A log name" in run_kvd("log", "append", key[1:] + name, "m", "--node", node.url).stderr
         assert node.call("GET", "/v1/logs" + key).json()["last"] == 0
         assert run_kvd("set", f"{node.url}{key} é", "v").returncode == 0
         assert node.call("GET", f"{key}%20%C3%A9").body == b"v"

@@ -301,7 +301,7 @@ def damaged(data):
     changed = data[:half] + bytes([data[half] ^ 1]) + data[half + 1:]
     return {
         "empty": (b"", "empty"), "cut": (data[:-1], "incomplete"), "half": (data[:half], "incomplete"),
-        "changed": (changed, "damaged"), "text": (b'{"keys":[]}\n' * 9, "isn't a snapshot"),
+        "changed": (changed, "damaged"), "text": (b'{"keys":[]}\n' * 9, "not a kvd snapshot"),
         "windows": (data.replace(b"\n", b"\r\n"), "damaged")}
 
 

@@ -145,7 +145,7 @@ struct CoreClusterTests {
     for client in [early, late] {
       let answers = client.takeAnswers()
       #expect(answers.map(\.status) == [503])
-      #expect(answers.allSatisfy { $0.text.contains("Not applied: this node is going down.") && $0.closes })
+      #expect(answers.allSatisfy { $0.text.contains("Not applied: this node is shutting down.") && $0.closes })
     }
     #expect(node.writesAskedFor == (hasCluster ? 1 : 0))
     node.checkAtRest()

@@ -132,7 +132,7 @@ struct CoreSortedListTests {
     node.settle()
     #expect(node.ask("GET", "/v1/maps/small?order=-value&limit=1").status == 200)
     let answer = node.ask("GET", "/v1/maps/large?order=-value&limit=1")
-    #expect(answer.status == 413 && answer.text.contains("too many keys to be sorted"))
+    #expect(answer.status == 413 && answer.text.contains("too many keys to sort"))
     node.checkAtRest()
   }
 
@@ -208,7 +208,7 @@ struct CoreSortedListTests {
     node.adopt(ClusterView(group.nodes[0]))
     for query in ["values=true", "order=key", "order=-value"] {
       let answer = node.ask("GET", "/v1/maps/m?\(query)")
-      #expect(answer.status == 503 && answer.text.contains("must run version 0.2.0 or later"))
+      #expect(answer.status == 503 && answer.text.contains("requires version 0.2.0 or later"))
     }
   }
 }

@@ -15,7 +15,7 @@ import Testing
 
   @Test("epoll can be asked for")
   func epoll() throws {
-    #expect(try ReactorProbe.choose(.epoll) == .init(backend: .epoll, reason: "epoll was asked for"))
+    #expect(try ReactorProbe.choose(.epoll) == .init(backend: .epoll, reason: "epoll was requested"))
   }
 
   @Test(

@@ -54,7 +54,7 @@ import Wire
     let number = cluster.world.network.begin(links)
     cluster.world.advance(30_000)
     let refusal = cluster.world.ask(cluster.other, .put("w"))
-    #expect(refusal.hasPrefix("503") && refusal.contains("waits for them"), "\(refusal)")
+    #expect(refusal.hasPrefix("503") && refusal.contains("until they return"), "\(refusal)")
     #expect(cluster.world.ask(cluster.other, .get, "read=linearizable").hasPrefix("503"))
     #expect(cluster.said("partitions stalled") && !cluster.said("partitions lost"))
     cluster.world.network.end(number)

@@ -40,9 +40,9 @@ import Testing
       ("a..b", "valid host"), (".", "valid host"), (":3100", "valid host"), ("ä", "valid host"), ("a%b", "valid host"),
       ("a:", "port"), ("a:0", "port"), ("a:65536", "port"), ("a:x", "port"), ("a:-1", "port"), ("a:5-", "port"),
       ("a:6-5", "port"), ("a:1-2-3", "port"), ("a:+5", "port"), ("a:000005", "port"), ("a:1-65", "65 ports"),
-      ("::1", "brackets"), ("fd00::1:3100", "brackets"), ("[::1", "closing bracket"), ("[::1]x", "behind the bracket"),
+      ("::1", "brackets"), ("fd00::1:3100", "brackets"), ("[::1", "closing bracket"), ("[::1]x", "after the bracket"),
       ("[::1]:", "port"), ("[1.2.3.4]", "IPv6"), ("[]", "IPv6"), ("[fe80::1%eth0]", "zones"), ("[a]:1", "IPv6"),
-      ("0.0.0.0", "every address"), ("[::]:3100", "every address"),
+      ("0.0.0.0", "wildcard"), ("[::]:3100", "wildcard"),
     ])
   func bad(_ text: String, _ word: String) {
     let error = #expect(throws: JoinError.self) { try JoinTargets(parsing: text, defaultPort: 3100) }

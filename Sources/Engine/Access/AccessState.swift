@@ -12,19 +12,21 @@ struct AccessState {
 
 extension Problem {
   static var noToken: Problem {
-    Problem(.unauthenticated, "This node wants a token. Send it as Authorization: Bearer TOKEN.")
+    Problem(.unauthenticated, "A token is required. Send it as Authorization: Bearer TOKEN.")
   }
   static var unknownToken: Problem {
     Problem(
-      .unauthenticated, "This node doesn't know the token, or not any more: it isn't in the file of --token-file.")
+      .unauthenticated, "The token is invalid or has been revoked: it is not in this node's --token-file.")
   }
   static var needsWrite: Problem {
-    Problem(.forbidden, "The token may only read. This takes one with the role write or admin.")
+    Problem(.forbidden, "The token is read-only. This request requires the role write or admin.")
   }
-  static var needsAdmin: Problem { Problem(.forbidden, "This takes a token with the role admin.") }
+  static var needsAdmin: Problem { Problem(.forbidden, "This request requires a token with the role admin.") }
   static var otherMaps: Problem {
     Problem(
-      .forbidden, "The token is for other maps and logs: those whose names begin as its line in --token-file says.")
+      .forbidden, "The token does not grant access to this map or log. See its name prefixes in --token-file.")
   }
-  static var someMaps: Problem { Problem(.forbidden, "The token is for some maps only. This takes one for all.") }
+  static var someMaps: Problem {
+    Problem(.forbidden, "The token is limited to some maps. This request requires a token for all maps.")
+  }
 }

@@ -129,39 +129,39 @@ struct Metrics: ~Copyable {
     (.connectionsClosed, "kvd_connections_closed_total", "Connections closed."),
     (.receivedBytes, "kvd_received_bytes_total", "Bytes received from clients."),
     (.sentBytes, "kvd_sent_bytes_total", "Bytes sent to clients."),
-    (.badRequests, "kvd_bad_requests_total", "Requests refused because of their form."),
-    (.timeouts, "kvd_timeouts_total", "Connections ended because the client was too slow."),
-    (.forwarded, "kvd_forwarded_total", "Operations executed by another core than the connection's."),
-    (.overloaded, "kvd_overloaded_total", "Operations refused because too much was waiting."),
-    (.framesReceived, "kvd_frames_received_total", "Frames of the binary protocol received."),
-    (.framesSent, "kvd_frames_sent_total", "Frames of the binary protocol sent."),
-    (.badFrames, "kvd_bad_frames_total", "Connections of the binary protocol ended because of what they sent."),
-    (.parked, "kvd_writes_parked_total", "Writes whose answer waited for other nodes."),
-    (.readsParked, "kvd_reads_parked_total", "Reads whose answer waited for other nodes."),
+    (.badRequests, "kvd_bad_requests_total", "Malformed requests."),
+    (.timeouts, "kvd_timeouts_total", "Connections closed after a timeout."),
+    (.forwarded, "kvd_forwarded_total", "Operations handed to another core of this node."),
+    (.overloaded, "kvd_overloaded_total", "Operations rejected because a queue was full."),
+    (.framesReceived, "kvd_frames_received_total", "Binary protocol frames received."),
+    (.framesSent, "kvd_frames_sent_total", "Binary protocol frames sent."),
+    (.badFrames, "kvd_bad_frames_total", "Binary protocol connections closed after a protocol error."),
+    (.parked, "kvd_writes_parked_total", "Writes that waited for replication."),
+    (.readsParked, "kvd_reads_parked_total", "Reads that waited for other nodes."),
     (
       .held, "kvd_operations_held_total",
-      "Operations that waited for their partition to have an owner, or for the way to it."
+      "Operations that waited for their partition's owner to become available."
     ),
-    (.unknown, "kvd_unknown_total", "Operations answered with 504, since their outcome was not known in time."),
-    (.relayed, "kvd_relayed_total", "Operations sent on to the node that owns their partition."),
+    (.unknown, "kvd_unknown_total", "Operations that timed out with an unknown result (504)."),
+    (.relayed, "kvd_relayed_total", "Operations forwarded to the partition's owner."),
     (
       .granted, "kvd_relayed_answered_early_total",
-      "Writes sent on that this node answered as soon as its own copy had them."
+      "Forwarded writes that this node confirmed as soon as its own copy had them."
     ),
     (
       .relayRetries, "kvd_relay_retries_total",
-      "Operations that another node did not execute and that were kept for one more attempt."
+      "Forwarded operations that were retried because the other node did not execute them."
     ),
     (
       .wrongOwner, "kvd_wrong_owner_total",
-      "Operations of other nodes refused because this node does not own the partition."
+      "Operations from other nodes rejected because this node does not own the partition."
     ),
-    (.linksOpened, "kvd_links_opened_total", "Links to other nodes that came up."),
-    (.linksLost, "kvd_links_lost_total", "Links to other nodes that broke."),
-    (.linksFailed, "kvd_links_failed_total", "Attempts to link to another node that failed."),
-    (.jobs, "kvd_jobs_total", "Requests for workers that were accepted."),
-    (.jobsRepeated, "kvd_jobs_repeated_total", "Times that a worker took too long and another one got its request."),
-    (.turns, "kvd_turns_total", "Turns of the cores' loops."),
+    (.linksOpened, "kvd_links_opened_total", "Links to other nodes established."),
+    (.linksLost, "kvd_links_lost_total", "Links to other nodes lost."),
+    (.linksFailed, "kvd_links_failed_total", "Failed attempts to connect to another node."),
+    (.jobs, "kvd_jobs_total", "Jobs accepted for workers."),
+    (.jobsRepeated, "kvd_jobs_repeated_total", "Jobs reassigned because a worker timed out."),
+    (.turns, "kvd_turns_total", "Event loop iterations, over all cores."),
   ]
 }
 

@@ -46,21 +46,26 @@ struct Problem: Error, @unchecked Sendable {
     case .contentRange:
       self.init(
         .invalid,
-        "Content-Range: a part of a value can't be put. Send the whole value, or use op=append, at or a patch.")
+        "Content-Range is not supported. Send the whole value, or use op=append, at or a patch.")
     case .contentEncoding:
       self.init(
         .unsupportedType,
-        "Content-Encoding: values are kept as they come. Send it uncoded, or name the coding as the Content-Type.",
+        """
+        Content-Encoding is not supported: values are stored as sent. Send the value unencoded, or name the encoding \
+        in Content-Type.
+        """,
         isCoding: true)
     case .unmodifiedSince:
-      self.init(.invalid, "If-Unmodified-Since: values have no date to compare. Use If-Match with the value's ETag.")
+      self.init(
+        .invalid,
+        "If-Unmodified-Since is not supported: values have no modification time. Use If-Match with the value's ETag.")
     case .condition:
-      self.init(.invalid, "The request has a condition that isn't known here. Use If-Match or If-None-Match.")
+      self.init(.invalid, "The request has an unsupported condition. Use If-Match or If-None-Match.")
     case .method:
       self.init(
-        .invalid, "A header field asks for another method than the request line. Send the request with that method.")
+        .invalid, "Method override headers are not supported. Send the request with the intended method.")
     case .timeToLive:
-      self.init(.invalid, "Kvd-TTL belongs to answers. Say how long the value lives in the query: ?ttl=30s.")
+      self.init(.invalid, "Kvd-TTL is a response header. Set the time to live in the query: ?ttl=30s.")
     }
   }
 }
@@ -73,32 +78,33 @@ extension Problem {
     Problem(.conditionFailed, "The key's revision is not what If-Match asks for. Read the key again and retry.")
   }
   static var nothingToMatch: Problem {
-    Problem(.conditionFailed, "If-Match asks for a value, but the key has none. Leave If-Match out to create it.")
+    Problem(.conditionFailed, "If-Match failed: the key does not exist. Omit If-Match to create it.")
   }
   static var lapsed: Problem {
     Problem(
       .conditionFailed,
       """
-      This was applied by an earlier attempt, but the key has expired or was changed since. Read it, and use a new \
+      An earlier attempt applied this write, but the key has since expired or changed. Read it, and use a new \
       Idempotency-Key.
       """
     )
   }
   static var hasValue: Problem {
     Problem(
-      .conditionFailed, "The key has a value that If-None-Match rules out. Send If-Match with its ETag to replace it.")
+      .conditionFailed, "If-None-Match failed: the key has a matching value. Send If-Match with its ETag to replace it."
+    )
   }
   static var badEntityTags: Problem {
     Problem(.invalid, "If-Match and If-None-Match take * or a list of quoted ETags, for example \"17-1-42\".")
   }
   static var notANumber: Problem {
-    Problem(.conflict, "The stored value is not a decimal 64-bit integer, so it can't be counted up.")
+    Problem(.conflict, "The stored value is not a decimal 64-bit integer, so it can't be incremented.")
   }
   static var counterOverflow: Problem {
-    Problem(.conflict, "The counter would leave the range of a 64-bit integer; it was not changed.")
+    Problem(.conflict, "The counter would overflow a 64-bit integer; it was not changed.")
   }
   static var counterAtBound: Problem {
-    Problem(.conflict, "The counter would pass the min or max that the request names; it was not changed.")
+    Problem(.conflict, "The counter would exceed the request's min or max; it was not changed.")
   }
   static var full: Problem {
     Problem(
@@ -116,7 +122,7 @@ extension Problem {
     Problem(.tooLarge, "Edits work on values up to limits.editedValue; replace larger values as a whole with PUT.")
   }
   static var batchAnswerTooLarge: Problem {
-    Problem(.tooLarge, "With this value the batch's answer would be beyond limits.batchAnswer. Read the key by itself.")
+    Problem(.tooLarge, "This value would make the batch's response exceed limits.batchAnswer. Read the key separately.")
   }
   static var keyTooLong: Problem {
     Problem(.nameTooLong, "The key is longer than the limit of this node (limits.key).")
@@ -134,44 +140,45 @@ extension Problem {
   }
   static var badMapName: Problem {
     Problem(
-      .invalid, "A map's name has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+      .invalid, "A map name must have 1 to 200 of the characters A-Z a-z 0-9 . _ - and start with a letter or digit.")
   }
   static var badLogName: Problem {
     Problem(
-      .invalid, "A log's name has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+      .invalid, "A log name must have 1 to 200 of the characters A-Z a-z 0-9 . _ - and start with a letter or digit.")
   }
   static var noSuchResource: Problem {
-    Problem(.notFound, "There is no such resource under /v1/. Keys that collide live under /v1/maps/default/.")
+    Problem(.notFound, "There is no such resource under /v1/. For a key that starts with v1/, use /v1/maps/default/.")
   }
   static var methodNotAllowed: Problem {
-    Problem(.unsupportedMethod, "This resource does not take that method; see Allow.")
+    Problem(.unsupportedMethod, "This resource does not support that method; see Allow.")
   }
   static var contentTypeTooLong: Problem {
-    Problem(.invalid, "Content-Type is longer than the 255 bytes that are kept.")
+    Problem(.invalid, "Content-Type must not be longer than 255 bytes.")
   }
   static var contentTypeNotText: Problem {
-    Problem(.invalid, "Content-Type has only visible ASCII characters and blanks, no tabs.")
+    Problem(.invalid, "Content-Type must contain only visible ASCII characters and spaces.")
   }
-  static var needlessTimeToLive: Problem { Problem(.invalid, "ttl goes with a write that stores a value.") }
+  static var needlessTimeToLive: Problem { Problem(.invalid, "ttl requires a write that stores a value.") }
   static var conditionTooLong: Problem {
-    Problem(.fieldTooLarge, "If-Match and If-None-Match have at most 65535 bytes.")
+    Problem(.fieldTooLarge, "If-Match and If-None-Match must not be longer than 65535 bytes.")
   }
-  static var pointerTooLong: Problem { Problem(.nameTooLong, "The pointer of at has at most 65535 bytes.") }
+  static var pointerTooLong: Problem { Problem(.nameTooLong, "at must not be longer than 65535 bytes.") }
   static var unknownPatch: Problem {
     Problem(
-      .unsupportedType, "PATCH takes application/merge-patch+json (RFC 7396) or application/json-patch+json (RFC 6902)."
+      .unsupportedType,
+      "PATCH requires application/merge-patch+json (RFC 7396) or application/json-patch+json (RFC 6902)."
     )
   }
   static var badConcern: Problem {
-    Problem(.invalid, "w is majority, all, or the number of nodes that must hold the write, from 1 to 1024.")
+    Problem(.invalid, "w must be majority, all, or the number of nodes that must store the write, from 1 to 1024.")
   }
-  static var badReadLevel: Problem { Problem(.invalid, "read is local, committed or linearizable.") }
+  static var badReadLevel: Problem { Problem(.invalid, "read must be local, committed or linearizable.") }
   static var concernUnreachable: Problem {
     Problem(
       .unavailable, "Not applied: the write concern asks for more nodes than this cluster has. Lower w or add nodes.")
   }
   static var revisionOfOtherPartition: Problem {
-    Problem(.invalid, "min-revision belongs to another partition than this key; pass a revision of the same key.")
+    Problem(.invalid, "min-revision belongs to a different partition. Pass a revision of the same key.")
   }
   static var revisionNotReached: Problem {
     Problem(.unavailable, "This node has not reached min-revision yet. Try again shortly.")
@@ -183,17 +190,17 @@ extension Problem {
     Problem(.invalid, "Idempotency-Key is longer than the limit of this node (limits.idempotencyKey).")
   }
   static var overloaded: Problem {
-    Problem(.unavailable, "Not applied: this node has too much work waiting. Try again shortly.")
+    Problem(.unavailable, "Not applied: this node is overloaded. Try again shortly.")
   }
-  static var goingDown: Problem { Problem(.unavailable, "Not applied: this node is going down. Ask another one.") }
+  static var goingDown: Problem { Problem(.unavailable, "Not applied: this node is shutting down. Use another node.") }
   static var leaving: Problem {
-    Problem(.unavailable, "Not applied: this node is leaving. Ask another one.", isTransient: true)
+    Problem(.unavailable, "Not applied: this node is leaving the cluster. Use another node.", isTransient: true)
   }
   static var tooManyConnections: Problem {
-    Problem(.unavailable, "This node has as many connections as it takes (limits.connections). Try again shortly.")
+    Problem(.unavailable, "This node has reached its connection limit (limits.connections). Try again shortly.")
   }
   static var headTimeout: Problem {
-    Problem(.timedOut, "The request's head did not arrive in time (limits.headTimeout).")
+    Problem(.timedOut, "The request headers did not arrive in time (limits.headTimeout).")
   }
   static var bodyTimeout: Problem {
     Problem(.timedOut, "The request's body did not arrive in time (limits.bodyTimeout).")

@@ -38,14 +38,17 @@ extension Departure {
   /// - Parameter hasLeader: whether the node knows a leader, without whom nobody can take anything over.
   package func sentence(hasLeader: Bool) -> String {
     var text =
-      "Others have yet to take \(Departure.words(bytes)) of what this node has (\(partitions) partitions, \(keys) keys)"
+      """
+      Other nodes have yet to receive \(Departure.words(bytes)) of this node's data (\(partitions) partitions, \
+      \(keys) keys)
+      """
     if rate > 0, bytes > 0 {
       text += ", \(Departure.words(rate)) a second: \(max(1, bytes / rate)) s to go"
     }
     if !hasLeader {
-      text += "; they can't, since no majority of the cluster is there"
+      text += "; they can't, because the cluster has no majority"
     } else if isRoomShort {
-      text += "; one of them has no room: add a node, or memory"
+      text += "; one of them is out of memory: add a node, or memory"
     }
     return text + "."
   }

@@ -342,7 +342,7 @@ extension Core {
   private mutating func logClosed(_ frame: FrameView, _ link: UnsafeMutablePointer<Link>) {
     guard let close = CloseFrame.read(frame) else { return }
     let detail = close.sentence
-    shard.log(.info, "link closed by its node", type: "LINK") {
+    shard.log(.info, "link closed by the other node", type: "LINK") {
       $0.add("node", "\(link.pointee.node)")
       $0.add("reason", close.reason)
       $0.add("detail", utf8: detail.bytes)

@@ -279,7 +279,7 @@ extension Core {
   @inline(never)
   private mutating func logLost(_ link: UnsafeMutablePointer<Link>, _ loss: LinkLoss) {
     let silence = monotonicMilliseconds - min(link.pointee.heard, monotonicMilliseconds)
-    shard.log(.notice, "link lost with operations under way", type: "LINK") {
+    shard.log(.notice, "link lost with operations in flight", type: "LINK") {
       $0.add("node", "\(link.pointee.node)")
       $0.add("reason", "\(loss)")
       $0.add("operations", link.pointee.operations)

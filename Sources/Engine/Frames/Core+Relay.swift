@@ -307,7 +307,8 @@ extension Core {
 extension Problem {
   static var wrongOwner: Problem {
     Problem(
-      .wrongOwner, "Not applied: this node does not own the key's partition, and the request has been sent on before.")
+      .wrongOwner,
+      "Not applied: this node does not own the key's partition, and the request has already been forwarded once.")
   }
   static var noOwner: Problem {
     Problem(
@@ -320,7 +321,8 @@ extension Problem {
       isTransient: true)
   }
   static var ownerBusy: Problem {
-    Problem(.unavailable, "Not applied: too much waits for the node that owns the key. Try again shortly.")
+    Problem(
+      .unavailable, "Not applied: too many operations are queued for the node that owns the key. Try again shortly.")
   }
   static var ownerMoved: Problem {
     Problem(
@@ -330,7 +332,9 @@ extension Problem {
     Problem(.unavailable, "The key's partition is moving to another node. Try again shortly.", isTransient: true)
   }
   static var tooLongForOwner: Problem {
-    Problem(.tooLarge, "Not applied: the operation is longer than the node that owns the key takes (limits.frame).")
+    Problem(
+      .tooLarge, "Not applied: the operation exceeds the frame size limit of the node that owns the key (limits.frame)."
+    )
   }
   static var linkLost: Problem {
     Problem(

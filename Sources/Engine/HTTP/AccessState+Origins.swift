@@ -67,6 +67,6 @@ extension Problem {
   static var foreignOrigin: Problem {
     Problem(
       .forbidden,
-      "A page of another origin may not write here. Start the node with --allow-origin and the page's origin.")
+      "Cross-origin writes are not allowed. Start the node with --allow-origin and the page's origin.")
   }
 }

@@ -180,7 +180,7 @@ extension Core {
   mutating func tooLong(_ limit: BodyLimit) -> Problem {
     let name = limit.name.utf8CodeUnitCount > 0 ? " (\(limit.name))" : ""
     return shard.turn.problem(
-      .tooLarge, "The body has more than the \(limit.bytes) bytes that it may have\(name).\(limit.advice)")
+      .tooLarge, "The body exceeds the limit of \(limit.bytes) bytes\(name).\(limit.advice)")
   }
 
   private mutating func planBody(

@@ -132,7 +132,7 @@ enum KeyRequest {
   ) throws(Problem) {
     guard RequestHead.isPresent(head.pointee.idempotencyKey) else { return }
     guard !head.pointee.idempotencyKey.isEmpty else {
-      throw Problem(.invalid, "Idempotency-Key is empty: give it a value.")
+      throw Problem(.invalid, "Idempotency-Key must not be empty.")
     }
     guard Int(head.pointee.idempotencyKey.count) <= shard.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     operation.pointee.options.idempotencyKey = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.idempotencyKey)
@@ -163,7 +163,7 @@ enum KeyRequest {
       return
     }
     if name.equals("answer") {
-      guard let level = AnswerLevel(text: value) else { throw Problem(.invalid, "answer is reply, ack or none.") }
+      guard let level = AnswerLevel(text: value) else { throw Problem(.invalid, "answer must be reply, ack or none.") }
       words.answer = level
       return
     }
@@ -182,11 +182,11 @@ enum KeyRequest {
       words.isAppend = value.equals("append")
       words.isTouch = value.equals("touch")
       if !words.isIncrement && !words.isAppend && !words.isTouch {
-        throw Problem(.invalid, "op is incr, append or touch.")
+        throw Problem(.invalid, "op must be incr, append or touch.")
       }
     } else if name.equals("touch") {
       guard operation.pointee.kind == .get else {
-        throw Problem(.invalid, "touch goes with GET; use op=touch&ttl=30m.")
+        throw Problem(.invalid, "touch requires GET. With POST, use op=touch&ttl=30m.")
       }
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0 else { throw .badTimeToLive }
@@ -194,7 +194,7 @@ enum KeyRequest {
       words.touch = milliseconds
     } else if name.equals("by") {
       guard let delta = Text.parseSigned(value.bytes) else {
-        throw Problem(.invalid, "by is a decimal 64-bit integer.")
+        throw Problem(.invalid, "by must be a decimal 64-bit integer.")
       }
       operation.pointee.options.delta = delta
       words.hasDelta = true
@@ -228,7 +228,7 @@ enum KeyRequest {
   /// Parses a long poll's timeout, in milliseconds.
   static func readWait(_ value: RawSpan) throws(Problem) -> UInt32 {
     guard let time = Text.parseDuration(value), time <= 3_600_000 else {
-      throw Problem(.invalid, "wait is a duration such as 500ms, 30s or 5m, at most an hour.")
+      throw Problem(.invalid, "wait must be a duration such as 500ms, 30s or 5m, at most an hour.")
     }
     return UInt32(time)
   }
@@ -244,7 +244,7 @@ enum KeyRequest {
     } else if name.equals("timeout") {
       guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0, milliseconds <= 86_400_000 else {
         throw Problem(
-          .invalid, "timeout is a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
+          .invalid, "timeout must be a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
       }
       operation.pointee.options.timeout = UInt32(milliseconds)
     } else if name.equals("read") {
@@ -254,12 +254,14 @@ enum KeyRequest {
       operation.pointee.options.readLevel = level
     } else if name.equals("min-revision") {
       guard let revision = Text.parseRevision(value.bytes) else {
-        throw Problem(.invalid, "min-revision is a revision as ETag shows it, without quotes: partition-epoch-offset.")
+        throw Problem(.invalid, "min-revision must be a revision as in ETag, without quotes: partition-epoch-offset.")
       }
       operation.pointee.options.minRevision = revision
       operation.pointee.options.hasMinRevision = true
     } else if name.equals("redirect") {
-      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "redirect is true or false.") }
+      guard value.equals("true") || value.equals("false") else {
+        throw Problem(.invalid, "redirect must be true or false.")
+      }
       operation.pointee.options.redirects = value.equals("true")
     } else {
       throw shard.unknownParameter(
@@ -282,7 +284,7 @@ enum KeyRequest {
     }
     if let touch = words.touch {
       guard !words.hasTimeToLive || operation.pointee.options.timeToLive == touch else {
-        throw Problem(.invalid, "touch and ttl name different times to live: use touch alone.")
+        throw Problem(.invalid, "touch and ttl give different times to live. Use only touch.")
       }
       var bounds = operation.pointee.options.bounds ?? FrameBounds()
       bounds.returnsOld = true
@@ -290,30 +292,30 @@ enum KeyRequest {
       operation.pointee.options.timeToLive = touch
     }
     if words.isSend { return try settleSend(words, operation, shard) }
-    if words.answer != nil { throw Problem(.invalid, "answer goes with send.") }
+    if words.answer != nil { throw Problem(.invalid, "answer requires send.") }
     if words.hasPointer && words.isIncrement {
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
-      guard operation.pointee.kind == .put else { throw Problem(.invalid, "op goes with POST.") }
+      guard operation.pointee.kind == .put else { throw Problem(.invalid, "op requires POST.") }
       operation.pointee.kind = .increment
     } else if words.hasPointer {
       if words.isAppend || words.isTouch || operation.pointee.kind == .touch {
-        throw Problem(.invalid, "at goes with neither append nor touch, which concern the whole value.")
+        throw Problem(.invalid, "at can't be combined with append or touch, which apply to the whole value.")
       }
       switch operation.pointee.kind {
       case .get: operation.pointee.kind = .pointerGet
       case .put: operation.pointee.kind = .pointerSet
       case .delete: operation.pointee.kind = .pointerRemove
-      default: throw Problem(.invalid, "PATCH takes no at: a patch names its own pointers.")
+      default: throw Problem(.invalid, "at can't be combined with PATCH: a patch has its own pointers.")
       }
     } else if words.isIncrement || words.isAppend || words.isTouch {
-      guard operation.pointee.kind == .put else { throw Problem(.invalid, "op goes with POST.") }
+      guard operation.pointee.kind == .put else { throw Problem(.invalid, "op requires POST.") }
       operation.pointee.kind = words.isIncrement ? .increment : words.isAppend ? .append : .touch
     }
     if words.isTouch {
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard words.hasTimeToLive else { throw .touchNeedsTime }
     }
-    if words.hasDelta && !words.isIncrement { throw Problem(.invalid, "by goes with op=incr.") }
+    if words.hasDelta && !words.isIncrement { throw Problem(.invalid, "by requires op=incr.") }
   }
 
   /// Does the same as `settle` for a request that a worker serves.
@@ -361,13 +363,13 @@ extension RequestHead {
 extension Problem {
   static var badTimeToLive: Problem {
     Problem(
-      .invalid, "ttl and touch are durations above zero such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
+      .invalid, "ttl and touch must be positive durations such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
   }
   static var sendNeedsPost: Problem {
-    Problem(.invalid, "send goes with POST, and of the other words with answer, w and timeout.")
+    Problem(.invalid, "send requires POST, and can only be combined with answer, w and timeout.")
   }
-  static var badBound: Problem { Problem(.invalid, "min and max are decimal 64-bit integers.") }
-  static var badRenewal: Problem { Problem(.invalid, "renew is true or false.") }
+  static var badBound: Problem { Problem(.invalid, "min and max must be decimal 64-bit integers.") }
+  static var badRenewal: Problem { Problem(.invalid, "renew must be true or false.") }
 }
 
 extension WriteConcern {

@@ -45,7 +45,7 @@ extension Shard {
         let value = UnsafeRawBufferPointer(start: buffer, slice: pair.value)
         guard allowsRepeats || names.add(name, value) else {
           let shown = String(decoding: name.prefix(64), as: UTF8.self)
-          throw turn.problem(.invalid, "The query has \"\(shown)\" twice, with different values.")
+          throw turn.problem(.invalid, "The query parameter \"\(shown)\" is given twice, with different values.")
         }
         try body(&self, name, value)
       case .end: return
@@ -57,6 +57,6 @@ extension Shard {
   /// The error for an unknown query parameter. It names the parameter and lists the known ones.
   mutating func unknownParameter(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
     let shown = String(decoding: name.prefix(64), as: UTF8.self)
-    return turn.problem(.invalid, "The query word \"\(shown)\" is not known here. Known: \(known).")
+    return turn.problem(.invalid, "The query parameter \"\(shown)\" is not supported here. Supported: \(known).")
   }
 }

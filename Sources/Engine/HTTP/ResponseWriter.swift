@@ -164,7 +164,7 @@ extension ResponseWriter {
   private static let replayed: StaticString = "Idempotency-Replayed: true\r\n"
 
   /// The fallback for an error that another node returned without a message.
-  private static let noReason = Problem(.internalError, "The node that refused this said no reason.")
+  private static let noReason = Problem(.internalError, "Another node rejected the request without giving a reason.")
 
   @inline(never)
   private mutating func writeProblem(

@@ -216,28 +216,27 @@ extension Problem {
     Problem(
       .conflict,
       """
-      Not applied: an atomic batch is about one map, whose mode is atomic. For a map without values yet: PUT \
-      /v1/maps/{map} with {"mode":"atomic"}.
+      Not applied: an atomic batch must use one map whose mode is atomic. To set the mode of an empty map: PUT \
+      /v1/maps/{map} with {\"mode\":\"atomic\"}.
       """
     )
   }
   static var badBatch: Problem {
     Problem(
-      .invalid, "An atomic batch has get, put, delete and incr of one map, with if-match, if-none-match and bounds.")
+      .invalid,
+      "An atomic batch supports only get, put, delete and incr on one map, with if-match, if-none-match and bounds.")
   }
   static var tooManyOperations: Problem {
-    Problem(.tooLarge, "The batch has more operations than this node takes (limits.batchOperations).")
+    Problem(.tooLarge, "The batch has too many operations (limits.batchOperations).")
   }
   static var batchTooLarge: Problem {
     Problem(
-      .tooLarge, "What an atomic batch writes takes at most 32 KiB. Divide it, or put large values by themselves.")
+      .tooLarge, "An atomic batch can write at most 32 KiB. Split it, or write large values separately.")
   }
   static var atomicAnswerTooLarge: Problem {
     Problem(
       .tooLarge,
-      """
-      Not applied: the results of an atomic batch take at most 1 MiB, and 4 KiB with an Idempotency-Key. Divide it.
-      """
+      "Not applied: the results of an atomic batch are limited to 1 MiB, or 4 KiB with an Idempotency-Key. Split it."
     )
   }
 }

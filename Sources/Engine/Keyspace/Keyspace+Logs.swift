@@ -32,7 +32,7 @@ extension Keyspace {
     let isSplit = hasOptions && operation.pointee.options.range?.count == 1
     let body = operation.pointee.body
     let count = isSplit ? Lines.count(body) : 1
-    guard count > 0 else { return OperationResult(Problem(.invalid, "There is no line in the body.")) }
+    guard count > 0 else { return OperationResult(Problem(.invalid, "The body contains no lines.")) }
     var resultKey: KeyRef?
     if hasOptions, operation.pointee.options.idempotencyKey.count > 0 {
       let name = shard.turn.scratch.copy([UInt8](key.name) + [0] + operation.pointee.options.idempotencyKey)

@@ -73,11 +73,11 @@ extension Keyspace {
 }
 
 extension Problem {
-  static var badLogPiece: Problem { Problem(.invalid, "This isn't how messages of a log are restored.") }
+  static var badLogPiece: Problem { Problem(.invalid, "Malformed request to restore log messages.") }
   static var otherMessages: Problem {
-    Problem(.conflict, "The log has other messages, or doesn't end where these begin. It was not changed.")
+    Problem(.conflict, "The log has different messages, or does not end where these begin. It was not changed.")
   }
   static var logGivesWay: Problem {
-    Problem(.unavailable, "The log is still removing what it had. Try again shortly.", isTransient: true)
+    Problem(.unavailable, "The log is still deleting its old messages. Try again shortly.", isTransient: true)
   }
 }

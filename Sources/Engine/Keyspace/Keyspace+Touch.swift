@@ -58,14 +58,14 @@ extension OperationResult.Form {
 }
 
 extension Problem {
-  static var touchNeedsTime: Problem { Problem(.invalid, "op=touch needs ttl, the time to live from now on.") }
+  static var touchNeedsTime: Problem { Problem(.invalid, "op=touch requires ttl, the new time to live.") }
   static var touchTooLarge: Problem {
     Problem(
-      .tooLarge, "Not applied: touch repeats the value, which is longer than limits.editedValue (1 MiB by default).")
+      .tooLarge, "Not applied: touch rewrites the value, which exceeds limits.editedValue (1 MiB by default).")
   }
   static var touchedTypeTooLong: Problem {
     Problem(
-      .invalid, "Not applied: the value's Content-Type is longer than the 244 bytes that touch leaves buffer for.")
+      .invalid, "Not applied: touch requires a Content-Type of at most 244 bytes.")
   }
   static var shownTooLarge: Problem {
     Problem(
@@ -80,8 +80,8 @@ extension Problem {
     Problem(
       .tooLarge,
       """
-      Not applied: with an Idempotency-Key, an old value that is returned has at most limits.copiedValue bytes (4 KiB \
-      by default), key included. Read it, then send this without Prefer.
+      Not applied: with an Idempotency-Key, a returned old value is limited to limits.copiedValue bytes (4 KiB by \
+      default), including the key. Read it, then send this without Prefer.
       """
     )
   }

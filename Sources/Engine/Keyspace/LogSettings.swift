@@ -118,14 +118,14 @@ extension KeyRef {
 extension Problem {
   static var badLogSettings: Problem {
     Problem(
-      .invalid, #"Say what the log keeps: {"keep":{"messages":1000000,"age":"1h","bytes":"1GiB"}}, each optional."#)
+      .invalid, #"Expected {"keep":{"messages":1000000,"age":"1h","bytes":"1GiB"}}; each limit is optional."#)
   }
   static var logFull: Problem {
     Problem(
       .outOfMemory,
       """
-      The node's memory is full. Say what the log keeps (PUT /v1/logs/{log} with keep), remove logs or keys, or raise \
-      --memory.
+      The node's memory is full. Set the log's retention (PUT /v1/logs/{log} with keep), delete logs or keys, or \
+      raise --memory.
       """,
       isFull: true)
   }

@@ -10,23 +10,23 @@ extension Operation {
     if options.ifMatch.count + options.ifNoneMatch.count > 0, !kind.takesConditions { throw .needlessCondition }
     if options.pointer.count > 0, !kind.takesPointer {
       throw Problem(
-        .invalid, "at goes with GET, PUT, DELETE and op=incr. The other operations concern the whole value.")
+        .invalid, "at requires GET, PUT, DELETE or op=incr. The other operations apply to the whole value.")
     }
     if options.range != nil, kind.isCheckable || kind == .touch {
-      throw Problem(.invalid, "wait goes with GET, and not with touch.")
+      throw Problem(.invalid, "wait requires GET, and can't be combined with touch.")
     }
     if kind == .touch, !body.isEmpty { throw .needlessBody }
     guard let bounds = options.bounds else { return }
     if bounds.least != .min || bounds.most != .max, kind != .increment {
-      throw Problem(.invalid, "min and max go with op=incr.")
+      throw Problem(.invalid, "min and max require op=incr.")
     }
     if bounds.least > bounds.most { throw Problem(.invalid, "min is greater than max.") }
     if bounds.returnsOld, kind != .put, kind != .delete, kind != .touch {
       throw Problem(.invalid, "Only put, delete and touch return the old value.")
     }
-    if bounds.keepsExpiry, kind == .touch { throw Problem(.invalid, "renew=false leaves nothing for touch to do.") }
+    if bounds.keepsExpiry, kind == .touch { throw Problem(.invalid, "renew=false can't be combined with touch.") }
     if bounds.keepsExpiry, !kind.takesTimeToLive {
-      throw Problem(.invalid, "renew goes with a write that stores a value.")
+      throw Problem(.invalid, "renew requires a write that stores a value.")
     }
   }
 }
@@ -51,9 +51,9 @@ extension OperationKind {
 
 extension Problem {
   static var needlessCondition: Problem {
-    Problem(.invalid, "If-Match and If-None-Match go with reads and writes of one key. Leave them out here.")
+    Problem(.invalid, "If-Match and If-None-Match apply only to reads and writes of one key.")
   }
   static var needlessBody: Problem {
-    Problem(.invalid, "op=incr and op=touch take no body. Name the amount in the query: by=5.")
+    Problem(.invalid, "op=incr and op=touch take no body. Give the amount in the query: by=5.")
   }
 }

@@ -126,5 +126,5 @@ struct RecordRun {
 }
 
 extension Problem {
-  static var badRecordRun: Problem { Problem(.invalid, "These are not records that a node restores from a snapshot.") }
+  static var badRecordRun: Problem { Problem(.invalid, "Malformed request to restore snapshot records.") }
 }

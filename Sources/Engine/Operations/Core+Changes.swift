@@ -295,5 +295,5 @@ extension Core {
 }
 
 extension Problem {
-  static var badChanges: Problem { Problem(.invalid, "This isn't how changes are asked for.") }
+  static var badChanges: Problem { Problem(.invalid, "Malformed request for changes.") }
 }

@@ -47,20 +47,26 @@ extension Problem {
   static var noChecker: Problem {
     Problem(
       .unavailable,
-      "Not applied: workers check the writes of this map, and there is none. Start one, or set the mode to replicated.")
+      """
+      Not applied: this map's writes are checked by workers, and no worker is connected. Start one, or set the mode \
+      to replicated.
+      """
+    )
   }
   static var uncheckable: Problem {
     Problem(
       .conflict,
-      "Not applied: workers check the writes of this map, and see whole values only. Use PUT or DELETE, or a handler.")
+      "Not applied: this map's writes are checked by workers, which need whole values. Use PUT or DELETE, or a handler."
+    )
   }
   static var tooLargeToCheck: Problem {
-    Problem(.tooLarge, "Not applied: workers check the writes of this map, and get values up to limits.editedValue.")
+    Problem(
+      .tooLarge, "Not applied: this map's writes are checked by workers, and the value exceeds limits.editedValue.")
   }
   static var checkTypeIsTaken: Problem {
-    Problem(.invalid, "The type write is that of writes that workers check. Give the request another one.")
+    Problem(.invalid, "The request type write is reserved for checked writes. Choose another type.")
   }
   static var checkChangesNothing: Problem {
-    Problem(.invalid, "Not applied: whoever checks a write accepts it, or refuses it with an error. Leave value out.")
+    Problem(.invalid, "Not applied: a worker can only accept or reject a checked write. Omit value.")
   }
 }

@@ -280,14 +280,14 @@ extension Operation {
 
 extension Problem {
   static var cacheConcern: Problem {
-    Problem(.invalid, "A cache's values are on one node: w is 1, or left out.")
+    Problem(.invalid, "A cache stores each value on one node, so w must be 1 or omitted.")
   }
   static var tooManyWaiting: Problem {
     Problem(
       .tooManyRequests,
       """
-      Not applied: of all operations that wait for other nodes too many are this connection's (limits.waitingAnswers). \
-      Take their answers first.
+      Not applied: this connection has too many pending operations (limits.waitingAnswers). Read their responses \
+      first.
       """
     )
   }
@@ -298,7 +298,7 @@ extension Problem {
   }
   static var makingRoom: Problem {
     Problem(
-      .unavailable, "Not applied: memory is full, and what is evicted isn't free yet. Try again shortly.",
+      .unavailable, "Not applied: memory is full, and eviction has not freed enough yet. Try again shortly.",
       isTransient: true)
   }
   static var concernNotMet: Problem {

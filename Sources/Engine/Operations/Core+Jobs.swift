@@ -371,28 +371,31 @@ extension Problem {
   static var tooManyJobs: Problem {
     Problem(
       .tooManyRequests,
-      "Not applied: too many requests wait for workers (limits.jobs, limits.jobBytes). Start more workers.")
+      "Not applied: too many requests are waiting for workers (limits.jobs, limits.jobBytes). Start more workers.")
   }
   static var badJobType: Problem {
     Problem(
-      .invalid, "A request's type has 1 to 200 of the characters A-Z a-z 0-9 . _ - and starts with a letter or digit.")
+      .invalid,
+      "A request type must have 1 to 200 of the characters A-Z a-z 0-9 . _ - and start with a letter or digit.")
   }
   static var cacheHasNoJobs: Problem {
-    Problem(.invalid, "A cache takes no requests for workers: its values come and go on each node.")
+    Problem(.invalid, "A cache does not support requests for workers.")
   }
   static var valueTooLargeForJob: Problem {
-    Problem(.tooLarge, "Not applied: workers get values up to limits.editedValue, and this key's value is larger.")
+    Problem(.tooLarge, "Not applied: this key's value is too large for workers (limits.editedValue).")
   }
   static var replyTooLargeToKeep: Problem {
     Problem(
-      .tooLarge, "Not applied: with an Idempotency-Key a worker's reply has at most 4 KiB, since it is remembered.")
+      .tooLarge, "Not applied: with an Idempotency-Key, a worker's reply is stored, and is limited to 4 KiB.")
   }
-  static var badJobAnswer: Problem { Problem(.invalid, "This isn't how a job is finished.") }
+  static var badJobAnswer: Problem { Problem(.invalid, "Malformed job result.") }
   static var lateWorker: Problem {
     Problem(
-      .conflict, "Not applied: the job is no longer this worker's. It took too long, moved, or nobody waits for it.")
+      .conflict,
+      "Not applied: the job is no longer assigned to this worker. It timed out, moved to another node, or was canceled."
+    )
   }
   static var changedMeanwhile: Problem {
-    Problem(.conflict, "Not applied: the key was changed meanwhile. The job is given out again, with the new value.")
+    Problem(.conflict, "Not applied: the key was changed concurrently. The job is reassigned with the new value.")
   }
 }

@@ -389,9 +389,7 @@ extension Problem {
   /// Not transient, because one of the copies may be down.
   static var notAllInSync: Problem { Problem(.unavailable, tooFewCopies) }
   private static var tooFewCopies: StaticString {
-    """
-    Not applied: too few copies of this key's partition are in step with its owner. Try again shortly, or ask for w=1.
-    """
+    "Not applied: too few copies of this key's partition are in sync with its owner. Try again shortly, or use w=1."
   }
   static var ownerDeposed: Problem {
     Problem(

@@ -92,7 +92,7 @@ extension Core {
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) throws(Problem) {
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
-      throw Problem(.invalid, "A map's settings have no ETag for If-Match and If-None-Match: leave these out.")
+      throw Problem(.invalid, "Map settings have no ETag, so If-Match and If-None-Match are not supported.")
     }
     try shard.readQuery(head, bytes) { (shard, name, _) throws(Problem) in
       throw shard.unknownParameter(name, known: "none; the settings are in the body")

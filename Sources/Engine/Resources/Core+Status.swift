@@ -82,7 +82,7 @@ extension Endpoint {
         map: UnsafeRawBufferPointer(rebasing: buffer[..<map.count]),
         key: UnsafeRawBufferPointer(rebasing: buffer[map.count...]))
     } else if !map.isEmpty {
-      throw Problem(.invalid, "map goes with key, which is missing.")
+      throw Problem(.invalid, "map requires key.")
     }
     core.respond(request.entry, json: try core.report.ringText(whole))
   }

@@ -32,7 +32,7 @@ extension Endpoint {
 
   static let snapshot = Endpoint(
     path: "v1/snapshot", route: .list, takesBoth: true, concernsKeys: true,
-    bodyLimit: { (1 << 20) + $0.editedValue }, advice: " kvd restore takes longer ones.",
+    bodyLimit: { (1 << 20) + $0.editedValue }, advice: " Use kvd restore for larger snapshots.",
     serve: { (core, request) throws(Problem) in
       guard core.shard.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
       if core.shard.cluster.gate == .refusesAll, !core.shard.cluster.isClosed { throw core.shard.noCluster }

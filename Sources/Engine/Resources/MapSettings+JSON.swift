@@ -4,10 +4,7 @@ extension Problem {
   static var tooManyReplicas: Problem {
     Problem(
       .invalid,
-      """
-      replicas is at most what the cluster keeps of everything (--replicas): all maps share the partitions and their \
-      copies.
-      """
+      "replicas must not exceed the cluster's --replicas: all maps share the same partitions and copies."
     )
   }
   static var settingsUnknown: Problem {
@@ -19,7 +16,7 @@ extension Problem {
     Problem(.unavailable, "Not applied: the map's mode was changed while the value was being received. Send it again.")
   }
   static var settingsConflict: Problem {
-    Problem(.conflict, "Somebody else has set this map's settings at the same time. Read them, and set them again.")
+    Problem(.conflict, "This map's settings were changed concurrently. Read them, and set them again.")
   }
 }
 
@@ -31,7 +28,7 @@ extension JSONValue {
     while let member = all.next() {
       var name: [UInt8] = []
       _ = member.name.string(into: &name)
-      guard names.insert(name).inserted else { throw Problem(.invalid, "The settings have the same member twice.") }
+      guard names.insert(name).inserted else { throw Problem(.invalid, "The settings have a duplicate member.") }
     }
   }
 }
@@ -46,7 +43,7 @@ extension MapSettings {
     } catch {
       throw Problem(.invalid, "The body is not valid JSON (RFC 8259).")
     }
-    guard document.kind == .object else { throw Problem(.invalid, "The settings of a map are a JSON object.") }
+    guard document.kind == .object else { throw Problem(.invalid, "Map settings must be a JSON object.") }
     try document.refuseRepeatedSettings()
     var members = document.members()
     while let member = members.next() { try read(member) }
@@ -57,7 +54,7 @@ extension MapSettings {
       // What settings are shown with that name none.
       if member.value.kind == .null { return }
       guard let count = member.value.integer, count >= 1, count <= 64 else {
-        throw Problem(.invalid, "replicas is a whole number from 1 to 64.")
+        throw Problem(.invalid, "replicas must be an integer from 1 to 64.")
       }
       replicas = UInt16(count)
     } else if member.name.isString("mode") {
@@ -69,7 +66,7 @@ extension MapSettings {
         mode = .checked
       } else {
         guard member.value.isString("atomic") else {
-          throw Problem(.invalid, "mode is replicated, cache, atomic or checked.")
+          throw Problem(.invalid, "mode must be replicated, cache, atomic or checked.")
         }
         mode = .atomic
       }
@@ -77,18 +74,18 @@ extension MapSettings {
       var text: [UInt8] = []
       if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
       guard let milliseconds = text.withUnsafeBytes({ Text.parseDuration($0.bytes) }) else {
-        throw Problem(.invalid, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
+        throw Problem(.invalid, "ttl must be a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
       }
       timeToLive = milliseconds
     } else if member.name.isString("history") {
       var text: [UInt8] = []
       if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
       guard let bytes = text.withUnsafeBufferPointer({ Text.parseSize($0.baseAddress!, $0.count) }) else {
-        throw Problem(.invalid, "history is a size such as 64MiB.")
+        throw Problem(.invalid, "history must be a size such as 64MiB.")
       }
       history = bytes
     } else {
-      throw Problem(.invalid, "A setting is not known here. Known are replicas, mode, ttl and history.")
+      throw Problem(.invalid, "Unsupported setting. The settings are replicas, mode, ttl and history.")
     }
   }
 

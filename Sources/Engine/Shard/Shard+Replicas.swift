@@ -120,7 +120,7 @@ extension Problem {
   static var restoring: Problem {
     Problem(.unavailable, "The cluster is restoring a snapshot (see /readyz?verbose). Try again shortly.")
   }
-  static var closing: Problem { Problem(.unavailable, "Not applied: the cluster is saving its data and stops then.") }
+  static var closing: Problem { Problem(.unavailable, "Not applied: the cluster is saving its data before it stops.") }
   static var readOnly: Problem {
     Problem(
       .unavailable,
@@ -132,15 +132,15 @@ extension Problem {
   }
   static func notYetWritable(isTransient: Bool) -> Problem {
     Problem(
-      .unavailable, "Not applied: the cluster has not yet agreed to take writes. Try again shortly.",
+      .unavailable, "Not applied: the cluster does not accept writes yet. Try again shortly.",
       isTransient: isTransient)
   }
   static var stalled: Problem {
     Problem(
       .unavailable,
       """
-      Not applied: too many of the nodes that hold this key's partition are down to tell what was written last. It \
-      waits for them: see partitions in /v1/cluster.
+      Not applied: too many of the nodes that hold this key's partition are down. It is unavailable until they \
+      return: see partitions in /v1/cluster.
       """
     )
   }
@@ -148,7 +148,7 @@ extension Problem {
     Problem(
       .unavailable,
       """
-      Too many of the nodes that hold this key's partition are down to tell its value. It waits for them: see \
+      Too many of the nodes that hold this key's partition are down. It is unavailable until they return: see \
       partitions in /v1/cluster.
       """
     )

@@ -21,23 +21,23 @@
   /// One sentence for people.
   package var sentence: StaticString {
     switch self {
-    case .tooLong: "The frame or its value is longer than this node takes; WELCOME names the limits."
+    case .tooLong: "The frame or its value exceeds this node's limits; see WELCOME."
     case .truncated: "The connection ended inside a frame; that frame was not executed."
-    case .unknownKind: "A frame of this kind is not known here, or does not go from a client to a node."
-    case .badChecksum: "The checksum does not fit: the frame is damaged, or meant for another node or connection."
-    case .malformed: "The frame's fields contradict each other; nothing of it was executed."
-    case .outOfOrder: "The ids of requests must be 1, 2, 3 and so on, with no gap."
-    case .noGreeting: "This port takes kvd's binary frames, and the first must be a HELLO; HTTP is on another port."
-    case .version: "This node does not speak that version of the protocol."
-    case .cluster: "This node belongs to another cluster than HELLO names."
+    case .unknownKind: "The frame type is unknown, or clients may not send it."
+    case .badChecksum: "Checksum mismatch: the frame is corrupt, or meant for another node or connection."
+    case .malformed: "The frame's fields are inconsistent; it was not executed."
+    case .outOfOrder: "Request ids must be consecutive, starting at 1."
+    case .noGreeting: "This port uses kvd's binary protocol, which starts with a HELLO; HTTP is on another port."
+    case .version: "This node does not support that protocol version."
+    case .cluster: "HELLO names a different cluster than this node's."
     case .destination: "This node is not the one that HELLO is addressed to."
-    case .role: "This node takes no connection of that role, or one without a sender id."
+    case .role: "HELLO has an unsupported role, or no sender id."
     case .timeout: "The rest of the frame did not arrive in time."
-    case .idle: "Nothing was asked for a long time; send PING to keep a connection."
-    case .overloaded: "This node has too many connections or too much work waiting. Try again shortly."
-    case .unauthenticated: "Nodes of this cluster prove that they know its key (--cluster-key-file)."
-    case .noToken: "This node takes requests with a token only (--token-file), and HELLO has none that it knows."
-    case .goingDown: "This node is going down. Ask another one."
+    case .idle: "Idle timeout. Send PING to keep the connection open."
+    case .overloaded: "This node is overloaded or has too many connections. Try again shortly."
+    case .unauthenticated: "Nodes of this cluster must authenticate with its key (--cluster-key-file)."
+    case .noToken: "This node requires a token (--token-file), and HELLO has no valid one."
+    case .goingDown: "This node is shutting down. Use another node."
     }
   }
 }

@@ -40,15 +40,15 @@
     case .emptyLines: "There are too many empty lines before the request line: send the request line first."
     case .badMethod: "A request must start with a method such as GET, followed by one space."
     case .methodCase: "Methods are case-sensitive: write GET, HEAD, PUT, POST, DELETE, PATCH or OPTIONS in capitals."
-    case .unknownMethod: "This method isn't known here: use GET, HEAD, PUT, POST, DELETE, PATCH or OPTIONS."
-    case .connect: "This is not a proxy, so there is no CONNECT: send the request itself."
+    case .unknownMethod: "Unsupported method: use GET, HEAD, PUT, POST, DELETE, PATCH or OPTIONS."
+    case .connect: "CONNECT is not supported: this server is not a proxy."
     case .badTarget: "The request target must be a path that starts with '/', or http://host/path."
     case .targetCharacter:
-      "The request target holds a character that isn't allowed there: percent-encode it, for example %20 for a space."
+      "The request target contains an invalid character: percent-encode it, for example %20 for a space."
     case .asteriskTarget: "The request target '*' is only for OPTIONS: use a path that starts with '/'."
     case .missingVersion: "The request line must end with a space and HTTP/1.1."
     case .badVersion: "The request line must end with exactly one space, HTTP/1.1 and CRLF."
-    case .unsupportedVersion: "Only HTTP/1.1 and HTTP/1.0 are spoken here: say HTTP/1.1 in the request line."
+    case .unsupportedVersion: "Only HTTP/1.1 and HTTP/1.0 are supported: use HTTP/1.1 in the request line."
     case .requestLineTooLong: "The request line is longer than this server's limit: shorten the path or the query."
     default: fieldSentence
     }
@@ -58,42 +58,43 @@
     switch self {
     case .bareLineFeed: "Every line must end with CR and LF: there is an LF without a CR before it."
     case .bareCarriageReturn: "Every line must end with CR and LF: there is a CR without an LF after it."
-    case .foldedField: "A header field must not start with white space or go on in a second line: put it on one line."
-    case .spaceBeforeColon: "A header field's name must be followed by its colon at once: remove the white space."
-    case .badFieldName: "A header field's name holds a character that isn't allowed there."
+    case .foldedField:
+      "A header field must not start with white space or continue on a second line: put it on one line."
+    case .spaceBeforeColon: "A header field's name must be followed directly by a colon: remove the white space."
+    case .badFieldName: "A header field's name contains an invalid character."
     case .missingColon: "A header field must be a name, a colon and a value: there is no colon."
-    case .controlInField: "A header field holds a control character: remove it."
-    case .headTooLarge: "The header fields are together larger than this server's limit: send fewer or shorter ones."
+    case .controlInField: "A header field contains a control character: remove it."
+    case .headTooLarge: "The header fields exceed this server's size limit: send fewer or shorter ones."
     case .missingHost: "An HTTP/1.1 request must have a Host field: add it, even if it is empty."
     case .duplicateHost: "A request must have only one Host field: remove the others."
-    case .badHost: "The Host field holds a character that isn't allowed in a host and port."
+    case .badHost: "The Host field contains a character that is invalid in a host and port."
     case .badContentLength: "Content-Length must be one decimal number of bytes: digits only, no sign, no list."
     case .duplicateContentLength: "A request must have only one Content-Length: remove the others."
-    case .contentTooLong: "Content-Length is beyond what any server can take: send a smaller body."
+    case .contentTooLong: "Content-Length is too large: send a smaller body."
     case .duplicateContentType: "A request must have only one Content-Type: remove the others."
     case .duplicateIdempotencyKey: "A request must have only one Idempotency-Key: remove the others."
     case .duplicateAuthorization: "A request must have only one Authorization field: remove the others."
-    case .unknownExpectation: "The only expectation known here is 100-continue: remove the Expect field."
+    case .unknownExpectation: "The only supported expectation is 100-continue: remove the Expect field."
     default: bodySentence
     }
   }
 
   private var bodySentence: StaticString {
     switch self {
-    case .lengthAndTransferEncoding: "A request has Content-Length or Transfer-Encoding, never both: remove one."
+    case .lengthAndTransferEncoding: "A request must not have both Content-Length and Transfer-Encoding: remove one."
     case .duplicateTransferEncoding: "A request must have only one Transfer-Encoding field: send exactly chunked."
     case .chunkedNotFinal:
       "The last transfer coding of a request must be chunked, once: send exactly chunked, or Content-Length."
-    case .unsupportedTransferEncoding: "The only transfer coding known here is chunked: leave out the others."
+    case .unsupportedTransferEncoding: "The only supported transfer coding is chunked: remove the others."
     case .transferEncodingInHTTP10: "HTTP/1.0 has no Transfer-Encoding: use HTTP/1.1, or Content-Length."
     case .badChunkSize: "A chunk must start with its size in hexadecimal, at most 16 digits, and CRLF."
-    case .chunkTooLong: "A chunk's size is beyond what any server can take: send smaller chunks."
+    case .chunkTooLong: "The chunk size is too large: send smaller chunks."
     case .badChunkExtension:
-      "A chunk extension must start with ';' and hold no control characters: send chunks without extensions."
+      "A chunk extension must start with ';' and contain no control characters: send chunks without extensions."
     case .missingChunkEnd: "A chunk's data must be followed by CRLF: the size given before it doesn't match the data."
     case .badTrailer: "A trailer field after the last chunk must be a name, a colon, a value and CRLF."
     case .chunkOverheadTooLarge:
-      "Chunk extensions and trailers are together larger than this server's limit: leave them out."
+      "Chunk extensions and trailers exceed this server's size limit: omit them."
     default: preconditionFailure("a violation without a sentence")
     }
   }

@@ -19,9 +19,9 @@ package struct JSONSyntaxError: Error, Equatable, Sendable {
     /// One English sentence without the offset.
     package var sentence: String {
       switch self {
-      case .empty: "There is no JSON value in an empty text."
+      case .empty: "The JSON text is empty."
       case .byteOrderMark: "A JSON text must not begin with a byte order mark."
-      case .truncated: "The JSON text ends before its value does."
+      case .truncated: "The JSON text ends unexpectedly."
       case .expectedValue: "A JSON value is expected here."
       case .expectedName: "A member name in double quotes is expected here."
       case .expectedColon: "A colon is expected after a member name."
@@ -30,11 +30,11 @@ package struct JSONSyntaxError: Error, Equatable, Sendable {
       case .trailingBytes: "There are more bytes after the JSON value."
       case .tooDeep: "Arrays and objects are nested too deeply."
       case .controlInString: "A control character in a string must be written as an escape."
-      case .badEscape: "This is not an escape that JSON knows."
-      case .badUTF8: "These bytes are not UTF-8."
-      case .badNumber: "This is not a number as JSON writes them."
+      case .badEscape: "Invalid escape sequence."
+      case .badUTF8: "Invalid UTF-8."
+      case .badNumber: "Invalid number."
       case .badLiteral: "A JSON value is expected here; the literals are true, false and null."
-      case .loneSurrogate: "This escape is half of a surrogate pair, so the string is not Unicode."
+      case .loneSurrogate: "This escape is an unpaired surrogate, so the string is not valid Unicode."
       }
     }
   }
@@ -93,9 +93,9 @@ package struct JSONEditError: Error, Equatable, Sendable {
     case .document(let error): "The stored value is not JSON, at byte \(error.offset): \(error.reason.sentence)"
     case .request(let error): "The request is not JSON, at byte \(error.offset): \(error.reason.sentence)"
     case .malformed(let form): form.sentence
-    case .missing: "The pointer names nothing in the document."
+    case .missing: "The pointer does not exist in the document."
     case .conflict(let conflict): conflict.sentence
-    case .testFailed: "The document holds another value than the one tested for."
+    case .testFailed: "The document's value differs from the tested one."
     case .limit(let limit): limit.sentence
     }
   }
@@ -105,10 +105,10 @@ extension JSONEditError.Malformed {
   /// One English sentence.
   package var sentence: String {
     switch self {
-    case .pointer: "A JSON Pointer is empty or begins with a slash, is UTF-8, and has ~ only as ~0 and ~1."
-    case .notAnArray: "A JSON Patch is an array of operations."
-    case .notAnObject: "An operation of a JSON Patch is an object."
-    case .duplicateMember: "An operation of a JSON Patch has each of its members once."
+    case .pointer: "A JSON Pointer must be UTF-8, be empty or begin with a slash, and use ~ only in ~0 and ~1."
+    case .notAnArray: "A JSON Patch must be an array of operations."
+    case .notAnObject: "An operation of a JSON Patch must be an object."
+    case .duplicateMember: "An operation of a JSON Patch has a duplicate member."
     case .missingOperation: "An operation of a JSON Patch needs the string member op."
     case .unknownOperation: "The operations of a JSON Patch are add, remove, replace, move, copy and test."
     case .missingPath: "An operation of a JSON Patch needs the string member path."
@@ -124,8 +124,8 @@ extension JSONEditError.Conflict {
   package var sentence: String {
     switch self {
     case .scalar: "The pointer leads into a value that is neither an object nor an array."
-    case .notAnIndex: "An array's elements are named 0, 1, 2, … without leading zeros, or - for the one past the end."
-    case .beyondEnd: "The array is shorter: an element can be added at its end, not beyond."
+    case .notAnIndex: "An array index must be a number without leading zeros, or - for the end of the array."
+    case .beyondEnd: "The array index is out of range: an element can be added at the end, but not beyond it."
     case .wholeDocument: "The whole document can't be removed by an edit; delete its key."
     }
   }
@@ -138,7 +138,7 @@ extension JSONEditError.Limit {
     case .depth: "The edited document would be nested too deeply."
     case .result: "The edited document would be too large."
     case .operations: "There are too many operations in the JSON Patch."
-    case .work: "The edit costs too much work; make it in several smaller ones."
+    case .work: "The edit is too expensive; split it into smaller ones."
     }
   }
 }

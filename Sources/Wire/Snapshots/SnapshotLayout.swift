@@ -61,11 +61,11 @@ package enum SnapshotError: Error, Equatable, Sendable {
   package var sentence: String {
     switch self {
     case .empty: "the snapshot is empty"
-    case .foreign: "this isn't a snapshot that kvd wrote"
+    case .foreign: "this is not a kvd snapshot"
     case .version(let version):
       "the snapshot has format \(version), and this version of kvd reads formats 1 and 2: use a newer one"
     case .truncated: "the snapshot is incomplete: its end is missing"
-    case .damaged(let place): "the snapshot is damaged: its bytes were changed behind byte \(place)"
+    case .damaged(let place): "the snapshot is damaged: checksum mismatch after byte \(place)"
     }
   }
 }

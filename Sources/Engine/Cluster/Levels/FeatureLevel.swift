@@ -114,8 +114,8 @@ extension Problem {
   static func needs(_ feature: Feature) -> Problem {
     // One sentence for each level: the version that understands it first.
     switch feature.level {
-    case 1: Problem(.unavailable, "Not applied: for this, all nodes of the cluster must run version 0.2.0 or later.")
-    default: Problem(.unavailable, "Not applied: for this, all nodes of the cluster must run version 0.3.0 or later.")
+    case 1: Problem(.unavailable, "Not applied: this feature requires version 0.2.0 or later on all nodes.")
+    default: Problem(.unavailable, "Not applied: this feature requires version 0.3.0 or later on all nodes.")
     }
   }
 }

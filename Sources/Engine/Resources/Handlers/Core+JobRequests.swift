@@ -87,10 +87,10 @@ extension Core {
       } else if word.equals("wait") {
         wait = try KeyRequest.readWait(value.bytes)
       } else {
-        throw Problem(.invalid, "handle goes with wait, and with no other word of the query.")
+        throw Problem(.invalid, "handle can only be combined with wait.")
       }
     }
-    guard head.pointee.method == .get else { throw Problem(.invalid, "A job is taken with GET, not with HEAD.") }
+    guard head.pointee.method == .get else { throw Problem(.invalid, "Use GET to take a job, not HEAD.") }
     guard operations.postponed.count < limits.waitingAnswers, !hasItsShare(entry.connection) else {
       throw .tooManyWaiting
     }
@@ -132,12 +132,12 @@ extension Problem {
     Problem(
       .invalid,
       #"""
-      A job is finished with {"value":…,"reply":…}; both may be left out, value null removes the key. status, ttl and \#
-      base64 are the other members.
+      Expected {"value":…,"reply":…}; both are optional, and value null deletes the key. The other members are \#
+      status, ttl and base64.
       """#)
   }
   static var badJobStatus: Problem {
     Problem(
-      .invalid, "A worker's status is 200, 201, 202, 204, or an error that is the worker's to say, such as 403 or 500.")
+      .invalid, "A worker's status must be 200, 201, 202, 204, or an application error such as 403 or 500.")
   }
 }

@@ -56,7 +56,9 @@ extension JobAnswer {
       }
     }
     guard status != 0, JobAnswer.isPermitted(status) else { throw .badJobStatus }
-    guard status < 400 || value == nil else { throw Problem(.invalid, "An error changes nothing: leave value out.") }
+    guard status < 400 || value == nil else {
+      throw Problem(.invalid, "A job that fails can't change the key. Omit value.")
+    }
     let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
     var parts = (Operation(kind: .put, key: KeyRef(nothing)), Operation(kind: .put, key: KeyRef(nothing)))
     if let reply { try parts.0.setBody(reply, isBase64: isBase64, scratch: &scratch) }

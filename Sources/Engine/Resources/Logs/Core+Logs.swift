@@ -43,7 +43,7 @@ extension Core {
       }
     }
     if isSplit {
-      guard !request.isEnveloped else { throw Problem(.invalid, "split goes with POST /v1/logs/{log}.") }
+      guard !request.isEnveloped else { throw Problem(.invalid, "split requires POST /v1/logs/{log}.") }
       guard !request.body.starts(with: [0xFF, 0xFE]), !request.body.starts(with: [0xFE, 0xFF]) else {
         throw Problem(.invalid, "The lines are in UTF-16. Send UTF-8, or use kvd log append, which converts them.")
       }
@@ -93,7 +93,7 @@ extension Core {
     let isRemoval = request.head.pointee.method == .delete
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     try shard.readQuery(request.head, request.bytes) { (shard, word, _) throws(Problem) in
-      throw shard.unknownParameter(word, known: "none; what the log keeps is in the body")
+      throw shard.unknownParameter(word, known: "none; the retention settings are in the body")
     }
     if !isRemoval {
       var settings = LogSettings()
@@ -107,19 +107,21 @@ extension Core {
 
 extension Problem {
   static var noSuchMessage: Problem {
-    Problem(.notFound, "The log has no message at this position. GET /v1/logs/{log} tells the first and the last one.")
+    Problem(
+      .notFound, "The log has no message at this position. GET /v1/logs/{log} shows its first and last positions.")
   }
   static var copyCannotTell: Problem {
     Problem(.unavailable, "This node's copy of the log has no newer messages, and may be behind. Ask another node.")
   }
   static var messageTooLarge: Problem {
     Problem(
-      .tooLarge, "A message is as large as limits.editedValue permits, the lines of a request as limits.batchBody.")
+      .tooLarge,
+      "The body is too large: limits.editedValue applies to a message, and limits.batchBody to all lines of a request.")
   }
   static var badEnvelope: Problem {
     Problem(
       .invalid,
-      #"A message is sent as {"data":…}, if need be with "meta":{"concern":3}. POST /v1/logs/messages takes any bytes."#
+      #"Expected {"data":…}, optionally with "meta":{"concern":3}. POST /v1/logs/messages accepts any bytes."#
     )
   }
 }

@@ -30,25 +30,25 @@ final class LogReadTask: HTTPTask, RequestTask {
         try reader.start(from: value)
       } else if word.equals("limit"), position == nil {
         guard let number = Text.parseSigned(value.bytes), number > 0 else {
-          throw Problem(.invalid, "limit is a number of messages from 1 on.")
+          throw Problem(.invalid, "limit must be a positive number of messages.")
         }
         reader.range.count = UInt32(min(number, Int64(MessagePage.maximumCount)))
         reader.remaining = UInt64(number)
       } else if word.equals("wait") {
         guard !isStream else {
-          throw Problem(.invalid, "wait goes with pages. A stream waits for as long as it is open.")
+          throw Problem(.invalid, "wait does not apply to streams, which wait for as long as they are open.")
         }
         reader.timeout = UInt64(try KeyRequest.readWait(value.bytes))
       } else if word.equals("read") {
         isLocal = value.equals("local")
         guard isLocal || value.equals("committed") else {
-          throw Problem(.invalid, "For logs, read is local or committed.")
+          throw Problem(.invalid, "For logs, read must be local or committed.")
         }
         if !isLocal { reader.source = .owner }
       } else if word.equals("ids"), position == nil {
         reader.hasCursorIDs = value.equals("cursor")
         guard reader.hasCursorIDs || value.equals("position") else {
-          throw Problem(.invalid, "ids is position or cursor.")
+          throw Problem(.invalid, "ids must be position or cursor.")
         }
       } else {
         throw shard.unknownParameter(word, known: "from, limit, wait, read and ids")
@@ -58,7 +58,7 @@ final class LogReadTask: HTTPTask, RequestTask {
     entry.isLongPoll = reader.timeout > 0
     let form: LogPage.Form = position != nil ? .one : request.isEnveloped ? .data : .list
     if form == .data, !isStream, reader.wantsCursor {
-      throw Problem(.invalid, "The response of /messages has no place for a cursor. Read /v1/logs/messages.")
+      throw Problem(.invalid, "/messages does not support cursors. Use /v1/logs/messages.")
     }
     if isStream {
       try reader.follow(after: request.head.pointee.field("last-event-id", in: request.bytes))

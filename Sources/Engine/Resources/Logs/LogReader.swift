@@ -83,7 +83,7 @@ struct LogReader {
     } else if let cursor = LogCursor(text) {
       (range.from, generation, isProbing) = (cursor.position + 1, cursor.generation, true)
     } else {
-      throw Problem(.invalid, "from is a position from 1 on, a cursor, or now.")
+      throw Problem(.invalid, "from must be a position of at least 1, a cursor, or now.")
     }
   }
 
@@ -97,7 +97,7 @@ struct LogReader {
     } else if let cursor = LogCursor(lastEvent) {
       (range.from, generation) = (cursor.position + 1, cursor.generation)
     } else {
-      throw Problem(.invalid, "Last-Event-ID is the id of an event of this log.")
+      throw Problem(.invalid, "Last-Event-ID must be the id of an event of this log.")
     }
   }
 

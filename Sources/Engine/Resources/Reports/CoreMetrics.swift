@@ -70,7 +70,7 @@ struct CoreMetrics {
   /// The body of `/metrics`.
   func text(_ report: NodeReport) -> [UInt8] {
     var text = MetricsText()
-    text.describe("kvd_requests_total", "counter", "Requests answered, by route and class of status.")
+    text.describe("kvd_requests_total", "counter", "Requests answered, by route and status class.")
     for route in Route.allCases {
       for statusClass in 1...5 {
         let count = values[Metrics.requestIndex(route, statusClass)]
@@ -89,22 +89,22 @@ struct CoreMetrics {
       (.keys, "kvd_keys", "gauge", "Keys stored."),
       (.usedBytes, "kvd_memory_used_bytes", "gauge", "Bytes of memory in use for logs, tables and bodies."),
       (.limitBytes, "kvd_memory_limit_bytes", "gauge", "Bytes of memory that --memory allows."),
-      (.liveBytes, "kvd_log_live_bytes", "gauge", "Bytes of records that are some key's."),
+      (.liveBytes, "kvd_log_live_bytes", "gauge", "Bytes of live records."),
       (.deadBytes, "kvd_log_dead_bytes", "gauge", "Bytes of records that compaction will reclaim."),
-      (.expired, "kvd_expired_total", "counter", "Keys that were removed because their time to live ran out."),
-      (.evicted, "kvd_evicted_total", "counter", "Keys that were evicted to make room."),
+      (.expired, "kvd_expired_total", "counter", "Keys that expired."),
+      (.evicted, "kvd_evicted_total", "counter", "Keys that were evicted to free memory."),
       (.linksUp, "kvd_links_up", "gauge", "Links to other nodes that are up, over all cores."),
-      (.linksDown, "kvd_links_down", "gauge", "Links to other nodes that are being opened or wait to be."),
-      (.relaying, "kvd_relaying", "gauge", "Operations sent on to their owner whose result is not there yet."),
-      (.waiting, "kvd_answers_waiting", "gauge", "Answers that wait for other nodes."),
-      (.committed, "kvd_commits_total", "counter", "Writes that came into this node's logs, by its clients or others."),
+      (.linksDown, "kvd_links_down", "gauge", "Links to other nodes that are connecting or waiting to reconnect."),
+      (.relaying, "kvd_relaying", "gauge", "Forwarded operations that are waiting for a result."),
+      (.waiting, "kvd_answers_waiting", "gauge", "Responses that are waiting for other nodes."),
+      (.committed, "kvd_commits_total", "counter", "Writes stored on this node, from clients and from replication."),
       (.lost, "kvd_lost_writes_total", "counter", "Writes that a failover dropped here; /v1/lost lists them."),
     ]
     for (gauge, name, type, help) in described {
       text.describe(name, type, help)
       text.add("\(name) \(self[gauge])")
     }
-    text.describe("kvd_turn_max_cpu_seconds", "gauge", "The most CPU time that one turn of a core's loop has taken.")
+    text.describe("kvd_turn_max_cpu_seconds", "gauge", "The most CPU time that one event loop iteration has taken.")
     text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(self[.longestTurn]))")
     report.appendClusterMetrics(to: &text)
     if report.view != nil { text.addDatagrams(values[(Metrics.valueCount + Gauge.allCases.count)...]) }
@@ -117,7 +117,7 @@ struct CoreMetrics {
 
   private func appendLatencies(to text: inout MetricsText) {
     let name = "kvd_request_duration_seconds"
-    text.describe(name, "histogram", "From the receipt of a request to the hand-over of its answer, by route.")
+    text.describe(name, "histogram", "Time from receiving a request to sending its response, by route.")
     for route in Route.allCases {
       var count = UInt64(0)
       for bucket in 0..<Metrics.bucketCount {

@@ -42,7 +42,7 @@ struct MetricsText {
 extension MetricsText {
   /// Appends the datagram counters. `words` has the layout of `DatagramCounts.append`.
   mutating func addDatagrams(_ words: ArraySlice<UInt64>) {
-    describe("kvd_cluster_datagrams_total", "counter", "Datagrams of the control plane, by direction and kind.")
+    describe("kvd_cluster_datagrams_total", "counter", "Control plane datagrams, by direction and kind.")
     for (direction, first) in [("sent", 0), ("received", DatagramCounts.kinds)] {
       for kind in BeaconKind.allCases {
         let count = words[words.startIndex + first + Int(kind.rawValue)]
@@ -51,7 +51,7 @@ extension MetricsText {
         }
       }
     }
-    describe("kvd_cluster_datagrams_dropped_total", "counter", "Datagrams that the kernel didn't take.")
+    describe("kvd_cluster_datagrams_dropped_total", "counter", "Datagrams that could not be sent.")
     add("kvd_cluster_datagrams_dropped_total \(words[words.startIndex + 2 * DatagramCounts.kinds])")
   }
 }

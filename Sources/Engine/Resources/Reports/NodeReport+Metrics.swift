@@ -3,7 +3,7 @@ import Wire
 extension NodeReport {
   /// Appends the cluster's part of `/metrics`.
   func appendClusterMetrics(to text: inout MetricsText) {
-    text.describe("kvd_full_nodes", "gauge", "Nodes that refuse writes since their memory is full.")
+    text.describe("kvd_full_nodes", "gauge", "Nodes that reject writes because their memory is full.")
     text.add("kvd_full_nodes \(fullNodes.count)")
     if let view { appendMetrics(of: view, to: &text) }
     stalledCopies.appendMetrics(to: &text)
@@ -12,17 +12,17 @@ extension NodeReport {
 
   private func appendMetrics(of view: ClusterView, to text: inout MetricsText) {
     let gauges: [(String, String, UInt64)] = [
-      ("kvd_cluster_quorum", "Whether the node reaches a majority and may take writes.", hasQuorum ? 1 : 0),
+      ("kvd_cluster_quorum", "Whether the node can reach a majority and accepts writes.", hasQuorum ? 1 : 0),
       ("kvd_cluster_leader", "Whether the node leads its cluster.", isLeader ? 1 : 0),
-      ("kvd_cluster_term", "The term of the control plane.", view.term.rawValue),
+      ("kvd_cluster_term", "The current Raft term.", view.term.rawValue),
       ("kvd_cluster_epoch", "The version of the topology.", view.topology?.version ?? 0),
-      ("kvd_cluster_rivals", "Other clusters of the same name that were heard lately.", UInt64(view.rivals.count)),
+      ("kvd_cluster_rivals", "Other clusters of the same name that were seen recently.", UInt64(view.rivals.count)),
       (
         "kvd_cluster_partitions_owned", "Partitions that the node owns.",
         UInt64((0..<partitionCount).count { view.topology?.owns(PartitionID(UInt16($0)), node) == true })
       ),
       (
-        "kvd_cluster_partitions_stalled", "Partitions without an owner that wait for nodes which are down.",
+        "kvd_cluster_partitions_stalled", "Partitions that have no owner because their nodes are down.",
         UInt64(view.topology?.stalledCount ?? 0)
       ),
       (
@@ -30,7 +30,7 @@ extension NodeReport {
         UInt64(view.topology?.shortCount ?? 0)
       ),
       (
-        "kvd_cluster_partitions_lost", "How often partitions began anew, empty, since all that held them were gone.",
+        "kvd_cluster_partitions_lost", "Times that a partition restarted empty because all its copies were lost.",
         UInt64(view.topology?.partitions.reduce(0) { $0 + Int($1.losses) } ?? 0)
       ),
     ]

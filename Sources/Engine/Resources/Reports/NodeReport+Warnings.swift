@@ -68,7 +68,7 @@ extension NodeReport {
         name: "clock",
         text:
           "The clock of \(nodeName)'s machine is \(view.clockError.magnitude) s \(side) the cluster's time. "
-          + "Values expire when they should all the same; see to the machine's time synchronisation.")
+          + "Values still expire on time. Check the machine's time synchronisation.")
     ]
   }
 
@@ -80,7 +80,7 @@ extension NodeReport {
       return Warning(
         name: "rivals",
         text: "Another cluster of this name, \($0.cluster)\(size), is at \($0.address): \(use). Save what you need of "
-          + "one of them, and start its nodes again: they join the other.")
+          + "one of them, and restart its nodes: they join the other.")
     }
   }
 }
@@ -119,7 +119,7 @@ private func copyWarnings(_ view: ClusterView) -> [Warning] {
   guard thin > 0 || topology.hasBrittleMajority else { return [] }
   let what =
     thin > 0 ? "\(thin) of \(partitionCount) partitions are short of copies" : "The cluster is short of voters"
-  return [Warning(name: "copies", text: what + ": until that is mended, the loss of another node may stop writes.")]
+  return [Warning(name: "copies", text: what + ": until they are restored, the loss of another node may stop writes.")]
 }
 
 /// Names the members that have too little memory for the configured number of copies.
@@ -144,7 +144,7 @@ private func replicaWarnings(_ view: ClusterView) -> [Warning] {
         name: "replicas",
         text:
           "Nodes were started with different --replicas, \(dispute): each partition has \(topology.copies) until all "
-          + "of them say the same.")
+          + "of them agree.")
     ]
   }
   let own = min(view.identity.replicas, UInt8(Topology.maximumCopies))

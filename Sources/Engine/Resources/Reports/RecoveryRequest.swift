@@ -13,8 +13,10 @@ struct RecoveryRequest {
   /// Validates and applies the request. Returns the response body, or nil if there is none.
   func apply(to shard: inout Shard) throws(Problem) -> [UInt8]? {
     if concernsData {
-      guard names.isEmpty else { throw Problem(.invalid, "data goes without lost.") }
-      guard shard.cluster.view?.awaitedData != nil else { throw Problem(.conflict, "Nothing waits for a snapshot.") }
+      guard names.isEmpty else { throw Problem(.invalid, "data can't be combined with lost.") }
+      guard shard.cluster.view?.awaitedData != nil else {
+        throw Problem(.conflict, "No node is waiting for a snapshot.")
+      }
       shard.propose(.restore(.abandon))
       return nil
     }
@@ -55,16 +57,16 @@ struct RecoveryRequest {
 extension Problem {
   static var nothingToRecover: Problem {
     Problem(
-      .conflict, "Nothing waits for lost nodes: every partition that was written has an owner. Nothing was changed.")
+      .conflict, "No partition is waiting for lost nodes: each one with data has an owner. Nothing was changed.")
   }
   static var nobodyLost: Problem {
-    Problem(.invalid, "lost names the members that are gone for good, by name or id, with commas between them.")
+    Problem(.invalid, "lost must list the permanently lost members by name or id, separated by commas.")
   }
   static var notAMember: Problem {
-    Problem(.conflict, "A node that lost names is no member (see /v1/cluster). Nothing was changed.")
+    Problem(.conflict, "A node listed in lost is not a cluster member (see /v1/cluster). Nothing was changed.")
   }
   static var notLost: Problem {
-    Problem(.conflict, "A node that lost names answers, so it isn't lost. Nothing was changed.")
+    Problem(.conflict, "A node listed in lost is still responding. Nothing was changed.")
   }
 }
 

@@ -22,13 +22,15 @@ final class RestoreTask: HTTPTask, RequestTask {
     try context.shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("epoch") {
         guard let number = Text.parseSigned(value.bytes), 0...Topology.highestRestoredEpoch ~= number else {
-          throw Problem(.invalid, "epoch is the middle number of a revision, at most 3221225472.")
+          throw Problem(.invalid, "epoch must be the middle number of a revision, at most 3221225472.")
         }
         epoch = Epoch(UInt32(number))
         return
       }
       guard word.equals("replace") else { throw shard.unknownParameter(word, known: "replace and epoch") }
-      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "replace is true or false.") }
+      guard value.equals("true") || value.equals("false") else {
+        throw Problem(.invalid, "replace must be true or false.")
+      }
       replaces = value.equals("true")
     }
     let restore: SnapshotRestore

@@ -23,7 +23,9 @@ final class SnapshotTask: HTTPTask, RequestTask {
     var kind = shard.cluster.isClosing ? SnapshotStream.Kind.final : .regular
     try shard.readQuery(request.head, request.bytes) { (shard, name, value) throws(Problem) in
       guard name.equals("partial") else { throw shard.unknownParameter(name, known: "partial") }
-      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "partial is true or false.") }
+      guard value.equals("true") || value.equals("false") else {
+        throw Problem(.invalid, "partial must be true or false.")
+      }
       if value.equals("true") { kind = .partial }
     }
     let isCutOff = shard.cluster.isCutOff(now: shard.monotonic, shard.limits)
@@ -262,7 +264,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
 
   /// Ends a snapshot that can't be completed, without its last block.
   private func abort(_ reason: String, _ context: inout some TaskHost) {
-    context.shard.log(.warning, "a snapshot broke off: \(reason)", type: "SNAPSHOT") {
+    context.shard.log(.warning, "a snapshot was aborted: \(reason)", type: "SNAPSHOT") {
       $0.add("partition", snapshot.partition)
     }
     stream?.end(&context)

@@ -40,12 +40,12 @@ struct BatchOperation {
   /// - Parameter options: what the request says for all its operations.
   /// - Throws: if the element is malformed, which fails the whole batch.
   init(_ element: JSONValue, options: OperationOptions, scratch: inout Scratch) throws(Problem) {
-    guard element.kind == .object else { throw Problem(.invalid, "Each operation of a batch is a JSON object.") }
+    guard element.kind == .object else { throw Problem(.invalid, "Each operation of a batch must be a JSON object.") }
     self.options = options
     var all = element.members()
     while let next = all.next() {
       guard let member = Member.all.first(where: { next.name.isString($0.name) }) else { throw .unknownBatchMember }
-      guard !has(member) else { throw Problem(.invalid, "An operation has the same member twice.") }
+      guard !has(member) else { throw Problem(.invalid, "An operation has a duplicate member.") }
       members |= 1 << member.rawValue
       try read(member, next.value, &scratch)
     }
@@ -64,12 +64,13 @@ struct BatchOperation {
   var misplacedMember: Problem? {
     // A get returns base64 where the value needs it.
     if kind != .put, isBase64 && kind != .get || value.map({ $0.kind != .null }) == true {
-      return Problem(.invalid, "value and base64 go with put. An incr takes by, and a delete compares with if-match.")
+      return Problem(
+        .invalid, "value and base64 apply only to put. For incr use by, and for a conditional delete use if-match.")
     }
     if kind == .put, isBase64, value?.kind != .string {
-      return Problem(.invalid, "base64 goes with a value that is a string.")
+      return Problem(.invalid, "base64 requires a value that is a string.")
     }
-    return has(.by) && kind != .increment ? Problem(.invalid, "by goes with incr.") : nil
+    return has(.by) && kind != .increment ? Problem(.invalid, "by applies only to incr.") : nil
   }
 
   /// The operation to execute.
@@ -92,8 +93,8 @@ struct BatchOperation {
     case .map: map = try Self.string(value, else: .badBatchName, &scratch)
     case .key: key = try Self.string(value, else: .badBatchName, &scratch)
     case .value: self.value = value
-    case .base64: isBase64 = try Self.require(value.boolean, Problem(.invalid, "base64 is true or false."))
-    case .by: options.delta = try Self.require(value.integer, Problem(.invalid, "by is a 64-bit integer."))
+    case .base64: isBase64 = try Self.require(value.boolean, Problem(.invalid, "base64 must be true or false."))
+    case .by: options.delta = try Self.require(value.integer, Problem(.invalid, "by must be a 64-bit integer."))
     case .min: bounds.least = try Self.require(value.integer, .badBound)
     case .max: bounds.most = try Self.require(value.integer, .badBound)
     case .renew: bounds.keepsExpiry = try !Self.require(value.boolean, .badRenewal)
@@ -157,7 +158,9 @@ extension Operation {
       return
     }
     let buffer = scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard var count = value.string(to: buffer) else { throw Problem(.invalid, "A value has half of a surrogate pair.") }
+    guard var count = value.string(to: buffer) else {
+      throw Problem(.invalid, "A value contains an unpaired surrogate.")
+    }
     if isBase64 {
       guard let decoded = Base64.decode(buffer, count) else {
         throw Problem(.invalid, "A value is not base64 (RFC 4648).")
@@ -172,18 +175,19 @@ extension Operation {
 
 extension Problem {
   fileprivate static var badBatchOperation: Problem {
-    Problem(.invalid, "An operation's op is put, get, delete or incr.")
+    Problem(.invalid, "An operation's op must be put, get, delete or incr.")
   }
-  fileprivate static var badBatchName: Problem { Problem(.invalid, "map and key are strings.") }
+  fileprivate static var badBatchName: Problem { Problem(.invalid, "map and key must be strings.") }
   fileprivate static var badBatchDuration: Problem {
-    Problem(.invalid, "ttl is a duration such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
+    Problem(.invalid, "ttl must be a duration such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
   }
   fileprivate static var unknownBatchMember: Problem {
     Problem(
       .invalid,
       """
-      An operation of a batch has only op, map, key, value, base64, by, min, max, ttl, renew, if-match, if-none-match, \
-      w and read.
-      """)
+      An operation of a batch supports only op, map, key, value, base64, by, min, max, ttl, renew, if-match, \
+      if-none-match, w and read.
+      """
+    )
   }
 }

@@ -50,17 +50,20 @@ struct BatchRequest {
     let head = request.head
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
       throw Problem(
-        .invalid, "If-Match and If-None-Match are about one key: give if-match to an operation of the batch.")
+        .invalid, "If-Match and If-None-Match apply to one key. Set if-match on an operation of the batch.")
     }
     var operation = Operation(kind: .put, key: KeyRef(UnsafeRawBufferPointer(start: request.bytes, count: 1)))
     try shard.readQuery(head, request.bytes) { (shard, name, value) throws(Problem) in
       if name.equals("atomic") {
-        guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "atomic is true or false.") }
+        guard value.equals("true") || value.equals("false") else {
+          throw Problem(.invalid, "atomic must be true or false.")
+        }
         isAtomic = value.equals("true")
         return
       }
       guard name.equals("w") || name.equals("timeout") || name.equals("read") else {
-        throw shard.unknownParameter(name, known: "atomic, w, timeout and read; all else is said by each operation")
+        throw shard.unknownParameter(
+          name, known: "atomic, w, timeout and read; other options are set on each operation")
       }
       try KeyRequest.read(clusterWord: name, value, &operation, &shard)
     }
@@ -71,7 +74,8 @@ struct BatchRequest {
   /// The array of operations: the whole document, or its member beside `atomic`.
   private mutating func operations(of document: JSONValue) throws(Problem) -> JSONValue {
     if document.kind == .array { return document }
-    let malformed = Problem(.invalid, "A batch is a JSON array of operations, or {\"atomic\":true,\"operations\":[…]}.")
+    let malformed = Problem(
+      .invalid, "A batch must be a JSON array of operations, or {\"atomic\":true,\"operations\":[…]}.")
     guard document.kind == .object else { throw malformed }
     var operations: JSONValue?
     var stated: Bool? = isAtomic ? true : nil
@@ -80,7 +84,9 @@ struct BatchRequest {
       if member.name.isString("operations") && member.value.kind == .array && operations == nil {
         operations = member.value
       } else if member.name.isString("atomic"), let flag = member.value.boolean {
-        guard stated ?? flag == flag else { throw Problem(.invalid, "The batch is said to be both atomic and not.") }
+        guard stated ?? flag == flag else {
+          throw Problem(.invalid, "The query and the body have different values for atomic.")
+        }
         (isAtomic, stated) = (flag, flag)
       } else {
         throw malformed
@@ -136,7 +142,7 @@ struct BatchRequest {
     guard counts.values.allSatisfy({ $0 <= most }) else {
       throw Problem(
         .tooLarge,
-        "With an Idempotency-Key a batch has at most limits.idempotencyKeys writes for one partition. Divide it.")
+        "With an Idempotency-Key, a batch is limited to limits.idempotencyKeys writes per partition. Split it.")
     }
   }
 
@@ -154,7 +160,7 @@ struct BatchRequest {
         throw .notAtomic
       }
       guard operation.concern == .majority, operation.options.readLevel == .local else {
-        throw Problem(.invalid, "An atomic batch has one w for all its operations: say it in the query.")
+        throw Problem(.invalid, "An atomic batch has one w for all its operations. Set it in the query.")
       }
       operation.key = KeyRef(map: key.key, mapCount: 0, key: key.key, keyCount: key.keyCount, hash: 0)
       withUnsafePointer(to: operation) { operation in

@@ -20,23 +20,25 @@ struct ListingQuery {
     if name.equals("prefix") {
       // It travels as a key behind one byte.
       guard value.count < shard.limits.key else {
-        throw Problem(.invalid, "prefix is shorter than the longest key (limits.key).")
+        throw Problem(.invalid, "prefix must be shorter than the key length limit (limits.key).")
       }
       prefix = [UInt8](value)
     } else if name.equals("limit") {
       guard let number = Text.parseSigned(value.bytes), number >= 1, number <= shard.limits.listingKeys else {
-        throw Problem(.invalid, "limit is a number from 1 to limits.listingKeys (10000 by default).")
+        throw Problem(.invalid, "limit must be a number from 1 to limits.listingKeys (10000 by default).")
       }
       limit = Int(number)
     } else if name.equals("after") {
       after = [UInt8](value)
     } else if name.equals("values") {
-      guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "values is true or false.") }
+      guard value.equals("true") || value.equals("false") else {
+        throw Problem(.invalid, "values must be true or false.")
+      }
       showsValues = value.equals("true")
     } else if name.equals("order") {
       try read(order: value)
     } else if name.equals("wait") {
-      throw Problem(.invalid, "wait goes with handle. To see a map's changes, use GET /v1/watch.")
+      throw Problem(.invalid, "wait requires handle. To follow a map's changes, use GET /v1/watch.")
     } else {
       throw shard.unknownParameter(name, known: "prefix, limit, after, values and order")
     }
@@ -52,7 +54,7 @@ struct ListingQuery {
     } else if value.equals("hash") {
       order = .place
     } else {
-      throw Problem(.invalid, "order is key, -key, value, -value or hash.")
+      throw Problem(.invalid, "order must be key, -key, value, -value or hash.")
     }
   }
 
@@ -77,7 +79,7 @@ struct ListingQuery {
   private func bound(_ text: [UInt8], _ limits: Limits) throws(Problem) -> ListingTerms.Bound {
     guard let slash = text.firstIndex(of: UInt8(ascii: "/")), text.count - slash - 1 <= limits.key,
       let number = text[..<slash].withUnsafeBytes({ ListingNumber($0) })
-    else { throw Problem(.invalid, "after is the next of the page before, a number and a key: 42/name.") }
+    else { throw Problem(.invalid, "after must be the previous page's next, a number and a key: 42/name.") }
     return ListingTerms.Bound(number: number, key: [UInt8](text[(slash + 1)...]))
   }
 
@@ -87,7 +89,7 @@ struct ListingQuery {
     let digits = after.compactMap { Text.hexDigit($0) }
     let value = digits.reduce(UInt64(0)) { $0 << 4 | UInt64($1) }
     guard after.count == 12, digits.count == 12, value >> 32 < partitionCount else {
-      throw Problem(.invalid, "after is the opaque next of the page before.")
+      throw Problem(.invalid, "after must be the previous page's next.")
     }
     return (UInt16(value >> 32), UInt32(truncatingIfNeeded: value))
   }

@@ -201,8 +201,8 @@ final class ListingTask: HTTPTask, RequestTask {
 }
 
 extension Problem {
-  static var badListing: Problem { Problem(.invalid, "This isn't how values, or keys in order, are listed.") }
+  static var badListing: Problem { Problem(.invalid, "Malformed request for a listing with values or an order.") }
   static var tooLargeToSort: Problem {
-    Problem(.tooLarge, "The map has too many keys to be sorted for one answer. List it with order=hash, page by page.")
+    Problem(.tooLarge, "The map has too many keys to sort in one request. List it with order=hash, page by page.")
   }
 }

@@ -16,12 +16,12 @@ final class LostWritesTask: HTTPTask, RequestTask {
     try shard.readQuery(request.head, request.bytes) { (shard, name, value) throws(Problem) in
       if name.equals("limit") {
         guard let limit = Text.parseSigned(value.bytes), 1...1000 ~= limit else {
-          throw Problem(.invalid, "limit is a number from 1 to 1000.")
+          throw Problem(.invalid, "limit must be a number from 1 to 1000.")
         }
         page.limit = Int(limit)
       } else if name.equals("after") {
         guard LossPlace(parsing: value) != nil else {
-          throw Problem(.invalid, "after is the opaque next of the page before.")
+          throw Problem(.invalid, "after must be the previous page's next.")
         }
         cursor = [UInt8](value)
       } else {

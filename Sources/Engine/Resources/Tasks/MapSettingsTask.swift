@@ -16,10 +16,10 @@ final class MapSettingsTask: RequestTask {
   init(_ name: UnsafeRawBufferPointer, _ settings: MapSettings, _ context: inout some TaskHost) throws(Problem) {
     let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
     guard context.keyspace.maps.hasRoom(for: map) else {
-      throw Problem(.outOfMemory, "As many maps as a node takes have settings. Maps without settings need none.")
+      throw Problem(.outOfMemory, "The limit on maps with settings is reached. Maps without settings are not limited.")
     }
     guard settings.mode == .replicated || !map.isEmpty else {
-      throw Problem(.invalid, "mode is replicated for the map default; give what needs another one a map of its own.")
+      throw Problem(.invalid, "The default map's mode cannot be changed. Use a named map.")
     }
     guard settings.mode != .atomic || context.shard.cluster.permits(.atomicBatches) else {
       throw .needs(.atomicBatches)

@@ -43,7 +43,9 @@ final class WatchTask: HTTPTask, RequestTask {
       } else if word.equals("from") {
         from = [UInt8](value)
       } else if word.equals("values") {
-        guard value.equals("true") || value.equals("false") else { throw Problem(.invalid, "values is true or false.") }
+        guard value.equals("true") || value.equals("false") else {
+          throw Problem(.invalid, "values must be true or false.")
+        }
         showsValues = value.equals("true")
       } else {
         throw shard.unknownParameter(word, known: "map, prefix, from and values")
@@ -51,7 +53,7 @@ final class WatchTask: HTTPTask, RequestTask {
     }
     try context.connections.access.check(request.entry.connection, .read, map)
     let isCache = map.withUnsafeBytes { context.keyspace.maps.settings(of: $0).mode == .cache }
-    guard !isCache else { throw Problem(.invalid, "A cache can't be watched: its values come and go on each node.") }
+    guard !isCache else { throw Problem(.invalid, "A cache can't be watched: its values are not replicated.") }
     if context.keyspace.maps.hasModes { map = map.withUnsafeBytes { [UInt8](context.keyspace.maps.marked($0)) } }
     var watch = Watch(WatchTopic(map: map, prefix: prefix, showsValues: showsValues), life: context.shard.cluster.life)
     if let last = request.head.pointee.field("last-event-id", in: request.bytes) { from = [UInt8](last) }
@@ -62,7 +64,7 @@ final class WatchTask: HTTPTask, RequestTask {
       watch.offsets = [UInt64](repeating: ChangePage.Place.end, count: partitionCount)
     } else if !from.isEmpty {
       guard let isKnown = from.withUnsafeBytes({ watch.resume($0) }) else {
-        throw Problem(.invalid, "from is now, or the id of a mark.")
+        throw Problem(.invalid, "from must be now, or the id of a mark.")
       }
       isResumed = isKnown
       if !isKnown { watch.reset(Array(0..<partitionCount), into: &chunk) }
