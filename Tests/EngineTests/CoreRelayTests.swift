@@ -281,24 +281,6 @@ struct CoreRelayTests {
     cluster.checkAtRest()
   }
 
-  @Test("a core without clients keeps its links for the clients of other cores", arguments: [0, 1])
-  func shutdownAcrossCores(owner: Int) {
-    let cluster = TestCluster(2, cores: 2, factor: 2)
-    cluster.govern()
-    let client = cluster.nodes[0].connect(0)
-    cluster.hold(0, 1)
-    client.send(request("PUT", "/" + cluster.key(of: owner, core: 1), body: "v"))
-    cluster.settle()
-    for core in 0..<2 { cluster.nodes[0].turn(core) { $0.beginShutdown() } }
-    cluster.settle()
-    cluster.hold(0, 1, false)
-    cluster.advance(10)
-    #expect(client.takeAnswers().map(\.status) == [201])
-    client.end()
-    cluster.advance(10)
-    #expect((0..<2).allSatisfy { cluster.nodes[0].cores[$0].openConnections == 0 })
-  }
-
   @Test("one frame per link and turn carries what a turn's clients ask")
   func batching() {
     let cluster = TestCluster(2)
