@@ -417,12 +417,12 @@ class TestBinary:
         assert report["statuses"] == {"507": 20, "acknowledged": 60} and report["refused"] == 20
 
     @pytest.mark.parametrize("answer, word", [
-        (lambda number, operations, seed: [reply(number, [result(0, 200)], seed + 1)], "checksum"),
+        (lambda number, operations, seed: [reply(number, [result(0, 200)], seed + 1)], "Checksum"),
         (lambda number, operations, seed: [reply(number + 9, [result(0, 200)], seed)], "answered"),
         (lambda number, operations, seed: [reply(number, [result(9, 200)], seed)], "answered"),
         (lambda number, operations, seed: [reply(number, [result(0, 200)] * 2, seed)], "answered"),
         (lambda number, operations, seed: [frames.frame(frames.ACK, number, struct.pack("<Q", 99), seed)], "answered"),
-        (lambda number, operations, seed: [frames.frame(77, number, b"", seed)], "kind"),
+        (lambda number, operations, seed: [frames.frame(77, number, b"", seed)], "frame type"),
         (lambda number, operations, seed: [frames.frame(
             frames.CLOSE, number, frames.padded(struct.pack("<HHI", 15, 4, 0) + b"Gone"), seed)], "Gone"),
     ])

@@ -36,7 +36,7 @@ def test_an_operator_has_one_node_go_on_alone(cluster):
     nodes, keys = written(cluster)
     last = nodes[0]
     said = recover(last)
-    assert said.returncode == 0 and "No partition is waiting" in said.stdout
+    assert said.returncode == 0 and "Nothing waits" in said.stdout
     for node in nodes[1:]:
         cluster.kill(node)
     until(lambda: "waiting for n2, n3" in last.call("GET", "/readyz?verbose").body.decode(), "the way out")
