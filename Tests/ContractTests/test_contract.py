@@ -32,11 +32,11 @@ BEYOND_GRAMMAR = (
     "ttl requires", "ttl must be", "after must be", "An atomic batch", "Nothing was changed", "wait requires",
     "wait does not apply", "ttl and touch must", "touch requires", "renew=false can't", "min and max require",
     "min and max must", "min is greater", "renew requires", "timeout must be", "w must be majority", "by must be",
-    "replicas must", "history must be", "map requires", "each limit is optional", "mode must be",
-    "mode cannot be changed", "The request is not JSON", "A value is not base64", "Operation ", "send requires",
-    "answer requires", "handle can only", "A job that fails", "Nothing was written", "contains no lines",
+    "replicas must", "history must be", "map requires", 'Expected {"keep"', "mode must be",
+    "The default map's mode", "The request is not JSON", "A value is not base64", "Operation ", "send requires",
+    "answer requires", "handle can only", "A job that fails", "Nothing was written", "The body contains no",
     "op=incr and op=touch take no body", "The lines are in UTF-16", "If-Match and If-None-Match apply only",
-    "w and meta.concern differ", "different values for atomic", "data can't be combined", "lost must list")
+    "w and meta.concern differ", "The query and the body", "data can't be combined", "lost must list")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
     "object": (b'{"a":{"b":[1,2,{"c":null}]},"":0,"~":"\\u00fc"}', "application/json"),
