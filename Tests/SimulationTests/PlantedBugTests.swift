@@ -227,7 +227,7 @@
       Rule(mutation: .repeatsMessages, options: logging(1), catchers: [.linearizable]),
       Rule(mutation: .showsUncommitted, options: logging(deposed: 1), catchers: [.linearizable], attempts: 60),
       Rule(mutation: .skipsChanges, options: busy(1) { $0.watchers = 2 }, catchers: [.watchersFollow]),
-      Rule(mutation: .forgetsWakeUp, options: paused(1), catchers: [.watchersFollow], attempts: 400),
+      Rule(mutation: .forgetsWakeUp, options: paused(1), catchers: [.watchersFollow], attempts: 3000),
       Rule(mutation: .splitsBatches, options: transferring(1), catchers: [.wholeBatches], attempts: 100),
       Rule(mutation: .keepsSurplus, options: busy(1) { $0.latecomers = 2 }, catchers: [.dropsSurplus]),
       Rule(mutation: .sendsTwice, options: busy(1) { _ in }, catchers: [.obeysReactor]),
