@@ -351,7 +351,8 @@ public enum FrameRevision {
     return (concern?.isSound ?? true) && (listing?.isSound ?? true) && (bounds?.isSound ?? true)
   }
 
-  /// Whether an operation that names a pointer or a listing has it.
+  /// Whether an operation that names a pointer or a listing has it. Reads only the bits of the conditions, because
+  /// their bounds are checked later.
   @inline(never)
   private func isRareSound(_ operation: FrameOperation) -> Bool {
     if operation.hasPointer && conditions & OperationLayout.pointerCondition == 0 { return false }
@@ -361,7 +362,7 @@ public enum FrameRevision {
     case .readMessages, .readRing, .takeJob: return conditions & OperationLayout.rangeCondition != 0
     case .pullJob:
       return conditions & OperationLayout.listingCondition != 0 && conditions & OperationLayout.rangeCondition != 0
-    case .finishJob: return minimum != nil
+    case .finishJob: return conditions & OperationLayout.minimumCondition != 0
     default: return true
     }
   }
