@@ -363,6 +363,47 @@ paths:
     delete: *delete
     patch: *patch
     options: *options
+  /v1/maps:
+    get:
+      tags: [maps]
+      summary: The cluster's maps, sorted by name, with their sizes and settings
+      description: |
+        Lists `default` and every map that has keys or settings, as far as the token covers them. If a node is down,
+        other replicas are counted. If a partition has no reachable replica, it is left out and `warnings` says so.
+        The status is 503 until all nodes run version 0.3.0 or later.
+      parameters:
+        - $ref: '#/components/parameters/namePrefix'
+        - $ref: '#/components/parameters/nameAfter'
+        - $ref: '#/components/parameters/nameLimit'
+      responses:
+        '200':
+          description: A page.
+          headers:
+            Kvd-Stale:
+              $ref: '#/components/headers/Kvd-Stale'
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [maps, next, warnings]
+                additionalProperties: false
+                properties:
+                  maps:
+                    type: array
+                    items:
+                      $ref: '#/components/schemas/MapSummary'
+                  next:
+                    description: The `after` of the next page; null on the last page.
+                    type: [string, 'null']
+                  warnings:
+                    description: Why the page may be incomplete, in sentences; empty if it is complete.
+                    type: array
+                    items:
+                      type: string
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '503':
+          $ref: '#/components/responses/Unavailable'
   /v1/maps/{map}:
     parameters:
       - $ref: '#/components/parameters/map'
@@ -614,6 +655,46 @@ paths:
           $ref: '#/components/responses/Unknown'
         '507':
           $ref: '#/components/responses/Full'
+  /v1/logs:
+    get:
+      tags: [logs]
+      summary: The cluster's logs, sorted by name, with their sizes and retention limits
+      description: |
+        Lists every log that has had a message or has retention limits, as far as the token covers them. Unreachable
+        nodes and older versions are handled as for `/v1/maps`.
+      parameters:
+        - $ref: '#/components/parameters/namePrefix'
+        - $ref: '#/components/parameters/nameAfter'
+        - $ref: '#/components/parameters/nameLimit'
+      responses:
+        '200':
+          description: A page.
+          headers:
+            Kvd-Stale:
+              $ref: '#/components/headers/Kvd-Stale'
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [logs, next, warnings]
+                additionalProperties: false
+                properties:
+                  logs:
+                    type: array
+                    items:
+                      $ref: '#/components/schemas/LogSummary'
+                  next:
+                    description: The `after` of the next page; null on the last page.
+                    type: [string, 'null']
+                  warnings:
+                    description: Why the page may be incomplete, in sentences; empty if it is complete.
+                    type: array
+                    items:
+                      type: string
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '503':
+          $ref: '#/components/responses/Unavailable'
   /v1/logs/{log}:
     parameters:
       - $ref: '#/components/parameters/log'
@@ -1705,6 +1786,29 @@ components:
       schema:
         type: string
         pattern: '^[!-~]{1,255}$'
+    namePrefix:
+      name: prefix
+      in: query
+      description: Only names that start with this.
+      schema:
+        type: string
+        maxLength: 200
+    nameAfter:
+      name: after
+      in: query
+      description: Only names that sort after this, byte by byte. Pass the `next` of the previous page.
+      schema:
+        type: string
+        maxLength: 200
+    nameLimit:
+      name: limit
+      in: query
+      description: The maximum number of entries. A page may be shorter and still have a `next`.
+      schema:
+        type: integer
+        minimum: 1
+        maximum: 1000
+        default: 1000
   headers:
     Kvd-Stale:
       description: |
@@ -1842,6 +1946,53 @@ components:
         history:
           type: integer
           minimum: 0
+    MapSummary:
+      type: object
+      required: [name, keys, settings]
+      additionalProperties: false
+      properties:
+        name:
+          type: string
+        keys:
+          description: The number of keys, not counting replicas.
+          type: integer
+          minimum: 0
+        settings:
+          $ref: '#/components/schemas/MapSettingsShown'
+    LogSummary:
+      type: object
+      required: [name, messages, bytes, first, last, keep]
+      additionalProperties: false
+      properties:
+        name:
+          type: string
+        messages:
+          description: The number of messages that can be read.
+          type: integer
+          minimum: 0
+        bytes:
+          description: The memory that the messages take on one node, which is what `keep.bytes` limits.
+          type: integer
+          minimum: 0
+        first:
+          description: The position of the oldest message; `last` + 1 if the log is empty.
+          type: integer
+          minimum: 1
+        last:
+          description: The position of the newest message; 0 if there has been none.
+          type: integer
+          minimum: 0
+        keep:
+          description: The retention limits that are set.
+          type: object
+          additionalProperties: false
+          properties:
+            messages:
+              type: integer
+            age:
+              type: string
+            bytes:
+              type: integer
     PatchOperation:
       type: object
       required: [op, path]
