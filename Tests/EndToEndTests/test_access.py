@@ -82,6 +82,7 @@ REQUESTS = [
     ("GET", "/v1/lost", None, "read"), ("GET", "/metrics", None, "read"), ("POST", "/v1/recover?lost=n", b"", "admin"),
     ("GET", "/v1/nothing", None, "read"), ("GET", "/v1/snapshot", None, "read"),
     ("POST", "/v1/snapshot", b"", "write"),
+    ("GET", "/v1/maps", None, "read"), ("GET", "/v1/logs", None, "read"), ("GET", "/v1/usage", None, "read"),
 ]
 ROLES = {"read": READER, "write": WRITER, "admin": ADMIN}
 

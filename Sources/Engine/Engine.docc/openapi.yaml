@@ -1353,6 +1353,51 @@ paths:
                   stalled_copies:
                     type: integer
                     description: Copies on this node that have made no progress for 10 s.
+  /v1/usage:
+    get:
+      tags: [node]
+      summary: The memory use and request counters of every member
+      responses:
+        '200':
+          description: The figures of the members that replied.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [nodes, missing]
+                properties:
+                  nodes:
+                    type: array
+                    description: |
+                      The counters start with the node. A forwarded request counts at both nodes that handle it.
+                    items:
+                      type: object
+                      required: [name, id, memory_used, memory_limit, reads, writes, log_requests]
+                      properties:
+                        name:
+                          type: string
+                        id:
+                          type: string
+                        memory_used:
+                          type: integer
+                          description: Bytes in use, without those that compaction can reclaim.
+                        memory_limit:
+                          type: integer
+                        reads:
+                          type: integer
+                        writes:
+                          type: integer
+                        log_requests:
+                          type: integer
+                  missing:
+                    type: array
+                    description: |
+                      The names of the members that didn't reply. These are all other members until every node runs
+                      version 0.3.0 or later.
+                    items:
+                      type: string
+        '400':
+          $ref: '#/components/responses/BadRequest'
   /v1/ring:
     get:
       tags: [node]

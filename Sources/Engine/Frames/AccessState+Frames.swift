@@ -32,7 +32,7 @@ extension AccessState {
     _ kind: OperationKind, _ map: UnsafeRawBufferPointer, _ connection: UnsafeMutablePointer<Connection>,
     _ key: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer?
   ) throws(Problem) {
-    if kind == .lost || kind == .readPartition { return try checkAllMaps(connection, .read) }
+    if kind == .lost || kind == .readPartition || kind == .summarize { return try checkAllMaps(connection, .read) }
     // Whoever may do anything may know whom to ask for it.
     if kind == .readRing { return }
     let role = kind == .batch && body.map(Self.onlyReads) != false ? .read : kind.role

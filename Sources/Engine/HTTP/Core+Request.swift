@@ -228,7 +228,7 @@ extension OperationKind {
     case .delete, .pointerRemove: .delete
     case .mergePatch, .jsonPatch: .patch
     case .list, .readChanges, .listValues, .readPartition: .list
-    case .lost, .readRing: .status
+    case .lost, .readRing, .summarize: .status
     case .appendMessage, .readMessages, .setLog, .restoreLog: .log
     }
   }

@@ -213,6 +213,7 @@ extension Keyspace {
     case .appendMessage, .readMessages, .setLog: return executeOnLog(operation, &shard)
     case .readChanges, .readRing: return OperationResult(.badChanges)
     case .readPartition: return readPartition(operation, &shard)
+    case .summarize: return summarize(operation, &shard)
     case .restoreLog: return restoreLog(operation, &shard)
     case .restoreRecords: preconditionFailure("it has options, and is handled before conditions are")
     case .touch: return touch(operation, &shard)

@@ -172,7 +172,7 @@ extension Keyspace {
   }
 
   /// The first position retained under the log's limits.
-  private func firstKept(
+  func firstKept(
     _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, _ shard: borrowing Shard
   ) -> UInt64 {
     var first = max(settings.first, log.pointee.first)

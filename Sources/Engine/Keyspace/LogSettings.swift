@@ -76,20 +76,26 @@ struct LogSettings: Equatable {
     }
   }
 
-  /// The limits as `read` takes them.
+  /// The response to `PUT /v1/logs/{log}`.
   func text(_ name: UnsafeRawBufferPointer) -> [UInt8] {
     var json = JSONWriter()
-    json.object { json in
-      json.add("log", utf8: name.bytes)
-      json.object("keep") {
-        if messages > 0 { $0.add("messages", messages) }
-        if age > 0 {
-          $0.add("age", String(unsafeUninitializedCapacity: 32) { Text.writeDuration(age, to: $0.baseAddress!) })
-        }
-        if bytes > 0 { $0.add("bytes", bytes) }
-      }
+    json.object {
+      $0.add("log", utf8: name.bytes)
+      $0.add("keep", json: limitsJSON)
     }
     return json.finish()
+  }
+
+  /// The limits that are set, as a JSON object.
+  var limitsJSON: [UInt8] {
+    let duration = [UInt8](unsafeUninitializedCapacity: 32) { $1 = Text.writeDuration(age, to: $0.baseAddress!) }
+    var json = JSONWriter()
+    json.object {
+      if messages > 0 { $0.add("messages", messages) }
+      if age > 0 { $0.add("age", utf8: duration.span.bytes) }
+      if bytes > 0 { $0.add("bytes", bytes) }
+    }
+    return json.bytes
   }
 }
 

@@ -29,6 +29,8 @@ enum OperationKind: UInt8, CaseIterable {
   case send, takeJob, finishJob, pullJob
   /// Records of a snapshot that belong to one partition: see `RecordRun`.
   case restoreRecords
+  /// One core's maps, logs or usage: see `Keyspace+Summary`.
+  case summarize
 
   /// `operation` of a frame.
   @inline(__always) init(_ operation: FrameOperation) { self.init(rawValue: operation.rawValue)! }
@@ -59,7 +61,7 @@ enum OperationKind: UInt8, CaseIterable {
   /// Whether its key is a mark and a prefix, and its hash that of a partition.
   var isListing: Bool {
     switch self {
-    case .list, .lost, .readChanges, .listValues, .readPartition, .pullJob, .restoreRecords: true
+    case .list, .lost, .readChanges, .listValues, .readPartition, .pullJob, .restoreRecords, .summarize: true
     default: false
     }
   }
@@ -79,7 +81,7 @@ enum OperationKind: UInt8, CaseIterable {
   @inline(__always) var isWrite: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob:
+      .pullJob, .summarize:
       false
     default: true
     }

@@ -4,7 +4,7 @@ extension Endpoint {
   /// Every resource of the API beside keys and maps.
   static let all: [Endpoint] = [
     .status, .live, .ready, .health, .metrics, .batch, .cluster, .ring, .lost, .recover, .watch, .session,
-    .snapshot,
+    .snapshot, .maps, .logs, .usage,
   ]
 }
 
@@ -17,6 +17,20 @@ extension Endpoint {
   fileprivate static let lost = Endpoint(path: "v1/lost", route: .status, role: .read) {
     (core, request) throws(Problem) in
     try LostWritesTask(request, &core.shard).start(&core)
+  }
+
+  fileprivate static let maps = Endpoint(path: "v1/maps", route: .status, concernsKeys: true) {
+    (core, request) throws(Problem) in
+    try CatalogTask(.maps, request, &core.shard).start(&core)
+  }
+
+  fileprivate static let logs = Endpoint(path: "v1/logs", route: .status, concernsKeys: true) {
+    (core, request) throws(Problem) in
+    try CatalogTask(.logs, request, &core.shard).start(&core)
+  }
+
+  fileprivate static let usage = Endpoint(path: "v1/usage", route: .status) { (core, request) throws(Problem) in
+    try UsageTask(request, &core.shard).start(&core)
   }
 
   fileprivate static let batch = Endpoint(

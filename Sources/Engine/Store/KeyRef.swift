@@ -70,6 +70,11 @@ extension KeyRef {
   static var logMark: StaticString { "\u{02}" }
   static var appendMark: StaticString { "\u{03}" }
 
+  /// Whether a name in a key is one of these two.
+  static func isInternal(_ name: UnsafeRawBufferPointer) -> Bool {
+    name.first == RecordLayout.logMark || name.first == RecordLayout.appendMark
+  }
+
   /// In front of the name of a map whose keys are all in one partition, which the hash of such a key heeds.
   static var atomicMark: UInt8 { RecordLayout.atomicMark }
 

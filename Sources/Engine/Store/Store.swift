@@ -190,6 +190,7 @@ package struct Store: ~Copyable {
   package var evictedTotal = 0
   /// Removals that partitions keep for slow readers: see `Store+Removals`.
   var removalHolds: [RemovalHold] = []
+  var mapCounts: MapCounts
 
   /// - Parameters:
   ///   - processBase: start of the process-wide reservation, aligned to 2 MiB in production and to 8 bytes at least.
@@ -236,6 +237,7 @@ package struct Store: ~Copyable {
     partitions.initialize(repeating: Partition(), count: owned.count)
     indexes = .allocate(capacity: owned.count)
     indexes.initialize(repeating: MapIndex(), count: owned.count)
+    mapCounts = MapCounts(partitions: owned.count)
     scanCursors = .allocate(capacity: owned.count)
     scanCursors.initialize(repeating: ScanCursors(), count: owned.count)
     dueLeaves = 1 << PageAllocator.order(owned.count)

@@ -50,6 +50,8 @@
   case pullJob = 26
   /// Writes records of a snapshot that belong to one partition. Only nodes send it.
   case restoreRecords = 27
+  /// Reports the maps, logs or usage of the core that has a partition. Only nodes send it.
+  case summarize = 28
 
   /// Whether it is an increment, whose value is a number.
   @inlinable package var isIncrement: Bool { if case .increment = self { true } else { false } }
@@ -66,7 +68,7 @@
   package var isWrite: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob:
+      .pullJob, .summarize:
       false
     default: true
     }
@@ -78,7 +80,7 @@ extension FrameOperation {
   @inlinable var wantsReply: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob:
+      .pullJob, .summarize:
       true
     default: false
     }
@@ -357,7 +359,7 @@ public enum FrameRevision {
   private func isRareSound(_ operation: FrameOperation) -> Bool {
     if operation.hasPointer && conditions & OperationLayout.pointerCondition == 0 { return false }
     switch operation {
-    case .list, .lost, .readChanges, .listValues, .readPartition, .restoreRecords:
+    case .list, .lost, .readChanges, .listValues, .readPartition, .restoreRecords, .summarize:
       return conditions & OperationLayout.listingCondition != 0
     case .readMessages, .readRing, .takeJob: return conditions & OperationLayout.rangeCondition != 0
     case .pullJob:

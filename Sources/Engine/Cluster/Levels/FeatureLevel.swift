@@ -33,6 +33,8 @@ package enum Feature: CaseIterable, Sendable {
   case skippedEpochs
   /// Restoring as a state of the cluster, keepers and final snapshots: commands and fields of the topology.
   case restarts
+  /// Lists of maps and logs, and the usage of other nodes: an operation of its own.
+  case summaries
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -40,7 +42,7 @@ package enum Feature: CaseIterable, Sendable {
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1
-    case .restarts: 2
+    case .restarts, .summaries: 2
     }
   }
 }

@@ -13,8 +13,18 @@ extension Store {
   @inline(never)
   mutating func noteKey(_ p: UnsafeMutablePointer<Partition>, _ key: KeyRef) {
     index(p).pointee.keys += 1
+    let number = MapIndex.number(key.map, key.mapCount)
+    let name = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
+    mapCounts.add(name, number: number, partition: p - partitions)
     guard index(p).pointee.state != .lost else { return }
-    _ = addEntry(MapIndex.number(key.map, key.mapCount) | TableLayout.tag(key.hash), p)
+    _ = addEntry(number | TableLayout.tag(key.hash), p)
+  }
+
+  /// Notes that a key of a named map leaves the table.
+  @inline(never)
+  mutating func noteRemoval(_ p: UnsafeMutablePointer<Partition>, of record: RecordView) {
+    index(p).pointee.keys -= 1
+    mapCounts.remove(record.map, partition: p - partitions)
   }
 
   /// Returns false, and drops the whole index, if there is no memory for the entry.
@@ -142,6 +152,7 @@ extension Store {
 
   /// Forgets all keys: the partition is emptied.
   mutating func clearIndex(_ p: UnsafeMutablePointer<Partition>) {
+    if index(p).pointee.keys > 0 { mapCounts.clear(partition: p - partitions) }
     index(p).pointee.keys = 0
     loseIndex(index(p))
   }
@@ -186,13 +197,18 @@ extension Store {
       }
     }
     var keys = 0
+    var maps: [UInt64: UnsafeRawBufferPointer] = [:]
     for word in p.pointee.table.slots() {
       let record = self.record(of: word)
       guard record.mapCount > 0 else { continue }
       keys += 1
       let entry = MapIndex.number(record.map.baseAddress!, record.mapCount) | TableLayout.tag(of: word)
+      maps[entry & ~TableLayout.tagMask] = record.map
       if index.state == .complete, !known.contains(entry) { return "entry \(entry) is missing in the index" }
     }
+    var counted = mapCounts.untrackedKeys(partition: p - partitions)
+    for map in maps.values { counted += mapCounts.keys(of: map, partition: p - partitions) }
+    if counted != keys { return "\(keys) keys of named maps, but their maps count \(counted)" }
     return keys == index.keys ? nil : "\(keys) keys of named maps, counted \(index.keys)"
   }
 }

@@ -55,7 +55,7 @@ extension Store {
 
   /// Empties a slot. Those after it in its chunk may move back by one.
   mutating func deleteSlot(_ p: UnsafeMutablePointer<Partition>, _ slot: UnsafeMutablePointer<Slot>) {
-    if record(of: slot.pointee).mapCount > 0 { index(p).pointee.keys -= 1 }
+    if case let record = record(of: slot.pointee), record.mapCount > 0 { noteRemoval(p, of: record) }
     if p.pointee.table.remove(slot) { scheduleCompaction(p) }
     addToCount(-1)
     // The end of a sweep shrinks it.

@@ -1,0 +1,135 @@
+import Wire
+
+// One core's part of `/v1/maps`, `/v1/logs` and `/v1/usage`. None of it reads the keys of a map.
+extension Keyspace {
+  /// Executes a `SummaryRequest`. The result is a `Summary`.
+  mutating func summarize(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    guard let request = try? SummaryRequest(decoding: operation.pointee.body) else {
+      return OperationResult(.badSummary)
+    }
+    var summary = Summary(node: shard.cluster.node, end: shard.partitions.upperBound)
+    var readable: [PartitionID] = []
+    for partition in shard.partitions
+    where request.partitions.contains(partition) && shard.cluster.routes.table[partition].isReadable {
+      readable.append(PartitionID(UInt16(partition)))
+    }
+    switch request.subject {
+    case .maps: addMaps(in: readable, request, to: &summary, shard)
+    case .logs: addLogs(in: readable, request, to: &summary, &shard)
+    case .usage:
+      for figure in UsageFigure.allCases {
+        summary.entries.append(Summary.Entry(name: Array(figure.rawValue.utf8), values: [figure.value(shard)]))
+      }
+    }
+    for id in readable where Int(id.rawValue) < summary.end {
+      summary.covered.insert(Int(id.rawValue))
+      let staleness = shard.isReplicated ? shard.staleness(of: id) : .none
+      if staleness.rawValue > summary.staleness.rawValue { summary.staleness = staleness }
+    }
+    return OperationResult(value: shard.turn.scratch.copy(summary.bytes))
+  }
+
+  // MARK: Maps
+
+  private func addMaps(
+    in partitions: [PartitionID], _ request: SummaryRequest, to summary: inout Summary, _ shard: borrowing Shard
+  ) {
+    let defaultName = Array("default".utf8)
+    var configured = [defaultName: MapSettings.Mode.replicated]
+    for entry in maps.entries where !entry.name.isEmpty && !entry.settings.isDefault {
+      configured[entry.name] = entry.settings.mode
+    }
+    var candidates = configured.mapValues { _ in MapCounts.Entry?.none }
+    for entry in shard.store.mapCounts.entries where !KeyRef.isInternal(entry.name) {
+      // Keys that were written in another mode are hidden.
+      let name = [UInt8](KeyRef.unmarked(entry.name))
+      let mark = KeyRef.isMarked(entry.name) ? entry.name[0] : nil
+      if mark == configured[name]?.mark { candidates[name] = entry }
+    }
+    var (all, owned, defaultKeys) = ([Int](), [Int](), 0)
+    for id in partitions {
+      let index = Int(id.rawValue) - shard.partitions.lowerBound
+      all.append(index)
+      if shard.cluster.routes.owns(id) { owned.append(index) }
+      defaultKeys += shard.store.partitions[index].count - shard.store.indexes[index].keys
+      if shard.store.mapCounts.untrackedKeys(partition: index) > 0 { summary.hasUntrackedKeys = true }
+    }
+    let items = candidates.filter { request.includes($0.key) }.map { (name: $0.key, item: $0.value) }
+    summary.fill(with: items, limit: request.limit) { name, entry in
+      guard let entry else { return [name == defaultName ? UInt64(defaultKeys) : 0] }
+      // Nodes other than the owner have only some of a cache's keys.
+      let keys = (KeyRef.isCache(entry.name) ? owned : all).reduce(0) { $0 + UInt64(entry.keys[$1]) }
+      return keys > 0 || configured[name] != nil ? [keys] : nil
+    }
+  }
+
+  // MARK: Logs
+
+  /// The number of logs is unbounded, so this stops after the partition in which a slice's work is used up.
+  private func addLogs(
+    in partitions: [PartitionID], _ request: SummaryRequest, to summary: inout Summary, _ shard: inout Shard
+  ) {
+    var names: Set<[UInt8]> = []
+    var work = 0
+    for id in partitions {
+      guard work < Keyspace.sliceSlots else {
+        summary.end = Int(id.rawValue)
+        break
+      }
+      work += visitLogs(in: id, &shard) { if request.includes($0) { names.insert([UInt8]($0)) } }
+    }
+    summary.fill(with: names.map { (name: $0, item: ()) }, limit: request.limit) { name, _ in
+      name.withUnsafeBytes { logSummary(KeyRef.log($0), shard)?.values }
+    }
+  }
+
+  /// Visits the names of a partition's logs: those with messages, then those with settings. Returns the work done, in
+  /// slots of a listing.
+  private func visitLogs(in id: PartitionID, _ shard: inout Shard, _ visit: (UnsafeRawBufferPointer) -> Void) -> Int {
+    var work = 0
+    var next = shard.store.firstLog(in: id)
+    while let log = next {
+      visit(UnsafeRawBufferPointer(log.pointee.name))
+      next = log.pointee.next
+      work += 1
+    }
+    let index = Int(id.rawValue) - shard.partitions.lowerBound
+    let map = UnsafeRawBufferPointer(start: KeyRef.logMark.utf8Start, count: 1)
+    let settingsRecords = shard.store.mapCounts.keys(of: map, partition: index)
+    guard settingsRecords > 0 || shard.store.mapCounts.untrackedKeys(partition: index) > 0 else { return work }
+    var records = RecordList()
+    var cursor: ListCursor? = ListCursor(partition: id, tag: 0)
+    while let from = cursor {
+      records.removeAll()
+      cursor = shard.store.list(
+        map: map, prefix: UnsafeRawBufferPointer(start: nil, count: 0), from: from, maximumKeys: 256,
+        maximumSlots: Keyspace.sliceSlots, before: id.rawValue + 1, now: shard.wall, into: &records)
+      for position in 0..<records.count { visit(records[position].key) }
+      work += records.slots + records.sortedSlots
+    }
+    return work
+  }
+
+  /// Nil for a log that was deleted, or has had neither messages nor limits.
+  private func logSummary(_ key: KeyRef, _ shard: borrowing Shard) -> LogSummary? {
+    let settings = logSettings(key, shard)
+    var (first, end, bytes) = (settings.first, settings.first, 0)
+    if let log = shard.store.messageLog(key.name, in: key.partition) {
+      end = max(shard.store.committedEnd(of: log, in: key.partition), settings.first)
+      first = firstKept(log, settings, end: end, shard)
+      if first < end { bytes = log.pointee.bytes }
+    }
+    let last = end - 1 - settings.base
+    guard last > 0 || settings.hasLimits else { return nil }
+    return LogSummary(first: first - settings.base, last: last, bytes: UInt64(bytes), settings: settings)
+  }
+}
+
+extension MapSettings {
+  fileprivate var isDefault: Bool { replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 }
+}
+
+extension MapSettings.Mode {
+  /// The byte before the map's name in its keys, if any.
+  fileprivate var mark: UInt8? { self == .cache ? KeyRef.cacheMark : self == .atomic ? KeyRef.atomicMark : nil }
+}
