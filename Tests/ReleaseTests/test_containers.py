@@ -165,9 +165,9 @@ def test_the_demo(demo):
     for node in NODES:
         said = {event.get("type") for event in events(demo, node)}
         assert {"STARTED", "HELLO", "LEADER", "LEASE"} <= said, said
-    saved, = [event for event in events(demo, "n1") if event.get("type") == "SAVE"]
+    saved, = [event for event in events(demo, "n1") if event.get("type") == "SAVE" and "role" not in event]
     assert saved["from"] == "n1" and saved["key"] == "greeting" and saved["ts"]
-    assert [event["key"] for event in events(demo, "n2") if event.get("type") == "DELETE"] == ["greeting"]
+    assert {event["key"] for event in events(demo, "n2") if event.get("type") == "DELETE"} == {"greeting"}
     assert any(event.get("type") == "HTTP" for event in events(demo, "n3"))
     until(lambda: all(is_healthy(demo, node) for node in NODES), "all containers are healthy", 15, 0.2)
 

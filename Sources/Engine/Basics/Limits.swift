@@ -48,6 +48,9 @@ package struct Limits: Sendable, Equatable {
   /// smallest mailbox.
   static var summaryEntries: Int { 1000 }
   static var summaryBytes: Int { 60 << 10 }
+  /// Dead members that `/health` names after their removal, and for how long: longer than most checks are apart.
+  static var removedMembers: Int { 64 }
+  static var removedMemberSeconds: UInt64 { 600 }
 
   // MARK: Frames
 

@@ -6,6 +6,7 @@ extension Core {
   package mutating func adopt(_ view: ClusterView) {
     runBatch()
     let wasForming = shard.cluster.view?.isForming ?? true
+    reports.removedMembers.update(from: shard.cluster.view, to: view, now: monotonic)
     shard.cluster.view = view
     shard.cluster.hasExactFingerprints = shard.cluster.permits(.exactFingerprints)
     shard.store.isEvictionVetoed = !view.withoutEviction.isEmpty

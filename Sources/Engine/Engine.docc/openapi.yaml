@@ -1172,7 +1172,7 @@ paths:
                       type: string
                   nodes:
                     type: object
-                    description: The other members, by name.
+                    description: The other members by name, and dead ones that were removed in the last 10 minutes.
                     additionalProperties:
                       type: object
                       required: [status, failed_attempts, state, id]
@@ -1182,10 +1182,12 @@ paths:
                         failed_attempts:
                           type: integer
                           description: Pings in a row without an answer.
-                        state: &memberState
-                          enum: [joining, active, down, leaving]
+                        state:
+                          enum: [joining, active, down, leaving, removed]
                         id:
                           type: string
+                        removed_seconds_ago:
+                          type: integer
         '503':
           description: The node is read-only; the same document.
           content: *health
@@ -1307,7 +1309,8 @@ paths:
                           type: [string, 'null']
                         peer:
                           type: [string, 'null']
-                        state: *memberState
+                        state:
+                          enum: [joining, active, down, leaving]
                         status: *healthStatus
                         failed_attempts:
                           type: integer

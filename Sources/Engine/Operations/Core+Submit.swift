@@ -73,6 +73,7 @@ extension Core {
   private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if operation.pointee.kind == .lost { return replicator.lost(operation, &shard) }
     let result = keyspace.execute(operation, &shard)
+    if shard.logsRequests { operation.pointee.logIfRelayed(result, &shard) }
     drainKeyspace()
     return result
   }

@@ -170,6 +170,7 @@ extension Replicator {
     shard.store.commit(section.partition, upTo: min(section.committed, section.end))
     do {
       try shard.store.append(section.record, value: staged, to: section.partition, time: shard.wall)
+      if shard.logsRequests { shard.logReplicated(section.record, in: section.partition, from: slot) }
     } catch {
       shard.discard(staged)
       fallShort(of: section.end, part, error, &shard)
@@ -182,6 +183,7 @@ extension Replicator {
     let action = receive(message, section.epoch, section.stream, slot, part, &shard)
     guard action == .append else { return }
     append(section.payload, upTo: section.end, committed: section.committed, part, &shard)
+    if shard.logsRequests { shard.logReplicated(section.payload, in: section.partition, from: slot) }
   }
 
   /// Processes a message from an owner and applies its effect on the log, except for appending records.

@@ -43,7 +43,8 @@ extension Endpoint {
   /// The health of the node and its cluster. Responds with 503 while the node is read-only.
   static let health = Endpoint(path: "health", route: .probe) { (core, request) throws(Problem) in
     let report = core.report
-    core.respond(request.entry, status: report.hasQuorum ? .ok : .unavailable, report.healthText(), ContentType.json)
+    let text = report.healthText(removed: core.reports.removedMembers, now: core.monotonic)
+    core.respond(request.entry, status: report.hasQuorum ? .ok : .unavailable, text, ContentType.json)
   }
 
   /// The cluster's members and partitions. The query parameter `data` adds each partition's checksum.

@@ -35,8 +35,8 @@ extension NodeReport {
     return json.finish()
   }
 
-  /// The body of `/health`.
-  func healthText() -> [UInt8] {
+  /// The body of `/health`. Removed members don't affect the status: the cluster has recovered from their loss.
+  func healthText(removed: RemovedMembers = RemovedMembers(), now: UInt64 = 0) -> [UInt8] {
     let stalled = view?.topology?.stalledCount ?? 0
     var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || isRestoring
     var nodes: [(name: String, id: NodeID, health: HealthState, failedAttempts: Int, state: MemberState)] = []
@@ -64,6 +64,7 @@ extension NodeReport {
             $0.add("id", "\(node.id)")
           }
         }
+        removed.append(to: &$0, now: now)
       }
     }
     return json.finish()

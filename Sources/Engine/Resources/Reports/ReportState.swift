@@ -4,6 +4,7 @@ struct ReportState: ~Copyable {
   var stalledCopies = StalledCopies()
   /// Used on core 0 only.
   var warningLog = NodeWarningLog()
+  var removedMembers = RemovedMembers()
   var digests = DataDigests()
   var commitCount = CommitCount()
   /// What the control plane sent and received, on the core that runs it.
