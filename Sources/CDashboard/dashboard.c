@@ -15,9 +15,15 @@ static const unsigned char style[] = {
 static const unsigned char script[] = {
 #embed "page/basics.js"
   ,
+#embed "page/json.js"
+  ,
+#embed "page/routes.js"
+  ,
 #embed "page/plot.js"
   ,
 #embed "page/traffic.js"
+  ,
+#embed "page/usage.js"
   ,
 #embed "page/cluster.js"
   ,
@@ -26,6 +32,10 @@ static const unsigned char script[] = {
 #embed "page/keys.js"
   ,
 #embed "page/watch.js"
+  ,
+#embed "page/logs.js"
+  ,
+#embed "page/catalog.js"
   ,
 #embed "page/main.js"
 };

@@ -2,7 +2,10 @@
 
 import base64
 import hashlib
+import json
 import re
+import ssl
+import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import quote
@@ -73,6 +76,17 @@ class TestCluster:
             assert page.run("return document.querySelector('#silence a').href") == all[1].url + "/"
             page.errors()
 
+    def test_it_shows_the_memory_and_traffic_of_every_node(self):
+        with nodes("auto", 3) as (all, _), browser() as page:
+            page.open(all[0].url)
+            until(lambda: texts(page, "#nodes .traffic") == ["0"] * 3, "two readings", 20)
+            assert len([text for text in texts(page, "#nodes .memory") if re.fullmatch(r"\d.* of 64 MiB", text)]) == 3
+
+            def is_busy():
+                all[2].call("GET", "/nothing")
+                return texts(page, "#nodes .traffic")[2] not in ("0", "–")
+            until(is_busy, "the requests to n3 are shown", 20)
+
     def test_it_goes_on_when_its_node_is_back(self):
         port = free_port()
         with browser() as page:
@@ -94,6 +108,10 @@ class TestCluster:
         label = "return document.querySelector(arguments[0]).getAttribute('aria-label')"
         until(lambda: re.search(r"Reads [1-9]", page.run(label, "#rate svg.plot-area") or ""), "the reads", 20)
         assert re.search(r"Median [\d.]+ µs", page.run(label, "#latency svg.plot-area"))
+
+
+def texts(page, selector):
+    return page.run("return [...document.querySelectorAll(arguments[0])].map((one) => one.textContent)", selector)
 
 
 def rows(page):
@@ -130,6 +148,7 @@ def put(node, map, key, value, **headers):
 
 
 def find(page, map, prefix=""):
+    page.click("#keys-link")
     page.type("#map", map)
     page.type("#prefix", prefix)
     page.click("#find .main")
@@ -159,7 +178,8 @@ class TestKeys:
         for number in range(150):
             put(lone, "many", f"{'ab'[number % 2]}{number}", "")
         find(page, "many")
-        until(lambda: page.text("#list-status") == "100 keys so far", "a page", 20)
+        until(lambda: page.text("#list-status") == "First 100 keys", "a page", 20)
+        assert texts(page, "#list .key") == sorted(f"{'ab'[number % 2]}{number}" for number in range(150))[:100]
         page.click("#more")
         until(lambda: page.text("#list-status") == "150 keys", "all keys", 20)
         find(page, "many", "a1")
@@ -201,6 +221,70 @@ class TestKeys:
         page.click(".editor .main")
         until(lambda: lone.call("GET", "/v1/maps/fresh/a%20b%2Fc").body == "höher".encode(), "it is stored", 20)
 
+    def test_a_map_that_is_too_large_to_sort_is_called_an_arbitrary_part(self, page):
+        node = Node("--cores", "1", limits={"listingSlots": 512})
+        try:
+            for start in range(0, 30_000, 10_000):
+                puts = [{"op": "put", "key": f"k{number}", "value": ""} for number in range(start, start + 10_000)]
+                assert node.call("POST", "/v1/batch", json.dumps(puts)).status == 200
+            page.open(node.url + "/#keys")
+            until(lambda: page.text("#list-status").endswith("an arbitrary part: the map is too large to sort"),
+                  "the page says so", 20)
+            assert len(texts(page, "#list .key")) >= 100
+        finally:
+            page.open("about:blank")
+            node.stop()
+
+    def test_maps_are_offered_with_their_settings(self, page, lone):
+        assert lone.call("PUT", "/v1/maps/offered", '{"ttl":"2h","mode":"atomic"}').status == 200
+        put(lone, "offered", "only", "1")
+        page.click("#keys-link")
+        page.click("#maps a[title=offered]")
+        until(lambda: texts(page, "#map-facts dd")[:3] == ["1", "atomic", "2h"], "its settings", 20)
+        until(lambda: texts(page, "#list .key") == ["only"], "its keys", 20)
+
+    def test_each_view_has_a_url(self, page, lone):
+        key = "a&b=c #?+%41"
+        put(lone, "linked", key, "found")
+        put(lone, "linked", "other", "")
+        find(page, "linked", "a")
+        choose(page, key)
+        url = page.run("return location.href")
+        page.click("#cluster-link")
+        page.find("#nodes")
+        page.run("history.back()")
+        page.find("#value")
+        page.open("about:blank")
+        page.open(url)
+        page.find("#value")
+        assert page.run("return document.querySelector('#value').value") == "found"
+        until(lambda: texts(page, "#list .key") == [key], "the keys with the prefix", 20)
+
+    def test_json_is_formatted_without_changing_it(self, page, lone):
+        stored = r'{"id":12345678901234567890,"price":1.50,"tags":[],"note":"a, \"b\": {c}"}'
+        path = put(lone, "json", "exact", stored)
+        find(page, "json")
+        choose(page, "exact")
+        shown = page.run("return document.querySelector('#value').value")
+        assert shown.splitlines() == [
+            "{", '  "id": 12345678901234567890,', '  "price": 1.50,', '  "tags": [],',
+            r'  "note": "a, \"b\": {c}"', "}"]
+        page.type("#value", shown.replace("1.50", "2.50"))
+        page.click(".editor .main")
+        until(lambda: lone.call("GET", path).body.decode() == stored.replace("1.50", "2.50"), "it stays compact", 20)
+
+    @pytest.mark.parametrize("value, content_type", [("1", "application/json"), ("{}", "text/plain")])
+    def test_invalid_json_is_saved_only_after_a_warning(self, page, lone, value, content_type):
+        path = put(lone, "json", "checked", value, Content_Type=content_type)
+        find(page, "json")
+        choose(page, "checked")
+        page.type("#value", '{"a":')
+        page.click(".editor .main")
+        until(lambda: "isn’t valid JSON" in page.text(".editor .problem"), "the warning", 20)
+        assert lone.call("GET", path).body.decode() == value
+        page.click(".editor .problem button")
+        until(lambda: lone.call("GET", path).body == b'{"a":', "it is saved", 20)
+
     def test_large_and_binary_values(self, page, lone):
         put(lone, "big", "binary", bytes(range(256)))
         put(lone, "big", "huge", b"0123456789" * 1_000_000, Content_Type="text/plain")
@@ -221,6 +305,33 @@ class TestKeys:
         words = "return [...document.querySelectorAll('.change')].map((item) => item.innerText.split('\\n')[0])"
         until(lambda: page.run(words)[:1] == ["deleted"], "the last change is on top", 20)
         assert "a<b>" in page.text("#list") and "not watched" not in page.text("#list")
+
+
+@pytest.mark.extended
+class TestLogs:
+    def test_a_log_is_offered_and_followed(self, page, lone):
+        path = "/v1/logs/followed"
+        lone.call("PUT", path, '{"keep":{"messages":5000}}')
+        lone.call("POST", path, '{"id":12345678901234567890}', {"Content-Type": "application/json"})
+        page.click("#logs-link")
+        page.click("#logs a[title=followed]")
+        until(lambda: texts(page, ".message") == ['{"id":12345678901234567890}'], "the old message", 20)
+        assert "5,000 messages" in page.text("#log-facts") and page.run("return location.hash") == "#logs?log=followed"
+        lone.call("POST", path, "<b>new</b>")
+        until(lambda: texts(page, ".message")[0] == "<b>new</b>", "the new message is on top", 20)
+
+        page.click("#pause")
+        lone.call("POST", path + "?split=lines", "".join(f"line {number}\n" for number in range(1000)))
+        until(lambda: "1,002" in page.text("#log-facts"), "the size is updated", 20)
+        assert len(texts(page, ".message")) == 2
+        page.click("#pause")
+        until(lambda: texts(page, ".message")[0] == "line 999", "it catches up", 20)
+        assert texts(page, ".gap") == ["800 skipped"]
+
+        lone.call("DELETE", path)
+        lone.call("POST", path, "again")
+        until(lambda: texts(page, ".message")[0] == "again", "the restarted log", 20)
+        assert texts(page, ".gap")[0] == "The log has restarted."
 
 
 class Guard(ThreadingHTTPServer):
@@ -282,3 +393,44 @@ def test_signing_in_and_out(lone, shared_page):
     finally:
         guard.shutdown()
         page.errors()
+
+
+@pytest.mark.extended
+def test_zones_are_shown_and_links_keep_the_scheme(lone, shared_page, tmp_path):
+    """A TLS proxy adds a member with a zone to the node's cluster."""
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            answer = requests.get(lone.url + self.path, headers={"Accept": self.headers["Accept"]}, timeout=10)
+            body = answer.content
+            if self.path == "/v1/cluster":
+                cluster = answer.json()
+                other = {"name": "other", "id": "1", "http": "127.0.0.1:1", "zone": "eu-1b"}
+                cluster["members"].append({**cluster["members"][0], **other})
+                body = json.dumps(cluster).encode()
+            self.send_response(answer.status_code)
+            self.send_header("Content-Type", answer.headers["Content-Type"])
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_):
+            pass
+
+    shared_page.open(lone.url)
+    shared_page.find("#nodes .state")
+    assert "Zone" not in shared_page.text("#nodes")
+    key, certificate = tmp_path / "key", tmp_path / "certificate"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost",
+                    "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as proxy:
+        proxy.socket = context.wrap_socket(proxy.socket, server_side=True)
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        try:
+            shared_page.open(f"https://127.0.0.1:{proxy.server_port}")
+            shared_page.find("#zone-column")
+            assert texts(shared_page, "#nodes .zone") == ["–", "eu-1b"]
+            assert shared_page.run("return document.querySelector('#nodes a').href") == "https://127.0.0.1:1/"
+        finally:
+            shared_page.open("about:blank")
+            proxy.shutdown()

@@ -43,7 +43,7 @@ class Browser:
         arguments = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
                      "--force-prefers-reduced-motion", f"--window-size={width},{height}"]
         wanted = {"browserName": "chrome", "goog:chromeOptions": {"args": arguments},
-                  "goog:loggingPrefs": {"browser": "ALL"}}
+                  "goog:loggingPrefs": {"browser": "ALL"}, "acceptInsecureCerts": True}
         self._session = requests.Session()
         self._url = url
         answer = self._call("POST", "/session", {"capabilities": {"alwaysMatch": wanted}})

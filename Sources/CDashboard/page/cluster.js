@@ -8,14 +8,17 @@ function colour(node) {
 }
 
 /** Only to be called when something is new: what a user has selected or focused in the table is lost. */
-function showCluster(cluster, metrics) {
+function showCluster(cluster) {
   const order = (one, other) => one.name.localeCompare(other.name, 'en', { numeric: true });
   const nodes = cluster.members.length ? cluster.members.toSorted(order) : [loneMember(cluster)];
   for (const { name } of nodes) colour(name);
   say(byId('cluster-name'), cluster.cluster.name);
   say(byId('own-name'), cluster.node.name);
   document.title = `${cluster.node.name} – kvd ${cluster.cluster.name}`;
-  byId('nodes').tBodies[0].replaceChildren(...nodes.map((member) => nodeRow(member, cluster, metrics)));
+  const hasZones = nodes.some((member) => member.zone);
+  byId('zone-column').hidden = !hasZones;
+  byId('nodes').tBodies[0].replaceChildren(...nodes.map((member) => nodeRow(member, cluster, hasZones)));
+  showUsage();
   const warnings = [...byId('warnings').children].map((item) => item.textContent);
   if (warnings.join('\n') === cluster.warnings.join('\n')) return;
   byId('warnings').replaceChildren(...cluster.warnings.map((text) => make('li', { class: 'notice' }, text)));
@@ -32,25 +35,29 @@ function loneMember({ node, leader, version, partitions }) {
 /** Whether a member can be counted on. */
 const isUp = (member) => member.state !== 'down' && member.status !== 'Unhealthy';
 
-function nodeRow(member, cluster, metrics) {
+/** The dashboard of another node. It is assumed to use the same scheme as this one. */
+const dashboardOf = (member) => `${location.protocol}//${member.http}/`;
+
+function nodeRow(member, cluster, hasZones) {
   const isOwn = member.id === cluster.node.id;
   const name = isOwn || !member.http ? make('strong', {}, member.name)
-    : make('a', { href: `http://${member.http}/` }, member.name);
+    : make('a', { href: dashboardOf(member) }, member.name);
   const state = member.status === 'Healthy' || member.state === 'down'
     ? member.state : `${member.state}, ${member.status.toLowerCase()}`;
   const cell = (label, className, ...content) => make(
     'td', { role: 'cell', 'data-label': label, class: className }, ...content);
   const kind = !isUp(member) ? 'bad' : state === 'active' ? 'good' : 'busy';
   return make(
-    'tr', { role: 'row', class: isUp(member) ? '' : 'gone' },
+    'tr', { role: 'row', class: isUp(member) ? '' : 'gone', 'data-id': member.id, 'data-memory': member.memory },
     make('th', { role: 'rowheader', scope: 'row' }, make('i', { class: `swatch ${colour(member.name)}` }), name,
       isOwn ? make('small', {}, ' this node') : null),
+    hasZones ? cell('Zone', 'zone', member.zone || '–') : null,
     cell('Role', 'role', member.role),
     cell('State', 'state', make('span', { class: `state-${kind}` }, state)),
     cell('Partitions', 'number', count(member.partitions)),
     cell('Copies', 'number', count(member.replicas)),
-    cell('Memory', 'number', isOwn ? make('span', { id: 'own-memory' }, memoryOf(metrics))
-      : member.memory ? bytes(member.memory, true) : '–'),
+    cell('Memory', 'number memory'),
+    cell('Requests/s', 'number traffic'),
     cell('Version', 'version', member.version ?? '–'));
 }
 

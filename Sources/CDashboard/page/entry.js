@@ -31,6 +31,12 @@ async function openKey(map, key, { moves = true } = {}) {
   }
 }
 
+function closeKey() {
+  opened = null;
+  markOpened();
+  entry.replaceChildren(make('p', { class: 'empty' }, 'Choose a key to see its value.'));
+}
+
 /** Reads a value, or only the beginning of a large one. `read` is a read level. */
 async function readValue(map, key, read = 'local') {
   if (key === '.' || key === '..') throw new Refusal(400, 'Browsers can’t ask for this key. Use curl --path-as-is.');
@@ -118,7 +124,7 @@ function showNew(map, prefix) {
 
 /** What can't be edited here: the beginning of a long text, or the first bytes of other data with their characters. */
 function preview({ data, size, text, isWhole }) {
-  const beginning = text ?? (isWhole ? null : textIn(trimmed(data)));
+  const beginning = text !== null ? formatJSON(text) : isWhole ? null : textIn(trimmed(data));
   const shown = beginning === null ? 512 : shownBytes;
   return make(
     'figure', { class: 'preview' },
@@ -150,9 +156,9 @@ function trimmed(data) {
 function editor(current) {
   const isText = isEditable(current.text);
   const field = (id, label, input) => make('div', { class: 'field' }, make('label', { for: id }, label), input);
-  const value = isText ? make('textarea', { id: 'value', spellcheck: 'false', rows: '10' })
+  const value = isText ? make('textarea', { id: 'value', spellcheck: 'false', rows: '14' })
     : make('input', { id: 'value', type: 'file' });
-  if (isText) value.value = current.text;
+  if (isText) value.value = formatJSON(current.text);
   const life = make('input', { id: 'life', value: lifeText(current), placeholder: 'none', autocomplete: 'off' });
   const type = make('input', { id: 'type', value: current.type ?? '', spellcheck: 'false', list: 'types' });
   const saving = make('button', { type: 'button', click: () => download(current) }, 'Download');
@@ -203,10 +209,29 @@ function deletion(current) {
 /** What is sent with a write, so that it only happens to the revision that the user has seen. */
 const condition = ({ revision }) => (revision ? { 'If-Match': revision } : { 'If-None-Match': '*' });
 
-async function save(event, current, { value, life, type }) {
+/** The text to store. Formatting for display doesn't change a value, and compact JSON stays compact. */
+function textToSave(typed, stored) {
+  if (typed === formatJSON(stored)) return stored;
+  const staysCompact = isJSONDocument(stored) && compactJSON(stored) === stored && isJSONDocument(typed);
+  return staysCompact ? compactJSON(typed) : typed;
+}
+
+/** Whether the value should be JSON: by its type, or because it was JSON and its type stays the same. */
+function expectsJSON(current, type) {
+  return /[/+]json\s*(;|$)/i.test(type) || (type === (current.type ?? '') && isJSONDocument(current.text));
+}
+
+async function save(event, current, fields, { checksJSON = true } = {}) {
   event.preventDefault();
-  const body = value.type === 'file' ? value.files[0] : value.value;
+  const { value, life, type } = fields;
+  const body = value.type === 'file' ? value.files[0] : textToSave(value.value, current.text);
   if (body === undefined) return showProblem('Choose a file first.');
+  const error = checksJSON && value.type !== 'file' && expectsJSON(current, type.value.trim()) && jsonError(body);
+  if (error) {
+    const click = (again) => save(again, current, fields, { checksJSON: false });
+    return showProblem(
+      `Not saved: the value isn’t valid JSON. ${error} `, make('button', { type: 'button', click }, 'Save anyway'));
+  }
   // An untouched time to live goes on; one that was typed begins now.
   const isSame = life.value.trim() === life.defaultValue;
   const left = isSame && current.expiresAt ? `${Math.max(1, current.expiresAt - Date.now())}ms` : life.value.trim();
@@ -222,6 +247,9 @@ async function change(current, method, query, options) {
   entry.classList.add('loading');
   try {
     await ask(keyPath(current.map, current.key) + query, { method, seconds: 60, ...options });
+    if (opened !== current || route().view !== 'keys') return;
+    const key = method === 'DELETE' ? '' : current.key;
+    history.replaceState(null, '', fragment('keys', { ...route().parameters, key }));
     if (method === 'DELETE') {
       showGone(current);
     } else {
@@ -237,9 +265,9 @@ async function change(current, method, query, options) {
   }
 }
 
-function showProblem(text) {
+function showProblem(...content) {
   const place = entry.querySelector('.editor .problem');
-  if (place) place.replaceChildren(text);
+  if (place) place.replaceChildren(...content);
 }
 
 function showNotice(text) {
@@ -257,6 +285,8 @@ function showGone(current) {
 
 function addToList({ map, key }) {
   if (source || listing.map !== map || !key.startsWith(listing.prefix) || listing.keys.has(key)) return;
+  // A key beyond the sorted part appears with a later page.
+  if (!listing.unsorted && listing.next !== null && compareKeys(key, listing.next) > 0) return;
   listing.keys.add(key);
   showList();
 }
@@ -275,7 +305,8 @@ async function showConflict(current) {
   current.revision = now.revision;
   place.replaceChildren(
     'Nothing was changed: somebody else wrote this key meanwhile. It has this value now:',
-    make('pre', { tabindex: '0' }, now.text?.slice(0, shownBytes) ?? `${bytes(now.size)} of data`),
+    make('pre', { tabindex: '0' }, now.text === null ? `${bytes(now.size)} of data`
+      : formatJSON(now.text).slice(0, shownBytes)),
     make('button', { type: 'button', click: () => openKey(current.map, current.key) }, 'Take this value'),
     ' Or save again, to replace it with yours.');
 }

@@ -1,27 +1,58 @@
 // Finding keys of a map.
 
 const find = { map: byId('map'), prefix: byId('prefix'), list: byId('list'), more: byId('more') };
-/** What the list shows: `next` is the place where the listing goes on, null at its end. */
-let listing = { map: 'default', prefix: '', keys: new Set(), next: null };
+/**
+ * What the list shows. `next` is where the listing continues, null at its end. `unsorted` is why the keys are in hash
+ * order, if they are.
+ */
+let listing = newListing(null, '');
+
+function newListing(map, prefix) {
+  return { map, prefix, keys: new Set(), next: null, unsorted: '', settings: null };
+}
 
 const keysPerPage = 100;
 /** A page of a listing may be empty and yet not the last: so many are read until the user must ask for more. */
 const pagesAtOnce = 50;
 
+const formParameters = () => ({ map: find.map.value.trim() || 'default', prefix: find.prefix.value });
+
+/** Goes to the map and prefix in the form. */
+function submitFind(parameters = {}) {
+  pushRoute('keys', { ...formParameters(), ...parameters });
+  showRoute({ reload: true });
+}
+
 byId('find').addEventListener('submit', (event) => {
   event.preventDefault();
-  startListing();
+  submitFind();
 });
 find.more.addEventListener('click', () => readOn(listing));
-byId('new').addEventListener('click', () => showNew(find.map.value.trim() || 'default', find.prefix.value));
+byId('new').addEventListener('click', () => {
+  pushRoute('keys', { ...formParameters(), watch: route().parameters.watch });
+  showRoute();
+  showNew(listing.map, listing.prefix);
+});
 
-/** Shows the first keys of the map and prefix that the form has. */
-function startListing() {
+/** Shows what the URL names. The list is kept if only the key differs. */
+function showKeys({ map, prefix = '', key, watch }, reload) {
+  map ||= 'default';
+  if (reload || map !== listing.map || prefix !== listing.prefix || Boolean(watch) !== Boolean(source)) {
+    stopWatching();
+    [find.map.value, find.prefix.value] = [map, prefix];
+    listing = newListing(map, prefix);
+    find.list.replaceChildren();
+    find.more.hidden = true;
+    if (watch) startWatching(map, prefix);
+    else readOn(listing);
+  }
+  if (key) openKey(map, key);
+  else closeKey();
+}
+
+function leaveKeys() {
   stopWatching();
-  const map = find.map.value.trim() || 'default';
-  listing = { map, prefix: find.prefix.value, keys: new Set(), next: null };
-  find.list.replaceChildren();
-  return readOn(listing);
+  listing = newListing(null, '');
 }
 
 /** Reads until there are new keys to show, or the end. */
@@ -31,27 +62,52 @@ async function readOn(current) {
   say(byId('list-status'), 'Searching…');
   try {
     for (let page = 0; page < pagesAtOnce && current.keys.size < wanted; page += 1) {
-      const after = current.next === null ? '' : `&after=${encodeURIComponent(current.next)}`;
-      const query = `prefix=${encodeURIComponent(current.prefix)}&limit=${keysPerPage}${after}`;
-      const answer = await askJSON(`v1/maps/${encodeURIComponent(current.map)}?${query}`);
+      const answer = await readPage(current);
       if (current !== listing) return;
       for (const key of answer.keys) current.keys.add(key);
-      current.next = answer.next;
+      Object.assign(current, { next: answer.next, settings: answer.settings });
       if (current.next === null) break;
     }
-    rememberMap(current.map);
     showList();
+    showCatalog();
   } catch (error) {
     if (current === listing) say(byId('list-status'), error.message);
   }
 }
 
+/** Reads the next page in key order. If the cluster can't sort the map, the listing restarts in hash order. */
+async function readPage(current) {
+  const query = `limit=${keysPerPage}&order=${current.unsorted ? 'hash' : 'key'}`;
+  const after = current.next === null ? '' : `&after=${encodeURIComponent(current.next)}`;
+  const path = `v1/maps/${encodeURIComponent(current.map)}?${query}&prefix=${encodeURIComponent(current.prefix)}`;
+  try {
+    return await askJSON(path + after);
+  } catch (error) {
+    const isTooOld = error.status === 503 && error.message.includes('must run version');
+    if (current.unsorted || !(error.status === 413 || isTooOld)) throw error;
+    current.unsorted = isTooOld ? 'some nodes are too old to sort' : 'the map is too large to sort';
+    current.next = null;
+    current.keys.clear();
+    return readPage(current);
+  }
+}
+
+/** The server's order: by UTF-8 bytes. JavaScript's own compares UTF-16. */
+function compareKeys(one, other) {
+  const [a, b] = [one, other].map((key) => new TextEncoder().encode(key));
+  const index = a.findIndex((byte, position) => byte !== b[position]);
+  return index < 0 || index >= b.length ? a.length - b.length : a[index] - b[index];
+}
+
 function showList() {
-  const { keys, next, map } = listing;
-  find.list.replaceChildren(...[...keys].sort().map((key) => make('li', {}, keyButton(map, key))));
-  find.more.hidden = next === null;
+  const { keys, next, map, unsorted } = listing;
+  const isPart = next !== null;
+  const shown = unsorted && isPart ? [...keys] : [...keys].sort(compareKeys);
+  find.list.replaceChildren(...shown.map((key) => make('li', {}, keyButton(map, key))));
+  find.more.hidden = !isPart;
   const number = `${count(keys.size)} ${keys.size === 1 ? 'key' : 'keys'}`;
-  say(byId('list-status'), next !== null ? `${number} so far` : keys.size === 0 ? 'No keys' : number);
+  const part = unsorted ? `${number}, an arbitrary part: ${unsorted}` : `First ${number}`;
+  say(byId('list-status'), isPart ? part : keys.size === 0 ? 'No keys' : number);
 }
 
 /** A button that shows a key's value. */
@@ -59,7 +115,10 @@ function keyButton(map, key) {
   const isOpen = opened?.map === map && opened.key === key;
   return make('button', {
     type: 'button', class: 'key', 'aria-current': isOpen ? 'true' : null, 'data-key': key,
-    click: () => openKey(map, key),
+    click: () => {
+      pushRoute('keys', { ...route().parameters, key });
+      openKey(map, key);
+    },
   }, ...visible(key));
 }
 
@@ -82,24 +141,3 @@ function nameOf(character) {
   const names = { '\t': '\\t', '\n': '\\n', '\r': '\\r', ' ': '␣' };
   return names[character] ?? `U+${character.codePointAt(0).toString(16).toUpperCase().padStart(4, '0')}`;
 }
-
-// kvd has no list of maps: the page remembers those that were looked at.
-function rememberMap(map) {
-  const maps = [map, ...rememberedMaps().filter((name) => name !== map)].slice(0, 20);
-  localStorage.setItem('maps', JSON.stringify(maps));
-  showMaps();
-}
-
-function rememberedMaps() {
-  try {
-    return JSON.parse(localStorage.getItem('maps')).filter((name) => typeof name === 'string');
-  } catch {
-    return [];
-  }
-}
-
-function showMaps() {
-  byId('maps').replaceChildren(...rememberedMaps().map((name) => make('option', { value: name })));
-}
-
-showMaps();

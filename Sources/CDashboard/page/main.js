@@ -15,15 +15,16 @@ async function update() {
   showTraffic(metrics);
   const sign = signOf(metrics);
   if (sign !== known.sign || performance.now() > known.at + 10_000 || known.isSilent) {
-    await updateCluster(metrics);
+    await updateCluster();
     known.sign = sign;
     known.at = performance.now();
   }
-  say(byId('own-memory'), memoryOf(metrics));
+  updateCatalog();
+  await updateUsage();
 }
 
 /** Asks for the cluster, and for the ring if that is another one. */
-async function updateCluster(metrics) {
+async function updateCluster() {
   const cluster = await askJSON('v1/cluster');
   if (cluster.epoch !== known.cluster?.epoch || !known.ring) {
     // A node that is still looking for its cluster has no ring yet.
@@ -33,7 +34,7 @@ async function updateCluster(metrics) {
   const { node, members, partitions, epoch, warnings } = cluster;
   const shown = JSON.stringify([node, members, partitions, epoch, warnings]);
   if (shown !== known.shown) {
-    showCluster(cluster, metrics);
+    showCluster(cluster);
     showRing(known.ring, cluster);
     known.shown = shown;
   }
@@ -52,10 +53,10 @@ function showProblemOfNode(error) {
   const own = known.cluster?.node;
   const others = (known.cluster?.members ?? []).filter((member) => member.id !== own.id && member.http && isUp(member));
   const links = others.flatMap((member, index) => [
-    index === 0 ? ' Other nodes: ' : ', ', make('a', { href: `http://${member.http}/` }, member.name)]);
+    index === 0 ? ' Other nodes: ' : ', ', make('a', { href: dashboardOf(member) + location.hash }, member.name)]);
   box.replaceChildren(
     make('strong', {}, `${own?.name ?? 'This node'} doesn’t answer.`),
-    ' What you see is old. The page goes on by itself when the node is back.', ...links);
+    ' This view is out of date. It resumes when the node is back.', ...links);
 }
 
 /** Asks again and again, but not while nobody looks at the page. */
@@ -71,6 +72,7 @@ async function run() {
       known.isSilent = true;
       showProblemOfNode(error);
       showNoTraffic();
+      forgetUsage();
     }
     await pause(Math.max(200, interval - (performance.now() - started)));
   }
@@ -89,5 +91,5 @@ async function pause(milliseconds) {
 }
 
 run();
-startListing();
-addEventListener('signed-in', () => startListing());
+showRoute();
+addEventListener('signed-in', () => showRoute({ reload: true }));

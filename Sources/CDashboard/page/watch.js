@@ -6,14 +6,9 @@ const changeWords = { put: 'written', delete: 'deleted', expire: 'expired', evic
 const changes = [];
 let source = null;
 
-byId('watch').addEventListener('click', () => (source ? startListing() : startWatching()));
+byId('watch').addEventListener('click', () => submitFind({ watch: source ? '' : 'true' }));
 
-function startWatching() {
-  const map = find.map.value.trim() || 'default';
-  const prefix = find.prefix.value;
-  listing = { map, prefix, keys: new Set(), next: null };
-  find.list.replaceChildren();
-  find.more.hidden = true;
+function startWatching(map, prefix) {
   byId('watch').setAttribute('aria-pressed', 'true');
   const path = `v1/watch?from=now&map=${encodeURIComponent(map)}&prefix=${encodeURIComponent(prefix)}`;
   source = new EventSource(path);
@@ -23,7 +18,7 @@ function startWatching() {
   source.addEventListener('error', () => explain(source, path, status));
   changes.length = 0;
   for (const kind of Object.keys(changeWords)) {
-    source.addEventListener(kind, (event) => note({ map, kind, time: new Date(), ...JSON.parse(event.data) }));
+    source.addEventListener(kind, (event) => note({ map, kind, time: new Date(), ...parseExactly(event.data) }));
   }
   source.addEventListener('reset', () => status('Some changes may be missing: a node was lost.'));
 }

@@ -1,0 +1,78 @@
+// The lists of maps and logs, and the settings of the chosen one.
+/* global byId, make, say, count, bytes, askJSON, showFacts, route, fragment, listing */
+
+/** The entries that were loaded last. */
+const catalog = { maps: [], logs: [] };
+const loading = new Set();
+
+/** Reloads the list of the current view. */
+export async function updateCatalog() {
+  const kind = { keys: 'maps', logs: 'logs' }[route().view];
+  if (!kind) return;
+  showCatalog();
+  if (loading.has(kind)) return;
+  loading.add(kind);
+  try {
+    const page = await askJSON(`v1/${kind}`);
+    catalog[kind] = page[kind];
+    const notes = [...page.warnings];
+    if (page.next !== null) notes.push(`Showing the first ${count(page[kind].length)}. Open others by name.`);
+    if (page[kind].length === 0) notes.push(`No ${kind} yet.`);
+    say(byId(`${kind}-status`), notes.join(' '));
+  } catch (error) {
+    say(byId(`${kind}-status`), `The list is unavailable. ${error.message}`);
+  } finally {
+    loading.delete(kind);
+  }
+  showCatalog();
+}
+
+/** Shows the list of the current view, and the details of the chosen entry. */
+export function showCatalog() {
+  const { view, parameters } = route();
+  if (view === 'keys') {
+    showChoices(byId('maps'), catalog.maps, listing.map, (map) => [fragment('keys', { map: map.name }), map.keys]);
+    showMapFacts(catalog.maps.find((map) => map.name === listing.map) || { settings: listing.settings });
+  } else if (view === 'logs') {
+    showChoices(
+      byId('logs'), catalog.logs, parameters.log, (log) => [fragment('logs', { log: log.name }), log.messages]);
+    showLogFacts(catalog.logs.find((log) => log.name === parameters.log));
+  }
+}
+
+/** Updates a list in place while its names stay the same, so that it keeps the focus. */
+function showChoices(list, entries, chosen, describe) {
+  const names = entries.map((entry) => entry.name).join();
+  if (list.dataset.names !== names) {
+    list.dataset.names = names;
+    list.replaceChildren(...entries.map((entry) => make('li', {}, make(
+      'a', { href: describe(entry)[0], title: entry.name }, make('span', {}, entry.name), make('small')))));
+  }
+  entries.forEach((entry, index) => {
+    const link = list.children[index].firstChild;
+    link.setAttribute('aria-current', String(entry.name === chosen));
+    say(link.lastChild, count(describe(entry)[1]));
+  });
+}
+
+function showMapFacts({ keys, settings }) {
+  showFacts(byId('map-facts'), !settings ? [] : [
+    ['Keys', keys === undefined ? '–' : count(keys)],
+    ['Mode', settings.mode],
+    ['Default time to live', settings.ttl === '0ms' ? 'none' : settings.ttl],
+    ['Replicas', settings.replicas === null ? 'cluster default' : count(settings.replicas)],
+    ['History', settings.history ? bytes(settings.history, true) : 'none'],
+  ]);
+}
+
+function showLogFacts(log) {
+  if (!log) return showFacts(byId('log-facts'), []);
+  const { messages, age, bytes: size } = log.keep;
+  const limits = [messages && `${count(messages)} messages`, age, size && bytes(size, true)].filter(Boolean);
+  showFacts(byId('log-facts'), [
+    ['Messages', count(log.messages)],
+    ['Positions', log.messages ? `${count(log.first)} to ${count(log.last)}` : '–'],
+    ['Memory', bytes(log.bytes, true)],
+    ['Retention', limits.join(', ') || 'unlimited'],
+  ]);
+}
