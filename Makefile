@@ -109,7 +109,7 @@ conformance: build ## the HTTP/1.1 conformance tests against the release binary
 	@.ci/install test
 	@$(PYTEST) ConformanceTests $(ARGS)
 
-contract: build ## the server's answers against the OpenAPI document, Sources/Engine/Engine.docc/openapi.yaml
+contract: build ## the server's answers against the OpenAPI document, docs/openapi.yaml
 	@.ci/install test
 	@$(PYTEST) ContractTests $(ARGS)
 

@@ -130,7 +130,8 @@ extension ClientOperation {
 extension KVClient {
   /// Creates a client with its own empty cluster in the memory of this process, for unit tests.
   ///
-  /// It behaves like a client of a single node with the default limits. <doc:Testing> lists the differences.
+  /// It behaves like a client of a single node with the default limits. `docs/client-testing.md` lists the
+  /// differences.
   ///
   /// - Parameter checkedMaps: The maps that have the mode `checked`.
   public static func inMemory(checkedMaps: Set<String> = []) -> KVClient {

@@ -9,7 +9,7 @@ import pytest
 from node import ROOT, Node, until
 from repository import published
 
-ARTICLE = ROOT / "Sources/KVClient/KVClient.docc/KVClient.md"
+ARTICLE = ROOT / "docs/client.md"
 SERVICE = ROOT / "Tests/AcceptanceTests/service.swift"
 MANIFEST = """// swift-tools-version: 6.2
 import PackageDescription

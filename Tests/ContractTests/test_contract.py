@@ -12,7 +12,7 @@ from schemathesis import checks
 from schemathesis.specs.openapi.checks import (
     content_type_conformance, negative_data_rejection, positive_data_acceptance)
 
-DOCUMENT = Path(__file__).resolve().parents[2] / "Sources/Engine/Engine.docc/openapi.yaml"
+DOCUMENT = Path(__file__).resolve().parents[2] / "docs/openapi.yaml"
 SCHEMA = schemathesis.openapi.from_path(DOCUMENT)
 # Methods that a resource doesn't list get 405 if they are known here; OPTIONS goes everywhere, and TRACE is 501.
 SCHEMA.config.phases.coverage.unexpected_methods = {"put", "post", "delete", "patch"}

@@ -1,15 +1,18 @@
 """The console examples of README.md and of the pages under docs/ do what they show: each line that begins with `$` is
 run, and prints what stands below it."""
 
+import contextlib
 import os
 import re
 import shlex
+import signal
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from node import BINARY
+from manual import edited
+from node import BINARY, free_port, own_cluster
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = {
@@ -58,8 +61,30 @@ def test_a_page_prints_what_it_shows(start, page):
     assert not wrong, "\n".join(wrong)
 
 
+def test_the_cluster_of_the_readme_survives_a_kill(tmp_path):
+    [script] = re.findall(r"^```sh\n(.*?)^```$", PAGES["README.md"], re.DOTALL | re.MULTILINE)
+    # Other tests run at the same time, so the nodes get free ports and a cluster name of their own.
+    http, peer = ([0, *(free_port() for _ in range(3))] for _ in range(2))
+    edits = {".build/release/kvd": shlex.quote(str(BINARY)), "--cluster trial": f"--cluster {own_cluster()}",
+             ":300$n": ":${http[n]}", ":310$n": ":${peer[n]}", ":3001": f":{http[1]}", ":3003": f":{http[3]}"}
+    for old, new in edits.items():
+        script = edited(script, old, new)
+    ports = f"http=({' '.join(map(str, http))}); peer=({' '.join(map(str, peer))})\n"
+    with open(tmp_path / "output", "w") as output:
+        shell = subprocess.Popen(["bash", "-c", ports + script], stdout=output, start_new_session=True,
+                                 env={**os.environ, "KVD_CORES": "1", "KVD_MEMORY": "64MiB"})
+    try:
+        shell.wait(60)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+    assert (tmp_path / "output").read_text() == "still here"
+
+
 def test_the_examples_are_there():
-    assert len(examples(PAGES["README.md"])) > 3 and len(examples(PAGES["docs/http.md"])) > 30
+    topics = ("http", "keys", "maps", "batches", "logs", "watching", "handlers", "guarantees")
+    counts = [len(examples(PAGES[f"docs/{topic}.md"])) for topic in topics]
+    assert len(examples(PAGES["README.md"])) > 3 and min(counts) >= 3 and sum(counts) > 70
 
 
 @pytest.mark.parametrize("promised", ["ko", "", "ok\nok", "o…x"])

@@ -79,5 +79,5 @@ def test_each_file_is_in_the_tutorial():
 
 def test_the_package_is_that_of_the_article():
     """Which a test of its own builds."""
-    manifest = re.search(r"```swift\n(.*?)```", (CATALOGUE / "KVClient.md").read_text(), re.DOTALL)[1]
+    manifest = re.search(r"```swift\n(.*?)```", (ROOT / "docs/client.md").read_text(), re.DOTALL)[1]
     assert (CODE / "cinema-package.swift").read_text() == manifest.replace('"app"', '"cinema"')

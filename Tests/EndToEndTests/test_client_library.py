@@ -208,10 +208,10 @@ def totals(node):
 
 
 def test_each_example_for_users_of_fero_runs_or_is_in_the_manual():
-    articles = ROOT / "Sources/KVClient/KVClient.docc"
+    page = ROOT / "docs/client-fero.md"
     program = (ROOT / "Tests/ClientChecks/FeroChecks.swift").read_text()
-    manual = "".join(path.read_text() for path in [*(ROOT / "docs").glob("*.md"), articles / "KVClient.md"])
-    rows = re.findall(r"^\| (.+) \| (.+) \|$", (articles / "Fero.md").read_text(), re.MULTILINE)
+    manual = "".join(path.read_text() for path in (ROOT / "docs").glob("*.md") if path != page)
+    rows = re.findall(r"^\| (.+) \| (.+) \|$", page.read_text(), re.MULTILINE)
     examples = [example.split("…")[0].strip() for _, cell in rows for example in re.findall("`([^`]+)`", cell)]
     assert len([example for example in examples if example in program]) > 20
     assert not [example for example in examples if example not in program + manual]
