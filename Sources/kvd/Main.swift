@@ -10,8 +10,9 @@ import Reactor
     abstract: "A self-clustering, in-memory key-value server that speaks HTTP.",
     version: version,
     subcommands: [
-      Serve.self, Get.self, Set.self, Delete.self, List.self, LogCommands.self, Watch.self, Health.self, Recover.self,
-      SnapshotCommand.self, RestoreCommand.self, Bench.self,
+      Serve.self, Get.self, Set.self, Increment.self, Delete.self, Keys.self,
+      MapCommand.self, Watch.self, LogCommands.self,
+      SnapshotCommand.self, RestoreCommand.self, List.self, Health.self, Recover.self, Bench.self,
     ],
     defaultSubcommand: Serve.self)
 
@@ -23,7 +24,7 @@ import Reactor
     }
     // The default subcommand would call it an unexpected argument.
     if let word = arguments.first, !word.hasPrefix("-"), !names.contains(word) {
-      exit(withError: ValidationError("There is no command \"\(word)\": \(suggestion(for: word))"))
+      exit(withError: ValidationError("Unknown command \"\(word)\". \(suggestion(for: word))"))
     }
     main(arguments)
   }
@@ -35,7 +36,7 @@ import Reactor
 
   private static func suggestion(for word: String) -> String {
     let nearest = names.map { (name: $0, distance: editDistance($0, word)) }.min { $0.distance < $1.distance }
-    if let nearest, nearest.distance <= word.utf8.count / 2 { return "did you mean `kvd \(nearest.name)`?" }
+    if let nearest, nearest.distance <= word.utf8.count / 2 { return "Did you mean `kvd \(nearest.name)`?" }
     return "`kvd` alone starts a node, and `kvd --help` lists the commands."
   }
 }

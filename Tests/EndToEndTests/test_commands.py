@@ -62,10 +62,10 @@ class TestLikeCat:
 
     @pytest.mark.parametrize("rest, printed, complaint", [
         (b"Content-Length: 10\r\n\r\nhalf", b"", b"4 of 10 bytes"),
-        (b"Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", b"", b"broke off"),
+        (b"Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", b"", b"truncated"),
         (b"Transfer-Encoding: chunked\r\n\r\n2\r\nal\r\n1\r\nl\r\n0\r\n\r\n", b"all", b""),
         (b"\r\nall", b"all", b""),
-        (b"Content-Le", b"", b"did not answer in HTTP"),
+        (b"Content-Le", b"", b"did not send an HTTP response"),
     ])
     def test_get_prints_only_whole_answers(self, rest, printed, complaint):
         with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -88,7 +88,7 @@ class TestWords:
         (["serve", "--bind", "10.0.0.1:80"], ["--http 10.0.0.1:80"]),
         (["--memory", "256MiB", "--cores", "32"], ["32 cores", "--memory 512MiB", "--cores 16"]),
         (["--join", "http://node-1:3000"], ["--peer", "--join node-1:3100"]),
-        (["start"], ["no command", "`kvd` alone"]), (["bensh"], ["kvd bench"]),
+        (["start"], ["Unknown command", "`kvd` alone"]), (["bensh"], ["kvd bench"]),
     ])
     def test_a_wrong_word_is_answered_with_the_right_one(self, arguments, words):
         refused = run_kvd(*arguments, environment=lone())

@@ -42,7 +42,7 @@ def test_an_operator_has_one_node_go_on_alone(cluster):
     until(lambda: "waiting for n2, n3" in last.call("GET", "/readyz?verbose").body.decode(), "the way out")
     assert "kvd recover" in last.call("GET", "/health").body.decode()
     said = recover(last)
-    assert said.returncode == 1 and "Going on without n2, n3 means" in said.stdout and "--yes" in said.stderr
+    assert said.returncode == 1 and "continues without n2, n3:" in said.stdout and "--yes" in said.stderr
     assert last.call("PUT", "/k0?timeout=100ms", "w").status == 503
     said = recover(last, "--yes")
     assert said.returncode == 0, said.stdout + said.stderr

@@ -200,7 +200,7 @@ class TestSaving:
         data = node.call("GET", "/v1/snapshot").body
         with Scripted(lambda _: b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + data[:-missing]) as proxy:
             done = subprocess.run([BINARY, "snapshot", "-", "--node", proxy.url], capture_output=True, timeout=20)
-        assert done.returncode == 1 and b"broke off" in done.stderr
+        assert done.returncode == 1 and b"truncated" in done.stderr
 
     def test_what_is_left_without_a_majority(self, io, tmp_path):
         file = tmp_path / "left.kvd"

@@ -5,88 +5,107 @@ import Reactor
 import Wire
 
 /// `kvd bench`: the load generator.
-struct Bench: ParsableCommand {
+struct Bench: ClientCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Load a server and measure it.",
+    abstract: "Generate load and measure a server's throughput and latency.",
     discussion: """
-      Options that take a list, as in --connections 1,50, run every permutation.
+      Options that accept a list, such as --connections 1,50, run every combination.
 
-      With --servers it starts that many nodes on this machine, stores --records (1M) in them once, and then anew \
-      three times: without asking for an answer (tacks: all were handed to the kernel), asking for acknowledgements \
-      (yacks), and asking for replies (sacks). For example: kvd bench -m 10,100,1000 -r 1000000 -l 1 -c 1
+      With --servers, the command starts that many local nodes, stores --records (1M) records, and overwrites them \
+      three times: without responses (tacks), with acknowledgements (yacks), and with replies (sacks). This is fero's \
+      benchmark, for example: kvd bench -m 10,100,1000 -r 1000000 -l 1 -c 1
 
-      Without --rate the loop is closed: each connection sends --pipeline requests and waits for their replies. With \
-      --rate requests are due at fixed times whatever the server does, and latency counts from then on, so that pauses \
-      of the server are not left out. One thread makes the load.
+      By default the load is a closed loop: each connection sends --pipeline requests and waits for their responses. \
+      With --rate, requests follow a fixed schedule and latency is measured from the scheduled time, so server stalls \
+      are fully counted. A single thread generates the load.
       """)
 
   @Option(
     help: """
-      The server: http://host:port, with a path before the keys if wanted, kvd://host:port for the binary protocol, \
+      Server URL: http://host:port with an optional path before the keys, kvd://host:port for the binary protocol, \
       redis://host:port. (default: http://127.0.0.1:3000, or kvd://127.0.0.1:3100)
       """)
   var url: String?
-  @Option(name: .customLong("protocol"), help: "http, binary, resp, memcached or nats. (default: by the URL)")
+  @Option(name: .customLong("protocol"), help: "http, binary, resp, memcached or nats. (default: from the URL)")
   var wire: LoadProtocol?
   @Option(
     help: """
-      What makes the load: own, or swift for the client library of Swift programs. That has --connections clients, \
-      each used by --pipeline tasks. Binary only.
+      Load generator: own, or swift for the Swift client library, with --connections clients and --pipeline tasks per \
+      client. Binary protocol only.
       """)
   var client = LoadMaker.own
   @Flag(
     name: .customLong("to-owners"),
-    help: "Spread the connections over the cluster's nodes, and ask each for keys that it owns. HTTP only.")
+    help: "Connect to all nodes, and send each request to the owner of its key. HTTP only.")
   var asksOwners = false
-  @Option(name: [.short, .long], help: "A list of get, put, append (to an ordered log), mixed.") var workload = "get"
-  @Option(help: "Percentage of reads when mixed.") var reads = 90
+  @Option(name: [.short, .long], help: "List of get, put, append (to an ordered log) and mixed.") var workload = "get"
+  @Option(help: "Percentage of reads in the mixed workload.") var reads = 90
   @Option(
     name: [.short, .long],
-    help: "A list of sizes of the key space: 1000, 10M. (default: 1000; with --servers as many as records)")
+    help: "List of key space sizes, such as 1000,10M. (default: 1000; with --servers, the number of records)")
   var keys: String?
-  @Option(help: "uniform, zipf, or sequential: from the first key on.") var distribution = "uniform"
-  @Option(name: .customLong("zipf-exponent"), help: "How uneven zipf is.") var zipfExponent = 0.99
-  @Option(name: .customLong("key-prefix"), help: "What keys begin with; 12 digits follow.") var keyPrefix = "key-"
-  @Option(name: [.customShort("m"), .customLong("value-size")], help: "A list of value sizes: 100, 4k, 1MiB.")
+  @Option(help: "Key distribution: uniform, zipf or sequential.") var distribution = "uniform"
+  @Option(name: .customLong("zipf-exponent"), help: "Skew of the zipf distribution.") var zipfExponent = 0.99
+  @Option(name: .customLong("key-prefix"), help: "Key prefix, followed by 12 digits.") var keyPrefix = "key-"
+  @Option(
+    name: [.customShort("m"), .customLong("value-size")],
+    help: "List of value sizes, such as 100,4k,1MiB.")
   var valueSize = "100"
-
-  @Option(help: "Give keys values of different sizes, from --value-size up to this, at most 16KiB. Not binary.")
+  @Option(help: "Vary value sizes from --value-size up to this size, at most 16KiB. Text protocols only.")
   var largestValue: String?
   @Option(
-    name: [.customShort("l"), .long], help: "A list of counts of connections. (default: 50; with --servers 1)")
+    name: [.customShort("l"), .long], help: "List of connection counts. (default: 50; with --servers, 1)")
   var connections: String?
   @Option(
     name: [.short, .long],
-    help: "A list of counts of requests under way on one connection. (default: 1; with --servers 4096)")
+    help: "List of pipeline depths: requests in flight per connection. (default: 1; with --servers, 4096)")
   var pipeline: String?
-  @Flag(help: "Send on when half of --pipeline is answered, not all of it, in a closed loop.") var sliding = false
-  @Option(help: "Binary: a list of counts of requests in one frame. (default: 1; with --servers 64)")
+  @Flag(help: "In a closed loop, refill the pipeline when it is half empty.") var sliding = false
+  @Option(help: "Binary protocol: list of requests per frame. (default: 1; with --servers, 64)")
   var batch: String?
-  @Option(help: "Binary: a list of what writes are answered with: none, ack, reply.") var answer = "reply"
+  @Option(help: "Binary protocol: list of response levels for writes: none, ack, reply.") var answer = "reply"
   @Flag(
     name: .customLong("idempotent"),
-    help: "Binary: give each write an idempotency key, so that it would count once if it were sent again.")
+    help: "Binary protocol: send an idempotency key with each write.")
   var countsOnce = false
-  @Option(help: "RESP: send a WAIT for so many replicas behind each write.") var wait = 0
+  @Option(help: "RESP: follow each write with a WAIT for this many replicas.") var wait = 0
   @Option(
     name: [.customShort("c"), .long],
-    help: "A list of counts of nodes to start on this machine, with one core each, and to load instead of --url.")
+    help: "List of node counts. Starts that many local single-core nodes, and uses them instead of --url.")
   var servers: String?
-  @Option(help: "A list of request rates per second, over all connections, for an open loop.") var rate: String?
-  @Option(name: [.short, .long], help: "A list of counts of requests to send, instead of a duration.")
+  @Option(help: "List of total request rates per second, for an open loop.") var rate: String?
+  @Option(name: [.short, .long], help: "List of request counts to send, instead of running for a duration.")
   var records: String?
-  @Option(name: [.short, .long], help: "How long to send: 10s, 500ms. (default: 10s, or until --records)")
+  @Option(
+    name: [.short, .long], help: "Duration of each run, such as 10s or 500ms. (default: 10s, or until --records)")
   var duration: String?
-  @Option(help: "How long to send before it counts.") var warmup = "0s"
-  @Flag(help: "Write every key once before each run that has other keys or values than the last.") var fill = false
-  @Option(help: "What draws of keys begin with.") var seed: UInt64 = 1
-  @Option(name: .customLong("server-pid"), help: "A list of the server's processes, to report their processor time.")
+  @Option(help: "Warm-up time, which is not measured.") var warmup = "0s"
+  @Flag(help: "Write every key before the first run, and whenever the keys or value sizes change.") var fill = false
+  @Option(help: "Seed for the random choice of keys.") var seed: UInt64 = 1
+  @Option(name: .customLong("server-pid"), help: "List of server process IDs whose CPU time is reported.")
   var serverPID: String?
-  @Option(help: "auto, io_uring or epoll.") var io = ReactorProbe.Preference.auto
+  @Option(help: "I/O backend: auto, io_uring or epoll.") var io = ReactorProbe.Preference.auto
   @Flag(help: "Print one line of JSON for each run instead of text.") var json = false
-  @OptionGroup var token: TokenFlags
+  @OptionGroup var connection: NodeOptions
 
-  func run() throws {
+  /// The URL of the server to load.
+  private func serverURL() throws -> String? {
+    guard url == nil || connection.node == nil else { throw ValidationError("Use either --url or --node.") }
+    guard url == nil, servers == nil, let node = try connection.explicitAddress() else { return url }
+    guard wire == .binary || client == .swift else { return node.url }
+    guard node.authority.hasSuffix(":3000") else {
+      throw ValidationError("The binary protocol's port of \(node) is unknown. Use --url kvd://host:port.")
+    }
+    return "\(node.usesTLS ? "kvds" : "kvd")://\(node.authority.dropLast(4))3100"
+  }
+
+  func execute() throws {
+    var resolved = self
+    resolved.url = try serverURL()
+    try resolved.measure()
+  }
+
+  private func measure() throws {
     let plans: [LoadPlan]
     var counts: [Int] = []
     do throws(ReactorError) {

@@ -6,19 +6,27 @@ import Reactor
 ///
 /// It finds the node's address as the node itself did: from the words of the node's process, else the environment,
 /// which both have from the container, else the configuration file.
-struct Health: ParsableCommand {
+struct Health: ClientCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Exit with 0 if the node that runs here, in this container, is alive.")
+    abstract: "Exit with 0 if a node is alive.",
+    discussion: """
+      Without --node or KVD_NODE, checks the node that runs on this machine or in this container, at the address that \
+      it was started with.
+      """)
+  @OptionGroup var connection: NodeOptions
 
-  func run() throws {
+  func execute() throws {
+    let node = try connection.explicitAddress() ?? Health.localNode()
+    let response = try node.target("/livez").request("GET", patience: 2)
+    guard response.status == 200 else { throw response.failure(from: node.authority) }
+  }
+
+  private static func localNode() throws -> NodeAddress {
     do {
-      // What stands for all of this machine's addresses leads to itself.
-      let address = try ServerSettings.http(flags: Serve.parse(Health.wordsOfNode).flags)
-      let answer = try Target("http://\(address)/livez").request("GET", patience: 2)
-      guard answer.status == 200 else { throw ClientFailure(description: "\(address) answers \(answer.status).") }
+      // Connecting to a wildcard address reaches this machine.
+      return NodeAddress(authority: "\(try ServerSettings.http(flags: Serve.parse(wordsOfNode).flags))")
     } catch {
-      writeError("kvd: \((error as? SettingError)?.sentence ?? "\(error)")\n")
-      throw ExitCode.failure
+      throw ClientFailure(description: (error as? SettingError)?.sentence ?? "\(error)")
     }
   }
 

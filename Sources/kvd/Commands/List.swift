@@ -3,21 +3,27 @@ import Glibc
 import Reactor
 
 /// `kvd ls`: a table of the cluster's nodes, again every second on a terminal.
-struct List: ParsableCommand {
+struct List: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "ls", abstract: "List the nodes of a cluster.",
     discussion: """
-      PARTITIONS counts those that a node owns, REPLICAS those that it holds, COMMITS the writes in its logs. CHECKSUM \
-      is of the data that it holds: green where every partition's is what other nodes have at the same revision, red \
-      where one differs.
+      PARTITIONS is the number of partitions that a node owns, REPLICAS the number that it stores, and COMMITS the \
+      number of writes in its logs. CHECKSUM is green if the node's data matches the other replicas at the same \
+      revision, and red if it differs.
       """,
     aliases: ["list"])
-  @Argument(help: "A node, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
-  @Flag(help: "Print once, also on a terminal.") var once = false
-  @OptionGroup var token: TokenFlags
+  @Argument(help: ArgumentHelp("Same as --node.", valueName: "node")) var address: String?
+  @Flag(help: "Print the table once instead of refreshing it on a terminal.") var once = false
+  @Flag(help: "Print the node's view of the cluster as JSON, as GET /v1/cluster does.") var json = false
+  @OptionGroup var connection: NodeOptions
 
-  func run() throws {
-    let address = node.map(Target.address) ?? Target.home
+  func execute() throws {
+    let node = try connection.address(or: address)
+    if json {
+      let response = try node.target("/v1/cluster").request("GET", patience: 10)
+      return try response.readJSON(from: node.authority) { try StandardOutput.write($0.bytes.string + "\n") }
+    }
+    let address = node.description
     guard isatty(1) == 1, !once else { return try printOnce(address) }
     while true {
       let lines: [String]
@@ -31,17 +37,12 @@ struct List: ParsableCommand {
 
   private func printOnce(_ address: String) throws {
     let isColoured = isatty(1) == 1 && getenv("NO_COLOR") == nil
-    do {
-      var table = try ClusterTable(asking: address)
-      // Nodes look at their data when they are asked for the first time.
-      for _ in 0..<10 where !table.isComplete {
-        usleep(100_000)
-        table = try ClusterTable(asking: address)
-      }
-      try StandardOutput.write(table.lines(isColoured: isColoured).map { $0 + "\n" }.joined())
-    } catch {
-      writeError("kvd: \(error)\n")
-      throw ExitCode.failure
+    var table = try ClusterTable(asking: address)
+    // Nodes compute their checksums only after the first request.
+    for _ in 0..<10 where !table.isComplete {
+      usleep(100_000)
+      table = try ClusterTable(asking: address)
     }
+    try StandardOutput.write(table.lines(isColoured: isColoured).map { $0 + "\n" }.joined())
   }
 }

@@ -11,71 +11,56 @@ struct LogCommands: ParsableCommand {
 }
 
 /// `kvd log append`: one message from the command line, or each line of standard input, as it comes.
-struct LogAppend: ParsableCommand {
+struct LogAppend: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "append", abstract: "Append a message, or each line of standard input.")
-  @Argument(help: "The log's name.") var log: String
-  @Argument(help: "The message; each line of standard input is one if this is left out.") var message: String?
-  @Option(help: "A node, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
-  @OptionGroup var token: TokenFlags
+  @Argument(help: "Name of the log.") var log: String
+  @Argument(help: "Message to append. (default: each line of standard input)") var message: String?
+  @Flag(help: "Print the positions of the appended messages as JSON.") var json = false
+  @OptionGroup var connection: NodeOptions
 
   /// Bytes that are sent at once.
-  private static var piece: Int { 512 << 10 }
+  private static var chunkSize: Int { 512 << 10 }
 
-  func run() throws {
-    do {
-      if let message { return try send(Array(message.utf8), "") }
-      var text: [UInt8] = []
-      var wasReached = false
-      var decoder = LineDecoder()
-      while true {
-        let more = try StandardInput.readSome(atMost: LogAppend.piece)
-        text += try decoder.decode(more)
-        guard !more.isEmpty else { break }
-        guard let end = text.lastIndex(of: UInt8(ascii: "\n")) else { continue }
-        try send(Array(text[...end]), "?split=lines", wasReached: wasReached)
-        wasReached = true
-        text.removeFirst(end + 1)
-      }
-      if !text.isEmpty { try send(text, "?split=lines", wasReached: wasReached) }
-    } catch let failure as ExitCode {
-      throw failure
-    } catch {
-      writeError("kvd: \(error)\n")
-      throw ExitCode.failure
+  func execute() throws {
+    if let message { return try send(Array(message.utf8), "") }
+    var text: [UInt8] = []
+    var wasReached = false
+    var decoder = LineDecoder()
+    while true {
+      let more = try StandardInput.readSome(atMost: LogAppend.chunkSize)
+      text += try decoder.decode(more)
+      guard !more.isEmpty else { break }
+      guard let end = text.lastIndex(of: UInt8(ascii: "\n")) else { continue }
+      try send(Array(text[...end]), "?split=lines", wasReached: wasReached)
+      wasReached = true
+      text.removeFirst(end + 1)
     }
+    if !text.isEmpty { try send(text, "?split=lines", wasReached: wasReached) }
   }
 
   /// Sends messages until a node has them: under one idempotency key, so that they are stored once.
   private func send(_ body: [UInt8], _ query: String, wasReached: Bool = false) throws {
-    let target = try Target.log(log, query, at: node)
+    let target = try Target.log(log, query, at: connection.address())
     let key = String(UInt64.random(in: 1 ... .max), radix: 16)
-    var answer = try Retry.untilAnswered(wasReached: wasReached) {
+    let response = try Retry.untilAnswered(wasReached: wasReached) {
       try target.request("POST", body: body, fields: ["Idempotency-Key: \(key)"])
     }
-    guard answer.status != 201 else { return }
-    if answer.body.last != UInt8(ascii: "\n") { answer.body.append(UInt8(ascii: "\n")) }
-    answer.body.withUnsafeBytes { _ = Glibc.write(2, $0.baseAddress, $0.count) }
-    throw ExitCode.failure
+    guard response.status == 201 else { throw response.failure(from: target.address) }
+    guard json else { return }
+    try response.readJSON(from: target.address) { try StandardOutput.write($0.bytes.string + "\n") }
   }
 }
 
 /// `kvd log tail`: prints messages, a line each, and goes on with those that come.
-struct LogTail: ParsableCommand {
+struct LogTail: ClientCommand {
   static let configuration = CommandConfiguration(
-    commandName: "tail", abstract: "Print a log's last messages, and those that come.")
-  @Argument(help: "The log's name.") var log: String
-  @Option(help: "The position to begin with. (default: the last ten messages)") var from: UInt64?
-  @Flag(help: "End behind the last message instead of waiting for more.") var once = false
-  @Option(help: "A node, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
-  @OptionGroup var token: TokenFlags
-
-  func run() throws {
-    do { try follow() } catch let failure as ClientFailure {
-      writeError("kvd: \(failure)\n")
-      throw ExitCode.failure
-    }
-  }
+    commandName: "tail", abstract: "Print the last messages of a log, and follow it.")
+  @Argument(help: "Name of the log.") var log: String
+  @Option(help: "Position of the first message to print. (default: the last ten messages)") var from: UInt64?
+  @Flag(help: "Exit after the last message instead of waiting for more.") var once = false
+  @Flag(help: "Print each message as a JSON object with its position and time.") var json = false
+  @OptionGroup var connection: NodeOptions
 
   /// What the command needs of a page of messages.
   private struct Page {
@@ -87,12 +72,12 @@ struct LogTail: ParsableCommand {
     var lines: [UInt8] = []
   }
 
-  private func follow() throws {
+  func execute() throws {
     // Asked even if `from` is given: it tells a wrong address from a node that goes away during the first wait.
     let start = try ask("?limit=1", wasReached: false)
     var next = max(from ?? max(max(start.last, 10) - 9, start.first), 1)
     // Nodes up to 0.2.0 have no cursors, and refuse to be asked for one.
-    let probe = try Target.log(log, "?limit=1&ids=cursor", at: node)
+    let probe = try Target.log(log, "?limit=1&ids=cursor", at: connection.address())
     let hasCursors = try Retry.untilAnswered(wasReached: true) { try probe.request("GET") }.status != 400
     var cursor: String?
     var waits = false
@@ -111,14 +96,11 @@ struct LogTail: ParsableCommand {
   }
 
   private func ask(_ query: String, wasReached: Bool) throws -> Page {
-    let target = try Target.log(log, query, at: node)
-    let answer = try Retry.untilAnswered(wasReached: wasReached) { try target.request("GET") }
-    guard answer.status == 200 else {
-      throw ClientFailure(description: String(decoding: answer.body, as: UTF8.self))
-    }
-    return try answer.body.withUnsafeBytes { text in
-      guard let document = try? JSONValue(validating: text), document.kind == .object else {
-        throw ClientFailure(description: "the answer of \(target.address) isn't a page of a log.")
+    let target = try Target.log(log, query, at: connection.address())
+    let response = try Retry.untilAnswered(wasReached: wasReached) { try target.request("GET") }
+    return try response.readJSON(from: target.address) { document in
+      guard document.kind == .object else {
+        throw ClientFailure(description: "the response from \(target.address) is not a page of a log.")
       }
       var page = Page()
       var members = document.members()
@@ -130,7 +112,14 @@ struct LogTail: ParsableCommand {
         if member.name.isString("reset") { page.isReset = true }
         guard member.name.isString("messages") else { continue }
         var messages = member.value.elements()
-        while let message = messages.next() { LogTail.append(message, to: &page.lines) }
+        while let message = messages.next() {
+          guard json else {
+            LogTail.append(message, to: &page.lines)
+            continue
+          }
+          // A message that is JSON may span several lines.
+          page.lines += message.bytes.filter { $0 != 10 && $0 != 13 } + [10]
+        }
       }
       return page
     }
@@ -157,9 +146,9 @@ struct LogTail: ParsableCommand {
 
 extension Target {
   /// A log of a node.
-  static func log(_ name: String, _ query: String, at node: String?) throws -> Target {
+  static func log(_ name: String, _ query: String, at node: NodeAddress) throws -> Target {
     // The node refuses a name with any other character, which must not become a part of the path or query instead.
     let encoded = Target.encode(name.utf8) { $0 > 32 && $0 < 127 && !"/?#%".utf8.contains($0) }
-    return try Target("http://\(node.map(Target.address) ?? Target.home)/v1/logs/\(encoded)\(query)")
+    return try node.target("/v1/logs/\(encoded)\(query)")
   }
 }

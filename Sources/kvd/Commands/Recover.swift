@@ -4,46 +4,43 @@ import Reactor
 import Wire
 
 /// `kvd recover`: goes on without nodes that are gone for good, where nothing proves that they are.
-struct Recover: ParsableCommand {
+struct Recover: ClientCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Go on without nodes that are gone for good.",
+    abstract: "Continue without nodes that are permanently lost.",
     discussion: """
-      A cluster waits for nodes that hold data and may come back. By itself it goes on without them only when other \
-      nodes run at their addresses. This shows what the nodes that are left hold, and asks whether to go on with that. \
-      Writes that only the lost nodes had are missing then. The lost nodes must not run any more. \
-      It also lets a cluster start that waits for a node with a newer snapshot.
+      A cluster without a majority waits for its missing nodes, unless new nodes take over their addresses. This \
+      command shows the remaining nodes and asks whether to continue with their data. Writes that only the lost nodes \
+      had are lost. Make sure that those nodes are no longer running.
+
+      It also starts a cluster that is waiting for a node with a newer snapshot.
       """)
-  @Argument(help: "A node that is left, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
-  @Option(name: .long, help: "The lost nodes, by name or id. (default: all that don't answer)") var lost: [String] = []
-  @Flag(help: "Go on without asking.") var yes = false
-  @OptionGroup var token: TokenFlags
+  @Argument(help: ArgumentHelp("Same as --node.", valueName: "node")) var address: String?
+  @Option(name: .long, help: "Name or ID of a lost node; repeatable. (default: all unreachable nodes)") var lost:
+    [String] = []
+  @Flag(help: "Do not ask for confirmation.") var yes = false
+  @OptionGroup var connection: NodeOptions
 
   /// Seconds that the cluster has to go on.
   private static var patience: Int { 60 }
 
-  func run() throws {
-    do { try recover(node ?? Target.home) } catch let failure as ClientFailure {
-      writeError("kvd: \(failure)\n")
-      throw ExitCode.failure
-    }
-  }
-
-  private func recover(_ address: String) throws {
-    if let answer = try? Target("http://\(address)/v1/cluster").request("GET", patience: 2),
+  func execute() throws {
+    let node = try connection.address(or: address)
+    if let answer = try? node.target("/v1/cluster").request("GET", patience: 2),
       let awaited = answer.body.withUnsafeBytes({ JSONValue.string("awaited_data", in: $0) })
     {
-      return try stopWaiting(address, for: awaited)
+      return try stopWaiting(node, for: awaited)
     }
-    let table: ClusterTable
-    do { table = try ClusterTable(asking: address) } catch { throw ClientFailure(description: "\(error)") }
+    let table = try ClusterTable(asking: node.description)
     print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
     guard table.report.isStalled else { return print("Nothing waits for lost nodes.") }
     let silent = table.silent.sorted { $0.name < $1.name }
     let chosen = lost.isEmpty ? silent : silent.filter { lost.contains($0.name) || lost.contains($0.id) }
     for name in lost where !chosen.contains(where: { $0.name == name || $0.id == name }) {
-      throw ClientFailure(description: "\(name) answers, or is no member: it isn't lost.")
+      throw ClientFailure(description: "\(name) is not lost: it is reachable, or not a cluster member.")
     }
-    guard !chosen.isEmpty else { throw ClientFailure(description: "All members answer: wait until they have met.") }
+    guard !chosen.isEmpty else {
+      throw ClientFailure(description: "all members are reachable. Wait for them to reconnect.")
+    }
     for member in chosen {
       print("\(member.name) (\(member.http ?? "no address")) doesn't answer\(Recover.time(member.failedAttempts)).")
     }
@@ -51,25 +48,25 @@ struct Recover: ParsableCommand {
     print(
       """
 
-      Going on without \(names) means:
-      - writes that only \(names) had are missing for good; /v1/lost names the partitions (incomplete);
-      - a process of theirs that still runs, cut off from here, takes no part any more: what it took since is lost. If a
-        majority of the cluster is on its side, two clusters go on. So make sure that none runs.
+      If the cluster continues without \(names):
+      - Writes that only \(names) had are permanently lost. /v1/lost lists the affected partitions as incomplete.
+      - A lost node that is still running is excluded, and the writes it has accepted since are lost. If it is part of
+        a majority, there will be two clusters. Make sure that no lost node is running.
       """)
-    guard yes || confirm(names) else { throw ClientFailure(description: "Nothing was changed.") }
-    try tell(chosen, table)
-    try watch(address, without: chosen)
+    guard yes || confirm(names) else { throw ClientFailure(description: "nothing was changed.") }
+    try notify(table, of: chosen, via: node)
+    try watch(node, without: chosen)
   }
 
   /// Lets a cluster go on that waits for a snapshot, or for the rest of one.
-  private func stopWaiting(_ address: String, for awaited: String) throws {
-    print("\(awaited)\n\nGoing on means that writes which are only in the missing data are lost.")
-    guard yes || confirm("that data") else { throw ClientFailure(description: "Nothing was changed.") }
-    let answer = try? Target("http://\(address)/v1/recover?data=true").request("POST", patience: 2)
+  private func stopWaiting(_ node: NodeAddress, for awaited: String) throws {
+    print("\(awaited)\n\nIf the cluster continues, writes that exist only in the missing data are lost.")
+    guard yes || confirm("that data") else { throw ClientFailure(description: "nothing was changed.") }
+    let answer = try? node.target("/v1/recover?data=true").request("POST", patience: 2)
     guard answer?.status == 204 else {
-      throw ClientFailure(description: answer.map { problemDetail($0.body) } ?? "\(address) doesn't answer.")
+      throw answer?.failure(from: node.authority) ?? ClientFailure(description: "\(node) is not responding.")
     }
-    print("The cluster goes on with the data that it has: see http://\(address)/v1/lost")
+    print("The cluster goes on with the data that it has: see \(node.url)/v1/lost")
   }
 
   /// How long so many pings without an answer took: ten a second.
@@ -77,42 +74,43 @@ struct Recover: ParsableCommand {
 
   private func confirm(_ names: String) -> Bool {
     guard isatty(0) == 1 else {
-      writeError("kvd: without a terminal, say --yes.\n")
+      writeError("kvd: cannot ask for confirmation without a terminal. Use --yes.\n")
       return false
     }
-    print("Go on without \(names)? [y/N] ", terminator: "")
+    print("Continue without \(names)? [y/N] ", terminator: "")
     fflush(nil)
     return ["y", "yes"].contains(readLine()?.lowercased() ?? "")
   }
 
   /// Tells every node that is left, since any of them may have to lead.
-  private func tell(_ lost: [ClusterReport.Member], _ table: ClusterTable) throws {
+  private func notify(_ table: ClusterTable, of lost: [ClusterReport.Member], via node: NodeAddress) throws {
     let ids = lost.map(\.id).joined(separator: ",")
     var refusal: String?
     var count = 0
     for address in table.addresses {
-      guard let answer = try? Target("http://\(address)/v1/recover?lost=\(ids)").request("POST", patience: 2) else {
-        refusal = refusal ?? "\(address) doesn't answer."
+      let target = try node.member(at: address).target("/v1/recover?lost=\(ids)")
+      guard let answer = try? target.request("POST", patience: 2) else {
+        refusal = refusal ?? "\(address) is not responding."
         continue
       }
-      if answer.status == 200 { count += 1 } else { refusal = String(decoding: answer.body, as: UTF8.self) }
+      if answer.status == 200 { count += 1 } else { refusal = answer.failure(from: address).description }
     }
-    if count == 0 { throw ClientFailure(description: refusal ?? "no node was told") }
+    if count == 0 { throw ClientFailure(description: refusal ?? "no node could be notified.") }
     print("Told \(count) node\(count == 1 ? "" : "s").")
   }
 
   /// Waits until every partition has an owner, which is none of the lost nodes.
-  private func watch(_ address: String, without gone: [ClusterReport.Member]) throws {
+  private func watch(_ node: NodeAddress, without gone: [ClusterReport.Member]) throws {
     let ids = gone.map(\.id)
     for _ in 0..<(4 * Recover.patience) {
       usleep(250_000)
-      guard let report = try? ClusterReport(asking: address), report.hasQuorum, report.ownerless == 0,
+      guard let report = try? ClusterReport(asking: node.description), report.hasQuorum, report.ownerless == 0,
         !report.members.contains(where: { ids.contains($0.id) && $0.partitions > 0 })
       else { continue }
-      return print("The cluster takes writes again. What may be missing: http://\(address)/v1/lost")
+      return print("The cluster takes writes again. What may be missing: \(node.url)/v1/lost")
     }
     throw ClientFailure(
-      description: "the cluster still waits: other nodes may be missing too, or not all that are left reach each other."
+      description: "the cluster is still waiting. More nodes may be missing, or the others cannot reach each other."
     )
   }
 }

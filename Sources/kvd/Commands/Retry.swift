@@ -18,7 +18,7 @@ enum Retry {
         if (answer.status != 503 && answer.status != 504) || isLast { return answer }
       } catch {
         // At first it is rather a wrong address.
-        if (waited == 0 && !wasReached) || isLast { throw ClientFailure(description: "\(error)") }
+        if (waited == 0 && !wasReached) || isLast { throw error }
       }
       usleep(UInt32(pause))
       (waited, pause) = (waited + pause, min(2 * pause, 1_000_000))

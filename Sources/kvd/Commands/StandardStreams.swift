@@ -12,7 +12,7 @@ enum StandardInput {
     while true {
       let count = buffer.withUnsafeMutableBytes { read(0, $0.baseAddress!, $0.count) }
       if count >= 0 { return [UInt8](buffer[..<count]) }
-      guard mayGoOn(0, Int16(POLLIN)) else { throw failure("standard input can't be read") }
+      guard mayGoOn(0, Int16(POLLIN)) else { throw failure("cannot read standard input") }
     }
   }
 
@@ -24,7 +24,7 @@ enum StandardInput {
       if more.isEmpty { return bytes }
       bytes += more
       guard bytes.count <= limit else {
-        throw ClientFailure(description: "standard input is longer than a value can be.")
+        throw ClientFailure(description: "standard input exceeds the maximum value size.")
       }
     }
   }
@@ -39,31 +39,36 @@ enum StandardOutput {
     while written < bytes.count {
       let count = bytes.withUnsafeBytes { Glibc.write(1, $0.baseAddress! + written, $0.count - written) }
       if count < 0 {
-        guard mayGoOn(1, Int16(POLLOUT)) else { throw failure("standard output can't be written") }
+        guard mayGoOn(1, Int16(POLLOUT)) else { throw failure("cannot write to standard output") }
         continue
       }
       written += count
     }
-    if isLast && written > 0 && close(1) != 0 && errno != EINTR { throw failure("standard output can't be written") }
+    if isLast && written > 0 && close(1) != 0 && errno != EINTR { throw failure("cannot write to standard output") }
   }
 
   /// Writes users' data: unchanged, but on a terminal with control characters escaped, which it would obey.
   static func show(_ bytes: [UInt8], isLast: Bool = false) throws {
     guard isatty(1) == 1 else { return try write(bytes, isLast: isLast) }
-    var text = ""
-    for character in String(decoding: bytes, as: UTF8.self) {
-      guard !["\n", "\r\n", "\t"].contains(character), let scalar = character.unicodeScalars.first,
-        scalar.properties.generalCategory == .control
-      else {
-        text.append(character)
-        continue
-      }
-      text += (scalar.value < 16 ? "\\u000" : "\\u00") + String(scalar.value, radix: 16)
-    }
-    try write(Array(text.utf8), isLast: isLast)
+    try write(Array(escapingControlCharacters(String(decoding: bytes, as: UTF8.self)).utf8), isLast: isLast)
   }
 
   static func write(_ text: String) throws { try write(Array(text.utf8)) }
+}
+
+/// Replaces control characters other than line ends and tabs with escapes such as `\u001b`.
+func escapingControlCharacters(_ original: String) -> String {
+  var text = ""
+  for character in original {
+    guard !["\n", "\r\n", "\t"].contains(character), let scalar = character.unicodeScalars.first,
+      scalar.properties.generalCategory == .control
+    else {
+      text.append(character)
+      continue
+    }
+    text += (scalar.value < 16 ? "\\u000" : "\\u00") + String(scalar.value, radix: 16)
+  }
+  return text
 }
 
 /// Whether a call on a stream failed only for the moment; waits until it may go on.

@@ -3,42 +3,26 @@ import Glibc
 import KVClientCore
 import Reactor
 
-/// Where a small client sends its request: `http://host:port/key`, or a key at KVD_HTTP or 127.0.0.1:3000.
+/// The URL of an HTTP request.
 struct Target {
   let address: String
   let path: String
-  /// What a key looks like that was meant as a URL; nil for all others.
-  private(set) var likelyURL: String?
+  let usesTLS: Bool
 
   init(_ text: String) throws {
-    if let rest = Target.withoutScheme(text) {
-      let slash = rest.firstIndex(of: "/") ?? rest.endIndex
-      let authority = String(rest[..<slash])
-      address = authority.contains(":") ? authority : authority + ":80"
-      path = slash == rest.endIndex ? "/" : Target.encode(rest[slash...].utf8) { $0 > 32 && $0 < 127 }
-    } else if text.contains("://") {
-      throw ValidationError("Only http:// is spoken here, not \"\(text)\".")
-    } else {
-      address = Target.home
-      path = "/" + Target.encode(text)
-      if let slash = text.firstIndex(of: "/"), let colon = text[..<slash].lastIndex(of: ":"), colon > text.startIndex,
-        UInt16(text[text.index(after: colon)..<slash]) != nil
-      {
-        likelyURL = "http://" + text
-      }
+    usesTLS = text.prefix(8).lowercased() == "https://"
+    guard let rest = usesTLS ? text.dropFirst(8) : Target.withoutScheme(text) else {
+      throw ValidationError("Unsupported URL \"\(text)\": expected http:// or https://.")
     }
+    let slash = rest.firstIndex(of: "/") ?? rest.endIndex
+    let authority = String(rest[..<slash])
+    address = authority.contains(":") ? authority : authority + (usesTLS ? ":443" : ":80")
+    path = slash == rest.endIndex ? "/" : Target.encode(rest[slash...].utf8) { $0 > 32 && $0 < 127 }
   }
 
   /// What follows `http://`, in letters of any case; nil if the text doesn't begin with it.
   static func withoutScheme(_ text: String) -> Substring? {
     text.prefix(7).lowercased() == "http://" ? text.dropFirst(7) : nil
-  }
-
-  /// The node on this machine.
-  static var home: String {
-    let set = getenv("KVD_HTTP").map { String(cString: $0) } ?? ""
-    let home = set.isEmpty ? "127.0.0.1:3000" : address(set)
-    return home.hasPrefix("0.0.0.0:") ? "127.0.0.1:" + home.dropFirst(8) : home
   }
 
   /// A node's address without what a URL has beside: `http://n1:3000/` is `n1:3000`.
@@ -81,6 +65,7 @@ struct Target {
   ) throws -> HTTPResponse {
     var request = HTTPRequest(method, path, host: address, token: sendsToken ? try ClientToken.current() : [])
     request.fields += fields + ["Connection: close"]
+    guard !usesTLS else { throw ClientFailure(description: "https:// is not supported by this version.") }
     let connection = try BlockingSocket(connectingTo: SocketAddress.parse(address), patience: patience)
     do {
       let hasBody = ["PUT", "POST"].contains(method)
@@ -114,36 +99,21 @@ struct Target {
 
   private func failure(_ error: ResponseError) -> ClientFailure {
     switch error {
-    case .noHead: ClientFailure(description: "\(address) did not answer in HTTP.")
-    case .malformed(let what): ClientFailure(description: "\(address) did not answer in HTTP. It sent \(what).")
+    case .noHead: ClientFailure(description: "\(address) did not send an HTTP response.")
+    case .malformed(let what): ClientFailure(description: "\(address) sent an invalid HTTP response: \(what).")
     case .truncated(let received, let length?):
-      ClientFailure(description: "the answer of \(address) broke off after \(received) of \(length) bytes.")
-    case .truncated: ClientFailure(description: "the answer of \(address) broke off. Try again, or ask another node.")
+      ClientFailure(description: "the response from \(address) was truncated after \(received) of \(length) bytes.")
+    case .truncated:
+      ClientFailure(description: "the response from \(address) was truncated. Retry, or use another node.")
     }
-  }
-
-  /// Sends one request and prints the body; exits with 1 unless the answer is a success and was written.
-  func run(_ method: String, body: [UInt8] = [], prints: Bool) throws {
-    do {
-      let answer = try request(method, body: body)
-      if answer.status < 300 {
-        if prints { try StandardOutput.show(answer.body, isLast: true) }
-        return
-      }
-      answer.body.withUnsafeBytes { _ = Glibc.write(2, $0.baseAddress, $0.count) }
-      if answer.status == 404, let likelyURL {
-        writeError("kvd: that was a key of the node at \(address); for a URL, write \(likelyURL)\n")
-      }
-    } catch {
-      writeError("kvd: \(error)\n")
-    }
-    throw ExitCode.failure
   }
 }
 
-/// Why a small client failed, in a sentence.
+/// An error of a command, with a message for the user.
 struct ClientFailure: Error, CustomStringConvertible {
   let description: String
-  /// The node is there, and doesn't know the token.
+  /// Whether the node rejected the token.
   var isRefused = false
+  /// The node's error response (RFC 9457), if it sent one.
+  var problem: String?
 }

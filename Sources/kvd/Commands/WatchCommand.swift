@@ -4,26 +4,32 @@ import KVClientCore
 import Reactor
 
 /// `kvd watch`: prints the keys of a map, and then its changes.
-struct Watch: ParsableCommand {
+struct Watch: ClientCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Print the keys of a map, and then every change; one JSON object per line.")
-  @Argument(help: "The map.") var map: String = "default"
-  @Option(help: "Only keys that begin with this.") var prefix: String = ""
-  @Flag(help: "Only changes from now on.") var now = false
-  @Flag(help: "Only keys, without their values.") var keys = false
-  @Option(help: "A node, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
-  @OptionGroup var token: TokenFlags
+    abstract: "Print the keys of a map and then its changes, as JSON Lines.")
+  @Argument(help: ArgumentHelp("Same as --map.", valueName: "map")) var name: String?
+  @Option(help: "Map to watch. (default: default)") var map: String?
+  @Option(help: "Watch only keys that start with this prefix.") var prefix: String?
+  @Flag(help: "Skip the existing keys, and print only changes.") var now = false
+  @Flag(help: "Omit the values.") var keys = false
+  @Flag(help: "Print errors as JSON too.") var json = false
+  @OptionGroup var connection: NodeOptions
 
-  func run() throws {
+  func validate() throws {
+    guard name == nil || map == nil else { throw ValidationError("Specify the map either by name or with --map.") }
+  }
+
+  func execute() throws {
+    let node = try connection.address()
+    var path = "/v1/watch?map=" + Target.encode(name ?? map ?? "default", inQuery: true)
+    path += "&prefix=" + Target.encode(prefix ?? "", inQuery: true)
+    if now { path += "&from=now" }
+    if keys { path += "&values=false" }
     var last: String?
     var failures = 0
     while true {
-      let (map, prefix) = (Target.encode(map, inQuery: true), Target.encode(prefix, inQuery: true))
-      var path = "/v1/watch?map=\(map)&prefix=\(prefix)"
-      if now { path += "&from=now" }
-      if keys { path += "&values=false" }
       do {
-        let target = try Target("http://\(node.map(Target.address) ?? Target.home)\(path)")
+        let target = try node.target(path)
         let begun = last
         // Without Accept, a node that isn't ready responds with 503 and its reason instead of an empty stream.
         let fields = last.map { ["Last-Event-ID: \($0)"] } ?? []
@@ -35,17 +41,14 @@ struct Watch: ParsableCommand {
             try Watch.print(event)
           }
         }
-        if response.status != 200 { writeError(String(decoding: response.body, as: UTF8.self)) }
+        if response.status != 200 { report(response.failure(from: node.authority)) }
         if response.status != 200 && response.status != 503 { throw ExitCode.failure }
         failures = last == begun ? failures + 1 : 0
       } catch let failure as ExitCode {
         throw failure
       } catch {
         failures += 1
-        guard last != nil, failures < Retry.patience else {
-          writeError("kvd: \(error)\n")
-          throw ExitCode.failure
-        }
+        guard last != nil, failures < Retry.patience else { throw error }
       }
       // The node ended the stream, or can't be reached: it goes on behind the last mark.
       usleep(1_000_000)

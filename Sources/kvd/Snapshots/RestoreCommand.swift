@@ -4,40 +4,37 @@ import Reactor
 import Wire
 
 /// `kvd restore`: writes what is in a snapshot into a cluster.
-struct RestoreCommand: ParsableCommand {
+struct RestoreCommand: ClientCommand {
   static let configuration = CommandConfiguration(
-    commandName: "restore", abstract: "Write a snapshot into a cluster.",
+    commandName: "restore", abstract: "Restore a snapshot into a running cluster.",
     discussion: """
-      The whole file is checked before anything is written. Keys, logs and settings that the cluster has stay as they \
-      are. What has expired since the snapshot was made isn't written. If this breaks off, run it again.
+      The whole file is verified before anything is written. Existing keys, logs and settings are kept, and expired \
+      keys are skipped. An interrupted restore can safely be run again.
       """)
-  @Argument(help: "The file of `kvd snapshot`; - for standard input, if that is a file.") var file: String
-  @Option(help: "A node, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var to: String?
-  @Flag(help: "Also write keys, logs and settings that the cluster has.") var replace = false
-  @OptionGroup var token: TokenFlags
+  @Argument(help: "Snapshot file; - for standard input, which must not be a pipe.", completion: .file()) var file:
+    String
+  @Option(help: ArgumentHelp("Same as --node.", valueName: "address")) var to: String?
+  @Flag(help: "Overwrite existing keys, logs and settings.") var replace = false
+  @OptionGroup var connection: NodeOptions
 
-  func run() throws {
+  func execute() throws {
+    let node = try connection.address(or: to)
     var progress = ProgressLine()
-    do {
-      let snapshot = try SnapshotFile(checking: file) { progress.show("checking: \($0) %") }
-      if snapshot.origin.isPartial {
-        progress.clear()
-        writeError("kvd: \(snapshot.name) is a partial snapshot: it may lack keys and recent writes.\n")
-      }
-      let restorer = Restorer(snapshot, address: to.map(Target.address) ?? Target.home, replaces: replace)
-      restorer.onProgress = { progress.show("restoring: \($0) %") }
-      restorer.onWarning = {
-        progress.clear()
-        writeError("kvd: \($0)\n")
-      }
-      try restorer.restore(above: snapshot.highestEpoch)
+    defer { progress.clear() }
+    let snapshot = try SnapshotFile(checking: file) { progress.show("checking: \($0) %") }
+    if snapshot.origin.isPartial {
       progress.clear()
-      print(restorer.summary)
-      if restorer.failed == 0 { return }
-    } catch {
-      progress.clear()
-      writeError("kvd: \(error)\n")
+      printNotice("\(snapshot.name) is a partial snapshot: it may lack keys and recent writes.")
     }
-    throw ExitCode.failure
+    let restorer = Restorer(snapshot, address: node.description, replaces: replace)
+    restorer.onProgress = { progress.show("restoring: \($0) %") }
+    restorer.onWarning = {
+      progress.clear()
+      printNotice($0)
+    }
+    try restorer.restore(above: snapshot.highestEpoch)
+    progress.clear()
+    print(restorer.summary)
+    guard restorer.failed == 0 else { throw ExitCode.failure }
   }
 }

@@ -4,37 +4,31 @@ import Reactor
 import Wire
 
 /// `kvd snapshot`: all that a cluster has, in one file.
-struct SnapshotCommand: ParsableCommand {
+struct SnapshotCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "snapshot", abstract: "Save all keys, logs and settings of a cluster to a file.",
     discussion: """
-      The file gets its name when it is whole and was checked. `kvd restore` writes it into a cluster, and \
-      `kvd serve --restore` founds one with it.
+      The file is created or replaced only after the snapshot is complete and verified. Load it with `kvd restore`, or \
+      start a new cluster from it with `kvd serve --restore`.
       """)
-  @Argument(help: "The file; - for standard output.") var file: String
-  @Option(help: "A node, as host:port. (default: KVD_HTTP, or 127.0.0.1:3000)") var node: String?
-  @Flag(help: "Verify the file and say what it holds; no node is asked.") var check = false
-  @Flag(help: "Save what the node has left of a cluster without a majority.") var partial = false
-  @Flag(help: "Let an empty or partial snapshot replace a complete one.") var force = false
-  @OptionGroup var token: TokenFlags
+  @Argument(help: "File to write; - for standard output.", completion: .file()) var file: String
+  @Flag(help: "Verify and describe an existing file, without connecting to a node.") var check = false
+  @Flag(help: "Save the node's remaining data if the cluster has no majority.") var partial = false
+  @Flag(help: "Allow an empty or partial snapshot to replace a complete one.") var force = false
+  @OptionGroup var connection: NodeOptions
 
   func validate() throws {
-    guard !check || (node == nil && !partial && !force) else {
-      throw ValidationError("--check only reads a file: it takes no --node, --partial or --force.")
+    guard !check || (connection.node == nil && !partial && !force) else {
+      throw ValidationError("--check cannot be combined with --node, --partial or --force.")
     }
   }
 
-  func run() throws {
+  func execute() throws {
     var progress = ProgressLine()
-    do {
-      let report = try check ? describe(&progress) : save(&progress)
-      progress.clear()
-      if let report { try StandardOutput.write(report + "\n") }
-    } catch {
-      progress.clear()
-      writeError("kvd: \(error)\n")
-      throw ExitCode.failure
-    }
+    defer { progress.clear() }
+    let report = try check ? describe(&progress) : save(&progress)
+    progress.clear()
+    if let report { try StandardOutput.write(report + "\n") }
   }
 
   private func describe(_ progress: inout ProgressLine) throws -> String {
@@ -50,14 +44,13 @@ struct SnapshotCommand: ParsableCommand {
 
   /// Returns what to tell the user; nil if the snapshot itself went to standard output.
   private func save(_ progress: inout ProgressLine) throws -> String? {
-    let address = node.map(Target.address) ?? Target.home
-    let target = try Target("http://\(address)/v1/snapshot\(partial ? "?partial=true" : "")")
+    let target = try connection.address().target("/v1/snapshot\(partial ? "?partial=true" : "")")
     var count = 0
     func note(_ bytes: [UInt8]) {
       count += bytes.count
       progress.show("saving: \(count >> 20) MiB")
     }
-    if try file == "-" || redirectOutput() {
+    if try file == "-" || StandardOutput.redirect(toSpecialFile: file) {
       try target.downloadSnapshot { bytes in
         try StandardOutput.write(bytes)
         note(bytes)
@@ -83,13 +76,16 @@ struct SnapshotCommand: ParsableCommand {
     else { return }
     throw ClientFailure(
       description: "the new snapshot is \(new.isEmpty ? "empty" : "partial"), and \(file) has \(old.summary). It was "
-        + "not replaced: name another file, or say --force.")
+        + "not replaced. Choose another file, or use --force.")
   }
+}
 
-  /// Makes a pipe or a device the standard output: no file may take its place. Returns false for a file, or a new name.
+extension StandardOutput {
+  /// Redirects standard output to a pipe or device, which must not be replaced by a file. Returns false for a regular
+  /// file or a new name.
   ///
-  /// - Throws: `ClientFailure` if it can't be written to, as a folder can't.
-  private func redirectOutput() throws(ClientFailure) -> Bool {
+  /// - Throws: `ClientFailure` if it cannot be opened for writing.
+  static func redirect(toSpecialFile file: String) throws(ClientFailure) -> Bool {
     try DraftFile.refuseForeignLinks(file)
     var status = stat()
     guard stat(file, &status) == 0, status.st_mode & S_IFMT != S_IFREG else { return false }
@@ -113,11 +109,9 @@ extension Target {
         try receive(bytes)
       }
     }
-    guard response.status == 200 else {
-      throw ClientFailure(description: "\(address): \(problemDetail(response.body))")
-    }
+    guard response.status == 200 else { throw response.failure(from: address) }
     guard framing.isComplete else {
-      throw ClientFailure(description: "the snapshot of \(address) broke off. Try again, or ask another node.")
+      throw ClientFailure(description: "the snapshot from \(address) was truncated. Retry, or use another node.")
     }
   }
 }
