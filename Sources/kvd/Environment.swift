@@ -51,7 +51,9 @@ struct Environment {
   /// What is said of a variable that isn't a setting; nil if somebody else means it.
   private static func warning(_ variable: String, _ value: String, _ names: [String]) -> String? {
     // The small clients' own, which a container has for them.
-    guard !isOfAnOrchestrator(variable, value), variable != ClientToken.variable else { return nil }
+    guard !isOfAnOrchestrator(variable, value), ![ClientToken.variable, NodeAddress.variable].contains(variable) else {
+      return nil
+    }
     if variable == "KVD_PORT" { return "KVD_PORT is not a setting: KVD_HTTP=0.0.0.0:\(value) is the port for clients" }
     let known = (names + ["config"]).map(Environment.variable)
     let nearest = known.map { (name: $0, distance: editDistance($0, variable)) }.min { $0.distance < $1.distance }

@@ -44,20 +44,20 @@ struct ClusterReport {
   ///
   /// - Throws: `ReactorError` or `ClientFailure`, with a sentence for people.
   init(asking address: String) throws {
-    let answer = try Target("http://\(address)/v1/cluster?data").request("GET", patience: 1)
+    let answer = try NodeAddress(address).target("/v1/cluster?data").request("GET", patience: 1)
     guard answer.status != 401 else {
       throw ClientFailure(
-        description: "\(address) wants a token that it knows: set KVD_TOKEN, or say --token-file FILE.", isRefused: true
+        description: "\(address) requires a valid token. Set KVD_TOKEN or use --token-file.", isRefused: true
       )
     }
-    guard answer.status == 200 else { throw ClientFailure(description: "\(address) answers \(answer.status).") }
+    guard answer.status == 200 else { throw answer.failure(from: address) }
     try answer.body.withUnsafeBytes { bytes in
       guard let text = try? JSONValue(validating: bytes) else {
-        throw ClientFailure(description: "\(address) doesn't answer as kvd does.")
+        throw ClientFailure(description: "the response from \(address) is not JSON. Is it a kvd node?")
       }
       read(text)
     }
-    if version == nil, let answer = try? Target("http://\(address)/").request("GET", patience: 1) {
+    if version == nil, let answer = try? NodeAddress(address).target("/").request("GET", patience: 1) {
       version = answer.body.withUnsafeBytes { (try? JSONValue(validating: $0))?["version"]?.plainText }
     }
   }
@@ -146,7 +146,7 @@ struct ClusterTable {
     var refusing: [String] = []
     for member in report.members where member.id != report.node && member.status != "Unhealthy" {
       guard let http = member.http, member.state != "down" else { continue }
-      do { answers[member.id] = try ClusterReport(asking: http) } catch {
+      do { answers[member.id] = try ClusterReport(asking: NodeAddress(address).member(at: http).url) } catch {
         if (error as? ClientFailure)?.isRefused == true { refusing.append(member.id) }
       }
     }

@@ -256,7 +256,7 @@ final class Restorer {
     while true {
       let answer: HTTPResponse
       do {
-        let target = try Target("http://\(address)\(path)")
+        let target = try NodeAddress(address).target(path)
         answer = try Retry.untilAnswered(wasReached: wasReached) {
           try target.request(method, body: body, fields: self.fields + fields)
         }

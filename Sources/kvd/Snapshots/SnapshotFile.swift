@@ -83,7 +83,7 @@ final class SnapshotFile: @unchecked Sendable {
     guard status.st_mode & S_IFMT == S_IFREG else {
       throw ClientFailure(
         description: path == "-"
-          ? "a snapshot is read twice, since all of it is checked first: save it to a file, and name that."
+          ? "a snapshot cannot be read from a pipe, since it is verified first: save it to a file."
           : "\"\(path)\" isn't a file.")
     }
     let count = Int(status.st_size)
