@@ -11,7 +11,7 @@ import Reactor
     version: version,
     subcommands: [
       Serve.self, Get.self, Set.self, Increment.self, Delete.self, Keys.self,
-      MapCommand.self, Watch.self, LogCommands.self,
+      MapCommand.self, Watch.self, LogCommands.self, ExportCommand.self, ImportCommand.self,
       SnapshotCommand.self, RestoreCommand.self, List.self, Health.self, Recover.self, Bench.self,
     ],
     defaultSubcommand: Serve.self)

@@ -7,15 +7,24 @@ struct LineDecoder {
   /// The bytes of an incomplete mark or character.
   private var pending: [UInt8] = []
 
+  /// Whether UTF-16 is also recognized without a byte order mark, by a zero byte in the first character.
+  private let detectsMissingMark: Bool
+
+  init(detectsMissingMark: Bool = false) { self.detectsMissingMark = detectsMissingMark }
+
   /// - Parameter bytes: empty at the end of the input.
   /// - Throws: `ClientFailure` if the UTF-16 is malformed.
   mutating func decode(_ bytes: [UInt8]) throws -> [UInt8] {
     pending += bytes
     if encoding == .unknown {
-      if pending.count == 1, pending[0] >= 0xFE, !bytes.isEmpty { return [] }
+      if pending.count == 1, pending[0] >= 0xFE || detectsMissingMark, !bytes.isEmpty { return [] }
       encoding = pending.starts(with: [0xFF, 0xFE]) ? .littleEndian : .unchanged
       if pending.starts(with: [0xFE, 0xFF]) { encoding = .bigEndian }
-      if encoding != .unchanged { pending.removeFirst(2) }
+      if encoding != .unchanged {
+        pending.removeFirst(2)
+      } else if detectsMissingMark, pending.count > 1, pending[0] == 0 || pending[1] == 0 {
+        encoding = pending[0] == 0 ? .bigEndian : .littleEndian
+      }
     }
     guard encoding != .unchanged else { return exchange(&pending, with: []) }
     let high = encoding == .littleEndian ? 1 : 0
@@ -26,7 +35,7 @@ struct LineDecoder {
     pending.removeFirst(2 * units.count)
     // UTF-32 has the same mark, and then zeros.
     guard let text = String(validating: units, as: UTF16.self), !units.contains(0), pending.isEmpty || !bytes.isEmpty
-    else { throw ClientFailure(description: "standard input begins like UTF-16, but isn't. Save it as UTF-8.") }
+    else { throw ClientFailure(description: "the input starts like UTF-16 but is not valid UTF-16. Save it as UTF-8.") }
     return Array(text.utf8)
   }
 }
