@@ -10,7 +10,7 @@ import Reactor
     abstract: "A self-clustering, in-memory key-value server that speaks HTTP.",
     version: version,
     subcommands: [
-      Serve.self, Get.self, Set.self, Increment.self, Delete.self, Keys.self,
+      Serve.self, DemoCommand.self, Get.self, Set.self, Increment.self, Delete.self, Keys.self,
       MapCommand.self, Watch.self, LogCommands.self, ExportCommand.self, ImportCommand.self,
       SnapshotCommand.self, RestoreCommand.self, List.self, Health.self, Recover.self, Bench.self,
     ],
