@@ -5,7 +5,7 @@ import Wire
 extension Bench {
   /// Every permutation of the lists. Sizes and keys change slowest, since each change may need a fill.
   func plans() throws(ReactorError) -> [LoadPlan] {
-    let sizes = try list(valueSize, "value-size", Bench.size, 0...(1 << 30))
+    let sizes = try list(valueSize ?? "100", "value-size", Bench.size, 0...(1 << 30))
     let numbers = try optionals(records ?? (servers == nil ? nil : "1M"), "records", 0...1_000_000_000_000)
     let spaces = try optionals(keys ?? (servers == nil ? "1000" : nil), "keys", 1...1_000_000_000_000)
     let workloads = try names(servers == nil ? workload : "put").map(workload(named:))

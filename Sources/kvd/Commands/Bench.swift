@@ -49,8 +49,9 @@ struct Bench: ClientCommand {
   @Option(name: .customLong("key-prefix"), help: "Key prefix, followed by 12 digits.") var keyPrefix = "key-"
   @Option(
     name: [.customShort("m"), .customLong("value-size")],
-    help: "List of value sizes, such as 100,4k,1MiB.")
-  var valueSize = "100"
+    help: "List of value sizes, such as 100,4k,1MiB. (default: 100)")
+  var valueSize: String?
+  @Option(help: "Same as --value-size, but implies --servers 1 unless a server is specified.") var messages: String?
   @Option(help: "Vary value sizes from --value-size up to this size, at most 16KiB. Text protocols only.")
   var largestValue: String?
   @Option(
@@ -99,9 +100,28 @@ struct Bench: ClientCommand {
     return "\(node.usesTLS ? "kvds" : "kvd")://\(node.authority.dropLast(4))3100"
   }
 
+  /// Whether to run fero's benchmark, which starts its own server, although `--servers` is missing.
+  ///
+  /// `-m` loads the local node if there is one, as it always has.
+  private func startsOwnServer() throws -> Bool {
+    if messages != nil { return true }
+    let options = ProgramArguments.all.filter { $0.hasPrefix("-") }.map { String($0.prefix { $0 != "=" }) }
+    guard options.contains("-m"), Swift.Set(options).isSubset(of: ["-m", "-r", "-l", "--json"]) else { return false }
+    do { _ = try plans() } catch { throw ValidationError(error.sentence) }
+    do {
+      _ = try NodeAddress.local.target("/livez").request("GET", patience: 2, sendsToken: false)
+    } catch let error as ReactorError where error.errno == ECONNREFUSED {
+      return true
+    }
+    printNotice("using the node at \(NodeAddress.local). For fero's benchmark, which starts its own, add -c 1.")
+    return false
+  }
+
   func execute() throws {
     var resolved = self
-    resolved.url = try serverURL()
+    guard valueSize == nil || messages == nil else { throw ValidationError("Use either --value-size or --messages.") }
+    (resolved.url, resolved.valueSize) = (try serverURL(), valueSize ?? messages)
+    if resolved.url == nil, servers == nil, try resolved.startsOwnServer() { resolved.servers = "1" }
     try resolved.measure()
   }
 
