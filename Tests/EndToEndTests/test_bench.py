@@ -73,7 +73,7 @@ class TestAgainstANode:
     @pytest.mark.parametrize("options", [("99",), ("17KiB",), ("many",), ("1k", "--protocol", "binary")])
     def test_a_largest_value_that_makes_no_sense_is_refused(self, node, options):
         result = run_kvd("bench", "--url", node.url, "--largest-value", *options)
-        assert result.returncode != 0 and "--largest-value takes" in result.stderr
+        assert result.returncode != 0 and "--largest-value " in result.stderr
 
     def test_a_node_that_is_alone_owns_all_keys(self, node):
         report, = bench(node.url, "--workload", "put", "--records", "1000", "--to-owners")

@@ -16,26 +16,26 @@ extension Bench {
     let batches = try list(batch ?? (servers == nil ? "1" : "64"), "batch", Int.init, 1...65_535)
     let answers = try names(answer).map(answerLevel(named:))
     guard frame.wire != .nats || workloads == [.append] else {
-      throw wrong("workload", "append where the protocol is nats", workload)
+      throw wrong("workload", "append with the nats protocol", workload)
     }
     guard frame.wire != .memcached || !workloads.contains(.append) else {
-      throw wrong("workload", "get, put or mixed where the protocol is memcached", workload)
+      throw wrong("workload", "get, put or mixed with the memcached protocol", workload)
     }
     guard frame.wire == .binary || answers == [.reply] && (batches == [1] || servers != nil) else {
-      throw wrong("protocol", "binary together with --answer and --batch", frame.wire.rawValue)
+      throw ReactorError(.badAddress, "--answer and --batch require the binary protocol.")
     }
     guard frame.wire == .binary || !countsOnce else {
-      throw wrong("idempotent", "the binary protocol", frame.wire.rawValue)
+      throw ReactorError(.badAddress, "--idempotent requires the binary protocol.")
     }
     guard answers == [.reply] || servers == nil else {
-      throw wrong("answer", "nothing together with --servers", answer)
+      throw ReactorError(.badAddress, "--answer cannot be combined with --servers.")
     }
     var plan = frame
     if let largestValue {
       guard let largest = Bench.size(largestValue), largest >= max(1, sizes.max()!), largest <= LoadPlan.mostMixedBytes
       else { throw wrong("largest-value", "a size from --value-size to 16KiB", largestValue) }
       guard frame.wire != .binary, !workloads.contains(.append) else {
-        throw ReactorError(.badAddress, "--largest-value takes a text protocol, and a workload other than append.")
+        throw ReactorError(.badAddress, "--largest-value requires a text protocol and a workload other than append.")
       }
       plan.largestValue = largest
     }
@@ -80,9 +80,12 @@ extension Bench {
     let target = try LoadTarget(url ?? standard)
     let wire = self.wire ?? (servers == nil ? target.wire : .binary)
     guard client == .own || wire == .binary && servers == nil && rate == nil && answer == "reply" else {
-      throw wrong("client", "own unless the protocol is binary, without --servers, --rate and --answer", "swift")
+      throw ReactorError(
+        .badAddress, "--client swift requires the binary protocol, without --servers, --rate or --answer.")
     }
-    guard wire != .binary || target.path == "/" else { throw wrong("url", "no path in the binary protocol", url ?? "") }
+    guard wire != .binary || target.path == "/" else {
+      throw wrong("url", "a URL without a path for the binary protocol", url ?? "")
+    }
     var plan = LoadPlan(target: target, wire: wire, backend: try ReactorProbe.choose(io).backend)
     plan.duration = try nanoseconds(duration ?? (records == nil && servers == nil ? "10s" : "365d"), "duration")
     plan.serverPIDs = try optionals(serverPID, "server-pid", 1...(1 << 30)).compactMap { $0 }
@@ -105,7 +108,7 @@ extension Bench {
     let canAskOwners = wire == .http && target.path == "/" && servers == nil && distribution != "sequential"
     guard !asksOwners || canAskOwners else {
       throw ReactorError(
-        .badAddress, "--to-owners takes http://host:port without a path, and uniform keys or those of zipf.")
+        .badAddress, "--to-owners requires an HTTP URL without a path, and the uniform or zipf distribution.")
     }
     return plan
   }
@@ -163,7 +166,7 @@ extension Bench {
     var values: [Int] = []
     for item in text.split(separator: ",", omittingEmptySubsequences: false) {
       guard let value = parse(String(item)), range.contains(value) else {
-        throw wrong(name, "numbers from \(range.lowerBound) to \(range.upperBound), with commas between them", text)
+        throw wrong(name, "comma-separated numbers from \(range.lowerBound) to \(range.upperBound)", text)
       }
       values.append(value)
     }
@@ -204,6 +207,6 @@ extension Bench {
   }
 
   private func wrong(_ name: String, _ wanted: String, _ text: String) -> ReactorError {
-    ReactorError(.badAddress, "--\(name) takes \(wanted), not \"\(text)\".")
+    ReactorError(.badAddress, "--\(name) expects \(wanted), not \"\(text)\".")
   }
 }

@@ -10,7 +10,7 @@ extension KeyOwners {
     let answer = try Target("http://\(target.name)/v1/ring").request("GET", patience: 10)
     let ring = try answer.body.withUnsafeBytes { bytes in
       guard answer.status == 200, let ring = try? JSONValue(validating: bytes) else {
-        throw ClientFailure(description: "\(target.name) doesn't say who owns what.")
+        throw ClientFailure(description: "\(target.name) did not report its partition owners.")
       }
       return Ring(ring)
     }
@@ -27,7 +27,7 @@ extension KeyOwners {
       places[owner] = Int16(addresses.count - 1)
       return Int16(addresses.count - 1)
     }
-    guard !addresses.isEmpty else { throw ClientFailure(description: "No partition has an owner now.") }
+    guard !addresses.isEmpty else { throw ClientFailure(description: "No partition has an owner.") }
     self.init(addresses: addresses, owners: owners)
   }
 

@@ -5,7 +5,9 @@ import Reactor
 /// Where the small clients find the token that they send: not on the command line, which everybody on the machine sees.
 struct TokenFlags: ParsableArguments {
   @Option(
-    name: .customLong("token-file"), help: "A file with the token to send. (default: KVD_TOKEN, or KVD_TOKEN_FILE)")
+    name: .customLong("token-file"),
+    help: ArgumentHelp("File that contains the access token. (default: KVD_TOKEN or KVD_TOKEN_FILE)", valueName: "file")
+  )
   var tokenFile: String?
 
   func validate() throws {
@@ -29,10 +31,10 @@ enum ClientToken {
     if let text = getenv(variable).map({ String(cString: $0) }), !text.isEmpty { return try checked(Array(text.utf8)) }
     guard let path = getenv(fileVariable).map({ String(cString: $0) }), !path.isEmpty else { return [] }
     guard let bytes = readFile(path, limit: TokenFile.maximumCount + 1) else {
-      throw ClientFailure(description: "the token file \"\(path)\" can't be read.")
+      throw ClientFailure(description: "cannot read the token file \"\(path)\".")
     }
     do { return try checked(TokenFile.best(bytes)) } catch let error as SettingError {
-      throw ClientFailure(description: "the token file \"\(path)\": \(error.sentence).")
+      throw ClientFailure(description: "invalid token file \"\(path)\": \(error.sentence).")
     } catch let failure as ClientFailure {
       throw failure
     } catch { return [] }
@@ -42,7 +44,7 @@ enum ClientToken {
   private static func checked(_ token: [UInt8]) throws(ClientFailure) -> [UInt8] {
     let token = [UInt8](token.split { $0 == 32 || (9...13).contains($0) }.joined(separator: [32]))
     guard !token.isEmpty, token.count <= 256, token.allSatisfy(TokenFile.isOfToken) else {
-      throw ClientFailure(description: "a token has up to 256 letters, digits and -._~+/=; \(variable) has none such.")
+      throw ClientFailure(description: "invalid token: expected up to 256 letters, digits and -._~+/= characters.")
     }
     return token
   }

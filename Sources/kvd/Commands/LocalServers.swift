@@ -56,7 +56,7 @@ struct LocalServers: ~Copyable {
     posix_spawnattr_setsigmask(&attributes, &none)
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
     let code = posix_spawn(&pid, "/proc/self/exe", nil, &attributes, &words, environ)
-    guard code == 0 else { throw LoadFailure(description: "a server can't be started: \(describe(errno: code))") }
+    guard code == 0 else { throw LoadFailure(description: "cannot start a server: \(describe(errno: code))") }
     pids.append(Int(pid))
     clients.append(try SocketAddress.parse("127.0.0.1:\(http)"))
     peers.append(try SocketAddress.parse("127.0.0.1:\(peer)"))
@@ -66,9 +66,9 @@ struct LocalServers: ~Copyable {
     while true {
       if let answer = try? Target("http://\(address)/readyz").request("GET"), answer.status == 200 { return }
       for pid in pids where waitpid(pid_t(pid), nil, WNOHANG) != 0 {
-        throw LoadFailure(description: "a server that was started has ended")
+        throw LoadFailure(description: "a server exited during startup")
       }
-      guard Clock.monotonic() < deadline else { throw LoadFailure(description: "\(address) isn't ready after 30 s") }
+      guard Clock.monotonic() < deadline else { throw LoadFailure(description: "\(address) is not ready after 30 s") }
       usleep(500)
     }
   }
