@@ -10,8 +10,8 @@ import Reactor
     abstract: "A self-clustering, in-memory key-value server that speaks HTTP.",
     version: version,
     subcommands: [
-      Serve.self, DemoCommand.self, Get.self, Set.self, Increment.self, Delete.self, Keys.self,
-      MapCommand.self, Watch.self, LogCommands.self, ExportCommand.self, ImportCommand.self,
+      Serve.self, DemoCommand.self, Get.self, Set.self, Increment.self, Delete.self, Keys.self, Maps.self,
+      MapCommand.self, Watch.self, Logs.self, LogCommands.self, ExportCommand.self, ImportCommand.self,
       SnapshotCommand.self, RestoreCommand.self, List.self, Health.self, Recover.self, Bench.self,
     ],
     defaultSubcommand: Serve.self)
