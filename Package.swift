@@ -30,9 +30,12 @@ let threaded: [Target] = [
 let rest: [Target] = [
   .target(name: "CXXHash"),
   .target(name: "CSodium", linkerSettings: [.linkedLibrary(":libsodium.a")]),
+  // Dynamically, so that the system's security updates apply.
+  .target(name: "COpenSSL", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
   .target(name: "CDashboard", exclude: ["page"]),
   .target(name: "Wire", dependencies: ["CXXHash"], swiftSettings: tested),
   .target(name: "KVClientCore", dependencies: ["Wire"], swiftSettings: tested),
+  .target(name: "TLS", dependencies: ["COpenSSL", "KVClientCore", "Wire"], swiftSettings: settings),
   // Its functions run where their callers are: to go elsewhere and back takes longer than most of them.
   .target(
     name: "KVClient",
@@ -42,6 +45,7 @@ let rest: [Target] = [
         name: "ServiceLifecycle", package: "swift-service-lifecycle",
         condition: .when(traits: ["ServiceLifecycleSupport"])),
       .product(name: "Metrics", package: "swift-metrics", condition: .when(traits: ["MetricsSupport"])),
+      .target(name: "TLS", condition: .when(traits: ["TLSSupport"])),
     ],
     swiftSettings: settings + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
   .target(name: "Engine", dependencies: ["Wire"], swiftSettings: tested),
@@ -50,13 +54,14 @@ let rest: [Target] = [
   .target(
     name: "Load",
     dependencies: [
-      "KVClient", "KVClientCore", "Reactor", "Wire", .product(name: "Histogram", package: "hdrhistogram-swift"),
+      "KVClient", "KVClientCore", "Reactor", "TLS", "Wire",
+      .product(name: "Histogram", package: "hdrhistogram-swift"),
     ],
     swiftSettings: settings),
   .executableTarget(
     name: "kvd",
     dependencies: [
-      "CDashboard", "CSodium", "Engine", "KVClientCore", "Load", "Reactor", "Wire",
+      "CDashboard", "CSodium", "Engine", "KVClientCore", "Load", "Reactor", "TLS", "Wire",
       .product(name: "ArgumentParser", package: "swift-argument-parser"),
       .product(name: "Logging", package: "swift-log"),
     ],
@@ -67,6 +72,7 @@ let rest: [Target] = [
   .executableTarget(name: "visits", dependencies: ["KVClient"], path: "Examples/visits", swiftSettings: settings),
   .executableTarget(name: "counts", dependencies: ["KVClient"], path: "Examples/counts", swiftSettings: settings),
   .testTarget(name: "WireTests", dependencies: ["Wire"], swiftSettings: settings),
+  .testTarget(name: "TLSTests", dependencies: ["TLS"], swiftSettings: settings),
   .testTarget(name: "EngineTests", dependencies: ["Engine"], swiftSettings: settings),
   .testTarget(
     name: "SimulationTests", dependencies: ["Engine", "Simulator", "simulate"], exclude: ["Scenarios"],
@@ -90,6 +96,7 @@ let package = Package(
   traits: [
     .trait(name: "ServiceLifecycleSupport", description: "KVClient is a Service of swift-service-lifecycle."),
     .trait(name: "MetricsSupport", description: "KVClient records metrics through swift-metrics."),
+    .trait(name: "TLSSupport", description: "KVClient can use TLS, through the system's OpenSSL 3."),
   ],
   dependencies: [
     .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),

@@ -5,22 +5,26 @@
 let permittedImports: [String: Set<String>] = [
   "CDashboard": [],
   "CIOUring": [],
+  "COpenSSL": [],
   "CSodium": [],
   "CXXHash": [],
   "Wire": ["CXXHash"],
   "Engine": ["Wire", "CXXHash"],
   "KVClientCore": ["Wire"],
+  "TLS": ["COpenSSL", "KVClientCore", "Wire", "Glibc", "Synchronization"],
   "KVClient": [
     "KVClientCore", "Wire", "Logging", "Metrics", "ServiceLifecycle", "Foundation", "FoundationEssentials", "Glibc",
-    "Musl", "Darwin", "Synchronization",
+    "Musl", "Darwin", "Synchronization", "TLS",
   ],
   "Simulator": ["Wire", "Engine", "KVClientCore"],
   "simulate": ["Engine", "Reactor", "Simulator", "Glibc", "Musl", "Synchronization"],
   "Reactor": ["CIOUring", "Glibc", "Musl", "Synchronization"],
-  "Load": ["KVClient", "KVClientCore", "Reactor", "Wire", "Dispatch", "Histogram", "Glibc", "Musl", "Synchronization"],
+  "Load": [
+    "KVClient", "KVClientCore", "Reactor", "TLS", "Wire", "Dispatch", "Histogram", "Glibc", "Musl", "Synchronization",
+  ],
   "kvd": [
     "CDashboard", "CSodium", "Engine", "KVClientCore", "Load", "Reactor", "Wire", "ArgumentParser", "Logging", "Glibc",
-    "Musl", "Synchronization",
+    "Musl", "Synchronization", "TLS",
   ],
 ]
 
