@@ -20,7 +20,7 @@ PRESENT = (65535, 0, 0)
 
 REASONS = ("", "tooLong", "truncated", "unknownKind", "badChecksum", "malformed", "outOfOrder", "noGreeting", "version",
            "cluster", "destination", "role", "timeout", "idle", "overloaded", "goingDown",
-           "unauthenticated", "noToken")
+           "unauthenticated", "noToken", "tlsRequired")
 
 
 def xxh3(data, seed=0):

@@ -53,6 +53,8 @@ struct Connection {
   var isShared = false
   /// Its stream has nothing to say: nobody waits for the end of a send.
   var isResting = false
+  /// Its client uses TLS.
+  var isEncrypted = false
   /// Operations of its batches that other cores or nodes are to answer.
   var elements: UInt32 = 0
   var phaseStart: UInt64

@@ -1,5 +1,5 @@
 /// A core's sockets: their state, ordered output, back-pressure and timeouts. Independent of any protocol.
-struct Connections: ~Copyable {
+package struct Connections: ~Copyable {
   private let anchor = Anchor()
   let slots: UnsafeMutablePointer<Connection>
   let capacity: Int

@@ -18,6 +18,9 @@ struct PeerState {
   var wasShared = false
   /// The other side is a node: what it relays is executed here or nowhere.
   var isNode = false
+  /// The other node has sent its last plain frame: a PONG with `upgradeMarkerID`. TLS follows.
+  var hasUpgradeMarker = false
+  static var upgradeMarkerID: UInt64 { .max }
   /// A bit for each operation that the other side may do, whatever its map; see `Core.check`.
   var permitted = UInt32.max
   /// Which node, if it is one.

@@ -14,7 +14,8 @@ package struct Core: ~Copyable {
   var keyspace = Keyspace()
   /// Operations that wait.
   var operations = OperationState()
-  var connections: Connections
+  /// The sockets' state.
+  package var connections: Connections
   /// The HTTP requests that are taken together.
   var requests = RequestBatch()
   var responses = ResponseWriter()

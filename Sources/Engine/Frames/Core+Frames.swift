@@ -249,6 +249,7 @@ extension Core {
       connections.didWriteFrame(connection, chunk, FrameLayout.headCount, &shard)
     case .pong:
       guard frame.length == FrameLayout.headCount else { return refuse(connection, .malformed) }
+      if frame.id == PeerState.upgradeMarkerID { peer.pointee.hasUpgradeMarker = true }
     case .close:
       guard CloseFrame.read(frame) != nil else { return refuse(connection, .malformed) }
       runBatch()

@@ -191,7 +191,8 @@ extension Core {
       operation.pointee.options.readLevel == .local, let link = place.link,
       let member = shard.cluster.view?.topology?.member(links[link].pointee.node), member.http != .none
     else { return nil }
-    let location = Array("http://\(member.http)".utf8) + request.pointee.path
+    let scheme = request.pointee.connection.pointee.isEncrypted ? "https" : "http"
+    let location = Array("\(scheme)://\(member.http)".utf8) + request.pointee.path
     guard location.count <= ResponseHead.maximumLocation else { return nil }
     var result = OperationResult(status: .redirect)
     result.value = shard.turn.scratch.copy(location)

@@ -29,6 +29,8 @@ package struct CoreConfiguration {
   package var page: BrowserPage?
   /// Who may do what, at first.
   package var access = AccessTable()
+  /// Returns further lines for `/metrics`, about parts of the node outside the engine.
+  package var externalMetrics: (@Sendable () -> String)?
   /// Bytes of memory out of use that are kept from the kernel at most.
   var surplusLimit: Int { max(32 << 20, memoryLimit / 8) }
   #if DEBUG

@@ -17,6 +17,7 @@
   case goingDown = 15
   case unauthenticated = 16
   case noToken = 17
+  case tlsRequired = 18
 
   /// One sentence for people.
   package var sentence: StaticString {
@@ -38,6 +39,7 @@
     case .unauthenticated: "Nodes of this cluster must authenticate with its key (--cluster-key-file)."
     case .noToken: "This node requires a token (--token-file), and HELLO has no valid one."
     case .goingDown: "This node is shutting down. Use another node."
+    case .tlsRequired: "This node requires TLS on this port (--tls-cert for clients, --link-tls for nodes)."
     }
   }
 }

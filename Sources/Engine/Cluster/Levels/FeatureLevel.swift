@@ -31,6 +31,8 @@ package enum Feature: CaseIterable, Sendable {
   case snapshots
   /// Survivors skip the epochs that the dead may have used: a command of the topology.
   case skippedEpochs
+  /// Links between nodes with a cluster key use TLS.
+  case encryptedLinks
   /// Restoring as a state of the cluster, keepers and final snapshots: commands and fields of the topology.
   case restarts
   /// Lists of maps and logs, and the usage of other nodes: an operation of its own.
@@ -39,6 +41,7 @@ package enum Feature: CaseIterable, Sendable {
   /// The level from which on it is used.
   package var level: UInt8 {
     switch self {
+    case .encryptedLinks: 2
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1

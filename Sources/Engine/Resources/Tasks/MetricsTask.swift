@@ -30,7 +30,9 @@ final class MetricsTask: HTTPTask, RequestTask {
     missing -= 1
     guard missing == 0 else { return }
     switch page {
-    case .metrics: finish(sum.metricsText(context.report), contentType: ContentType.metrics, &context)
+    case .metrics:
+      let external = context.shard.configuration.externalMetrics?() ?? ""
+      finish(sum.metricsText(context.report) + external.utf8, contentType: ContentType.metrics, &context)
     case .cluster(let showsData): finish(sum.clusterText(context.report, showsData: showsData), &context)
     }
   }
