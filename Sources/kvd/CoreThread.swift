@@ -12,6 +12,7 @@ struct CoreThread: ~Copyable {
   private let index: Int
   private var loop: Loop
   private var core: Core
+  private var tls: TLSTransport
   private var isStopping = false
   private var isAccepting = true
   private var hasDrained = false
@@ -49,6 +50,7 @@ struct CoreThread: ~Copyable {
     index = configuration.index
     forgetsAt = index == 0 ? Clock.monotonic() + CoreThread.startTime : .max
     loop = try Loop(options, waker: waker)
+    tls = TLSTransport(shared)
     core = Core(configuration, wall: Clock.realtime() / 1_000_000)
   }
 
@@ -72,6 +74,7 @@ struct CoreThread: ~Copyable {
 
   private mutating func turn() {
     var deadline = min(core.deadline, min(stopDeadline, clusterDeadline))
+    if tls.isEnabled { deadline = min(deadline, tls.deadline) }
     if cluster != nil && hasNews { deadline = 0 }
     if isAccepting && core.closesIdle { deadline = 0 }
     let polls = mailPoll.begin() && deadline != 0
@@ -89,11 +92,15 @@ struct CoreThread: ~Copyable {
       wall: now / 1_000_000 &+ offset, monotonic: now, lease: shared.leaseEnd.load(ordering: .acquiring),
       date: Clock.realtime() / 1_000_000, longestTurn: timer.longest)
     if hasNewView { adoptView() }
-    for position in 0..<count { take(loop.events + position) }
+    if tls.isEnabled {
+      takeThroughTLS(count, now: now)
+    } else {
+      for position in 0..<count { take(loop.events + position) }
+    }
     if post.count > 1 { readMail() }
     if shared.isStopping.load(ordering: .acquiring) { stop() }
     core.endTurn()
-    carryOut()
+    if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
     if abs(core.storedBytes - storedBytes) >= 1 << 20 { tellStoredBytes() }
     if let partitionRequests = core.takePartitionRequests() {
       shared.setPartitionRequests(partitionRequests, core: index)
@@ -138,6 +145,13 @@ struct CoreThread: ~Copyable {
 
   // MARK: In
 
+  @inline(never)
+  private mutating func takeThroughTLS(_ count: Int, now: UInt64) {
+    tls.beginTurn(now: now, &loop, &core)
+    for position in 0..<count where !tls.handle(loop.events + position, &loop, &core) { take(loop.events + position) }
+    tls.endEvents(&loop, &core)
+  }
+
   @inline(__always)
   private mutating func take(_ event: UnsafePointer<Event>) {
     let socket = event.pointee.socket
@@ -145,7 +159,10 @@ struct CoreThread: ~Copyable {
     switch event.pointee.kind {
     case .received: core.receive(id, event.pointee.bytes, event.pointee.count)
     case .sent: core.sent(id)
-    case .accepted: core.opened(id, isPeer: event.pointee.tag == Self.peerTag, isBeyondLimit: isBeyondLimit())
+    case .accepted:
+      let (isPeer, isExcess) = (event.pointee.tag == Self.peerTag, isBeyondLimit())
+      if tls.isEnabled, tls.accept(socket, isPeerPort: isPeer, isBeyondLimit: isExcess) { return }
+      core.opened(id, isPeer: isPeer, isBeyondLimit: isExcess)
     case .ended: core.ended(id)
     case .failed: core.failed(id)
     case .closed:
@@ -196,15 +213,24 @@ struct CoreThread: ~Copyable {
     isLeaving = view.isLeaving
     core.adopt(view)
     if let access = shared.newestAccess(after: &accessNumber) { core.adopt(access) }
+    guard tls.isEnabled else { return }
+    tls.adopt(view)
+    tls.adoptCertificate(&loop, &core)
   }
 
   // MARK: Out
 
+  @inline(never)
+  private mutating func carryOutThroughTLS() { carryOut(throughTLS: true) }
+
   @inline(__always)
-  private mutating func carryOut() {
+  private mutating func carryOut(throughTLS: Bool) {
     var position = 0
     while position < core.shard.effects.count {
-      switch core.shard.effects[position] {
+      let effect = core.shard.effects[position]
+      position &+= 1
+      if throughTLS, tls.handle(effect, &loop, &core) { continue }
+      switch effect {
       case .send(let id, let bytes, let count, let isAwaited):
         loop.send(SocketID(id), bytes, count, isAwaited: isAwaited)
       case .sendPair(let id, let head, let count, let tail, let tailCount, let isAwaited):
@@ -227,7 +253,6 @@ struct CoreThread: ~Copyable {
       case .log(let level, let bytes, let count):
         shared.log.write(level, fields: UnsafeRawBufferPointer(start: bytes, count: count))
       }
-      position &+= 1
     }
     core.shard.effects.removeAll()
   }
@@ -242,6 +267,7 @@ struct CoreThread: ~Copyable {
       return core.dialFailed(link)
     }
     shared.connections.add(1, ordering: .relaxed)
+    if tls.isEnabled { tls.dialed(socket) }
     core.dialed(link, ConnectionID(index: UInt32(truncatingIfNeeded: socket.index), generation: socket.generation))
   }
 
@@ -290,12 +316,13 @@ struct CoreThread: ~Copyable {
     if core.closesIdle && isAccepting {  // and what has connected by now is told to go elsewhere
       isAccepting = false
       loop.stopAccepting()
+      tls.beginShutdown()
     }
     if Clock.monotonic() >= stopDeadline || (stopDeadline != .max && shared.isHurried.load(ordering: .acquiring)) {
       core.closeAll()
       stopDeadline = .max
     }
-    if !hasDrained && !isAccepting && core.openConnections == 0 {
+    if !hasDrained && !isAccepting && core.openConnections == 0 && !tls.hasUnopenedConnections {
       hasDrained = true
       shared.drained.add(1, ordering: .acquiringAndReleasing)
       shared.wakeOthers(than: index)

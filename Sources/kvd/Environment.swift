@@ -10,7 +10,7 @@ struct Environment {
 
   /// Settings whose absence would be another choice than the one that was left empty: a node without the cluster's key
   /// would trust everybody.
-  private static let vital = ["config", "cluster-key-file", "token-file"]
+  private static let vital = ["config", "cluster-key-file", "token-file"] + TLSOptions.pathNames
 
   /// - Parameters:
   ///   - lines: as the kernel has them, `NAME=value`.
@@ -54,6 +54,7 @@ struct Environment {
     guard !isOfAnOrchestrator(variable, value), ![ClientToken.variable, NodeAddress.variable].contains(variable) else {
       return nil
     }
+    guard !ClientTLS.variables.contains(variable) else { return nil }
     if variable == "KVD_PORT" { return "KVD_PORT is not a setting: KVD_HTTP=0.0.0.0:\(value) is the port for clients" }
     let known = (names + ["config"]).map(Environment.variable)
     let nearest = known.map { (name: $0, distance: editDistance($0, variable)) }.min { $0.distance < $1.distance }

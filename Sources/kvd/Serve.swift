@@ -32,6 +32,7 @@ struct Serve: ParsableCommand {
   var snapshotEvery: String?
   @OptionGroup var cluster: ClusterFlags
   @OptionGroup var access: AccessFlags
+  @OptionGroup var tls: TLSFlags
   @OptionGroup(visibility: .hidden) var foreign: ForeignFlags
 
   /// What the process ends with after `--exit-when-isolated`.
@@ -74,6 +75,7 @@ struct Serve: ParsableCommand {
       ("evict", evict), ("huge-pages", hugePages), ("log-level", logLevel), ("log", log), ("config", config),
       ("restore", restore), ("data-dir", dataDirectory), ("snapshot-every", snapshotEvery),
     ]
-    return (pairs + cluster.pairs + access.pairs).reduce(into: [:]) { flags, pair in flags[pair.0] = pair.1 }
+    return (pairs + cluster.pairs + access.pairs + tls.pairs).reduce(into: [:]) { flags, pair in flags[pair.0] = pair.1
+    }
   }
 }

@@ -49,6 +49,8 @@ struct Server {
         "anyone who can reach this node can read and write: it has no --token-file", metadata: ["type": "ACCESS"])
     }
     try TokenWatch.start(shared)
+    try CertificateWatch.start(shared)
+    ClientTLS.ofNode = settings.tls.ownContext
     try DataThread.start(shared, control, http: address)
     try ServiceNotifier.start(shared, http: address)
     logger.info("listening", metadata: ["http": "\(address)", "peer": "\(peerAddress)"])

@@ -24,6 +24,7 @@ struct ServerSettings {
   var limits: Limits
   var cluster: ClusterOptions
   var access: AccessOptions
+  var tls: TLSOptions
   /// A snapshot with which a cluster is founded.
   var restore: String?
   /// Where snapshots are kept, and the milliseconds between two.
@@ -38,6 +39,7 @@ struct ServerSettings {
     + ["data-dir", "snapshot-every"]
     + ClusterOptions.names
     + AccessOptions.names
+    + TLSOptions.names
 
   /// - Parameter flags: what the command line says.
   init(flags: [String: String]) throws(SettingError) {
@@ -61,6 +63,7 @@ struct ServerSettings {
     cores = try ServerSettings.cores(values["cores"], memory: values["memory"])
     cluster = try ClusterOptions(values, peer: peer)
     access = try AccessOptions(values, keys: cluster.keys)
+    tls = try TLSOptions(values, keys: cluster.keys)
     memory = try ServerSettings.memory(values["memory"], cores: cores)
     restore = values["restore"]
     dataDirectory = values["data-dir"].flatMap { $0.isEmpty ? nil : $0 }
@@ -80,7 +83,7 @@ struct ServerSettings {
         ("error", .error), ("critical", .critical),
       ], others: [("warn", .warning), ("err", .error), ("fatal", .critical)])
     if let warning = cluster.keyWarning { warnings.append(warning) }
-    warnings += access.warnings
+    warnings += access.warnings + tls.warnings
   }
 
   /// All that was said, by name, with the command line over the environment and that over the file.
@@ -114,7 +117,8 @@ struct ServerSettings {
   /// A value without what files and templates leave around it: blanks and line ends, and quotes, which Docker's env
   /// files keep. A path and a name may have such characters, so the one loses line ends alone, the other no quotes.
   static func tidy(_ value: String, _ name: String) -> String {
-    let isPath = ["config", "cluster-key-file", "token-file", "restore", "data-dir"].contains(name)
+    let isPath = (["config", "cluster-key-file", "token-file", "restore", "data-dir"] + TLSOptions.pathNames).contains(
+      name)
     func isLoose(_ byte: UInt8) -> Bool { byte == 10 || byte == 13 || (!isPath && (byte == 9 || byte == 32)) }
     var text = value.utf8.drop(while: isLoose)
     while let last = text.last, isLoose(last) { text.removeLast() }
@@ -193,7 +197,7 @@ struct ServerSettings {
   }
 
   /// - Parameter others: further spellings, which the refusal doesn't list.
-  private static func choice<Value>(
+  static func choice<Value>(
     _ text: String, _ name: String, _ choices: [(String, Value)], others: [(String, Value)] = []
   ) throws(SettingError) -> Value {
     for choice in choices + others where choice.0 == text.lowercased() { return choice.1 }

@@ -2,6 +2,7 @@ import Engine
 import Glibc
 import Reactor
 import Synchronization
+import TLS
 import Wire
 
 /// What the cores of a node share: settings, wakers, the way down. Everything else belongs to one core.
@@ -12,6 +13,7 @@ final class SharedState: @unchecked Sendable {
   /// Connections of the node at most, and now.
   let connectionLimit: Int
   let populator = Populator()
+  let tls: TLSState
   let connections = Atomic<Int>(0)
   let nodeID: (UInt64, UInt64)
   private(set) var wakers: [Waker] = []
@@ -66,6 +68,7 @@ final class SharedState: @unchecked Sendable {
   init(settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: Int) {
     self.settings = settings
     self.log = log
+    tls = TLSState(settings.tls.certificates?.context)
     self.backend = backend
     self.connectionLimit = connectionLimit
     departures = Mutex([Departure?](repeating: nil, count: settings.cores))
@@ -105,6 +108,7 @@ final class SharedState: @unchecked Sendable {
       configuration.keys = keys
       configuration.page = page
       configuration.access = settings.access.table
+      if settings.tls.isEnabled { configuration.externalMetrics = { [tls] in tls.metricsText() } }
       configurations.append(configuration)
     }
   }
@@ -154,6 +158,13 @@ final class SharedState: @unchecked Sendable {
   /// Has all cores take new tokens. They look for them when they look for a view, so that it costs them nothing more.
   func publish(_ table: AccessTable) {
     access.withLock { $0 = (table, ($0?.number ?? 0) + 1) }
+    viewNumber.add(1, ordering: .acquiringAndReleasing)
+    for waker in wakers { waker.wake() }
+  }
+
+  /// Has all cores use a new certificate, in the same way.
+  func publish(_ context: TLSContext) {
+    tls.serverContext.withLock { $0 = context }
     viewNumber.add(1, ordering: .acquiringAndReleasing)
     for waker in wakers { waker.wake() }
   }

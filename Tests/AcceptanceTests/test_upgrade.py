@@ -27,17 +27,18 @@ def version(binary):
 class Upgrade:
     """Three nodes under load, of which each may be of either version."""
 
-    def __init__(self, cluster, released):
+    def __init__(self, cluster, released, options=(), rate=100):
         self.cluster = cluster
+        self.options = options
         self.hosts = cluster.network.hosts[:3]
-        cluster.start(self.hosts, binary=released)
+        cluster.start(self.hosts, *options, binary=released)
         self.until_whole()
         self.level = LEVELS[version(released)]
         until(lambda: self.view().get("level", 0) == self.level, "the level of the release", 40)
         self.cluster_id = self.view()["cluster"]["id"]
         self.preload()
         self.crashes = 0
-        self.load = Load(cluster, cluster.network.hosts[3], rate=100, clients=CLIENTS).start()
+        self.load = Load(cluster, cluster.network.hosts[3], rate=rate, clients=CLIENTS).start()
         lasts(1)
         self.began = time.monotonic()
 
@@ -74,7 +75,7 @@ class Upgrade:
         assert node.wait(60) == (0 if number == signal.SIGTERM else -number)
         self.crashes += number == signal.SIGKILL
         try:
-            started, = self.cluster.start([host], binary=binary, is_ready=False)
+            started, = self.cluster.start([host], *self.options, binary=binary, is_ready=False)
             until(lambda: self.is_ready(started), "the new node is ready", 60, every=0.1)
             self.until_whole()
         except Exception:
@@ -147,4 +148,25 @@ def test_old_and_new_nodes_come_and_go_beside_each_other(upgrade, released):
     upgrade.replace(second, BINARY, signal.SIGKILL)
     upgrade.replace(first, released, signal.SIGKILL)
     assert upgrade.cluster.view(upgrade.nodes[2])["level"] == upgrade.level
+    upgrade.finish()
+
+
+@pytest.mark.timeout(600)
+def test_links_are_encrypted_in_place_when_the_last_old_node_has_gone(cluster, released, tmp_path):
+    (tmp_path / "key").write_text("the key of this cluster")
+    cluster.cores = 2
+    upgrade = Upgrade(cluster, released, ["--cluster-key-file", str(tmp_path / "key")], rate=400)
+    for host in upgrade.hosts[:2]:
+        upgrade.replace(host, BINARY)
+    new = upgrade.nodes[:2]
+    until(lambda: all(cluster.metric(node, "kvd_links_up") == 4 for node in new), "all links are up")
+    assert [cluster.metric(node, "kvd_tls_links") for node in new] == [0, 0]
+    lost = [cluster.metric(node, "kvd_links_lost_total") for node in new]
+    upgrade.nodes[2].stop()
+    until(lambda: all(cluster.metric(node, "kvd_tls_plain_links") == 0 for node in new), "no link is plain", 40)
+    assert all(cluster.metric(node, "kvd_tls_links") >= 2 for node in new)
+    assert [cluster.metric(node, "kvd_links_lost_total") - 2 for node in new] == lost, "only the old node's links ended"
+    cluster.start(upgrade.hosts[2:], *upgrade.options, is_ready=False)
+    upgrade.until_whole()
+    assert [cluster.metric(node, "kvd_tls_plain_links") for node in upgrade.nodes] == [0, 0, 0]
     upgrade.finish()

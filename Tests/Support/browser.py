@@ -13,15 +13,16 @@ ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 
 
 @contextmanager
-def browser(width=1280, height=900):
-    """A browser without a window; its errors must have been looked at, or there are none."""
+def browser(width=1280, height=900, trusts=None):
+    """A browser without a window; its errors must have been looked at, or there are none. It accepts the certificate
+    whose public key has the digest `trusts`."""
     port = free_port()
     driver = subprocess.Popen(["chromedriver", f"--port={port}", "--log-level=SEVERE"], stdin=subprocess.DEVNULL,
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     page = None
     try:
         until(lambda: is_up(port), "chromedriver answers", 20)
-        page = Browser(f"http://127.0.0.1:{port}", width, height)
+        page = Browser(f"http://127.0.0.1:{port}", width, height, trusts)
         yield page
         assert page.errors() == []
     finally:
@@ -39,9 +40,11 @@ def is_up(port):
 
 
 class Browser:
-    def __init__(self, url, width, height):
+    def __init__(self, url, width, height, trusts=None):
         arguments = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
                      "--force-prefers-reduced-motion", f"--window-size={width},{height}"]
+        if trusts:
+            arguments.append(f"--ignore-certificate-errors-spki-list={trusts}")
         wanted = {"browserName": "chrome", "goog:chromeOptions": {"args": arguments},
                   "goog:loggingPrefs": {"browser": "ALL"}, "acceptInsecureCerts": True}
         self._session = requests.Session()
