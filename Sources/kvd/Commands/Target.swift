@@ -65,8 +65,7 @@ struct Target {
   ) throws -> HTTPResponse {
     var request = HTTPRequest(method, path, host: address, token: sendsToken ? try ClientToken.current() : [])
     request.fields += fields + ["Connection: close"]
-    guard !usesTLS else { throw ClientFailure(description: "https:// is not supported by this version.") }
-    let connection = try BlockingSocket(connectingTo: SocketAddress.parse(address), patience: patience)
+    let connection = try ClientTransport(address: address, usesTLS: usesTLS, timeout: patience)
     do {
       let hasBody = ["PUT", "POST"].contains(method)
       // A long body is not worth a copy.
@@ -82,7 +81,7 @@ struct Target {
   }
 
   private func response(
-    from connection: borrowing BlockingSocket, _ receive: (([UInt8]) throws -> Void)?
+    from connection: ClientTransport, _ receive: (([UInt8]) throws -> Void)?
   ) throws -> HTTPResponse {
     var response = HTTPResponse()
     var bytes: [UInt8] = []
