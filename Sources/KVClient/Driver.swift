@@ -63,7 +63,7 @@ final class Driver: Backend, TaskExecutor {
       let core = ClientCore(
         addresses: addresses, sender: sender, token: Array(configuration.token.utf8), seed: random.next(),
         followsNewCluster: configuration.followsNewCluster)
-      var loop = DriverLoop(core: core, driver: driver)
+      var loop = DriverLoop(core: core, driver: driver, addresses: addresses, encryption: configuration.encryption)
       loop.run()
     }
     guard isStarted else { throw .unavailable(reason: "There is no thread for the client.") }

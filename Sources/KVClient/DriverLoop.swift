@@ -20,6 +20,9 @@ struct DriverLoop: ~Copyable {
 
   private var core: ClientCore
   private let driver: Driver
+  /// The configured addresses.
+  private let addresses: [String]
+  private let encryption: ClientEncryption?
   private var waiters = TagTable<Driver.Waiter>()
   private var completions: [ClientConnection.Tag: Driver.Completion] = [:]
   private var bundleWaiters = TagTable<Driver.BundleWaiter>()
@@ -42,9 +45,12 @@ struct DriverLoop: ~Copyable {
     let link: Int
     let descriptor: Int32
     var isConnected = false
+    var stream: EncryptedStream?
   }
 
-  init(core: consuming ClientCore, driver: Driver) {
+  init(core: consuming ClientCore, driver: Driver, addresses: [String], encryption: ClientEncryption?) {
+    self.addresses = addresses
+    self.encryption = encryption
     self.core = core
     self.driver = driver
   }
@@ -177,9 +183,26 @@ struct DriverLoop: ~Copyable {
   private mutating func sendOutput() -> Bool {
     var hasRoom = false
     for socket in sockets where socket.isConnected {
-      if core.send(socket.link, { max(0, sendSocket(socket.descriptor, $0)) }) { hasRoom = true }
+      if let stream = socket.stream {
+        if sendEncrypted(socket.link, stream) { hasRoom = true }
+      } else if core.send(socket.link, { max(0, sendSocket(socket.descriptor, $0)) }) {
+        hasRoom = true
+      }
     }
     return hasRoom
+  }
+
+  /// Returns whether the core needs a turn at once.
+  private mutating func sendEncrypted(_ link: Int, _ stream: EncryptedStream) -> Bool {
+    var result = Result { try stream.flush() }.map { 0 }
+    let hasRoom = core.send(link) { bytes in
+      result = result.flatMap { _ in Result { try stream.send(bytes) } }
+      return (try? result.get()) ?? 0
+    }
+    guard case .failure(let error) = result else { return hasRoom }
+    close(link)
+    core.ended(link, "TLS failed: \(error).", now: Driver.now())
+    return true
   }
 
   /// Waits for sockets, messages or time, and takes what came. Returns when that was.
@@ -188,7 +211,9 @@ struct DriverLoop: ~Copyable {
       polls = [pollfd](repeating: pollfd(fd: driver.alarm, events: Int16(POLLIN), revents: 0), count: sockets.count + 1)
     }
     for (place, socket) in sockets.enumerated() {
-      let wantsOut = !socket.isConnected || core.hasOutput(socket.link)
+      let wantsOut =
+        !socket.isConnected || socket.stream?.hasOutput == true
+        || socket.stream?.isEstablished != false && core.hasOutput(socket.link)
       polls[place + 1].fd = socket.descriptor
       polls[place + 1].events = Int16(POLLIN) | (wantsOut ? Int16(POLLOUT) : 0)
     }
@@ -236,15 +261,38 @@ struct DriverLoop: ~Copyable {
       let code = socketError(socket.descriptor)
       guard code == 0 else { return end(place, errorText(code) + ".", now) }
       sockets[place].isConnected = true
-      return core.connected(socket.link)
+      return encryption == nil ? core.connected(socket.link) : receiveEncrypted(place, count: 0, now)
     }
-    let count = recv(socket.descriptor, buffer.baseAddress, buffer.count, 0)
-    if count > 0 {
+    let count = recv(socket.descriptor, buffer.baseAddress, encryption == nil ? buffer.count : buffer.count / 2, 0)
+    if count > 0, encryption != nil {
+      receiveEncrypted(place, count: count, now)
+    } else if count > 0 {
       core.receive(socket.link, UnsafeRawBufferPointer(rebasing: buffer[..<count]), now: now)
     } else if count == 0 {
       end(place, "It has closed the connection.", now)
     } else if errno != EAGAIN && errno != EINTR {
       end(place, errorText(errno) + ".", now)
+    }
+  }
+
+  /// Starts or continues the handshake, or decrypts from the first half of the buffer into the second.
+  private mutating func receiveEncrypted(_ place: Int, count: Int, _ now: UInt64) {
+    let socket = sockets[place]
+    guard let encryption, let address = core.address(of: socket.link) else { return }
+    do {
+      let stream =
+        try socket.stream
+        ?? EncryptedStream(
+          encryption.makeSession(encryption.name(for: address, configured: addresses)), descriptor: socket.descriptor)
+      sockets[place].stream = stream
+      let wasEstablished = stream.isEstablished
+      let plaintext = UnsafeMutableRawBufferPointer(rebasing: buffer[(buffer.count / 2)...])
+      try stream.receive(UnsafeRawBufferPointer(rebasing: buffer[..<count]), buffer: plaintext) {
+        core.receive(socket.link, $0, now: now)
+      }
+      if stream.isEstablished, !wasEstablished { core.connected(socket.link) }
+    } catch {
+      end(place, "TLS failed: \(error).", now)
     }
   }
 

@@ -48,10 +48,17 @@ public final class KVClient: Sendable {
   ///
   /// - Throws: ``KVError`` if an address is malformed, no node responds in time, or the nodes reject the token.
   public init(configuration: Configuration) async throws {
+    #if TLSSupport
+      var configuration = configuration
+      if let tls = configuration.tls { configuration.encryption = try tls.encryption() }
+    #endif
     let addresses: [String]
     switch configuration.nodes {
     case .addresses(let texts): addresses = try SocketPlace.addresses(in: texts)
     case .discovered(let cluster):
+      if let encryption = configuration.encryption, encryption.serverName == nil {
+        throw KVError.refused(status: 400, reason: "TLS with discovered nodes requires a server name.")
+      }
       addresses = try SocketPlace.addresses(in: await Discovery.find(cluster, timeout: configuration.timeout))
     }
     guard !addresses.isEmpty else { throw KVError.unavailable(reason: "There is no address to connect to.") }

@@ -59,6 +59,9 @@ extension ClientCore {
   /// Whether a connection is still wanted.
   package func wants(_ number: Int) -> Bool { place(number) != nil }
 
+  /// The address of a connection; nil if it is no longer wanted.
+  package func address(of number: Int) -> String? { place(number).map { links[$0].address } }
+
   /// The name of a connection's node is being looked up. The resolver decides how long that may take.
   package mutating func resolving(_ number: Int) {
     if let link = place(number) { links[link].greetingDue = .max }

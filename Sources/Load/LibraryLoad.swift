@@ -3,6 +3,7 @@ import Glibc
 import KVClient
 import Reactor
 import Synchronization
+import TLS
 import Wire
 
 /// Makes the load of a plan as Swift programs would: with the client library, in tasks of which each does one operation
@@ -47,9 +48,12 @@ package final class LibraryLoad: Sendable {
 
   private func run() async throws -> LoadResult {
     var clients: [KVClient] = []
-    for _ in 0..<plan.connections {
-      clients.append(try await KVClient(join: [plan.target.name], token: String(decoding: plan.token, as: UTF8.self)))
+    var configuration = KVClient.Configuration(join: [plan.target.name])
+    configuration.token = String(decoding: plan.token, as: UTF8.self)
+    configuration.encryption = plan.tls.map { tls in
+      ClientEncryption(serverName: tls.serverName) { try TLSSession(connecting: tls.context, serverName: $0) }
     }
+    for _ in 0..<plan.connections { clients.append(try await KVClient(configuration: configuration)) }
     defer { for client in clients { client.close() } }
     if plan.fills {
       let filled = await run(clients, count: plan.keys, duration: .max / 4, depth: plan.fillPipeline, isFill: true)

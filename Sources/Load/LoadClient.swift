@@ -1,11 +1,15 @@
 import KVClientCore
 import Reactor
+import TLS
 
 /// One connection of the load.
 struct LoadClient {
   var socket = SocketID.none
   var isConnected = false
   var isSending = false
+  /// With TLS: the session, and whether the kernel has a chunk of it.
+  var session: TLSSession?
+  var isSendingChunk = false
   /// The number, from 0, of the next request on this connection.
   var next = 0
   /// Requests without a reply; the last `queued` of them aren't encoded yet.

@@ -51,6 +51,9 @@ package struct LoadGenerator: ~Copyable {
   let targetCount: Int
   let ringMask: Int
   let bufferRoom: Int
+  /// With TLS: where received bytes are decrypted.
+  let plaintext = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 16)
+  private let usesTLS: Bool
 
   /// The turn's time.
   private(set) var now: UInt64 = 0
@@ -78,6 +81,7 @@ package struct LoadGenerator: ~Copyable {
   /// - Throws: `ReactorError` if memory or descriptors are short.
   package init(_ plan: LoadPlan, _ signals: borrowing SignalSource) throws(ReactorError) {
     self.plan = plan
+    usesTLS = plan.tls != nil
     var options = LoopOptions(backend: plan.backend)
     options.connections = plan.connections + 8
     options.overflow = 0
@@ -121,6 +125,7 @@ package struct LoadGenerator: ~Copyable {
     }
     clients.deinitialize(count: plan.connections).deallocate()
     owners.deallocate()
+    plaintext.deallocate()
   }
 
   // MARK: Phases
@@ -252,18 +257,16 @@ package struct LoadGenerator: ~Copyable {
   @inline(__always)
   private mutating func take(_ event: UnsafePointer<Event>) {
     switch event.pointee.kind {
+    case .received where usesTLS:
+      receivedEncrypted(owner(event), UnsafeRawBufferPointer(start: event.pointee.bytes, count: event.pointee.count))
     case .received: received(owner(event), event.pointee.bytes, event.pointee.count)
     case .sent:
       let index = owner(event)
+      if usesTLS, !chunkSent(clients + index) { return }
       clients[index].isSending = false
       if plan.wire == .binary { framesSent(index) }
       pump(index)
-    case .connected:
-      switch plan.wire {
-      case .binary: greet(owner(event))
-      case .nats: subscribe(owner(event))
-      case .http, .resp, .memcached: ready(owner(event))
-      }
+    case .connected: if let tls = plan.tls { beginHandshake(owner(event), tls) } else { established(owner(event)) }
     case .ended: broke(owner(event), 0)
     case .failed: broke(owner(event), event.pointee.code)
     case .closed: closed(event.pointee.socket)
@@ -281,7 +284,7 @@ package struct LoadGenerator: ~Copyable {
   }
 
   @inline(__always)
-  private mutating func received(_ index: Int, _ bytes: UnsafePointer<UInt8>, _ count: Int) {
+  mutating func received(_ index: Int, _ bytes: UnsafePointer<UInt8>, _ count: Int) {
     let client = clients + index
     tally.bytesReceived &+= UInt64(count)
     var run = LoadRun()
@@ -327,6 +330,15 @@ package struct LoadGenerator: ~Copyable {
     let socket = try loop.pointee.connect(plan.target.addresses[index % targetCount])
     clients[index].socket = socket
     owners[socket.index] = Int32(index)
+  }
+
+  /// Starts the protocol on a new connection.
+  mutating func established(_ index: Int) {
+    switch plan.wire {
+    case .binary: greet(index)
+    case .nats: subscribe(index)
+    case .http, .resp, .memcached: ready(index)
+    }
   }
 
   /// The connection can take requests.
@@ -464,6 +476,7 @@ package struct LoadGenerator: ~Copyable {
   mutating func send(_ client: UnsafeMutablePointer<LoadClient>, _ count: Int) {
     client.pointee.isSending = true
     tally.bytesSent &+= UInt64(count)
+    if usesTLS { return sendEncrypted(client, head: count) }
     loop.pointee.send(client.pointee.socket, client.pointee.buffer, count)
   }
 
@@ -476,6 +489,7 @@ package struct LoadGenerator: ~Copyable {
     client.pointee.queued -= 1
     client.pointee.isSending = true
     tally.bytesSent += UInt64(head + encoder.bodyCount)
+    if usesTLS { return sendEncrypted(client, head: head, body: .init(start: encoder.body, count: encoder.bodyCount)) }
     loop.pointee.send(client.pointee.socket, head: client.pointee.buffer, head, body: encoder.body, encoder.bodyCount)
   }
 }

@@ -50,10 +50,22 @@ package struct LoadTarget: Equatable, Sendable {
   let host: String
   /// What stands before keys in an HTTP target: "/", "/v1/maps/m/".
   package let path: String
+  /// Whether the URL's scheme asks for TLS.
+  package private(set) var usesTLS = false
+
+  /// The host of the URL, without brackets and port.
+  package var hostName: String {
+    String(host.first == "[" ? host.dropFirst().prefix { $0 != "]" } : host.prefix { $0 != ":" })
+  }
+  /// The URL of an HTTP server, without a path.
+  package var httpURL: String { usesTLS ? "https://\(host)" : "http://\(name)" }
 
   private static let schemes: [(name: String, wire: LoadProtocol, port: String)] = [
     ("http://", .http, "80"), ("redis://", .resp, "6379"), ("nats://", .nats, "4222"), ("kvd://", .binary, "3100"),
     ("memcached://", .memcached, "11211"),
+  ]
+  private static let tlsSchemes: [(name: String, wire: LoadProtocol, port: String)] = [
+    ("https://", .http, "443"), ("kvds://", .binary, "3100"), ("rediss://", .resp, "6379"),
   ]
 
   /// Reads `http://host:port/path`, `redis://host:port`, `kvd://host:port` or `host:port`.
@@ -63,14 +75,15 @@ package struct LoadTarget: Equatable, Sendable {
     var rest = url[...]
     var port = "3000"
     var wire = LoadProtocol.http
-    for scheme in LoadTarget.schemes where rest.hasPrefix(scheme.name) {
+    usesTLS = LoadTarget.tlsSchemes.contains { url.hasPrefix($0.name) }
+    for scheme in LoadTarget.schemes + LoadTarget.tlsSchemes where rest.hasPrefix(scheme.name) {
       rest = rest.dropFirst(scheme.name.count)
       port = scheme.port
       wire = scheme.wire
     }
     guard !rest.contains("://") else {
       throw ReactorError(
-        .badAddress, "\"\(url)\" is none of http://, kvd://, redis://, memcached:// and nats://host:port")
+        .badAddress, "\"\(url)\" is none of http(s)://, kvd(s)://, redis(s)://, memcached:// and nats://host:port")
     }
     let slash = rest.firstIndex(of: "/") ?? rest.endIndex
     let authority = String(rest[..<slash])
@@ -106,6 +119,7 @@ package struct LoadPlan: Sendable {
   /// Where the load goes, in which protocol, and what it asks for.
   package var target: LoadTarget
   package var wire: LoadProtocol
+  package var tls: LoadTLS?
   package var workload: LoadWorkload = .get
   package var distribution: KeyDistribution = .uniform
   /// The key space: keys are `prefix` and 12 digits, from 0.

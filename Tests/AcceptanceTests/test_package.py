@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from certificates import Authority
 from node import ROOT, Node, until
 from repository import published
 
@@ -35,6 +36,8 @@ let package = Package(
 """
 # What only the server needs. KVD_OWN_XXH3 hides the only header of another package that the client would use.
 SERVER = ("CDashboard", "CIOUring", "CSodium", "Engine", "Reactor", "kvd")
+# What needs OpenSSL.
+TLS = {"COpenSSL.build", "TLS.build"}
 # What comes only with the traits that ask for it, and the dependencies of that.
 OPTIONAL = {"swift-async-algorithms", "swift-collections", "swift-metrics", "swift-service-lifecycle"}
 
@@ -63,6 +66,7 @@ def build(folder, manifest, program, node):
     subprocess.run([os.environ.get("SWIFT", "swift"), "build", "-Xcc", "-DKVD_OWN_XXH3"], cwd=package, check=True)
     compiled = [path.parent.name for path in (package / ".build/debug").glob("*.build/*.o")]
     assert "KVClient.build" in compiled and not {f"{name}.build" for name in SERVER} & set(compiled)
+    assert bool(TLS & set(compiled)) == ("TLSSupport" in manifest)
     return package / ".build/debug/app", {path.name for path in (package / ".build/checkouts").iterdir()}
 
 
@@ -95,3 +99,23 @@ def test_with_traits_the_client_is_a_service_and_measures(tmp_path, node):
         "kvd_client_operation_duration_seconds operation=get outcome=unavailable 1",
         "kvd_client_operation_duration_seconds operation=increment outcome=done 2",
     ]
+
+
+@pytest.mark.timeout(900)
+def test_with_a_trait_the_client_uses_tls(tmp_path):
+    authority = Authority(tmp_path)
+    (tmp_path / "key").write_text("the key of this cluster")
+    node = Node(*authority.issue().options, "--tls-client-ca", str(authority.cert), "--cluster-key-file",
+                str(tmp_path / "key"))
+    try:
+        manifest = examples()[0].replace('branch: "main"', 'branch: "main", traits: ["TLSSupport"]')
+        program, _ = build(tmp_path, manifest, (ROOT / "Tests/AcceptanceTests/tls.swift").read_text(), node)
+        identity = authority.issue("app")
+        result = subprocess.run([program, authority.cert, identity.cert, identity.key], capture_output=True, text=True,
+                                timeout=60)
+    finally:
+        node.stop()
+    causes = ["stored 3000000", "is not valid for the name", "requires a client certificate", "trusted authority",
+              "No such file", "requires TLS"]
+    lines = result.stdout.splitlines()
+    assert len(lines) == len(causes) and all(cause in line for cause, line in zip(causes, lines)), result
