@@ -1,5 +1,6 @@
 import Load
 import Reactor
+import TLS
 import Wire
 
 extension Bench {
@@ -105,6 +106,13 @@ extension Bench {
       throw wrong("wait", "a number of replicas from 1 to 100, with --protocol resp and --workload put", "\(wait)")
     }
     plan.waits = wait
+    if target.usesTLS, servers == nil {
+      do {
+        plan.tls = LoadTLS(context: try ClientTLS.files.context(), serverName: ClientTLS.serverName ?? target.hostName)
+      } catch {
+        throw ReactorError(.badAddress, "TLS cannot be enabled: \(error).")
+      }
+    }
     let canAskOwners = wire == .http && target.path == "/" && servers == nil && distribution != "sequential"
     guard !asksOwners || canAskOwners else {
       throw ReactorError(

@@ -7,7 +7,7 @@ extension KeyOwners {
   ///
   /// - Throws: `ReactorError` or `ClientFailure`, with a sentence for people.
   init(asking target: LoadTarget) throws {
-    let answer = try Target("http://\(target.name)/v1/ring").request("GET", patience: 10)
+    let answer = try Target("\(target.httpURL)/v1/ring").request("GET", patience: 10)
     let ring = try answer.body.withUnsafeBytes { bytes in
       guard answer.status == 200, let ring = try? JSONValue(validating: bytes) else {
         throw ClientFailure(description: "\(target.name) did not report its partition owners.")

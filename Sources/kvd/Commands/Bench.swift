@@ -23,7 +23,8 @@ struct Bench: ClientCommand {
   @Option(
     help: """
       Server URL: http://host:port with an optional path before the keys, kvd://host:port for the binary protocol, \
-      redis://host:port. (default: http://127.0.0.1:3000, or kvd://127.0.0.1:3100)
+      redis://host:port; with TLS: https://, kvds://, rediss://. \
+      (default: http://127.0.0.1:3000, or kvd://127.0.0.1:3100)
       """)
   var url: String?
   @Option(name: .customLong("protocol"), help: "http, binary, resp, memcached or nats. (default: from the URL)")
