@@ -6,7 +6,7 @@ ARG BINARY=build
 FROM swift:6.3-bookworm AS build
 # hadolint ignore=DL3008
 RUN apt-get update \
- && apt-get install --yes --no-install-recommends liburing-dev libsodium-dev libxxhash-dev \
+ && apt-get install --yes --no-install-recommends liburing-dev libsodium-dev libssl-dev libxxhash-dev \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY Package.swift LICENSE ./
@@ -23,8 +23,13 @@ RUN swift build -c release --static-swift-stdlib --product kvd \
 # hadolint ignore=DL3006
 FROM ${BINARY} AS binary
 
-# All that kvd needs of it are the C and C++ runtimes.
+# All that kvd needs of it are the C and C++ runtimes, and OpenSSL.
 FROM debian:bookworm-slim
+# hadolint ignore=DL3008
+RUN set -- /usr/lib/*/libssl.so.3; [ -e "$1" ] || { \
+      apt-get update \
+   && apt-get install --yes --no-install-recommends libssl3 \
+   && rm -rf /var/lib/apt/lists/*; }
 COPY --from=binary /out/kvd /usr/local/bin/kvd
 COPY --from=binary /out/licences /usr/share/doc/kvd
 USER 10001:10001

@@ -18,7 +18,7 @@ from node import ROOT, lasts
 
 # What is unpacked to run containers, and what the base image consists of.
 ENGINE_PACKAGES = ["docker.io", "containerd", "runc"]
-BASE_PACKAGES = ["libc6", "libgcc-s1", "libstdc++6", "dash"]
+BASE_PACKAGES = ["libc6", "libgcc-s1", "libstdc++6", "libssl3", "dash"]
 
 
 def _run(*command, seconds=60, **options):
@@ -138,7 +138,7 @@ class Engine:
 
     def base(self, name):
         """Makes an image of the few of Debian's packages that kvd needs."""
-        self.image(name, _unpacked("base", BASE_PACKAGES))
+        self.image(name, _unpacked("-".join(BASE_PACKAGES), BASE_PACKAGES))
 
     def curl(self, *arguments):
         """What a user of the machine that publishes the ports sees."""
