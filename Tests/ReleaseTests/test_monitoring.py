@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import requests
 
+from certificates import Authority
 from node import ROOT, free_port, until
 from streams import nodes
 
@@ -69,7 +70,7 @@ def prometheus(folder, targets):
 
 
 def test_prometheus_alerts_when_a_node_is_killed(tmp_path):
-    with nodes("auto", 3) as (all, _):
+    with nodes("auto", 3, *Authority(tmp_path).issue().options, "--tls", "optional") as (all, _):
         targets = ["%s:%d" % node.address for node in all]
         metrics = all[0].call("GET", "/metrics").body.decode()
         for name in set(re.findall(r"\bkvd_\w+", RULES + " ".join(queries().values()))):

@@ -166,6 +166,22 @@ groups:
           summary: "kvd node {{ $labels.instance }} keeps restarting"
           description: Each time its data must be copied from other nodes. Its log says why it ends.
 
+      - alert: KvdCertificateExpiring
+        expr: kvd_tls_certificate_expiry_timestamp_seconds{job="kvd"} - time() < 7 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of kvd node {{ $labels.instance }} expires within a week"
+          description: Replace its file. The node reloads it without a restart.
+
+      - alert: KvdCertificateReloadFailing
+        expr: kvd_tls_reload_failing{job="kvd"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "kvd node {{ $labels.instance }} cannot load its changed TLS files"
+          description: It still uses the old ones, but may not start again. Its log has the reason.
+
       - alert: KvdMixedVersions
         expr: |
           count by (job, cluster, namespace, service) (

@@ -187,3 +187,17 @@ tests:
         exp_samples:
           - {labels: '{cluster="lost"}', value: 1}
       - {expr: 'ALERTS{alertname="KvdRestartedEmpty"}', eval_time: 45m, exp_samples: []}
+
+  - name: Certificates with 6 and 8 days left, and reloads that fail for long and briefly
+    interval: 1m
+    input_series:
+      - {series: 'kvd_tls_certificate_expiry_timestamp_seconds{job="kvd", instance="n1"}', values: 518400x30}
+      - {series: 'kvd_tls_certificate_expiry_timestamp_seconds{job="kvd", instance="n2"}', values: 691200x30}
+      - {series: 'kvd_tls_reload_failing{job="kvd", instance="n1"}', values: 0x17 1x12}
+      - {series: 'kvd_tls_reload_failing{job="kvd", instance="n2"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing", alertname=~"KvdCertificate.*"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="KvdCertificateExpiring", instance="n1"}', value: 1}
+          - {labels: '{alertname="KvdCertificateReloadFailing", instance="n2"}', value: 1}
