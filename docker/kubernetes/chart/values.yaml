@@ -62,6 +62,17 @@ acceptedKeySecret: ""
 # An existing Secret with the clients' tokens (docs/access.md) in the field "tokens". Without one, clients need none.
 tokenSecret: ""
 
+# TLS for clients (docs/tls.md). Links between the nodes are encrypted without it.
+tls:
+  # An existing Secret with the fields "tls.crt" and "tls.key", as cert-manager creates it. Renewals need no restart.
+  secret: ""
+  # A name in that certificate, for the commands in the pods and for Prometheus. By default NAME.NAMESPACE.svc.
+  serverName: ""
+  # A Secret with authorities in the field "ca.crt". If set, clients need a certificate from one of them.
+  clientCASecret: ""
+  # Also serves plain clients, while you move them to TLS.
+  optional: false
+
 # The Service for clients.
 service:
   # ClusterIP (the default), NodePort or LoadBalancer.
@@ -95,6 +106,8 @@ serviceMonitor:
   interval: ""
   # A Secret with a read token in the field "token". Required with tokenSecret.
   tokenSecret: ""
+  # With tls.secret: fields that replace the default, which trusts "ca.crt" of that Secret, or add a client certificate.
+  tlsConfig: {}
   relabelings: []
 
 # How long a stopping node may take to hand over its data. The default is enough for 30 GiB per core.

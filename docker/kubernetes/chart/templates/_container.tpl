@@ -7,6 +7,24 @@
 {{- if .Values.tokenSecret }}
 {{- $_ := set $settings "KVD_TOKEN_FILE" "/etc/kvd-tokens/tokens" }}
 {{- end }}
+{{- $tls := .Values.tls | default dict }}
+{{- if $tls.secret }}
+{{- $_ := set $settings "KVD_TLS_CERT" "/etc/kvd-tls/tls.crt" }}
+{{- $_ := set $settings "KVD_TLS_KEY" "/etc/kvd-tls/tls.key" }}
+{{- /* For the commands in the pod. They trust the chain itself, because not every issuer provides a ca.crt. */}}
+{{- $_ := set $settings "KVD_CA_FILE" "/etc/kvd-tls/tls.crt" }}
+{{- $_ := set $settings "KVD_SERVER_NAME" (include "kvd.serverName" .) }}
+{{- if $tls.optional }}
+{{- $_ := set $settings "KVD_TLS" "optional" }}
+{{- end }}
+{{- if $tls.clientCASecret }}
+{{- $_ := set $settings "KVD_TLS_CLIENT_CA" "/etc/kvd-client-ca/ca.crt" }}
+{{- $_ := set $settings "KVD_CERT_FILE" "/etc/kvd-tls/tls.crt" }}
+{{- $_ := set $settings "KVD_KEY_FILE" "/etc/kvd-tls/tls.key" }}
+{{- end }}
+{{- else if $tls.clientCASecret }}
+{{- fail "tls.clientCASecret requires tls.secret." }}
+{{- end }}
 {{- if .Values.config }}
 {{- $_ := set $settings "KVD_CONFIG" "/etc/kvd-config/kvd.json" }}
 {{- end }}
@@ -111,6 +129,16 @@ volumeMounts:
   {{- if .Values.tokenSecret }}
   - name: tokens
     mountPath: /etc/kvd-tokens
+    readOnly: true
+  {{- end }}
+  {{- if (.Values.tls).secret }}
+  - name: server-tls
+    mountPath: /etc/kvd-tls
+    readOnly: true
+  {{- end }}
+  {{- if (.Values.tls).clientCASecret }}
+  - name: client-ca
+    mountPath: /etc/kvd-client-ca
     readOnly: true
   {{- end }}
   {{- if .Values.config }}

@@ -96,6 +96,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- .Values.image.pullPolicy | default (ternary "Never" "" (eq .Values.image.repository "kvd")) }}
 {{- end }}
 
+{{- define "kvd.serverName" -}}
+{{- (.Values.tls).serverName | default (printf "%s.%s.svc" (include "kvd.fullname" .) .Release.Namespace) }}
+{{- end }}
+
 {{- define "kvd.servicePort" -}}
 {{- (.Values.service).port | default 3000 }}
 {{- end }}

@@ -3,6 +3,9 @@
 {{- if and .Values.tokenSecret (not $monitor.tokenSecret) }}
 {{- fail "With tokenSecret, /metrics requires a token. Set serviceMonitor.tokenSecret." }}
 {{- end }}
+{{- if and (.Values.tls).clientCASecret (not ($monitor.tlsConfig).cert) (not ($monitor.tlsConfig).certFile) }}
+{{- fail "With tls.clientCASecret, /metrics requires a client certificate. Set serviceMonitor.tlsConfig.cert and keySecret." }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -18,6 +21,16 @@ spec:
     - port: http
       {{- with $monitor.interval }}
       interval: {{ . }}
+      {{- end }}
+      {{- with (.Values.tls).secret }}
+      {{- $defaults := dict "serverName" (include "kvd.serverName" $) "ca" (dict "secret" (dict "name" . "key" "ca.crt")) }}
+      scheme: https
+      tlsConfig:
+        {{- /* Not a deep merge: "ca" may name a ConfigMap instead, or be empty for the system's authorities. */}}
+        {{- range $key, $value := $monitor.tlsConfig }}
+        {{- $_ := set $defaults $key $value }}
+        {{- end }}
+        {{- toYaml $defaults | nindent 8 }}
       {{- end }}
       {{- with $monitor.tokenSecret }}
       authorization:

@@ -97,6 +97,21 @@ spec:
             secretName: {{ . | quote }}
             defaultMode: 0440
         {{- end }}
+        {{- with (.Values.tls).secret }}
+        - name: server-tls
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 0440
+        {{- end }}
+        {{- with (.Values.tls).clientCASecret }}
+        - name: client-ca
+          secret:
+            secretName: {{ . | quote }}
+            # The Secret may also hold the authority's private key.
+            items:
+              - key: ca.crt
+                path: ca.crt
+        {{- end }}
         {{- if .Values.config }}
         - name: config
           configMap:
