@@ -43,6 +43,13 @@ def test_keys_are_written_read_and_deleted(node, kvd, key):
     assert kvd("del", url(node, key)).returncode == 0
 
 
+def test_the_other_commands_use_tls(node, kvd, tmp_path):
+    for command in (["set", "listed", "v"], ["keys"], ["log", "append", "events", "1"], ["ls", "--once"],
+                    ["snapshot", str(tmp_path / "saved")], ["restore", str(tmp_path / "saved")]):
+        result = kvd(*command, KVD_NODE=url(node))
+        assert result.returncode == 0, result
+
+
 def test_failures_name_their_cause(node, start, kvd, authority, tmp_path):
     target = url(node, "/k")
     assert fails(kvd("get", target, KVD_CA_FILE=""), "not signed by a trusted authority. Set KVD_CA_FILE")
@@ -93,6 +100,9 @@ def test_other_nodes_are_verified_against_the_given_name(io, kvd, authority):
     """The ring names nodes by address, which this certificate does not contain."""
     identity = authority.issue(extensions=["-addext", "subjectAltName=DNS:localhost"])
     with nodes(io, 2, *identity.options) as ((first, second), _), https(second, authority.context()) as observer:
+        before = metrics(observer)["kvd_tls_handshakes_total"]
+        assert kvd("ls", "--once", "--node", url(first)).returncode == 0
+        assert metrics(observer)["kvd_tls_handshakes_total"] > before
         for arguments in (["--url", url(first), "--to-owners"],
                           ["--url", f"kvds://localhost:{first.peer_address[1]}", "--client", "swift"]):
             before = metrics(observer)["kvd_tls_handshakes_total"]

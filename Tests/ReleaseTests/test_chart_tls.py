@@ -33,7 +33,8 @@ def test_a_node_and_its_commands_work_with_the_rendered_settings(tmp_path):
     try:
         assert [line for line in node.lines if any(f"{name} is not a setting" in line for name in environment)] == []
         assert node.call("GET", "/k").status == 400
-        result = run_kvd("set", "https://%s:%d/k" % node.address, "v", environment=environment)
+        environment["KVD_NODE"] = environment["KVD_NODE"].replace(":3000", f":{node.address[1]}")
+        result = run_kvd("set", "k", "v", environment=environment)
         assert result.returncode == 0, result.stderr
     finally:
         node.stop()

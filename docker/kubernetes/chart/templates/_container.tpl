@@ -13,6 +13,7 @@
 {{- $_ := set $settings "KVD_TLS_KEY" "/etc/kvd-tls/tls.key" }}
 {{- /* For the commands in the pod. They trust the chain itself, because not every issuer provides a ca.crt. */}}
 {{- $_ := set $settings "KVD_CA_FILE" "/etc/kvd-tls/tls.crt" }}
+{{- $_ := set $settings "KVD_NODE" "https://127.0.0.1:3000" }}
 {{- $_ := set $settings "KVD_SERVER_NAME" (include "kvd.serverName" .) }}
 {{- if $tls.optional }}
 {{- $_ := set $settings "KVD_TLS" "optional" }}
