@@ -47,6 +47,24 @@ class TestListing:
         assert sorted(rows) == ["n1", "n2", "n3", "n4", "n5"]
         assert "\x1b" not in text
 
+    def test_cached_values_do_not_make_copies_differ(self, cluster):
+        nodes = cluster.start(cluster.network.hosts[:3], "--expect", "3")
+        cluster.until_in_step(nodes)
+        assert nodes[0].call("PUT", "/v1/maps/pages", b'{"mode":"cache"}').status in (200, 201)
+        until(lambda: all(node.call("GET", "/v1/maps/pages").json()["settings"]["mode"] == "cache" for node in nodes),
+              "all nodes know the cache")
+        for name in ("pages", "plain"):
+            batch = [{"op": "put", "map": name, "key": f"k{number}", "value": "x"} for number in range(300)]
+            assert nodes[0].call("POST", "/v1/batch", json.dumps(batch)).status == 200
+        assert nodes[0].call("GET", "/v1/maps/pages/k1").body == b"x"
+
+        def agreed():
+            text = nodes[0].host.run([BINARY, "ls", "--once", f"{nodes[0].host.address}:3000"]).stdout
+            checksums = {line.split()[5] for line in text.splitlines()[3:6]}
+            return len(checksums) == 1 and checksums.isdisjoint({"-", "0"}) and text
+
+        assert "differ" not in until(agreed, "all nodes have the same checksum")
+
     def test_ls_warns_of_two_nodes(self, cluster):
         two = cluster.start(cluster.network.hosts[:2])
         cluster.until_one(two)

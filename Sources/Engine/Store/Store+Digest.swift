@@ -14,8 +14,11 @@ extension Store {
       tag = TableLayout.tag(of: word)
       count -= 1
       prefetchRecord(of: slots.lookahead)
+      let record = self.record(of: word)
+      // Only the owner stores cached values, so they would make equal copies differ.
+      if record.mapCount > 0, KeyRef.isCache(record.map) { continue }
       // Spread over all bits, so that sums of many differ in all of them.
-      sum &+= (UInt64(record(of: word).checksum) | 1 << 32) &* 0x9E37_79B9_7F4A_7C15
+      sum &+= (UInt64(record.checksum) | 1 << 32) &* 0x9E37_79B9_7F4A_7C15
     }
     return nil
   }
