@@ -57,6 +57,16 @@ def has_founded(node):
     return bool(node.events_named("founded a cluster"))
 
 
+def test_a_node_that_replaces_a_lost_majority_names_the_remedy(cluster):
+    survivor, *lost = cluster.start(cluster.network.hosts[:3], "--expect", "3")
+    store(survivor)
+    for node in lost:
+        cluster.kill(node)
+    until(lambda: cluster.status(survivor)["leader"] is None, "the cluster has no leader")
+    new, = cluster.start(cluster.network.hosts[3:4], is_ready=False)
+    waits(new, "has data but no leader", survivor.host.address, "run kvd recover")
+
+
 class TestNames:
     def replace(self, cluster, names, place, *options):
         """Three nodes, one of which is replaced at a place while the name server is silent."""
@@ -92,7 +102,8 @@ class TestNames:
         hosts = cluster.network.hosts[:3]
         nodes = cluster.start(hosts, "--join", SERVICE, is_ready=False)
         for node in nodes:
-            assert "publishNotReadyAddresses" in waits(node, f"{SERVICE} has no addresses")
+            message = waits(node, f"{SERVICE} has no addresses")
+            assert message.index("DNS may have cached") < message.index("publishNotReadyAddresses")
         names.names[SERVICE] = [host.address for host in hosts]
         cluster.until_one(nodes, seconds=60)
         assert len({event["cluster"] for node in nodes for event in node.events_named("founded a cluster")}) == 1

@@ -39,7 +39,8 @@ package enum Waiting: Equatable, Sendable {
     case .leader(let cluster, let address):
       """
       The cluster \(cluster.short) has data but no leader, says its member at \(address): this node joins as soon as \
-      it has one. Bring its missing nodes back: it needs a majority.
+      it has one. It needs a majority: bring its missing nodes back. If they were replaced or are permanently lost, \
+      run kvd recover on that member.
       """
     case .admission(let cluster, let address):
       """
@@ -53,7 +54,8 @@ package enum Waiting: Equatable, Sendable {
       """
     case .names(let names):
       Waiting.words(names)
-        + " Check the name and its server; in Kubernetes the headless service needs publishNotReadyAddresses: true."
+        + " If the name is new, DNS may have cached that it didn't exist, often for 30 s: this node keeps trying."
+        + " If it lasts longer, check the name, its server and, in Kubernetes, the service's publishNotReadyAddresses."
     case .addresses(let heard, let count, let silent):
       """
       \(heard) of \(count) nodes are heard, of those that --join lists and this one: it takes more than half. Nothing \
