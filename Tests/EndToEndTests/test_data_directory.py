@@ -8,6 +8,7 @@ import resource
 import signal
 import socket
 import threading
+import time
 
 import pytest
 
@@ -463,3 +464,24 @@ def test_without_a_directory_the_last_node_says_what_ends_with_it(start):
     node.stop()
     assert [(event["level"], event["keys"]) for event in node.events if event.get("type") == "DISCARDED"] == [
         ("warning", "3")]
+
+
+def test_metrics_tell_a_restart_that_kept_the_data_from_one_that_lost_it(site):
+    def origin(node):
+        lines = node.call("GET", "/metrics").body.decode().splitlines()
+        samples = dict(line.rsplit(" ", 1) for line in lines if line.startswith("kvd_cluster_"))
+        return float(samples["kvd_cluster_founded_timestamp_seconds"]), samples["kvd_cluster_restored"]
+
+    began = time.time()
+    node, = site.start(1)
+    founded, restored = origin(node)
+    assert began - 1 < founded < time.time() + 1 and restored == "0"
+    assert node.call("PUT", "/k", b"v").status == 201
+    site.until_keepers(1)
+    stop([node])
+    node, = site.start(1)
+    assert origin(node)[0] > founded and origin(node)[1] == "1"
+    founded = origin(node)[0]
+    stop([node])
+    node, = site.start(2)
+    assert origin(node)[0] > founded and origin(node)[1] == "0"

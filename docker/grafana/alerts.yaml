@@ -62,17 +62,16 @@ groups:
           description: GET /v1/lost lists the partitions that began anew, and the writes that a failover dropped.
 
       - alert: KvdRestartedEmpty
-        # All nodes are new, and together they have less than half the keys that one node had. Scaling can't cause that.
+        # The cluster was founded within the last hour without a snapshot, and an earlier one had keys.
         expr: |
-          sum by (job, cluster, namespace, service) (kvd_keys{job="kvd"})
-              < 0.5 * max by (job, cluster, namespace, service) (max_over_time(kvd_keys{job="kvd"}[1h]))
-            and max by (job, cluster, namespace, service) (kvd_uptime_seconds{job="kvd"}) < 1800
-            and max by (job, cluster, namespace, service) (kvd_cluster_quorum{job="kvd"}) == 1
-            unless max by (job, cluster, namespace, service) (kvd_restoring{job="kvd"}) == 1
+          max by (job, cluster, namespace, service) (kvd_cluster_founded_timestamp_seconds{job="kvd"}) > time() - 3600
+              > min by (job, cluster, namespace, service) (
+                min_over_time((kvd_cluster_founded_timestamp_seconds{job="kvd"} and kvd_keys{job="kvd"} > 0)[1d:1m]))
+            unless max by (job, cluster, namespace, service) (kvd_cluster_restored{job="kvd"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: All kvd nodes have restarted, and most keys are gone
+          summary: "All kvd nodes restarted at {{ $value | humanizeTimestamp }}, and all earlier data is lost"
           description: Restore a snapshot. With --data-dir, data survives a stop of all nodes.
 
       - alert: KvdRestoredOldData

@@ -158,35 +158,36 @@ tests:
         exp_samples:
           - {labels: '{alertname="KvdNotScraped"}', value: 1}
 
-  - name: Restarts at 10 min that lose the data, keep it, restore it or wait for a keeper; and a deletion of all keys
+  - name: Only a restart of all nodes that had keys, without a snapshot, has lost all data
     interval: 1m
     input_series:
+      # New pods at 10 min, which clients fill again at once.
+      - {series: 'kvd_cluster_founded_timestamp_seconds{job="kvd", cluster="lost", instance="old"}', values: 0x9 stale}
       - {series: 'kvd_keys{job="kvd", cluster="lost", instance="old"}', values: 1000x9 stale}
-      - {series: 'kvd_keys{job="kvd", cluster="lost", instance="new"}', values: _x10 0+5x50}
-      - {series: 'kvd_uptime_seconds{job="kvd", cluster="lost"}', values: 9000+60x9 0+60x50}
-      - {series: 'kvd_cluster_quorum{job="kvd", cluster="lost"}', values: 1x60}
-      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="old"}', values: 1000x9 stale}
-      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="n1"}', values: _x10 400x50}
-      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="n2"}', values: _x10 400x50}
-      - {series: 'kvd_keys{job="kvd", cluster="kept", instance="n3"}', values: _x10 200x50}
-      - {series: 'kvd_uptime_seconds{job="kvd", cluster="kept"}', values: 9000+60x9 0+60x50}
-      - {series: 'kvd_cluster_quorum{job="kvd", cluster="kept"}', values: 1x60}
-      - {series: 'kvd_keys{job="kvd", cluster="restoring"}', values: 1000x9 0+5x50}
-      - {series: 'kvd_uptime_seconds{job="kvd", cluster="restoring"}', values: 9000+60x9 0+60x50}
-      - {series: 'kvd_cluster_quorum{job="kvd", cluster="restoring"}', values: 1x60}
-      - {series: 'kvd_restoring{job="kvd", cluster="restoring"}', values: 0x9 1x50}
-      - {series: 'kvd_keys{job="kvd", cluster="waiting"}', values: 1000x9 0x50}
-      - {series: 'kvd_uptime_seconds{job="kvd", cluster="waiting"}', values: 9000+60x9 0+60x50}
-      - {series: 'kvd_cluster_quorum{job="kvd", cluster="waiting"}', values: 1x9 0x50}
-      - {series: 'kvd_keys{job="kvd", cluster="deleted"}', values: 1000x9 0x50}
-      - {series: 'kvd_uptime_seconds{job="kvd", cluster="deleted"}', values: 9000+60x60}
-      - {series: 'kvd_cluster_quorum{job="kvd", cluster="deleted"}', values: 1x60}
+      - {series: 'kvd_cluster_founded_timestamp_seconds{job="kvd", cluster="lost", instance="new"}', values: _x10 600x80}
+      - {series: 'kvd_keys{job="kvd", cluster="lost", instance="new"}', values: _x10 2000x80}
+      - {series: 'kvd_cluster_restored{job="kvd", cluster="lost", instance="new"}', values: _x10 0x80}
+      # Down for two hours.
+      - {series: 'kvd_cluster_founded_timestamp_seconds{job="kvd", cluster="late"}', values: 1x9 _x120 7800x80}
+      - {series: 'kvd_keys{job="kvd", cluster="late"}', values: 1000x9 _x120 0x80}
+      - {series: 'kvd_cluster_founded_timestamp_seconds{job="kvd", cluster="restored"}', values: 1x9 600x80}
+      - {series: 'kvd_keys{job="kvd", cluster="restored"}', values: 1000x9 0+5x80}
+      - {series: 'kvd_cluster_restored{job="kvd", cluster="restored"}', values: 0x9 1x80}
+      - {series: 'kvd_cluster_founded_timestamp_seconds{job="kvd", cluster="unused"}', values: 1x9 600x80}
+      - {series: 'kvd_keys{job="kvd", cluster="unused"}', values: 0x9 50x80}
+      # A rolling update that empties the caches.
+      - {series: 'kvd_cluster_founded_timestamp_seconds{job="kvd", cluster="updated"}', values: 1x90}
+      - {series: 'kvd_keys{job="kvd", cluster="updated"}', values: 1000x9 0x80}
     promql_expr_test:
       - expr: count by (cluster) (ALERTS{alertstate="firing", alertname="KvdRestartedEmpty"})
         eval_time: 13m
         exp_samples:
           - {labels: '{cluster="lost"}', value: 1}
-      - {expr: 'ALERTS{alertname="KvdRestartedEmpty"}', eval_time: 45m, exp_samples: []}
+      - {expr: 'ALERTS{alertname="KvdRestartedEmpty"}', eval_time: 75m, exp_samples: []}
+      - expr: count by (cluster) (ALERTS{alertstate="firing", alertname="KvdRestartedEmpty"})
+        eval_time: 135m
+        exp_samples:
+          - {labels: '{cluster="late"}', value: 1}
 
   - name: Certificates with 6 and 8 days left, and reloads that fail for long and briefly
     interval: 1m

@@ -10,6 +10,17 @@ extension NodeReport {
     view?.appendSnapshotMetrics(to: &text)
   }
 
+  /// Appends when and how the cluster was founded. Together these show a restart that lost all data.
+  private func appendOrigin(of topology: Topology, to text: inout MetricsText) {
+    text.describe(
+      "kvd_cluster_founded_timestamp_seconds", "gauge", "When the cluster was founded; 0 if by version 0.1.0.")
+    text.add(
+      "kvd_cluster_founded_timestamp_seconds \(MetricsText.seconds((topology.cluster.foundingTime ?? 0) &* 1_000_000))")
+    let isRestored = topology.isRestoring || topology.restoration?.source != nil
+    text.describe("kvd_cluster_restored", "gauge", "1 if the cluster was founded with a snapshot.")
+    text.add("kvd_cluster_restored \(isRestored ? 1 : 0)")
+  }
+
   private func appendMetrics(of view: ClusterView, to text: inout MetricsText) {
     let gauges: [(String, String, UInt64)] = [
       ("kvd_cluster_quorum", "Whether the node can reach a majority and accepts writes.", hasQuorum ? 1 : 0),
@@ -38,6 +49,7 @@ extension NodeReport {
       text.describe(name, "gauge", help)
       text.add("\(name) \(value)")
     }
+    if let topology = view.topology { appendOrigin(of: topology, to: &text) }
     text.describe("kvd_cluster_members", "gauge", "Members of the cluster by state.")
     for state in [MemberState.joining, .active, .down, .leaving] {
       let count = view.topology?.members.count { $0?.state == state } ?? 0
