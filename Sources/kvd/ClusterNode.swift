@@ -53,6 +53,7 @@ final class ClusterNode {
     identity.memory = UInt32(clamping: shared.settings.memory >> 20)
     identity.replicas = shared.settings.cluster.setsReplicas ? shared.settings.cluster.replicas : 0
     identity.version = Kvd.version
+    identity.zone = shared.settings.cluster.zone
     identity.evicts = shared.settings.eviction == .lru
     let keys = shared.settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) }
     return ControlPlane(

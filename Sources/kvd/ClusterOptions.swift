@@ -12,6 +12,8 @@ struct ClusterFlags: ParsableArguments {
   @Option(help: "The cluster's name. (default: kvd)") var cluster: String?
   @Option(help: "Number of copies of each key, or all. (default: 3)")
   var replicas: String?
+  @Option(help: "This node's availability zone or rack. Copies and voters are spread over the zones.")
+  var zone: String?
   @Option(
     name: .customLong("cluster-key-file"),
     help: "File with the key that all nodes share. Repeat it to accept more keys; none accepts nodes without a key.")
@@ -23,7 +25,7 @@ struct ClusterFlags: ParsableArguments {
   var pairs: [(String, String?)] {
     [
       ("join", join.isEmpty ? nil : join.joined(separator: ",")), ("expect", expect), ("cluster", cluster),
-      ("replicas", replicas),
+      ("replicas", replicas), ("zone", zone),
       ("cluster-key-file", clusterKeyFile.isEmpty ? nil : clusterKeyFile.joined(separator: "\n")),
       ("exit-when-isolated", exitWhenIsolated),
     ]
@@ -42,6 +44,8 @@ struct ClusterOptions {
   let replicas: UInt8
   /// Whether the operator said so, and it isn't the default.
   let setsReplicas: Bool
+  /// The node's failure domain; empty for none.
+  let zone: String
   /// What every node of the cluster knows and nobody else: the first seals, all are accepted. Nil is no key.
   let keys: [[UInt8]?]
   /// What the operator should know of the keys' files.
@@ -49,7 +53,7 @@ struct ClusterOptions {
   /// Milliseconds of being cut off after which the process ends; nil for never.
   let exitWhenIsolated: UInt64?
 
-  static let names = ["join", "expect", "cluster", "replicas", "cluster-key-file", "exit-when-isolated"]
+  static let names = ["join", "expect", "cluster", "replicas", "zone", "cluster-key-file", "exit-when-isolated"]
 
   /// The most founders that one founding names.
   private static var maximumExpect: Int { 32 }
@@ -81,6 +85,7 @@ struct ClusterOptions {
     name = try ServerSettings.label(values["cluster"] ?? "kvd", "cluster")
     replicas = try ClusterOptions.replicas(values["replicas"])
     setsReplicas = values["replicas"] != nil
+    zone = values["zone"] == nil ? "" : try ServerSettings.label(values["zone"]!, "zone")
     keys = try ClusterOptions.keys(values["cluster-key-file"])
     let marks: [[UInt8]] = [[0xEF, 0xBB, 0xBF], [0xFF, 0xFE], [0xFE, 0xFF]]
     if keys.contains(where: { key in marks.contains { key?.starts(with: $0) == true } }) {

@@ -68,14 +68,14 @@ class Upgrade:
     def is_whole(self):
         return self.cluster.is_balanced(self.nodes) and all(member["voter"] for member in self.view()["members"])
 
-    def replace(self, host, binary, number=signal.SIGTERM):
+    def replace(self, host, binary, number=signal.SIGTERM, arguments=()):
         """Ends a node and starts another in its place."""
         node = self.cluster.nodes[host]
         node.send_signal(number)
         assert node.wait(60) == (0 if number == signal.SIGTERM else -number)
         self.crashes += number == signal.SIGKILL
         try:
-            started, = self.cluster.start([host], *self.options, binary=binary, is_ready=False)
+            started, = self.cluster.start([host], *self.options, *arguments, binary=binary, is_ready=False)
             until(lambda: self.is_ready(started), "the new node is ready", 60, every=0.1)
             self.until_whole()
         except Exception:
@@ -169,4 +169,15 @@ def test_links_are_encrypted_in_place_when_the_last_old_node_has_gone(cluster, r
     cluster.start(upgrade.hosts[2:], *upgrade.options, is_ready=False)
     upgrade.until_whole()
     assert [cluster.metric(node, "kvd_tls_plain_links") for node in upgrade.nodes] == [0, 0, 0]
+    upgrade.finish()
+
+
+@pytest.mark.timeout(600)
+def test_zones_take_effect_when_the_last_released_node_has_gone(upgrade):
+    for host, zone in zip(upgrade.hosts, "abc"):
+        upgrade.replace(host, BINARY, arguments=("--zone", zone))
+        if zone != "c":
+            assert any("--zone has no effect" in warning for warning in upgrade.view()["warnings"])
+    until(lambda: {member.get("zone") for member in upgrade.view()["members"]} == set("abc"), "zones are known", 40)
+    until(lambda: upgrade.view()["warnings"] == [], "no warning is left")
     upgrade.finish()

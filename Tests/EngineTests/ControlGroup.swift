@@ -23,7 +23,8 @@ struct ControlGroup {
   /// Starts one more node, which understands this feature level. With `hasData` partitions move only when owners ask
   /// for it, which nobody does here.
   mutating func start(
-    level: UInt8 = FeatureLevel.current, ahead: Int = 0, on host: Int? = nil, hasData: Bool = false
+    level: UInt8 = FeatureLevel.current, ahead: Int = 0, on host: Int? = nil, hasData: Bool = false,
+    zone: String = ""
   ) {
     hosts.append(host ?? nodes.count)
     var settings = ClusterSettings()
@@ -32,6 +33,7 @@ struct ControlGroup {
     self.ahead.append(ahead)
     var identity = NodeIdentity(id: Self.id(nodes.count), name: "n\(nodes.count)")
     identity.memory = 64
+    identity.zone = zone
     identity.version = "1.\(nodes.count)"
     nodes.append(
       ControlPlane(identity, settings: settings, now: now, wall: clock(nodes.count)))

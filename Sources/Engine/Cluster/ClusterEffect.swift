@@ -94,6 +94,8 @@ package struct NodeIdentity: Equatable, Sendable {
   package var version = ""
   /// Whether it is to evict what wasn't read lately.
   package var evicts = false
+  /// Its failure domain, at most 255 bytes; empty for none.
+  package var zone = ""
 
   package init(
     id: NodeID, name: String, clusterName: String = "kvd", http: PeerAddress = .none, weight: UInt16 = 100

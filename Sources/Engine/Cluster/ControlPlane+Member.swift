@@ -304,7 +304,7 @@ extension ControlPlane {
       case .removeMember(let lost): if health(of: lost) != .healthy { giveUp(lost, now: now) }
       case .resize(let items):
         if items.allSatisfy({ topology.owns($0.partition, source) }) { propose(command, now) }
-      case .describe(source, _): if topology.permits(.memberDetails) { propose(command, now) }
+      case .describe(source, let details): if topology.permits(details.feature) { propose(command, now) }
       default: ignore(.malformed, address, now)
       }
     }

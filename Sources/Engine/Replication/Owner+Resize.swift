@@ -14,6 +14,8 @@ package struct Surroundings: Sendable {
   package var isActive: [Bool]
   /// Whether one more partition may be handed over now: see `HandOvers`.
   package var mayHandOver = true
+  /// The members' zones, by slot.
+  package var zones = ZoneMap()
 
   package init(replicas: SlotList, replicationFactor: UInt8, isUp: [Bool], isActive: [Bool]) {
     self.replicas = replicas
@@ -113,15 +115,23 @@ extension Owner {
     let late = synced.filter { isStuck($0, last: last, now: now) }
     for member in late where pending == nil { shrink(member, around, last: last, keepsFactor: true) }
     if !late.isEmpty { return }
-    let surplus = synced.first { $0 != slot && !wanted.contains($0) }
-    if let ready = wanted.first(where: { !synced.contains($0) && isReady($0, last: last) }) {
+    let steps = MoveSteps(self, wanted: wanted, around)
+    if let ready = steps.addition(among: wanted.filter { !synced.contains($0) && isReady($0, last: last) }) {
       // The factor must not be less than the members of S.
-      if let surplus, synced.count > Int(replicationFactor) { return shrink(surplus, around, last: last) }
-      return expand(ready, around)
+      if synced.count > Int(replicationFactor), let surplus = steps.surplus {
+        return shrink(surplus, around, last: last)
+      }
+      if steps.isSafe(adding: ready) { return expand(ready, around) }
+      if let surplus = steps.surplus(makingRoomFor: ready) { return shrink(surplus, around, last: last) }
+      if !steps.hasSafeAddition { expand(ready, around) }
+      return
     }
     let isComplete = wanted.allSatisfy { synced.contains($0) } && !wanted.isEmpty
     // Some that should hold it may be down: until others should, those that no longer should are the copies it has.
-    if isComplete, let surplus, synced.count > Int(around.replicationFactor) {
+    // An owner that is itself the copy to remove hands over first.
+    if isComplete, synced.count > Int(around.replicationFactor), let surplus = steps.surplus,
+      steps.isSafe(removing: surplus) || wanted.contains(slot)
+    {
       return shrink(surplus, around, last: last)
     }
     if replicationFactor > around.replicationFactor, synced.count < Int(replicationFactor) {
@@ -164,16 +174,25 @@ extension Owner {
     #else
       guard mayGo else { return }
     #endif
-    let lowers = !keepsFactor && replicationFactor > around.replicationFactor && replicationFactor > 1
     pending = PendingResize(
-      removed: gone, added: nil, replicationFactor: lowers ? replicationFactor - 1 : replicationFactor)
+      removed: gone, added: nil, replicationFactor: keepsFactor ? replicationFactor : shrunkFactor(around))
+  }
+
+  /// The factor after a member was removed.
+  func shrunkFactor(_ around: Surroundings) -> UInt8 {
+    replicationFactor > max(around.replicationFactor, 1) ? replicationFactor - 1 : replicationFactor
+  }
+
+  /// The factor after a member was added.
+  func expandedFactor(_ around: Surroundings) -> UInt8 {
+    let grows = Int(replicationFactor) <= synced.count || replicationFactor < around.replicationFactor
+    return grows && replicationFactor < 255 ? replicationFactor + 1 : replicationFactor
   }
 
   /// Asks to add a learner that holds the whole log. It counts when that is committed; until then a write must satisfy
   /// the old pair of set and factor and the new one ★ (Slot.tla: `AskExpand`).
   private mutating func expand(_ ready: MemberSlot, _ around: Surroundings) {
-    var factor = replicationFactor
-    if Int(factor) <= synced.count || factor < around.replicationFactor { factor += factor < 255 ? 1 : 0 }
+    let factor = expandedFactor(around)
     guard Int(factor) > synced.count, !synced.isFull else { return }
     pending = PendingResize(removed: nil, added: ready, replicationFactor: factor)
   }

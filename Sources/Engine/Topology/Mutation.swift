@@ -50,4 +50,8 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case buriesTheSilent
   /// Survivors go on with the epochs that they know.
   case skipsNoEpochs
+  /// Copies are placed regardless of zones.
+  case placesWithoutZones
+  /// Voters are chosen regardless of zones.
+  case votesWithoutZones
 }

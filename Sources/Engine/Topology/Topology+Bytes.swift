@@ -24,6 +24,7 @@ import Wire
 //    17 raiseEpochs   epoch 4
 //    18 restore       1 claim: id 16, source; 2 progress: id 16, percent 1; 3 finish: id 16, complete 1; 4 abandon
 //    19 setStorage    id 16, storage
+//    20 describe      id 16, details, zone 1 + n (not empty)
 //   source      generation 4, rank's time 8, time 8, lossless 1
 //   storage     directory 8, final snapshot 1
 //   restoration phase 1 and, unless 0: restorer 16, percent 1, complete 1, present 1 and, if 1, source
@@ -35,6 +36,7 @@ import Wire
 //               fencedAt 8, losses 2, lostBefore 4, replicas slots, synced slots; maps: count 2, each map;
 //               from version 2 on: level 1, and of each member details
 //               from version 3 on: of each member storage, and restoration
+//               if the version's top bit is set (level 2, and some member has a zone): of each member zone 1 + n
 
 extension BeaconWriter {
   fileprivate mutating func member(_ member: Member) {
@@ -137,9 +139,10 @@ extension TopologyCommand {
       writer.id(id)
       writer.storage(storage)
     case .describe(let id, let details):
-      writer.u8(14)
+      writer.u8(details.zone.isEmpty ? 14 : 20)
       writer.id(id)
       writer.details(details)
+      if !details.zone.isEmpty { writer.text(details.zone) }
     }
     return writer.bytes
   }
@@ -212,6 +215,12 @@ extension TopologyCommand {
       case 17: return .raiseEpochs(Epoch(try reader.u32()))
       case 18: return .restore(try reader.restoreStep())
       case 19: return .setStorage(try reader.id(), try reader.storage())
+      case 20:
+        let id = try reader.id()
+        var details = try reader.details()
+        details.zone = try reader.text()
+        guard !details.zone.isEmpty else { throw .malformed }
+        return .describe(id, details)
       case let kind: return try TopologyCommand.list(kind, &reader)
       }
     }
@@ -317,11 +326,13 @@ extension PartitionEntry {
 extension Topology {
   fileprivate static let noOwner = MemberSlot.max
   private static let maximumVoters = 16
+  /// Set in a snapshot's first byte if it has zones.
+  private static let zonesFlag: UInt8 = 0x80
 
   /// The snapshot: the whole topology in some 30 KB for three copies.
   package func encoded() -> [UInt8] {
     var writer = BeaconWriter(capacity: 64 + 128 * members.count + 40 * partitions.count)
-    writer.u8(min(level, 2) + 1)
+    writer.u8((min(level, 2) + 1) | (hasZones ? Topology.zonesFlag : 0))
     writer.id(cluster)
     writer.u8(copies)
     writer.u64(index.rawValue)
@@ -359,13 +370,17 @@ extension Topology {
     guard level > 1 else { return writer.bytes }
     for case let member? in members { writer.storage(member.storage) }
     writer.restoration(restoration)
+    if hasZones {
+      for case let member? in members { writer.text(member.zone) }
+    }
     return writer.bytes
   }
 
   /// Reads a snapshot; every slot it names must be a member's.
   package init(decoding bytes: [UInt8]) throws(BeaconError) {
     self = try decode(bytes) { (reader) throws(BeaconError) in
-      let format = try reader.u8()
+      let head = try reader.u8()
+      let (format, hasZones) = (head & ~Topology.zonesFlag, head & Topology.zonesFlag != 0)
       guard 1...3 ~= format else { throw .version }
       let (cluster, copies) = (try reader.id(), try reader.u8())
       let (index, version) = (LogIndex(try reader.u64()), try reader.u64())
@@ -395,6 +410,10 @@ extension Topology {
       topology.writtenAt = writtenAt
       topology.maps = maps
       if level > 1 { topology.restoration = try reader.restoration() }
+      for slot in members.indices where hasZones && members[slot] != nil {
+        topology.members[slot]!.zone = try reader.text()
+      }
+      guard topology.hasZones == hasZones, !hasZones || topology.permits(.zones) else { throw .malformed }
       topology.dissolved = dissolved == .none ? nil : dissolved
       return topology
     }

@@ -34,6 +34,8 @@ package struct Member: Equatable, Sendable {
   package var evicts = false
   /// From `Feature.restarts` on.
   package var storage = MemberStorage()
+  /// From `Feature.zones` on: its failure domain, at most 255 bytes. Empty if it has none.
+  package var zone = ""
 
   package init(
     id: NodeID, name: String = "", peer: PeerAddress, http: PeerAddress = .none, weight: UInt16 = 100,
@@ -49,9 +51,10 @@ package struct Member: Equatable, Sendable {
 
   /// What a JOIN doesn't say.
   var details: TopologyCommand.Details {
-    get { TopologyCommand.Details(memory: memory, replicas: replicas, version: version, evicts: evicts) }
+    get { TopologyCommand.Details(memory: memory, replicas: replicas, version: version, evicts: evicts, zone: zone) }
     set {
       (memory, replicas, version, evicts) = (newValue.memory, newValue.replicas, newValue.version, newValue.evicts)
+      zone = newValue.zone
     }
   }
 

@@ -51,8 +51,11 @@ package enum TopologyCommand: Equatable, Sendable {
     package let version: String
     /// It lets go of what wasn't read lately when memory is full, if all others do.
     package let evicts: Bool
+    /// Its zone; empty for none, and before `Feature.zones`.
+    package var zone: String
 
-    package init(memory: UInt32, replicas: UInt8, version: String, evicts: Bool = false) {
+    package init(memory: UInt32, replicas: UInt8, version: String, evicts: Bool = false, zone: String = "") {
+      self.zone = zone
       self.memory = memory
       self.evicts = evicts
       self.replicas = replicas
@@ -184,7 +187,7 @@ extension Topology {
   }
 
   private mutating func describe(_ id: NodeID, _ details: TopologyCommand.Details) -> Bool {
-    guard permits(.memberDetails), let slot = slot(of: id) else { return false }
+    guard permits(details.feature), let slot = slot(of: id) else { return false }
     var member = members[Int(slot)]!
     member.details = details
     guard members[Int(slot)] != member else { return false }

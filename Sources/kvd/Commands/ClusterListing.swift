@@ -14,6 +14,7 @@ struct ClusterReport {
     var replicas: Int64 = 0
     var version: String?
     var failedAttempts: Int64 = 0
+    var zone: String?
   }
 
   var node = ""
@@ -111,6 +112,7 @@ extension ClusterReport.Member {
     replicas = object["replicas"]?.integer ?? 0
     version = object["version"]?.plainText
     failedAttempts = object["failed_attempts"]?.integer ?? 0
+    zone = object["zone"]?.plainText
   }
 }
 
@@ -204,6 +206,13 @@ struct ClusterTable {
           .joined(separator: ", ") + stalls,
         answer?.version ?? member.version ?? "-",
       ])
+    }
+    // Until all nodes support zones, each knows only its own.
+    let zones = report.members.map { member in
+      member.zone ?? answers[member.id]?.members.first { $0.id == member.id }?.zone
+    }
+    if zones.contains(where: { $0 != nil }) {
+      rows = zip(rows, ["ZONE"] + zones.map { $0 ?? "-" }).map { $0 + [$1] }
     }
     let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max()! }
     for (index, row) in rows.enumerated() {

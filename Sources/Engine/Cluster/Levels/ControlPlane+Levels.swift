@@ -48,14 +48,9 @@ extension ControlPlane {
   /// What this node says of itself from the level on that permits it; nil where the topology has it, or can't.
   func missingDetails(_ topology: Topology) -> TopologyCommand? {
     guard topology.permits(.memberDetails), let own = topology.member(id) else { return nil }
-    let isKnown =
-      own.memory == identity.memory && own.replicas == identity.replicas && own.version == identity.version
-      && own.evicts == identity.evicts
-    return isKnown
-      ? nil
-      : .describe(
-        id,
-        TopologyCommand.Details(
-          memory: identity.memory, replicas: identity.replicas, version: identity.version, evicts: identity.evicts))
+    let details = TopologyCommand.Details(
+      memory: identity.memory, replicas: identity.replicas, version: identity.version, evicts: identity.evicts,
+      zone: topology.permits(.zones) ? identity.zone : "")
+    return own.details == details ? nil : .describe(id, details)
   }
 }

@@ -37,6 +37,8 @@ package enum Feature: CaseIterable, Sendable {
   case restarts
   /// Lists of maps and logs, and the usage of other nodes: an operation of its own.
   case summaries
+  /// Members' zones: a command and a field of the topology, and placement by them.
+  case zones
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -45,7 +47,7 @@ package enum Feature: CaseIterable, Sendable {
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1
-    case .restarts, .summaries: 2
+    case .restarts, .summaries, .zones: 2
     }
   }
 }
@@ -53,6 +55,11 @@ package enum Feature: CaseIterable, Sendable {
 extension Topology {
   /// Whether all members, those that are down too, understand this. It stays so.
   package func permits(_ feature: Feature) -> Bool { level >= feature.level }
+}
+
+extension TopologyCommand.Details {
+  /// What all members must understand to read these.
+  var feature: Feature { zone.isEmpty ? .memberDetails : .zones }
 }
 
 extension Epoch {

@@ -6,9 +6,12 @@ package struct RingMember: Equatable, Sendable {
   package let id: NodeID
   /// Its share in per cent of a plain member's: 1 to 1000, 100 by default.
   package let weight: UInt16
+  /// Its zone; empty for none.
+  package let zone: String
 
-  package init(_ id: NodeID, weight: UInt16 = 100) {
+  package init(_ id: NodeID, weight: UInt16 = 100, zone: String = "") {
     self.id = id
+    self.zone = zone
     self.weight = min(max(weight, 1), 1000)
   }
 }
@@ -26,12 +29,16 @@ package struct RingMember: Equatable, Sendable {
 ///
 /// Members may have room for less than their share. Partitions pass them by when they are full, the others take more,
 /// and where nobody has room left a partition gets fewer copies.
+///
+/// Zones come before balance: each copy goes to a zone that has the fewest copies of its partition so far.
 package struct HashRing: Sendable {
   /// Places on the circle of a member of weight 100.
   package static let virtualNodes = 200
 
   /// The members in the order of their ids; an assignment speaks of them by their place here.
   package let members: [RingMember]
+  /// Their zones, by their place in `members`.
+  package let zones: ZoneMap
   private let points: [Point]
 
   private struct Point: Sendable {
@@ -50,6 +57,7 @@ package struct HashRing: Sendable {
     sorted.removeSubrange(kept...)
     precondition(sorted.count <= Int(UInt16.max), "a ring of more than 65535 members")
     self.members = sorted
+    zones = ZoneMap(sorted.map(\.zone))
     points = HashRing.points(of: sorted)
   }
 
@@ -74,7 +82,7 @@ package struct HashRing: Sendable {
 
   /// Who holds which partition, by places in `members`.
   package struct Assignment: Equatable, Sendable {
-    /// Copies of each partition: what was asked for, or as many as there are members. Fewer where these lack room.
+    /// Copies of each partition: what was asked for, or as many as members and zones permit. Fewer where room lacks.
     package let copies: Int
     /// Behind those that hold a partition: nobody.
     fileprivate(set) var holders: [UInt16]
@@ -90,12 +98,13 @@ package struct HashRing: Sendable {
     package func owner(_ partition: Int) -> UInt16 { holders[partition * copies] }
   }
 
-  /// Assigns every partition to `copies` distinct members, or to all if there are fewer.
+  /// Assigns every partition to `copies` distinct members, or to all if there are fewer. Uses fewer copies if one zone
+  /// would otherwise have half of them: see `ZoneMap.quorumSize`.
   ///
   /// - Parameter room: how many partitions each member can hold at most, by its place in `members`; `.max` for one that
   ///   can hold as many as any, of which there must be one. Empty if all can.
   package func assignment(copies: Int, room: [Int] = []) -> Assignment {
-    let copies = min(max(copies, 1), members.count)
+    let copies = zones.quorumSize(atMost: min(max(copies, 1), members.count), among: members.indices)
     var result = Assignment(
       copies: copies, holders: [UInt16](repeating: Assignment.nobody, count: partitionCount * copies))
     guard copies > 0 else { return result }
@@ -155,27 +164,29 @@ package struct HashRing: Sendable {
     return low
   }
 
-  /// The first member clockwise from a point that isn't avoided and has less than its capacity; when only avoided ones
-  /// have, the first that isn't avoided and has room for more; nil if none has. Which of these it is the members tell:
-  /// to walk round the whole circle for each partition that nobody has room for would keep a leader from leading.
+  /// The next holder of a partition, among the members with room in the zones that have the fewest of its `holders`:
+  /// the first one clockwise that is below its capacity, or else the first one. Nil if no member has room.
+  ///
+  /// The members are inspected first. Walking the whole circle for each partition that nobody has room for would keep a
+  /// leader from leading.
   private func next(
     clockwiseFrom low: Int, avoiding holders: ArraySlice<UInt16>, loads: [Int], capacities: [Int], room: [Int]
   ) -> UInt16? {
+    func share(_ member: UInt16) -> Int { zones.isEmpty ? 0 : zones.count(inZoneOf: member, among: holders) }
+    var fewest = Int.max
     var hasCapacity = false
-    var hasRoom = false
     for member in members.indices where loads[member] < room[member] && !holders.contains(UInt16(member)) {
-      hasRoom = true
-      if loads[member] < capacities[member] {
-        hasCapacity = true
-        break
-      }
+      let share = share(UInt16(member))
+      if share < fewest { (fewest, hasCapacity) = (share, false) }
+      if share == fewest, loads[member] < capacities[member] { hasCapacity = true }
+      if fewest == 0, hasCapacity { break }
     }
-    guard hasRoom else { return nil }
+    guard fewest != .max else { return nil }
     let most = hasCapacity ? capacities : room
     for step in 0..<points.count {
       let index = low + step
       let member = points[index < points.count ? index : index - points.count].member
-      if loads[Int(member)] < most[Int(member)], !holders.contains(member) { return member }
+      if loads[Int(member)] < most[Int(member)], !holders.contains(member), share(member) == fewest { return member }
     }
     preconditionFailure("a member without a place on the circle")
   }

@@ -56,7 +56,10 @@ extension ControlPlane {
     plan.isWaiting = true
     let since = planner.stuck[partition].flatMap { $0.version == entry.version ? $0.since : nil } ?? now
     planner.stuck[partition] = (entry.version, since)
-    let patience = gone > 1 ? ControlPlane.shrinkPatience : 3 * ControlPlane.shrinkPatience
+    var patience = gone > 1 ? ControlPlane.shrinkPatience : 3 * ControlPlane.shrinkPatience
+    // A zone may have half the copies of a partition that moves. Without them nothing is written until the set shrinks.
+    let lacksMajority = entry.synced.count - gone <= Int(entry.replicationFactor) / 2
+    if gone > 1, lacksMajority, parts.topology.hasZones { patience = ControlPlane.promiseGrace }
     if now >= since + patience { plan.fences.append(PartitionID(UInt16(partition))) }
   }
 

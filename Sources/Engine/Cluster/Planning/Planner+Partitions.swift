@@ -10,6 +10,7 @@ import Wire
 extension ControlPlane {
   /// Proposes what partitions need; notes when nothing is left to do.
   func planPartitions(_ topology: Topology, _ now: UInt64) {
+    guard !awaitsFoundersZones(topology) else { return }
     var plan = PartitionPlan(topology)
     place(topology, &plan, now)
     let view = View(topology, self, now)
@@ -76,7 +77,6 @@ extension ControlPlane {
     var decisive: Decisive { Decisive(isActive: isActive, isDown: isDown, factor: factor) }
 
     init(_ topology: Topology, _ control: ControlPlane, _ now: UInt64) {
-      var members = 0
       for member in topology.members {
         isActive.append(member?.state == .active)
         isHeard.append(member.map { $0.id == control.id || control.isHeard($0.id, now) } ?? false)
@@ -86,9 +86,8 @@ extension ControlPlane {
         isDead.append(member.map { $0.state == .down && control.isDead($0, topology) } ?? true)
         mayHoldLease.append(member.map { control.parts.raft.mayHoldLease($0.id, now) } ?? false)
         applied.append(member.flatMap { control.parts.raft.applied(by: $0.id) } ?? LogIndex(0))
-        if member?.state == .active { members += 1 }
       }
-      factor = UInt8(clamping: max(1, min(Int(topology.copies), members)))
+      factor = UInt8(clamping: max(1, topology.possibleCopies))
     }
   }
 

@@ -27,18 +27,24 @@ struct Placing: Equatable, Sendable {
     // is little those that are missed lose their places.
     if !room.isEmpty, rest.members.count <= Int(copies) || !replaced.isEmpty { return rest.replicas(slot) }
     let standIns = rest.replicas(slot)
-    let wanted = min(Int(copies), rest.members.count)
     let isDown = ring.members.map { down.contains($0.id) }
+    let wanted = ring.zones.quorumSize(
+      atMost: min(Int(copies), rest.members.count), among: isDown.indices.filter { !isDown[$0] })
+    let places = Dictionary(uniqueKeysWithValues: slots.enumerated().map { ($1, UInt16($0)) })
     let isReplaced = ring.members.map { replaced.contains($0.id) }
     for partition in replicas.indices {
       let holders = assignment[partition]
-      var present = holders.count { !isDown[Int($0)] }
+      var present = holders.filter { !isDown[Int($0)] }
       // Where all must hold everything there is nothing to choose, and where a majority is missing nothing is written.
-      let isUrgent = rest.members.count <= Int(copies) || 2 * present <= wanted
-      guard present < wanted, isUrgent || holders.contains(where: { isReplaced[Int($0)] }) else { continue }
-      for standIn in standIns[partition] where present < wanted && !replicas[partition].contains(standIn) {
-        replicas[partition].append(standIn)
-        present += 1
+      let isUrgent = rest.members.count <= Int(copies) || 2 * present.count <= wanted
+      guard present.count < wanted, isUrgent || holders.contains(where: { isReplaced[Int($0)] }) else { continue }
+      func share(_ member: UInt16) -> Int { ring.zones.count(inZoneOf: member, among: present) }
+      let candidates = standIns[partition].map { places[$0]! }
+      while present.count < wanted,
+        let standIn = candidates.filter({ !present.contains($0) }).min(by: { share($0) < share($1) })
+      {
+        replicas[partition].append(slots[Int(standIn)])
+        present.append(standIn)
       }
     }
     return replicas
@@ -77,7 +83,9 @@ extension ControlPlane {
     let present = topology.members.compactMap { $0 }
       .filter { $0.state == .active || $0.state == .down && isAwaited($0, topology, now) }
       .sorted { $0.id < $1.id }
-    let members = present.map { RingMember($0.id, weight: $0.weight) }
+    let members = present.map {
+      RingMember($0.id, weight: $0.weight, zone: settings.has(.placesWithoutZones) ? "" : $0.zone)
+    }
     guard !members.isEmpty else { return }
     guard mayPlace(members, now) else {
       plan.isWaiting = true
@@ -176,7 +184,7 @@ extension Topology {
   /// How many partitions have fewer copies than configured, since members have no memory for more.
   package var reducedCount: Int {
     guard !smallMembers.isEmpty else { return 0 }
-    let wanted = min(Int(copies), activeCount)
+    let wanted = possibleCopies
     return partitions.count { !$0.replicas.isEmpty && $0.replicas.count < wanted }
   }
 
@@ -190,7 +198,7 @@ extension Topology {
 
   /// How many partitions have fewer copies on members that are there than they should have.
   package var thinCount: Int {
-    let wanted = min(Int(copies), activeCount)
+    let wanted = possibleCopies
     return partitionCount { entry, present in present < min(wanted, entry.replicas.count) }
   }
 

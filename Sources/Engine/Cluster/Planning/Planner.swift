@@ -135,7 +135,7 @@ extension ControlPlane {
     for member in topology.members.compactMap({ $0 }) where member.id != id {
       switch member.state {
       case .joining:
-        if isInStep(member.id, now) {
+        if isInStep(member.id, now), !awaitsZone(of: member, topology) {
           propose(.setState(member.id, .active), now)
         } else if !isHeard(member.id, now) {
           // It never came, or went again before it was active: it holds nothing.
@@ -246,7 +246,7 @@ extension ControlPlane {
   // MARK: Voters
 
   /// Changes the voters by one where that is called for: replaces those that are down or leaving, and keeps their
-  /// number the largest odd one, at most 5.
+  /// number the largest odd one, at most 5. Spreads them over the zones: see `VoterZones`.
   private func planVoters(_ topology: Topology, _ now: UInt64) {
     guard parts.raft.mayChangeVoters else { return }
     let voters = parts.raft.voters
@@ -254,13 +254,14 @@ extension ControlPlane {
     func state(_ node: NodeID) -> MemberState? { node == tiebreaker ? .active : topology.member(node)?.state }
     let fit = voters.filter { state($0) == .active && !isSilent($0, now) }
     let members = topology.members.compactMap { $0 }
-    let candidates = members.filter {
-      $0.state == .active && !voters.contains($0.id) && isInStep($0.id, now)
-        && health(of: $0.id) == .healthy
+    let zones = VoterZones(topology, fit: fit, ignoresZones: settings.has(.votesWithoutZones))
+    let healthy = members.filter {
+      $0.state == .active && !voters.contains($0.id) && isHeard($0.id, now) && health(of: $0.id) == .healthy
     }
+    let candidates = zones.preferred(healthy).filter { isInStep($0.id, now) }
     let expired = members.filter { isExpired($0, topology, now) }.map(\.id)
     let expected = members.count { $0.state == .active || $0.state == .down && !expired.contains($0.id) }
-    let wanted = tiebreaker == nil ? Planner.voterCount(expected) : 3
+    let wanted = tiebreaker == nil ? zones.voterCount(atMost: Planner.voterCount(expected)) : 3
 
     if topology.member(id)?.state == .leaving, let successor = fit.first(where: { $0 != id && $0 != tiebreaker }) {
       return parts.raft.transfer(to: successor, now)
@@ -288,8 +289,11 @@ extension ControlPlane {
     }) {
       return change(voters: voters.filter { $0 != gone }, now)
     }
-    if fit.count > wanted, let surplus = fit.last(where: { $0 != id }) {
+    if fit.count > wanted, let surplus = zones.surplus(leader: id) {
       change(voters: voters.filter { $0 != surplus }, now)
+    } else if fit.count == wanted, voters.count == wanted, let candidate = candidates.first(where: zones.isImproved) {
+      // The next plan removes a voter of the fullest zone.
+      change(voters: voters + [candidate.id], now)
     }
   }
 

@@ -114,6 +114,8 @@ extension NodeReport {
           $0.add("id", "\(member.id)")
           $0.add("http", member.http == .none ? nil : "\(member.http)")
           $0.add("peer", member.peer == .none ? nil : "\(member.peer)")
+          let zone = member.id == node ? view.identity.zone : member.zone
+          if !zone.isEmpty { $0.add("zone", zone) }
           $0.add("state", "\(member.state)")
           $0.add("status", (health?.state ?? .healthy).word)
           $0.add("failed_attempts", health?.failedAttempts ?? 0)

@@ -9,7 +9,7 @@ extension NodeReport {
     return ofMemory + waitingWarnings(view) + keyWarnings(view) + rivalWarnings(view) + quorumWarnings(view)
       + stallWarnings(view)
       + copyWarnings(view) + capacityWarnings(view) + replicaWarnings(view) + sizeWarnings(view)
-      + departureWarnings(view)
+      + ZoneReport.warnings(view) + departureWarnings(view)
       + clockWarnings(view) + view.snapshotWarnings
   }
 

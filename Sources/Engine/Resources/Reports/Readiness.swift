@@ -55,7 +55,7 @@ struct Readiness {
   private static func copyObstacle(_ topology: Topology, _ own: MemberSlot, _ readyCopies: Int) -> Obstacle? {
     let isActive = topology.members.map { $0?.state == .active }
     let active = isActive.count { $0 }
-    let copies = min(Int(topology.copies), active)
+    let copies = topology.possibleCopies
     let small = topology.smallMembers.compactMap { topology.slot(of: $0.id) }
     let hasEnoughLarge = active - small.count >= min(copies, readyCopies)
     var (unplaced, missing) = (0, 0)
