@@ -27,6 +27,7 @@ extension Replicator {
       replicas: [], replicationFactor: factor, isUp: members.map { $0 != nil && $0!.state != .down },
       isActive: isActive)
     state.around.mayHandOver = mayHandOver
+    state.around.zones = ZoneMap(topology)
     state.updatePeers(members, own: slot, partCount: shard.partitions.count, now: shard.monotonic)
     for partition in isNew ? Array(shard.partitions) : changed where shard.partitions.contains(partition) {
       adopt(topology.partitions[partition], partition, slot, hasCaches: hasCaches, &shard)
