@@ -135,9 +135,11 @@ extension Checker {
       return "n\(core[nodes.firstIndex { $0.id == leader.id }!]) leads with members that are gone: "
         + odd.map { "\(name(of: $0.id)) \($0.state)\(uses(of: $0.id, topology, hosts))" }.joined(separator: ", ")
     }
-    let voters = min(5, core.count - (1 - core.count % 2))
+    let active = topology.members.indices.filter { topology.members[$0]?.state == .active }
+    let eligible = ZoneMap(topology).quorumSize(atMost: min(5, core.count - (1 - core.count % 2)), among: active)
+    let voters = eligible - (1 - eligible % 2)
     if topology.voters.count != voters { return "\(topology.voters.count) voters" }
-    let copies = min(Int(topology.copies), members.count { $0.state == .active })
+    let copies = topology.possibleCopies
     for (partition, entry) in topology.partitions.enumerated() where !waitsForOrphans(entry, topology) {
       if !entry.isActive { return "partition \(partition) has no owner" }
       let holders = entry.replicas.filter { topology.members[Int($0)]?.state == .active }
@@ -146,6 +148,6 @@ extension Checker {
       }
       if Int(entry.replicationFactor) != copies { return "partition \(partition) has another factor" }
     }
-    return nil
+    return options.losesZones ? nil : Checker.crowding(in: topology)
   }
 }

@@ -128,6 +128,7 @@ extension World {
     queue.push(.fate, at: now + 100_000_000, host: 0, detail: Stroke.sample.rawValue)
     checker.sample(hosts, network, now)
     if options.cores > 0 { checker.lookAtLogs(hosts, workload.replicatedKeys, now) }
+    if options.losesZones, !isHealing { advanceOutages() }
     guard isHealing else { return }
     if let missing = checker.missing(core, hosts, now) ?? missingAtEnd() {
       let settings = options.settings

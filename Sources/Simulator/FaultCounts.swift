@@ -65,6 +65,9 @@ package struct FaultCounts: Equatable, Sendable {
   package var leavesInJoins = 0
   package var joins = 0
   package var joinsInJoins = 0
+  package var zoneLosses = 0
+  package var zoneLossesInMoves = 0
+  package var zoneLossesWithLeader = 0
 
   /// Adds another run's.
   package static func += (a: inout FaultCounts, b: FaultCounts) {
@@ -122,6 +125,9 @@ package struct FaultCounts: Equatable, Sendable {
       ("leaves during a join", \.leavesInJoins),
       ("joins of newcomers", \.joins),
       ("joins during a join", \.joinsInJoins),
+      ("losses of a zone", \.zoneLosses),
+      ("losses of a zone during a move", \.zoneLossesInMoves),
+      ("losses of the leader's zone", \.zoneLossesWithLeader),
     ]
   }
 }

@@ -55,6 +55,11 @@ package struct SimulationOptions: Sendable {
   /// Crashes may take a majority: nothing is promised about life then, but all about safety.
   package var mayLoseMajority = false
 
+  /// Each host's zone, empty for a host without one; no entries for a cluster without zones.
+  package var zones: [String] = []
+  /// Whether whole zones fail while nodes join and leave: see `ZoneOutages`.
+  package var losesZones = false
+
   // Whole nodes.
   /// Cores of each node; 0 for nodes that are a control plane and nothing else.
   package var cores = 0
@@ -342,6 +347,8 @@ package struct SimulationReport: Sendable {
   package var faults = FaultCounts()
   /// How long after the faults ended the cluster was whole; nil when that isn't promised.
   package var convergence: UInt64?
+  /// The longest time for which a partition took no writes after the loss of a zone, in nanoseconds.
+  package var longestStall: UInt64 = 0
   /// What happened, one line each; empty unless it was asked for.
   package var trace: [String] = []
 
@@ -378,6 +385,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case wholeBatches = "an atomic batch is done as a whole or not at all"
     case twoHops = "an operation takes two hops at most"
     case dropsSurplus = "a settled node holds no data of partitions that it gave up"
+    case survivesZoneLoss = "the loss of a zone loses no write and stops none for longer than a failover"
   }
 
   /// Which one.

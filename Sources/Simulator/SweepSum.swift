@@ -11,6 +11,8 @@ package struct SweepSum: Sendable {
   package private(set) var undecided = 0
   /// Nanoseconds that the slowest cluster took to be whole again.
   package private(set) var slowest: UInt64 = 0
+  /// See `SimulationReport.longestStall`.
+  package private(set) var longestStall: UInt64 = 0
   /// Answers by their status, and faults by their kind.
   package private(set) var answers: [Int: Int] = [:]
   package private(set) var faults = FaultCounts()
@@ -26,6 +28,7 @@ package struct SweepSum: Sendable {
     operations += report.operations
     undecided += report.undecided
     slowest = max(slowest, report.convergence ?? 0)
+    longestStall = max(longestStall, report.longestStall)
     answers.merge(report.answers, uniquingKeysWith: +)
     faults += report.faults
     self.busy += busy
@@ -58,6 +61,9 @@ package struct SweepSum: Sendable {
       let words = answers.sorted { $0.key < $1.key }.map { "\($0.value) × \($0.key)" }.joined(separator: ", ")
       lines.append("  \(operations) operations of clients, answers \(words); \(undecided) histories undecided")
     }
+    if faults.zoneLosses > 0 {
+      lines.append("  longest stall after the loss of a zone: \(longestStall / 1_000_000) ms")
+    }
     return lines + FaultCounts.named.map { "  \($0.name): \(faults[keyPath: $0.path])" }
   }
 
@@ -74,6 +80,6 @@ extension SweepSum: Equatable {
   package static func == (a: SweepSum, b: SweepSum) -> Bool {
     a.seeds == b.seeds && a.nanoseconds == b.nanoseconds && a.elections == b.elections && a.operations == b.operations
       && a.undecided == b.undecided && a.slowest == b.slowest && a.answers == b.answers && a.faults == b.faults
-      && a.five.nanoseconds == b.five.nanoseconds
+      && a.five.nanoseconds == b.five.nanoseconds && a.longestStall == b.longestStall
   }
 }

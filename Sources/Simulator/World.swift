@@ -64,6 +64,7 @@ package struct World {
   var lastKill: UInt64 = 0
   /// Those that were laid; see `Fate+Ambush`.
   var ambushes: [Ambush] = []
+  var outages = ZoneOutages()
   /// Datagrams of the past that may come again.
   var past: [(to: Int, from: Int, incarnation: Int, datagram: [UInt8])] = []
   private var scratch: [ClusterEffect] = []
@@ -246,9 +247,11 @@ package struct World {
     hosts[number].pausesInTurn = 0
     chances[number] = Chance(seed: chance.next())
     let drawn = chance.drawID()
-    let identity = NodeIdentity(
+    var identity = NodeIdentity(
       id: identity(number, drawn), name: "n\(number)",
       http: PeerAddress(v4: 0x0A00_0000 + UInt32(number) + 1, port: 3000))
+    // A leader with zones waits until a newcomer has described itself, as every real node does.
+    if !options.zones.isEmpty { (identity.zone, identity.version) = (options.zones[number], "0.0.0") }
     if hosts[number].incarnation > 1 { report.faults.restarts += 1 }
     if hosts[number].incarnation == 1, number >= options.hosts {
       report.faults.joins += 1
@@ -351,6 +354,7 @@ package struct World {
       }
     }
     checker.look(at: number, hosts, hasChanged: hasChanged, now)
+    if hasChanged, options.losesZones, control.standing.role == .leader { checkSpread(number) }
     if let restart {
       if let machine = hosts[number].machine { return beginStop(number, machine, restart) }
       return end(number, restart)

@@ -16,6 +16,10 @@ struct Form: Sendable {
   var libraries = 0
   /// Whether every seed has a bulk load; see `--bulk`.
   var isBulk = false
+  /// Whether whole zones fail; see `--zone-outages`.
+  var losesZones = false
+  /// Whether hosts are in random zones; see `--zones`.
+  var hasZones = false
   /// Whether the seed selects one of `modes`; see `--all-modes`.
   var isMixed = false
 
@@ -24,6 +28,7 @@ struct Form: Sendable {
     "", "--control", "--bulk", "--harsh", "--library 3", "", "--control", "--plain", "--atomic", "--ambush 0",
     "", "--control", "--bulk", "--ambush 1", "--library 3 --harsh", "", "--control", "--ambush 2", "--atomic --harsh",
     "", "--control", "--bulk", "--ambush 3", "--ambush 4", "--plain",
+    "--zone-outages", "--zones", "--zones --control",
   ].map { flags in
     var words = flags.split(separator: " ").map(String.init)
     return Form(&words)
@@ -38,6 +43,8 @@ struct Form: Sendable {
     var options: SimulationOptions = isHarsh ? .harsh(seed) : isWhole ? .wholeSwarm(seed) : .swarm(seed)
     if isBulk { options = .bulk(seed) }
     if let ambush { options = .ambushed(ambush, seed) }
+    if losesZones { options = .zoneOutages(seed) }
+    if hasZones { options.addZones() }
     if isAtomic { options.transfers = 700 }
     options.libraries = libraries
     return isPlain ? options.plain : options
@@ -45,7 +52,9 @@ struct Form: Sendable {
 
   /// What was said about the options of seeds.
   var flags: String {
-    let start = (libraries > 0 ? "--library \(libraries) " : "") + (isAtomic ? "--atomic " : "")
+    if losesZones { return "--zone-outages " }
+    let start =
+      (hasZones ? "--zones " : "") + (libraries > 0 ? "--library \(libraries) " : "") + (isAtomic ? "--atomic " : "")
     if let ambush { return start + "--ambush \(ambush) " }
     if isBulk { return start + "--bulk " }
     return start + (isWhole ? "" : "--control ") + (isPlain ? "--plain " : "") + (isHarsh ? "--harsh " : "")
@@ -57,6 +66,15 @@ struct Form: Sendable {
       isMixed = true
       words.removeFirst()
       return
+    }
+    if words.first == "--zone-outages" {
+      losesZones = true
+      words.removeFirst()
+      return
+    }
+    if words.first == "--zones" {
+      hasZones = true
+      words.removeFirst()
     }
     if words.count > 1, words.first == "--library" {
       libraries = min(max(Int(words[1]) ?? 0, 0), 100)

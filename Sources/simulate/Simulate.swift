@@ -18,6 +18,8 @@ import Simulator
     simulate --bulk …           the same with thousands of keys in one partition, in hash order; then joins and restarts
     simulate --library N …      any of the above, also with N programs that use the client library
     simulate --control …        the same with control planes alone instead of whole nodes: faster, and larger clusters
+    simulate --zones …          any of the above with hosts in random zones
+    simulate --zone-outages …   whole zones fail while nodes join and leave
     simulate --all-modes …      the same with each seed in another of these modes
     simulate --traffic          measures what a node sends in clusters of 5 to 200, and fails beyond the bounds
     simulate --verify FILE      checks a recorded history (JSON lines; see the article on histories) for linearizability
@@ -166,7 +168,7 @@ import Simulator
         return false
       }
       let options: @Sendable (UInt64) -> SimulationOptions = { seed in
-        var options = data == nil ? SimulationOptions.swarm(seed) : form.options(seed)
+        var options = data == nil && !form.losesZones ? SimulationOptions.swarm(seed) : form.options(seed)
         options.settings.mutation = control
         options.replicationMutation = data
         return options

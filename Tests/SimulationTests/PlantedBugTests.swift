@@ -244,7 +244,7 @@
     func everyInvariant() {
       let caught =
         Self.plants.flatMap(\.catchers) + (Self.rules + Self.promises).flatMap(\.catchers)
-        + LibraryTests.plants.flatMap(\.catchers)
+        + LibraryTests.plants.flatMap(\.catchers) + ZoneOutageTests.catchers
       #expect(Set(Violation.Invariant.allCases).subtracting(caught) == [])
     }
 

@@ -34,6 +34,7 @@
     "neverExpires": 1,
     "neverResends": 1,
     "pingsEverybody": 1,
+    "placesWithoutZones": 1,
     "promisesTwice": 16,
     "relaysOn": 3,
     "repeatsBlindly": 16,

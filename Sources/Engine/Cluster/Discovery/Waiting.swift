@@ -55,7 +55,7 @@ package enum Waiting: Equatable, Sendable {
     case .names(let names):
       Waiting.words(names)
         + " If the name is new, DNS may have cached that it didn't exist, often for 30 s: this node keeps trying."
-        + " If it lasts longer, check the name, its server and, in Kubernetes, the service's publishNotReadyAddresses."
+        + " If it lasts, check the name, its server and, in Kubernetes, the service's publishNotReadyAddresses."
     case .addresses(let heard, let count, let silent):
       """
       \(heard) of \(count) nodes are heard, of those that --join lists and this one: it takes more than half. Nothing \
