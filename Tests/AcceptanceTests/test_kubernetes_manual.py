@@ -215,3 +215,20 @@ def test_a_kustomization_is_scaled_changed_and_rolled_back(cluster, way, kind):
     # The manual warns of this loss. It also shows that the clients detect one.
     with clients.during(f"{kind}: delete all pods, no volumes", is_outage=True, loses_data=kind == "statefulset"):
         delete_all_pods(cluster)
+
+
+def test_pods_get_their_zone_from_a_list_of_machines_or_from_their_label(cluster):
+    def zones():
+        return [member.get("zone") for member in json.loads(ask(cluster, "/v1/cluster"))["members"]]
+
+    cluster.run(example("With Helm"))
+    assert zones() == [None] * 3
+    cluster.run("kubectl label nodes --all topology.kubernetes.io/zone=east")
+    with Clients(cluster).during("helm: adding zones"):
+        cluster.run(example("Zones"))
+    assert zones() == ["east"] * 3
+
+    # This Kubernetes is too old to copy the label to the pods.
+    cluster.run("helm uninstall kvd -n kvd --wait; kubectl -n kvd wait pods --all --for delete --timeout 2m")
+    cluster.run(edited(example("With Helm"), "--wait", r"--wait --set 'podLabels.topology\.kubernetes\.io/zone=west'"))
+    assert zones() == ["west"] * 3

@@ -172,6 +172,35 @@ def test_each_file_that_a_setting_names_is_in_its_volume():
     assert json.loads(find(objects, "ConfigMap", "kvd-config")["data"]["kvd.json"]) == {"cores": 1}
 
 
+def variables_of(objects):
+    """The container's variables in their order, each with its value or the field that it comes from."""
+    return {one["name"]: one.get("value") or one["valueFrom"]["fieldRef"]["fieldPath"]
+            for one in container_of(objects)["env"]}
+
+
+@pytest.mark.parametrize("values, zone", [
+    ({}, "metadata.labels['topology.kubernetes.io/zone']"), ({"zone": {"fromLabel": False}}, None),
+    ({"env": {"KVD_ZONE": "east"}}, "east"), ({"config": {"zone": "east"}}, None)])
+def test_the_zone_comes_from_the_label_unless_it_is_set_otherwise(values, zone):
+    objects = render(values)
+    assert variables_of(objects).get("KVD_ZONE") == zone
+    assert len(variables_of(objects)) == len(container_of(objects)["env"])
+
+
+@pytest.mark.parametrize("config", [{}, {"cores": 1}])
+def test_each_listed_machine_has_a_configuration_file_with_its_zone(config):
+    objects = render({"zone": {"nodes": {"m1.example.com": "east", "m2": 2, "m3": ""}}, "config": config})
+    files = {name: json.loads(text) for name, text in find(objects, "ConfigMap", "kvd-config")["data"].items()}
+    assert files == {
+        "m1.example.com.json": config | {"zone": "east"}, "m2.json": config | {"zone": "2"}, "m3.json": config}
+    # Kubernetes expands only variables that are defined earlier.
+    assert list(variables_of(objects).items())[-2:] == [
+        ("NODE_NAME", "spec.nodeName"), ("KVD_CONFIG", "/etc/kvd-config/$(NODE_NAME).json")]
+    assert "KVD_ZONE" not in variables_of(objects)
+    assert {"name": "config", "configMap": {"name": "kvd-config"}} in pod_of(objects)["volumes"]
+    assert {"name": "config", "mountPath": "/etc/kvd-config", "readOnly": True} in container_of(objects)["volumeMounts"]
+
+
 def test_a_changed_configuration_replaces_the_pods():
     one, two = (find(render({"config": {"cores": cores}}), "StatefulSet")["spec"]["template"] for cores in (1, 2))
     assert one != two

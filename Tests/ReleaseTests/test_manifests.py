@@ -157,7 +157,8 @@ def test_the_chart_is_tidy():
 @pytest.mark.parametrize("values", [
     {"replica": 3}, {"replicas": "three"}, {"memory": "2"}, {"env": {"REPLICAS": "5"}}, {"env": {"KVD_REPLICAS": [5]}},
     {"env": {"KVD_JOIN": "elsewhere"}}, {"config": {"join": "elsewhere"}}, {"image": {"pullPolicy": "never"}},
-    {"service": {"typ": "NodePort"}}, {"fullnameOverride": "Shop"}])
+    {"service": {"typ": "NodePort"}}, {"fullnameOverride": "Shop"}, {"zone": "east"},
+    {"zone": {"nodes": {"m1": "two words"}}}])
 def test_a_wrong_value_is_refused(values):
     with pytest.raises(HelmError), Chart.load(CHART) as chart:
         chart.validate_schema(values)

@@ -218,8 +218,8 @@ class Kubernetes:
         mounts = {mount["mountPath"]: str(self._secret.parent) for mount in self.container["volumeMounts"]}
         for variable in self.container["env"]:
             if "valueFrom" in variable:
-                assert variable["valueFrom"] == {"fieldRef": {"fieldPath": "metadata.namespace"}}
-                value = NAMESPACE
+                fields = {"metadata.namespace": NAMESPACE, "metadata.labels['topology.kubernetes.io/zone']": ""}
+                value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             else:
                 value = variable["value"]
                 for name, other in values.items():

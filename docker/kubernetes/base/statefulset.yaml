@@ -50,6 +50,11 @@ spec:
               value: /etc/kvd/key
             - name: KVD_JOIN
               value: kvd-nodes
+            # Kubernetes 1.35 and later copy this label from the machine. Without it the node has no zone.
+            - name: KVD_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: http
               containerPort: 3000

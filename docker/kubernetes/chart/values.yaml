@@ -25,6 +25,13 @@ imagePullSecrets: []
 # The number of nodes. At least three, or the cluster can't survive the loss of one.
 replicas: 3
 
+# Each node's zone (docs/zones.md). Copies are spread over the zones, so that one zone can fail.
+zone:
+  # Takes it from the pod's label topology.kubernetes.io/zone, which Kubernetes sets from version 1.35 on.
+  fromLabel: true
+  # For older clusters, instead of the label: the zone of every machine that may run a pod, such as {worker-1: east}.
+  nodes: {}
+
 # What each node requests of its machine. It may use no more memory than this; about two thirds of it are for data.
 memory: 2Gi
 cpu: "1"

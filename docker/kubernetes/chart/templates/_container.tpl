@@ -26,7 +26,9 @@
 {{- else if $tls.clientCASecret }}
 {{- fail "tls.clientCASecret requires tls.secret." }}
 {{- end }}
-{{- if .Values.config }}
+{{- if (.Values.zone).nodes }}
+{{- $_ := set $settings "KVD_CONFIG" "/etc/kvd-config/$(NODE_NAME).json" }}
+{{- else if .Values.config }}
 {{- $_ := set $settings "KVD_CONFIG" "/etc/kvd-config/kvd.json" }}
 {{- end }}
 {{- with (.Values.restore).file }}
@@ -95,6 +97,17 @@ env:
     value: /etc/kvd/key{{ if .Values.acceptedKeySecret }},/etc/kvd-accepted/key{{ end }}
   - name: KVD_JOIN
     value: {{ include "kvd.fullname" . }}-nodes
+  {{- if (.Values.zone).nodes }}
+  - name: NODE_NAME
+    valueFrom:
+      fieldRef:
+        fieldPath: spec.nodeName
+  {{- else if not (or (eq (toString (.Values.zone).fromLabel) "false") (.Values.env).KVD_ZONE (.Values.config).zone) }}
+  - name: KVD_ZONE
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.labels['topology.kubernetes.io/zone']
+  {{- end }}
   {{- with .Values.extraEnv }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
@@ -142,7 +155,7 @@ volumeMounts:
     mountPath: /etc/kvd-client-ca
     readOnly: true
   {{- end }}
-  {{- if .Values.config }}
+  {{- if or .Values.config (.Values.zone).nodes }}
   - name: config
     mountPath: /etc/kvd-config
     readOnly: true

@@ -112,7 +112,7 @@ spec:
               - key: ca.crt
                 path: ca.crt
         {{- end }}
-        {{- if .Values.config }}
+        {{- if or .Values.config (.Values.zone).nodes }}
         - name: config
           configMap:
             name: {{ $name }}-config
