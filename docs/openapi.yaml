@@ -1321,6 +1321,9 @@ paths:
                         version:
                           type: [string, 'null']
                           description: Its version of kvd; null of other nodes at level 0, and until it has told.
+                        zone:
+                          type: string
+                          description: Its zone. Omitted if it has none, and for other nodes below feature level 2.
                         partitions:
                           type: integer
                           description: Partitions that it owns.
