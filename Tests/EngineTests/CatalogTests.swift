@@ -49,7 +49,7 @@ struct CatalogTests {
     node.adopt(ClusterView(group.nodes[0]))
     for target in ["/v1/maps", "/v1/logs"] {
       let answer = node.ask("GET", target)
-      #expect(answer.status == 503 && answer.text.contains("must run version 0.3.0 or later"))
+      #expect(answer.status == 503 && answer.text.contains("requires version 0.3.0 or later"))
     }
   }
 
