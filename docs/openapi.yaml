@@ -1843,14 +1843,12 @@ components:
       description: Only names that start with this.
       schema:
         type: string
-        maxLength: 200
     nameAfter:
       name: after
       in: query
       description: Only names that sort after this, byte by byte. Pass the `next` of the previous page.
       schema:
         type: string
-        maxLength: 200
     nameLimit:
       name: limit
       in: query
