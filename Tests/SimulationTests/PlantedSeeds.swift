@@ -18,7 +18,7 @@
     "forgetsNothing": 1,
     "forgetsRevision": 11,
     "forgetsSent": 3,
-    "forgetsWakeUp": 226,
+    "forgetsWakeUp": 666,
     "forgetsWrites": 7,
     "foundsBesideData": 2,
     "foundsBesides": 1,
