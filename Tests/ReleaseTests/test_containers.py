@@ -12,6 +12,8 @@ from namespaces import NotPermitted
 from node import BINARY, ROOT, until
 from repository import published
 
+# The test engine has no default bridge, and its base image already has libssl3.
+BUILD = ("build", "--network", "none", "--build-arg", "BINARY=kvd-binary")
 # The nodes, and the ports that are published for them.
 PORTS = {"n1": 3000, "n2": 3001, "n3": 3002}
 NODES = tuple(PORTS)
@@ -37,7 +39,7 @@ def image(engine, tmp_path_factory):
     subprocess.run([ROOT / "docker/licences", binary / "out/licences"], check=True)
     engine.image("kvd-binary", binary)
     engine.base("debian:bookworm-slim")
-    engine.docker("build", "--build-arg", "BINARY=kvd-binary", "-f", ROOT / "docker/Dockerfile", "-t", "kvd", ROOT)
+    engine.docker(*BUILD, "-f", ROOT / "docker/Dockerfile", "-t", "kvd", ROOT)
     yield json.loads(engine.docker("inspect", "kvd"))[0]
 
 
@@ -107,8 +109,7 @@ def test_the_image_builds_from_a_git_url(engine, image, tmp_path):
         url = "git://127.0.0.1/kvd.git"
         until(lambda: subprocess.run([*beside_engine, "git", "ls-remote", url], capture_output=True).returncode == 0,
               "the repository is served", 10, 0.1)
-        engine.docker("build", "--build-arg", "BINARY=kvd-binary", "-f", "docker/Dockerfile", "-t", "kvd-of-url",
-                      f"{url}#main", cwd=tmp_path)
+        engine.docker(*BUILD, "-f", "docker/Dockerfile", "-t", "kvd-of-url", f"{url}#main", cwd=tmp_path)
     finally:
         server.terminate()
         server.wait(10)
