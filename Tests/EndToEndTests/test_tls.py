@@ -379,6 +379,6 @@ def test_3000_handshakes_at_once_disturb_neither_leases_nor_clients(io, identity
 def test_the_dashboard_works_over_https(node, client, identity):
     assert client.call("PUT", "/shown-over-tls", b"v").status in (200, 201)
     with browser(trusts=identity.public_key_digest()) as page:
-        page.open(f"https://localhost:{node.address[1]}/")
+        page.open(f"https://localhost:{node.address[1]}/#keys")
         assert page.run("return isSecureContext && location.protocol") == "https:"
         until(lambda: "shown-over-tls" in page.text("body"), "the key is listed", 20)
