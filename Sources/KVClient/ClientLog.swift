@@ -39,7 +39,7 @@ final class ClientLog: Sendable {
       // Each attempt is refused, until somebody changes a token.
       let isNews = state.withLock { $0.refusing.insert(address).inserted }
       logger.log(
-        level: isNews ? .warning : .debug, "A node refuses the token", metadata: ["kvd.address": "\(address)"])
+        level: isNews ? .warning : .debug, "A node rejected the token", metadata: ["kvd.address": "\(address)"])
     case .foreignNode(let address):
       let isFirst = state.withLock { $0.refusing.insert(address).inserted }
       logger.log(
@@ -55,7 +55,7 @@ final class ClientLog: Sendable {
     case .left(let node): logger.debug("A node has left the cluster", metadata: ["kvd.node": "\(node)"])
     case .changed(let node, let state):
       let name = KVNodeState(rawValue: state).map { "\($0)" } ?? "\(state)"
-      logger.debug("A node has another state", metadata: ["kvd.node": "\(node)", "kvd.state": "\(name)"])
+      logger.debug("A node has changed its state", metadata: ["kvd.node": "\(node)", "kvd.state": "\(name)"])
     }
   }
 }

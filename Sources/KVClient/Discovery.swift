@@ -50,8 +50,8 @@ struct Discovery: ~Copyable {
     guard found.isEmpty else { return found }
     throw KVError.unavailable(
       reason: """
-        No node of the cluster "\(cluster)" was heard on the networks of this machine. Start one, or name nodes with \
-        join.
+        No node of the cluster "\(cluster)" was found on this machine's networks. Start one, or pass node addresses \
+        in join.
         """)
   }
 

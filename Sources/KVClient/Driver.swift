@@ -54,7 +54,7 @@ final class Driver: Backend, TaskExecutor {
   /// - Throws: `KVError.unavailable` if the system has no thread or descriptor left.
   static func start(addresses: [String], _ configuration: KVClient.Configuration) throws(KVError) -> Driver {
     guard let (alarm, bell) = socketPair() else {
-      throw .unavailable(reason: "There is no descriptor for the client: \(errorText(errno)).")
+      throw .unavailable(reason: "Cannot create a file descriptor for the client: \(errorText(errno)).")
     }
     let driver = Driver(alarm: alarm, bell: bell, events: EventList(configuration))
     let isStarted = startThread {
@@ -66,7 +66,7 @@ final class Driver: Backend, TaskExecutor {
       var loop = DriverLoop(core: core, driver: driver, addresses: addresses, encryption: configuration.encryption)
       loop.run()
     }
-    guard isStarted else { throw .unavailable(reason: "There is no thread for the client.") }
+    guard isStarted else { throw .unavailable(reason: "Cannot start the client's thread.") }
     return driver
   }
 

@@ -163,7 +163,7 @@ struct DriverLoop: ~Copyable {
       let place = places.isEmpty ? [] : [places[attempt % places.count]]
       driver.post(.resolved(link: link, place, reason: reason))
     }
-    if !isStarted { core.ended(link, "There is no thread to look it up.", now: now) }
+    if !isStarted { core.ended(link, "Cannot start a thread to resolve the host name.", now: now) }
   }
 
   private mutating func open(_ link: Int, _ places: [SocketPlace], _ reason: String, _ now: UInt64) {
@@ -269,7 +269,7 @@ struct DriverLoop: ~Copyable {
     } else if count > 0 {
       core.receive(socket.link, UnsafeRawBufferPointer(rebasing: buffer[..<count]), now: now)
     } else if count == 0 {
-      end(place, "It has closed the connection.", now)
+      end(place, "The node closed the connection.", now)
     } else if errno != EAGAIN && errno != EINTR {
       end(place, errorText(errno) + ".", now)
     }

@@ -182,7 +182,7 @@ final class ChangeReader {
   }
 
   private var forgotten: KVError {
-    .refused(status: 410, reason: "The nodes no longer know all changes since then. Begin without a cursor.")
+    .refused(status: 410, reason: "The changes since this cursor are no longer available. Restart without a cursor.")
   }
 
   private func ask(_ source: Int, _ operation: ClientOperation) {

@@ -36,7 +36,7 @@ extension KVMap {
         do {
           new = try KVCoding.decode(job.body, as: Value.self, client.coder)
         } catch {
-          throw KVError.refused(status: 422, reason: "The value isn't one of this map: \(error)")
+          throw KVError.refused(status: 422, reason: "The value does not match the map's value type: \(error)")
         }
       }
       let old = try job.value.map { try KVCoding.decode($0, as: Value.self, client.coder) }

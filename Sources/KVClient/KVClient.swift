@@ -61,9 +61,9 @@ public final class KVClient: Sendable {
       }
       addresses = try SocketPlace.addresses(in: await Discovery.find(cluster, timeout: configuration.timeout))
     }
-    guard !addresses.isEmpty else { throw KVError.unavailable(reason: "There is no address to connect to.") }
+    guard !addresses.isEmpty else { throw KVError.unavailable(reason: "No node address was given.") }
     guard configuration.token.utf8.count <= Greeting.maximumToken else {
-      throw KVError.refused(status: 401, reason: "A token has at most \(Greeting.maximumToken) bytes.")
+      throw KVError.refused(status: 401, reason: "A token must not be longer than \(Greeting.maximumToken) bytes.")
     }
     logger = configuration.logger
     coder = configuration.coder

@@ -188,7 +188,7 @@ struct Worker<Value: Codable & Sendable>: Sendable {
     {
       return ClientJob.answer(status: UInt16(status), reply: (Array(reason.utf8), 0))
     } catch {
-      return ClientJob.answer(status: 500, reply: (Array("The handler has failed: \(error)".utf8), 0))
+      return ClientJob.answer(status: 500, reply: (Array("The handler failed: \(error)".utf8), 0))
     }
   }
 

@@ -99,7 +99,7 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
           undecodable.insert(key)
           map.decoder.onSkip?(key, error)
           map.client.logger?.warning(
-            "A live copy leaves out a value of another type", metadata: ["kvd.map": "\(map.name)", "kvd.key": "\(key)"])
+            "A replica skipped a value of another type", metadata: ["kvd.map": "\(map.name)", "kvd.key": "\(key)"])
         }
         if fresh == nil { values.withLock { $0[change.key] = value } } else { fresh![change.key] = value }
       }

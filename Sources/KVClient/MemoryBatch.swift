@@ -67,7 +67,7 @@ extension MemoryData {
     for (index, name) in names.enumerated() { batch.writes[name]!.revision = revision(name, last + UInt64(index) + 1) }
     let results = batch.results
     guard results.count < MemoryLimits.retainedResult else {
-      return ClientAnswer(error: 413, "Not applied: the results of a batch can take at most 4 KiB.")
+      return ClientAnswer(error: 413, "Not applied: the results of a batch are limited to 4 KiB.")
     }
     for name in names { store(batch.writes[name]!.item, name) }
     return ClientAnswer(status: 200, bytes: results)

@@ -52,7 +52,7 @@ struct MemoryEdit {
     }
     let (sum, overflows) = number.addingReportingOverflow(delta)
     guard !overflows, view.bounds?.permit(sum, by: delta) != false else {
-      throw Failure(answer: ClientAnswer(error: 409, "The counter would leave its bounds; it was not changed."))
+      throw Failure(answer: ClientAnswer(error: 409, "The counter would exceed its bounds; it was not changed."))
     }
     return Array("\(sum)".utf8)
   }

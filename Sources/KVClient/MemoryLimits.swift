@@ -22,7 +22,7 @@ enum MemoryLimits {
   /// Returns the error for an operation that is invalid regardless of the stored data, or nil if it is valid.
   static func rejection(of view: OperationView) -> ClientAnswer? {
     let record = view.record
-    if record.value.count > value { return ClientAnswer(error: 413, "The value is longer than the node permits.") }
+    if record.value.count > value { return ClientAnswer(error: 413, "The value exceeds the node's size limit.") }
     if view.operation.concernsLog {
       guard isName(record.key) else { return invalidName("log name") }
     } else {

@@ -79,7 +79,7 @@ final class MemoryNode: Backend {
         return .success(MemoryLimits.tooLarge("A value of a checked map"))
       }
       guard let concern = view.concern, concern.write.nodes(copies: 1) > 1 else { return nil }
-      return .failure(.unavailable("The write concern asks for more nodes than this cluster has."))
+      return .failure(.unavailable("The write concern requires more nodes than this cluster has."))
     }
   }
 
@@ -93,7 +93,7 @@ final class MemoryNode: Backend {
         data -> (Result<ClientAnswer, ClientFailure>?, AsyncStream<Void>?, UInt64) in
         guard !data.isStopped else { return (.failure(.unavailable("The client was closed.")), nil, 0) }
         if let answer = ask(&data, isLast) { return (.success(answer), nil, 0) }
-        guard !isLast else { return (.failure(.unavailable("No worker has finished the request in time.")), nil, 0) }
+        guard !isLast else { return (.failure(.unavailable("No worker finished the request in time.")), nil, 0) }
         return (nil, data.wait(), data.nextExpiry)
       }
       if let result { return result }

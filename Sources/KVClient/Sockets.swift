@@ -126,7 +126,7 @@ struct SocketPlace: Sendable {
   static func addresses(in texts: [String]) throws(KVError) -> [String] {
     let words = texts.flatMap { $0.split { $0.isWhitespace || $0 == "," } }
     if let url = words.first(where: { $0.contains("/") }) {
-      throw .refused(status: 400, reason: "\"\(url)\" is a URL. Name a host and its --peer port, as in n1:3100.")
+      throw .refused(status: 400, reason: "\"\(url)\" is a URL. Specify a host and its --peer port, as in n1:3100.")
     }
     let list: JoinTargets
     do {
@@ -168,7 +168,7 @@ struct SocketPlace: Sendable {
       places.append(SocketPlace(bytes: Array(bytes)))
       next = info.ai_next
     }
-    return (places, places.isEmpty ? "It has no address." : "")
+    return (places, places.isEmpty ? "The host name has no addresses." : "")
   }
 
   /// Begins to connect, without waiting for it. Returns the descriptor.

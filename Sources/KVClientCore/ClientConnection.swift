@@ -257,7 +257,7 @@ package struct ClientConnection: Sendable {
     } catch {
       isClosed = true
       let advice = stream.greeting == nil ? " Is that its --peer port?" : ""
-      tell(.closed(reason: nil, "The node sent what isn't a frame of this protocol (\(error)).\(advice)"))
+      tell(.closed(reason: nil, "The node sent an invalid frame (\(error)).\(advice)"))
     }
     return hasFrame
   }

@@ -300,7 +300,7 @@ extension ClientCore {
     for node in page.nodes where !node.isPresent {
       while let link = links.firstIndex(where: { $0.node == node.id }) {
         effects.append(.disconnect(link: links[link].number))
-        leave(link, "The other nodes say that it is down.", now: now)
+        leave(link, "Other nodes report that the node is down.", now: now)
       }
     }
   }
@@ -334,10 +334,10 @@ extension ClientCore {
     while index < links.count {
       var silence: String?
       if !links[index].connection.isOpen {
-        if now >= links[index].greetingDue { silence = "It doesn't answer." }
+        if now >= links[index].greetingDue { silence = "The node is not responding." }
       } else if now >= answerEnd(index) {
         if links[index].pinged != nil, !links[index].hasProgress {
-          silence = "It no longer answers."
+          silence = "The node stopped responding."
         } else {
           links[index].connection.ping()
           links[index].pinged = now

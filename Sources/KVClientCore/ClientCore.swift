@@ -206,7 +206,7 @@ package struct ClientCore: ~Copyable {
       if mayRepeat(operation, fate) {
         again.append(tag)
       } else {
-        giveUp(tag, "The connection broke before the answer came.")
+        giveUp(tag, "The connection was lost before the reply arrived.")
       }
     }
     waiting = again + waiting
@@ -308,7 +308,7 @@ package struct ClientCore: ~Copyable {
       let deadline = jobs[tag]!.deadline
       if deadline <= now { late.append(tag) } else { firstDeadline = min(firstDeadline, deadline) }
     }
-    if !late.isEmpty { giveUp(late, "There was no answer in time.") }
+    if !late.isEmpty { giveUp(late, "No reply arrived in time.") }
   }
 
   private mutating func resume(_ now: UInt64) {
@@ -362,7 +362,7 @@ package struct ClientCore: ~Copyable {
       return true
     }
     if operation.isNew, !links.contains(where: \.connection.hasRing) {
-      refuse(tag, 503, "This needs version 0.2.0 of kvd or later on all nodes.")
+      refuse(tag, 503, "This feature requires kvd 0.2.0 or later on all nodes.")
       return true
     }
     return give(operation, job, tag, now)
@@ -381,7 +381,7 @@ package struct ClientCore: ~Copyable {
     guard links[place].hasRoom else { return false }
     guard operation.count - operation.valueStart <= links[place].connection.valueLimit else {
       // The node would end the connection.
-      refuse(tag, 413, "The value is longer than the node permits.")
+      refuse(tag, 413, "The value exceeds the node's size limit.")
       return true
     }
     // A reader of changes wants to know of which cluster they are, and that the ring says for certain.

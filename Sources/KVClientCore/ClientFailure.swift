@@ -38,6 +38,6 @@ package struct ClientAnswer: Equatable, Sendable {
   package var isFailure: Bool { status >= 400 }
   /// The node's own words, or a few where it sent none.
   package var sentence: String {
-    bytes.isEmpty ? "The node answers \(status)." : String(decoding: bytes, as: UTF8.self)
+    bytes.isEmpty ? "The node responded with status \(status)." : String(decoding: bytes, as: UTF8.self)
   }
 }

@@ -148,7 +148,7 @@ package struct ClientOperation: Sendable {
   }
 
   static func check(keyCount count: Int) throws(ClientFailure) {
-    guard count > 0 else { throw .refused(status: 400, "A key has at least one byte.") }
+    guard count > 0 else { throw .refused(status: 400, "The key is empty.") }
     guard count <= maximumKey else { throw .refused(status: 414, "The key is too long.") }
   }
 

@@ -26,7 +26,7 @@ extension LoadGenerator {
     do throws(CloseReason) {
       while let frame = try clients[index].stream.next(bytes, &offset) { try take(frame, index, &run) }
     } catch {
-      violated("\(error.sentence)")
+      violated("an invalid frame: \(error.sentence)")
     }
   }
 
@@ -88,8 +88,8 @@ extension LoadGenerator {
   }
 
   private mutating func ended(_ frame: FrameView) {
-    let why = CloseFrame.read(frame).map { String(decoding: $0.sentence, as: UTF8.self) } ?? "without a reason"
-    failure = failure ?? LoadFailure(description: "\(plan.target.name) ended a connection: \(why)")
+    let why = CloseFrame.read(frame).map { String(decoding: $0.sentence, as: UTF8.self) } ?? "no reason given"
+    failure = failure ?? LoadFailure(description: "\(plan.target.name) closed a connection: \(why)")
   }
 
   // MARK: Requests
@@ -158,7 +158,7 @@ extension LoadGenerator {
     while (0..<plan.connections).contains(where: { clients[$0].isConnected && clients[$0].stream.isPinged }) {
       turn(deadline: deadline)
       if let failure { throw failure }
-      if now >= deadline { throw LoadFailure(description: "\(plan.target.name) does not answer a PING") }
+      if now >= deadline { throw LoadFailure(description: "\(plan.target.name) did not respond to PING") }
     }
   }
 }

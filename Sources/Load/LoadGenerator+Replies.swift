@@ -9,7 +9,7 @@ extension LoadGenerator {
   ) {
     var offset = 0
     while offset < count, let status = nextStatus(client, bytes, count, &offset) {
-      guard client.pointee.outstanding > client.pointee.queued else { return violated("a reply to no request") }
+      guard client.pointee.outstanding > client.pointee.queued else { return violated("an unsolicited reply") }
       complete(client, client.pointee.next &- client.pointee.outstanding, status, &run)
     }
   }
@@ -30,7 +30,7 @@ extension LoadGenerator {
     } catch .malformed(let what) {
       violated(what)
     } catch {
-      violated("a part of a reply")
+      violated("an incomplete reply")
     }
     return nil
   }

@@ -168,7 +168,7 @@ package struct LoadGenerator: ~Copyable {
     pace()
     let result = try run("warm-up", count: .max, duration: plan.warmup, depth: plan.pipeline)
     if result.tally.unanswered > 0 && !isInterrupted {
-      throw LoadFailure(description: "\(result.tally.unanswered) requests of the warm-up were not answered")
+      throw LoadFailure(description: "\(result.tally.unanswered) warm-up requests received no response")
     }
   }
 
@@ -321,7 +321,7 @@ package struct LoadGenerator: ~Copyable {
   }
 
   mutating func violated(_ what: String) {
-    failure = failure ?? LoadFailure(description: "\(plan.target.name) answered with \(what)")
+    failure = failure ?? LoadFailure(description: "\(plan.target.name) responded with \(what)")
   }
 
   // MARK: Connections
@@ -362,8 +362,8 @@ package struct LoadGenerator: ~Copyable {
   private mutating func broke(_ index: Int, _ code: Int32) {
     let client = clients + index
     if !client.pointee.isConnected {
-      let why = code == 0 ? "it ended the connection" : describe(errno: code)
-      failure = failure ?? LoadFailure(description: "\(plan.target.name) can't be connected to: \(why)")
+      let why = code == 0 ? "the server closed the connection" : describe(errno: code)
+      failure = failure ?? LoadFailure(description: "cannot connect to \(plan.target.name): \(why)")
       return
     }
     connected -= 1
@@ -379,7 +379,7 @@ package struct LoadGenerator: ~Copyable {
     client.pointee.next = 0
     loop.pointee.close(client.pointee.socket)
     if tally.brokenConnections > LoadGenerator.maximumBroken {
-      failure = failure ?? LoadFailure(description: "\(plan.target.name) breaks connections all the time")
+      failure = failure ?? LoadFailure(description: "\(plan.target.name) keeps closing connections")
     }
   }
 

@@ -83,7 +83,7 @@ package struct LoadTarget: Equatable, Sendable {
     }
     guard !rest.contains("://") else {
       throw ReactorError(
-        .badAddress, "\"\(url)\" is none of http(s)://, kvd(s)://, redis(s)://, memcached:// and nats://host:port")
+        .badAddress, "\"\(url)\" must be http(s)://, kvd(s)://, redis(s)://, memcached:// or nats://host:port")
     }
     let slash = rest.firstIndex(of: "/") ?? rest.endIndex
     let authority = String(rest[..<slash])

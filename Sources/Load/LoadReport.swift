@@ -42,7 +42,7 @@ package struct LoadReport {
     lines.append("  statuses     " + (statuses.isEmpty ? "none" : statuses.joined(separator: ", ")))
     let missing = tally.statusCounts.first { $0.status == 404 }?.count ?? 0
     if missing > 0 && missing >= tally.reads.totalCount / 2 {
-      lines.append("  empty        reads found no value: with --fill every key is written first")
+      lines.append("  empty        reads found no value: use --fill to write every key first")
     }
     if tally.refused + tally.unanswered + tally.brokenConnections > 0 {
       lines.append(
@@ -50,7 +50,7 @@ package struct LoadReport {
           + "\(tally.brokenConnections) broken connections")
     }
     if tally.unsent > 0 {
-      lines.append("  too slow     \(tally.unsent) requests were due but not sent: latencies are too good")
+      lines.append("  too slow     \(tally.unsent) requests were due but not sent: latencies are understated")
     }
     lines.append("  processor    client \(percent(result.clientSeconds))" + serverText)
     return lines.joined(separator: "\n") + "\n"

@@ -115,7 +115,7 @@ struct ReplyParser {
     var start = count
     while bytes[start &- 1] != 32 { start &-= 1 }
     guard let length = Text.parseDecimal(bytes + start, count &- start, maximum: 1 << 40) else {
-      fail("a value of no valid length")
+      fail("a value with an invalid length")
       return false
     }
     status = 200
@@ -132,7 +132,7 @@ struct ReplyParser {
       var start = count
       while start > 0, bytes[start &- 1] != 32 { start &-= 1 }
       guard let length = Text.parseDecimal(bytes + start, count &- start, maximum: 1 << 20) else {
-        fail("a message of no valid length")
+        fail("a message with an invalid length")
         return false
       }
       // An error is longer than `{"stream":"load", "seq":…}`.
@@ -164,7 +164,7 @@ struct ReplyParser {
         skip = Int(length) &+ 2
         return false
       } else {
-        fail("a bulk string of no valid length")
+        fail("a bulk string with an invalid length")
       }
     default: fail("a reply that is neither a simple nor a bulk string")
     }

@@ -40,7 +40,7 @@ struct EpollBackend: ~Copyable {
     let common = try LoopCommon(options, waker)
     let arena = try MemoryRegion.reserve(options.receiveBytes * Self.arenaReceives, hugePages: false)
     let epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
-    guard epoll >= 0 else { throw .system("epoll can't be set up", errno) }
+    guard epoll >= 0 else { throw .system("can't set up epoll", errno) }
     self.common = common
     self.arena = arena
     self.epoll = epoll

@@ -94,7 +94,7 @@ package struct Listener: ~Copyable, Sendable {
     switch code {
     case EADDRINUSE:
       ReactorError(
-        .addressInUse, "\(address) is in use: another process listens there. Stop it or choose another port.",
+        .addressInUse, "\(address) is in use: another process is listening on it. Stop it or choose another port.",
         errno: code)
     case EADDRNOTAVAIL:
       ReactorError(

@@ -192,7 +192,8 @@ package struct Loop: ~Copyable {
       if let uring { uring.pointee.connect(descriptor, address) } else { epoll!.pointee.connect(descriptor, address) }
     guard let socket else {
       Glibc.close(descriptor)
-      throw ReactorError(.outOfResources, "no slot is left for connecting to \(address): \(options.slots) are taken")
+      throw ReactorError(
+        .outOfResources, "can't connect to \(address): all \(options.slots) connection slots are in use")
     }
     return socket
   }

@@ -98,7 +98,7 @@ package struct MemoryRegion: ~Copyable, @unchecked Sendable {
     ReactorError(
       .outOfResources,
       "\(bytes >> 20) MiB of address space can't be reserved: \(describe(errno: code)). A limit on virtual memory "
-        + "(ulimit -v) or the kernel's overcommit policy (vm.overcommit_memory=2) is in the way; raise it or use less "
+        + "(ulimit -v) or the kernel's overcommit policy (vm.overcommit_memory=2) prevents it; raise it or use less "
         + "memory.",
       errno: code)
   }

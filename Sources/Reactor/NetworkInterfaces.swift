@@ -29,7 +29,7 @@ package struct NetworkInterface: Equatable, Sendable {
   /// - Throws: `ReactorError` if the kernel doesn't say (no memory, no descriptor).
   package static func current() throws(ReactorError) -> [NetworkInterface] {
     var list: UnsafeMutablePointer<ifaddrs>?
-    guard getifaddrs(&list) == 0 else { throw .system("the network interfaces can't be listed", errno) }
+    guard getifaddrs(&list) == 0 else { throw .system("can't list the network interfaces", errno) }
     defer { freeifaddrs(list) }
     return parse(list) { if_nametoindex($0) }
   }

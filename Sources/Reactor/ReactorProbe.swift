@@ -34,7 +34,7 @@ package enum ReactorProbe {
     guard let (step, code) = attempt(refusal) else {
       let reason =
         preference == .auto
-        ? "io_uring works here (multishot receives into provided buffers were tried)" : "io_uring was requested"
+        ? "io_uring is available (tested with multishot receives into provided buffers)" : "io_uring was requested"
       return Choice(backend: .ioUring, reason: reason)
     }
     let why = explain(step, code)
@@ -101,7 +101,7 @@ package enum ReactorProbe {
       return "the limit on locked memory is too small for it (ulimit -l)"
     case (.buffers, EINVAL), (.receive, EINVAL), (.receive, ENOSYS):
       return "this kernel lacks multishot receives into provided buffers (Linux 6.0 has them)"
-    case (.ring, _): return "a ring can't be set up: \(describe(errno: code))"
+    case (.ring, _): return "can't set up a ring: \(describe(errno: code))"
     case (.buffers, _): return "it rejects a ring of receive buffers: \(describe(errno: code))"
     case (.sockets, _), (.receive, _): return "a trial receive failed: \(describe(errno: code))"
     }

@@ -11,7 +11,7 @@ package struct SignalSource: ~Copyable, Sendable {
   /// - Throws: `ReactorError` if no descriptor is left.
   package static func block(_ signals: [Int32]) throws(ReactorError) -> SignalSource {
     let descriptor = kvd_signal_descriptor(signals, Int32(signals.count))
-    guard descriptor >= 0 else { throw .system("signals can't be collected", -descriptor) }
+    guard descriptor >= 0 else { throw .system("can't receive signals", -descriptor) }
     return SignalSource(descriptor: descriptor)
   }
 

@@ -119,7 +119,7 @@ package struct SocketAddress: Equatable, Sendable, CustomStringConvertible {
     let code = getaddrinfo(host, nil, &hints, &list)
     defer { if let list { freeaddrinfo(list) } }
     guard code == 0 else {
-      throw ReactorError(.unknownHost, "the host of \"\(text)\" isn't known: \(String(cString: gai_strerror(code)))")
+      throw ReactorError(.unknownHost, "can't resolve the host of \"\(text)\": \(String(cString: gai_strerror(code)))")
     }
     // IPv4 first: `localhost` then means 127.0.0.1 everywhere, whether or not IPv6 is configured.
     var found: SocketAddress?

@@ -24,7 +24,7 @@ package struct Thread: ~Copyable, Sendable {
       }, start.toOpaque())
     guard code == 0 else {
       start.release()
-      throw .system("a thread can't be started", code)
+      throw .system("can't start a thread", code)
     }
     return Thread(handle: handle)
   }

@@ -56,7 +56,7 @@ struct UringBackend: ~Copyable {
     let refusal = UringSetup.start(ring, entries: 512, completions: 4096)
     guard refusal == 0 else {
       ring.deallocate()
-      throw .system("io_uring can't be set up", -refusal)
+      throw .system("can't set up io_uring", -refusal)
     }
     // Saves a descriptor look-up per enter; not worth failing for.
     io_uring_register_ring_fd(ring)

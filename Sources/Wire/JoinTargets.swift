@@ -121,7 +121,7 @@ extension JoinTarget {
       throw refusal("needs a port from 1 to 65535, or a range of ports such as 3100-3110, after the colon.")
     }
     guard range.count <= JoinTargets.maximumPorts else {
-      throw refusal("has \(range.count) ports; a range may have \(JoinTargets.maximumPorts).")
+      throw refusal("has \(range.count) ports; a range may have at most \(JoinTargets.maximumPorts).")
     }
     self.ports = range
   }

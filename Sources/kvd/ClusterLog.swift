@@ -54,7 +54,7 @@ struct ClusterLog {
     case .leader(nil, let term): line(.notice, "no leader", "LEADER", [("term", "\(term.rawValue)")])
     case .leader(let leader, let term):
       line(
-        .notice, leader == identity.id ? "this node leads" : "another node leads", "LEADER",
+        .notice, leader == identity.id ? "this node is the leader" : "another node is the leader", "LEADER",
         [("leader", name(leader)), ("term", "\(term.rawValue)")])
     case .rallied(let count):
       line(
@@ -82,7 +82,7 @@ struct ClusterLog {
         [("node", label), ("id", "\(id)"), ("address", "\(address)")])
     case .outdated(let level):
       line(
-        .error, "this node's version is too old for its cluster, which doesn't let it in: upgrade it", "OUTDATED",
+        .error, "this node's version is too old to join its cluster: upgrade it", "OUTDATED",
         [("level", "\(level)"), ("understood", "\(FeatureLevel.current)")])
     case .copies(let count):
       line(.notice, "the number of copies per partition has changed", "REPLICAS", [("replicas", "\(count)")])
@@ -113,7 +113,7 @@ struct ClusterLog {
         .error, "another cluster of this name was found", "RIVAL",
         [("cluster", "\(cluster)"), ("address", "\(address)")])
     case .lease(let has):
-      line(has ? .info : .warning, has ? "may take writes" : "read-only", "LEASE", [("quorum", "\(has)")])
+      line(has ? .info : .warning, has ? "accepting writes" : "read-only", "LEASE", [("quorum", "\(has)")])
     case .ignored(let reason, let address, let count):
       // Other clusters on the same network are nobody's fault.
       line(

@@ -73,7 +73,7 @@ struct ClusterOptions {
       let place = host.split(separator: ":").first.map { "\($0):\(ClusterOptions.usualPort)" } ?? ""
       throw SettingError(
         sentence: "--join takes the --peer addresses of other nodes, without a scheme, not \"\(url)\": "
-          + "say --join \(place).")
+          + "use --join \(place).")
     }
     do {
       join = try JoinTargets(
@@ -91,8 +91,8 @@ struct ClusterOptions {
     if keys.contains(where: { key in marks.contains { key?.starts(with: $0) == true } }) {
       // Not left out: nodes that run already have it in their key.
       keyWarning =
-        "the file of --cluster-key-file begins with a byte order mark, which is a part of the key: a node whose file "
-        + "has none has another key"
+        "--cluster-key-file begins with a byte order mark, which counts as part of the key: a node whose file "
+        + "lacks it has a different key"
     }
     exitWhenIsolated = try ClusterOptions.exitWhenIsolated(values["exit-when-isolated"])
   }
@@ -138,7 +138,7 @@ struct ClusterOptions {
     guard keyCount.contains(bytes.count) else {
       throw SettingError(
         sentence: "--cluster-key-file: the key in \"\(path)\" must have \(keyCount.lowerBound) to "
-          + "\(keyCount.upperBound) bytes; `head -c 32 /dev/urandom | base64` makes a good one.")
+          + "\(keyCount.upperBound) bytes; generate one with `head -c 32 /dev/urandom | base64`.")
     }
     return bytes
   }

@@ -38,7 +38,7 @@ enum ConfigurationFile {
     } catch {
       throw SettingError(sentence: "not JSON at byte \(error.offset): \(error.reason.sentence)")
     }
-    guard document.kind == .object else { throw SettingError(sentence: "the file must hold a JSON object.") }
+    guard document.kind == .object else { throw SettingError(sentence: "the file must contain a JSON object.") }
     var members = document.members()
     while let member = members.next() {
       let name = try string(member.name)

@@ -26,9 +26,9 @@ struct Environment {
       if !value.isEmpty {
         values[name] = value
       } else if Environment.vital.contains(name) {
-        throw SettingError(sentence: "\(variable) is empty: give it a file, or remove it.")
+        throw SettingError(sentence: "\(variable) is empty: set it to a file name, or unset it.")
       } else {
-        warnings.append("\(variable) is empty and counts as not set")
+        warnings.append("\(variable) is empty and is treated as unset")
       }
     }
   }
@@ -55,7 +55,9 @@ struct Environment {
       return nil
     }
     guard !ClientTLS.variables.contains(variable) else { return nil }
-    if variable == "KVD_PORT" { return "KVD_PORT is not a setting: KVD_HTTP=0.0.0.0:\(value) is the port for clients" }
+    if variable == "KVD_PORT" {
+      return "KVD_PORT is not a setting: use KVD_HTTP=0.0.0.0:\(value) to set the client port"
+    }
     let known = (names + ["config"]).map(Environment.variable)
     let nearest = known.map { (name: $0, distance: editDistance($0, variable)) }.min { $0.distance < $1.distance }
     guard let nearest, nearest.distance <= 3 else {

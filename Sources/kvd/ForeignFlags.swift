@@ -9,7 +9,7 @@ struct ForeignFlags: ParsableArguments {
   func validate() throws {
     guard let place = port.map({ "0.0.0.0:\($0)" }) ?? address else { return }
     throw ValidationError(
-      "There is no --\(port == nil ? "address" : "port"): clients come to --http \(place), and other nodes to --peer, "
-        + "which is 0.0.0.0:3100 if it isn't set.")
+      "There is no --\(port == nil ? "address" : "port"): use --http \(place) for clients, and --peer for other nodes "
+        + "(default: 0.0.0.0:3100).")
   }
 }

@@ -54,7 +54,7 @@ struct JoinPlaces {
       case .failed(let reason):
         // Before it was found for the first time, the node says that it waits for it.
         if failed.updateValue(reason, forKey: answer.name) == nil, found[answer.name] != nil {
-          news.append("the name \"\(answer.name)\" can't be resolved any more: \(reason)")
+          news.append("the name \"\(answer.name)\" can no longer be resolved: \(reason)")
         }
       }
     }
@@ -101,7 +101,7 @@ struct JoinPlaces {
     list = JoinList(
       places,
       unresolved: unresolved.map { name in
-        let reason = found[name] == nil ? failed[name] : "none that \(own) can send to"
+        let reason = found[name] == nil ? failed[name] : "none is reachable from \(own)"
         return JoinList.Unresolved(name: name, reason: reason)
       })
   }

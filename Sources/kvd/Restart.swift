@@ -13,7 +13,7 @@ enum Restart {
     var arguments = words.map { strdup($0) }
     arguments.append(nil)
     execv(path ?? "/proc/self/exe", arguments)
-    throw ReactorError(.system, "the binary can't be executed again", errno: errno)
+    throw ReactorError(.system, "can't re-execute the binary", errno: errno)
   }
 
   /// The binary's path, by which process listings name it; nil if it was replaced since the start.

@@ -9,14 +9,14 @@ struct Serve: ParsableCommand {
   static let configuration = CommandConfiguration(
     abstract: "Run a node (the default).",
     discussion: """
-      Each option can also be set in the environment (KVD_HTTP, KVD_LOG_LEVEL, …) and in a JSON configuration file; \
-      the command line wins over the environment, which wins over the file.
+      Each option can also be set in the environment (KVD_HTTP, KVD_LOG_LEVEL, …) and in a JSON configuration file. \
+      The command line overrides the environment, which overrides the file.
       """)
 
   @Option(help: "Address for clients. (default: 0.0.0.0:3000)") var http: String?
   @Option(help: "Address for other nodes and the binary protocol. (default: 0.0.0.0:3100)") var peer: String?
   @Option(help: "This node's name. (default: the host's name)") var name: String?
-  @Option(help: "Cores to use. (default: all, but 128MiB of memory for each)") var cores: String?
+  @Option(help: "Cores to use. (default: all, at most one per 128MiB of memory)") var cores: String?
   @Option(help: "auto, io_uring or epoll. (default: auto)") var io: String?
   @Option(help: "Memory for data. (default: 4GiB, or 1/2 to 3/4 of the available memory)") var memory: String?
   @Option(help: "Eviction policy when memory is full: none or lru. (default: none)") var evict: String?
@@ -26,7 +26,7 @@ struct Serve: ParsableCommand {
   @Option(help: "Log format: json or text. (default: text)") var log: String?
   @Option(help: "JSON file with these options and limits.") var config: String?
   @Option(help: "Snapshot to load if this node creates a new cluster.") var restore: String?
-  @Option(name: .customLong("data-dir"), help: "Keep snapshots here, so that data survives a stop of all nodes.")
+  @Option(name: .customLong("data-dir"), help: "Directory for snapshots, so that data survives a stop of all nodes.")
   var dataDirectory: String?
   @Option(name: .customLong("snapshot-every"), help: "Interval between snapshots in --data-dir. (default: 5m)")
   var snapshotEvery: String?

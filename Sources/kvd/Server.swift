@@ -125,7 +125,7 @@ extension Server {
     let possible = max(16, descriptors.count - 32 - 8 * settings.cores)
     if possible < wanted {
       logger.notice(
-        "fewer connections than limits.connections: the limit on open files (ulimit -n) allows no more",
+        "connections are capped below limits.connections by the limit on open files (ulimit -n)",
         metadata: ["connections": "\(possible)", "files": "\(descriptors.count)"])
     }
     return min(wanted, possible)

@@ -20,7 +20,7 @@ enum ServiceNotifier {
         usleep(50_000)
       }
       if !send("READY=1", to: socket) {
-        shared.log.write(.warning, "the service manager can't be notified", [("type", "SETTING"), ("socket", socket)])
+        shared.log.write(.warning, "can't notify the service manager", [("type", "SETTING"), ("socket", socket)])
       }
     }.detach()
   }

@@ -30,7 +30,7 @@ enum TokenFile {
 
   /// Reads a node's tokens.
   static func parse(_ bytes: [UInt8]) throws(SettingError) -> [AccessTable.Token] {
-    guard bytes.count <= maximumCount else { throw SettingError(sentence: "it has more than 256 KiB") }
+    guard bytes.count <= maximumCount else { throw SettingError(sentence: "it is larger than 256 KiB") }
     var tokens: [AccessTable.Token] = []
     var places: [[UInt8]: Int] = [:]
     for (number, words) in lines(bytes) {
@@ -40,8 +40,8 @@ enum TokenFile {
       }
       guard tokenCount.contains(words[1].count) else {
         throw wrong(
-          "has a token of \(words[1].count) characters; it takes \(tokenCount.lowerBound) to \(tokenCount.upperBound), "
-            + "and `head -c 24 /dev/urandom | base64` makes a good one")
+          "has a token of \(words[1].count) characters, not \(tokenCount.lowerBound) to \(tokenCount.upperBound); "
+            + "generate one with `head -c 24 /dev/urandom | base64`")
       }
       guard words[1].allSatisfy(isOfToken) else {
         throw wrong("has a token with characters other than letters, digits and -._~+/=")

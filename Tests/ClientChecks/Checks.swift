@@ -20,7 +20,7 @@ import Logging
       return print(copy.dictionary.values.map(\.count).sorted())
     case "tail":
       for try await message in try await connect(address).log(arguments[3], of: String.self).messages() {
-        FileHandle.standardOutput.write(Data("\(message.followsGap ? "started again\n" : "")\(message.value)\n".utf8))
+        FileHandle.standardOutput.write(Data("\(message.followsGap ? "has restarted\n" : "")\(message.value)\n".utf8))
       }
     case "watch":
       do {

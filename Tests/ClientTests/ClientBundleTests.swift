@@ -218,7 +218,7 @@ import Wire
     submit(try ClientOperations(.put, map: [], keys: keys(3), values: values, terms: ClientTerms()), 1, &network)
     network.run()
     let failures = failures(network.bundles[tag(1)])
-    #expect(failures == [1: .refused(status: 413, "The value is longer than the node permits.")])
+    #expect(failures == [1: .refused(status: 413, "The value exceeds the node's size limit.")])
   }
 
   @Test("a cancelled bundle ends at once, and later answers to it are left out")

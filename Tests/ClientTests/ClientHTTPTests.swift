@@ -61,7 +61,7 @@ struct ClientHTTPTests {
       (ok + "Content-Length: 10\r\n\r\nhalf", .truncated(received: 4, length: 10)),
       (ok + chunked + "4\r\nhalf\r\n", .truncated(received: 4, length: nil)),
       (ok + chunked + "x", .malformed("a malformed chunk")),
-      (ok + "Content-Length: 1\r\nContent-Length: 2\r\n", .malformed("a reply with no valid Content-Length")),
+      (ok + "Content-Length: 1\r\nContent-Length: 2\r\n", .malformed("a reply with an invalid Content-Length")),
       (ok + "Transfer-Encoding: gzip\r\n", .malformed("a transfer coding other than chunked")),
       ("-ERR unknown command\r\n", .malformed("a reply that isn't HTTP/1.1")),
     ])
@@ -72,7 +72,7 @@ struct ClientHTTPTests {
   @Test("a head without an end is refused", arguments: ["x", "A: b\r\n"])
   func endless(line: String) {
     let pieces = [Array(ok.utf8)] + repeatElement(Array(line.utf8), count: ResponseStream.maximumHead)
-    #expect(throws: ResponseError.malformed("a head of more than 64 KiB")) { try response(pieces) }
+    #expect(throws: ResponseError.malformed("headers larger than 64 KiB")) { try response(pieces) }
   }
 
   @Test("each pipelined response is counted with its last byte")

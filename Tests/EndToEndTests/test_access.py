@@ -468,7 +468,7 @@ class TestCommands:
             run("del", "command")
             assert "PARTITIONS" in run("ls")
             run("log", "append", "command", "1")
-            assert "Nothing waits" in run("recover")
+            assert "not waiting for lost nodes" in run("recover")
             peer = "kvd://127.0.0.1:%d" % guarded.peer_address[1]
             for url in (guarded.url, peer):
                 assert "200" in run("bench", "--url", url, "--records", "100", "--connections", "1", "--fill",

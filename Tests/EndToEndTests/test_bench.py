@@ -178,7 +178,7 @@ class TestReplies:
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "transfer coding"),
         (b"HTTP/1.1 200 OK\r\n\r\n", "Content-Length"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "Content-Length"),
-        (http_answer() * 2, "no request"),
+        (http_answer() * 2, "unsolicited reply"),
     ])
     def test_what_is_no_reply_ends_the_run_with_a_sentence(self, reply, word):
         with Scripted(lambda head: reply) as server:
@@ -418,10 +418,10 @@ class TestBinary:
 
     @pytest.mark.parametrize("answer, word", [
         (lambda number, operations, seed: [reply(number, [result(0, 200)], seed + 1)], "Checksum"),
-        (lambda number, operations, seed: [reply(number + 9, [result(0, 200)], seed)], "answered"),
-        (lambda number, operations, seed: [reply(number, [result(9, 200)], seed)], "answered"),
-        (lambda number, operations, seed: [reply(number, [result(0, 200)] * 2, seed)], "answered"),
-        (lambda number, operations, seed: [frames.frame(frames.ACK, number, struct.pack("<Q", 99), seed)], "answered"),
+        (lambda number, operations, seed: [reply(number + 9, [result(0, 200)], seed)], "invalid frame"),
+        (lambda number, operations, seed: [reply(number, [result(9, 200)], seed)], "invalid frame"),
+        (lambda number, operations, seed: [reply(number, [result(0, 200)] * 2, seed)], "invalid frame"),
+        (lambda number, operations, seed: [frames.frame(frames.ACK, number, struct.pack("<Q", 99), seed)], "invalid frame"),
         (lambda number, operations, seed: [frames.frame(77, number, b"", seed)], "frame type"),
         (lambda number, operations, seed: [frames.frame(
             frames.CLOSE, number, frames.padded(struct.pack("<HHI", 15, 4, 0) + b"Gone"), seed)], "Gone"),

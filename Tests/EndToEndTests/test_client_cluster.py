@@ -15,7 +15,7 @@ def test_a_program_finds_the_nodes_and_disturbs_no_founding(network, cluster, pr
     assert len(cluster.view(nodes[0])["members"]) == 3
     program.end(nodes[0])
     nobody = network.hosts[-1].run([programs / "client-checks", "", "find", "another"])
-    assert nobody.stdout.startswith('Not done: No node of the cluster "another" was heard'), nobody
+    assert nobody.stdout.startswith('Not done: No node of the cluster "another" was found'), nobody
 
 
 def test_a_program_outlives_all_nodes_that_it_was_started_with(network, cluster, programs):

@@ -176,7 +176,7 @@ def test_a_token_that_nodes_refuse_is_a_warning(programs, start, tmp_path):
     right, wrong = results.values()
     assert right.stdout == "taken\n" and {level for level, _ in logged(right.stderr)} == {"debug"}
     assert wrong.stdout.startswith("Refused (401): ")
-    assert ("warning", "A node refuses the token") in logged(wrong.stderr), wrong
+    assert ("warning", "A node rejected the token") in logged(wrong.stderr), wrong
 
 
 def test_two_logs_are_added_up_however_often_the_program_ends(programs, start):

@@ -102,7 +102,7 @@ class TestForming:
         # They have met when each counts the other's beacons; a second beyond the time to settle, none has founded.
         until(lambda: all(node.seconds_since_start() > 2 for node in two), "time to settle passes", every=0.1)
         for node in two:
-            assert node.call("GET", "/readyz").problem(503)["detail"] == "The node is seeking its cluster."
+            assert node.call("GET", "/readyz").problem(503)["detail"] == "The node is looking for its cluster."
             assert cluster.status(node)["node"]["state"] == "seeking"
             assert node.call("GET", "/livez").status == 200
         third = cluster.start(hosts[2:3], "--expect", "3", is_ready=False)
@@ -443,7 +443,7 @@ class TestHostileDatagrams:
         without, = cluster.start([c], "--join", a.address, is_ready=False)
         for node in [*with_key, without]:
             until(lambda: self.ignored(cluster, node)["unauthenticated"] > 0, "the other is heard")
-        until(lambda: "another key" in cluster.status(without)["node"].get("waiting", ""), "it waits for a key")
+        until(lambda: "different key" in cluster.status(without)["node"].get("waiting", ""), "it waits for a key")
         assert cluster.view(without)["members"] == []
         assert len(cluster.view(with_key[0])["members"]) == 2
         third = keyed([d])

@@ -21,7 +21,8 @@ def test_a_node_with_another_key_or_none_stays_out(io, tmp_path):
         nodes.found(1, "old", "new")
         for word in ("other", "none"):
             nodes.start(*nodes.keys(word))
-            until(lambda: [event for event in nodes.nodes[-1].events if "another key" in event["message"]], "it waits")
+            until(lambda: [event for event in nodes.nodes[-1].events if "different key" in event["message"]],
+                  "it waits")
             nodes.kill(nodes.nodes.pop())
         nodes.start(*nodes.keys("new", "old"))
         nodes.until_one()

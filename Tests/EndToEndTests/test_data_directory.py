@@ -256,7 +256,7 @@ def test_a_restore_that_runs_out_of_memory_leaves_the_snapshot_as_it_is(site):
         put(node, f"/k{number}", bytes(66_000))
     stop([node])
     node, = site.start(0, memory="64MiB", is_ready=False)
-    until(lambda: any(event["message"].startswith("the restore waits") for event in node.events), "it says so", 30)
+    until(lambda: any(event["message"].startswith("the restore is waiting") for event in node.events), "it says so", 30)
     stop([node])
     node, = site.start(0, memory="256MiB")
     assert key_count(node) == 1000 and restored(node)["final"]
@@ -454,7 +454,7 @@ def test_two_nodes_cannot_share_a_directory(site):
     site.start(0)
     done = run_kvd("serve", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0", "--cluster", own_cluster(), "--data-dir",
                    str(site.folder / "0"))
-    assert done.returncode == 1 and "another node uses" in done.stderr
+    assert done.returncode == 1 and "another node is using" in done.stderr
 
 
 def test_without_a_directory_the_last_node_says_what_ends_with_it(start):

@@ -145,7 +145,7 @@ class TestNeighbours:
             file.write_text(secrets.token_hex(16))
         two = form(cluster, hosts[:2], "--cluster-key-file", str(files[0]))
         other, = cluster.start(hosts[2:], "--cluster-key-file", str(files[1]), is_ready=False)
-        waits(other, "another key", "--cluster-key-file")
+        waits(other, "different key", "--cluster-key-file")
         assert not has_founded(other)
         for node in two:
             until(lambda: "[!]key" in node.call("GET", "/readyz?verbose").body.decode(), "the others tell of it")

@@ -36,7 +36,7 @@ def test_an_operator_has_one_node_go_on_alone(cluster):
     nodes, keys = written(cluster)
     last = nodes[0]
     said = recover(last)
-    assert said.returncode == 0 and "Nothing waits" in said.stdout
+    assert said.returncode == 0 and "not waiting for lost nodes" in said.stdout
     for node in nodes[1:]:
         cluster.kill(node)
     until(lambda: "waiting for n2, n3" in last.call("GET", "/readyz?verbose").body.decode(), "the way out")
@@ -46,7 +46,7 @@ def test_an_operator_has_one_node_go_on_alone(cluster):
     assert last.call("PUT", "/k0?timeout=100ms", "w").status == 503
     said = recover(last, "--yes")
     assert said.returncode == 0, said.stdout + said.stderr
-    assert "takes writes again" in said.stdout
+    assert "accepts writes again" in said.stdout
     assert [key for key in keys if last.call("GET", f"{key}?read=linearizable").body != b"v"] == []
     until(lambda: last.call("PUT", "/k0", "w").status == 200, "a write")
     assert recover(last, "--yes").returncode == 0

@@ -113,7 +113,7 @@ def test_a_node_is_ready_with_its_copies_and_says_what_it_received(cluster):
     for node in others:
         # It has been ready once: nothing is refused from its first request on.
         assert {node.call("PUT", f"/{node.host.address}-{number}", b"x").status for number in range(200)} == {201}
-        assert "[+]replicas: 1024 of 1024 in step" in node.call("GET", "/readyz?verbose").body.decode()
+        assert "[+]replicas: 1024 of 1024 in sync" in node.call("GET", "/readyz?verbose").body.decode()
         assert held(node, 500) == 500
         received = [line for line in map(json.loads, node.lines) if line.get("type") == "SYNC"]
         assert 0 < len(received) <= 6 and received[-1]["missing"] == 0

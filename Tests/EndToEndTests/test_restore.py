@@ -187,7 +187,7 @@ class TestRestoring:
         save(old, file)
         done = run_kvd("restore", str(file), "--to", new.url)
         assert (done.returncode, done.stdout) == (1, "1001 written, 1 failed\n") and "x" * 200 in done.stderr, done
-        assert run_kvd("restore", str(file), "--to", new.url).stdout == "0 written, 1001 kept as they were, 1 failed\n"
+        assert run_kvd("restore", str(file), "--to", new.url).stdout == "0 written, 1001 kept, 1 failed\n"
         assert len(new.call("GET", "/v1/maps/files/long").body) == 2 << 20
         assert new.call("GET", "/v1/maps/files").json()["settings"]["mode"] == "checked"
 

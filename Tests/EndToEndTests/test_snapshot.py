@@ -439,7 +439,7 @@ def test_who_may(io, tmp_path):
 @pytest.mark.parametrize("target", ["/nowhere/file", "/dev/full/file"])
 def test_a_file_that_cannot_be_written(node, target):
     done = run_kvd("snapshot", target, "--node", address(node))
-    assert done.returncode == 1 and "can't be written" in done.stderr
+    assert done.returncode == 1 and "cannot write" in done.stderr
 
 
 def test_a_snapshot_replaces_only_the_contents_of_what_it_is_saved_to(node, tmp_path):

@@ -127,7 +127,7 @@ class TestLogs:
             start("new", 3)
             process.send_signal(signal.SIGCONT)
             *_, notice, first, second = takewhile(lambda line: line != "new 3\n", process.stdout)
-            assert "started again" in notice and (first, second) == ("new 1\n", "new 2\n")
+            assert "has restarted" in notice and (first, second) == ("new 1\n", "new 2\n")
 
 
 class TestWatchers:

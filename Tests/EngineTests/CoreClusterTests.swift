@@ -338,7 +338,7 @@ struct CoreClusterTests {
     let health = node.ask("GET", "/health").text
     #expect(health.contains("\"status\":\"degraded\"") && health.contains("\"stalled\":1"), "\(health)")
     #expect(health.contains("waiting for n2") && health.contains("kvd recover"))
-    #expect(node.ask("GET", "/readyz?verbose").text.contains("[!]stalled: 1 partition takes no writes"))
+    #expect(node.ask("GET", "/readyz?verbose").text.contains("[!]stalled: 1 partition accepts no writes"))
     for (query, status) in [("", 400), ("?lost=", 400), ("?lose=n2", 400), ("?lost=n1", 409), ("?lost=n2,n3", 409)] {
       #expect(node.ask("POST", "/v1/recover\(query)").status == status, "\(query)")
     }

@@ -269,7 +269,7 @@ struct CoreJobTests {
     node.advance(2_900)
     #expect(sender.takeAnswers().isEmpty)
     node.advance(200)
-    #expect(sender.takeAnswers().first?.text.contains("no worker has finished the request in time") == true)
+    #expect(sender.takeAnswers().first?.text.contains("no worker finished the request in time") == true)
     // A worker that doesn't ask any more is forgotten.
     node.advance(20_000)
     #expect(send(node, "/v1/maps/users/a?send=add").takeAnswers().map(\.status) == [503])

@@ -131,7 +131,7 @@ struct Metrics: ~Copyable {
     (.sentBytes, "kvd_sent_bytes_total", "Bytes sent to clients."),
     (.badRequests, "kvd_bad_requests_total", "Malformed requests."),
     (.timeouts, "kvd_timeouts_total", "Connections closed after a timeout."),
-    (.forwarded, "kvd_forwarded_total", "Operations handed to another core of this node."),
+    (.forwarded, "kvd_forwarded_total", "Operations forwarded to another core of this node."),
     (.overloaded, "kvd_overloaded_total", "Operations rejected because a queue was full."),
     (.framesReceived, "kvd_frames_received_total", "Binary protocol frames received."),
     (.framesSent, "kvd_frames_sent_total", "Binary protocol frames sent."),

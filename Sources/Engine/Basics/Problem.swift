@@ -75,7 +75,7 @@ extension Problem {
   static var notFound: Problem { Problem(.notFound, "There is no such key in this map.") }
   static var pointerNotFound: Problem { Problem(.notFound, "The JSON value has nothing at this pointer.") }
   static var preconditionFailed: Problem {
-    Problem(.conditionFailed, "The key's revision is not what If-Match asks for. Read the key again and retry.")
+    Problem(.conditionFailed, "The key's revision does not match If-Match. Read the key again and retry.")
   }
   static var nothingToMatch: Problem {
     Problem(.conditionFailed, "If-Match failed: the key does not exist. Omit If-Match to create it.")
@@ -116,7 +116,7 @@ extension Problem {
     Problem(.outOfMemory, "Too many keys share this key's hash; this looks like an attack. Choose another key.")
   }
   static var valueTooLarge: Problem {
-    Problem(.tooLarge, "The value is larger than the limit of this node (limits.value).")
+    Problem(.tooLarge, "The value exceeds this node's size limit (limits.value).")
   }
   static var editTooLarge: Problem {
     Problem(.tooLarge, "Edits work on values up to limits.editedValue; replace larger values as a whole with PUT.")
@@ -125,7 +125,7 @@ extension Problem {
     Problem(.tooLarge, "This value would make the batch's response exceed limits.batchAnswer. Read the key separately.")
   }
   static var keyTooLong: Problem {
-    Problem(.nameTooLong, "The key is longer than the limit of this node (limits.key).")
+    Problem(.nameTooLong, "The key exceeds this node's length limit (limits.key).")
   }
   static var keyEmpty: Problem {
     Problem(.invalid, "The key is empty. Put it after the map's name: /v1/maps/{map}/{key}.")
@@ -175,7 +175,7 @@ extension Problem {
   static var badReadLevel: Problem { Problem(.invalid, "read must be local, committed or linearizable.") }
   static var concernUnreachable: Problem {
     Problem(
-      .unavailable, "Not applied: the write concern asks for more nodes than this cluster has. Lower w or add nodes.")
+      .unavailable, "Not applied: the write concern requires more nodes than this cluster has. Lower w or add nodes.")
   }
   static var revisionOfOtherPartition: Problem {
     Problem(.invalid, "min-revision belongs to a different partition. Pass a revision of the same key.")
@@ -187,7 +187,7 @@ extension Problem {
     Problem(.keyReused, "This Idempotency-Key was used with a different request. Use a new key for a new request.")
   }
   static var idempotencyKeyTooLong: Problem {
-    Problem(.invalid, "Idempotency-Key is longer than the limit of this node (limits.idempotencyKey).")
+    Problem(.invalid, "Idempotency-Key exceeds this node's length limit (limits.idempotencyKey).")
   }
   static var overloaded: Problem {
     Problem(.unavailable, "Not applied: this node is overloaded. Try again shortly.")

@@ -43,12 +43,12 @@ extension Departure {
       \(keys) keys)
       """
     if rate > 0, bytes > 0 {
-      text += ", \(Departure.words(rate)) a second: \(max(1, bytes / rate)) s to go"
+      text += ", \(Departure.words(rate))/s: \(max(1, bytes / rate)) s remaining"
     }
     if !hasLeader {
-      text += "; they can't, because the cluster has no majority"
+      text += "; the transfer is blocked because the cluster has no majority"
     } else if isRoomShort {
-      text += "; one of them is out of memory: add a node, or memory"
+      text += "; one of them is out of memory: add a node or more memory"
     }
     return text + "."
   }

@@ -339,6 +339,6 @@ extension Problem {
   static var linkLost: Problem {
     Problem(
       .unknownResult,
-      "Unknown: the connection to the node that owns the key broke. Read the key, or retry with an Idempotency-Key.")
+      "Unknown: the connection to the node that owns the key was lost. Read the key, or retry with an Idempotency-Key.")
   }
 }

@@ -305,8 +305,8 @@ extension Problem {
     Problem(
       .unknownResult,
       """
-      Unknown: the write is applied at its owner, but not enough nodes have confirmed it in time. Read the key, or \
-      retry with an Idempotency-Key.
+      Unknown: the write was applied by its owner, but not enough nodes confirmed it in time. Read the key, or retry \
+      with an Idempotency-Key.
       """
     )
   }

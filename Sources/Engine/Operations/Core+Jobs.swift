@@ -366,7 +366,7 @@ extension Problem {
   }
   static var noWorkerInTime: Problem {
     Problem(
-      .unavailable, "Not applied: no worker has finished the request in time. Start more workers, or raise timeout.")
+      .unavailable, "Not applied: no worker finished the request in time. Start more workers, or raise timeout.")
   }
   static var tooManyJobs: Problem {
     Problem(

@@ -124,8 +124,8 @@ extension Problem {
     Problem(
       .unavailable,
       """
-      The read can't be confirmed now: too few copies of the key's partition can be reached, or it is changing its \
-      owner. Try again shortly, or use read=local.
+      The read can't be confirmed now: too few copies of the key's partition are reachable, or its owner is changing. \
+      Try again shortly, or use read=local.
       """,
       isTransient: true)
   }
@@ -140,18 +140,18 @@ extension Problem {
   }
   static var readOnlyRead: Problem {
     Problem(
-      .unavailable, "This node can't reach a majority of its cluster. Ask another node, or use read=local.",
+      .unavailable, "This node can't reach a majority of its cluster. Use another node, or read=local.",
       isTransient: true)
   }
   static var noOwnerRead: Problem {
     Problem(
       .unavailable,
-      "The key's partition has no owner that can be reached from here. Try again shortly, or use read=local.",
+      "The key's partition has no reachable owner. Try again shortly, or use read=local.",
       isTransient: true)
   }
   static var ownerUnreachableRead: Problem {
     Problem(
-      .unavailable, "No node that holds the key can be reached from here. Ask another node, or try again shortly.",
+      .unavailable, "No node that holds the key is reachable. Use another node, or try again shortly.",
       isTransient: true)
   }
   static var noWordRead: Problem {

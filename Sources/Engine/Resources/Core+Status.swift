@@ -94,7 +94,7 @@ extension Endpoint {
     var recovery = RecoveryRequest()
     try core.shard.readQuery(request.head, request.bytes, allowsRepeats: true) { (shard, word, value) throws(Problem) in
       if word.equals("data") {
-        guard value.equals("true") else { throw Problem(.invalid, "data is true.") }
+        guard value.equals("true") else { throw Problem(.invalid, "data must be true.") }
         recovery.concernsData = true
         return
       }

@@ -155,6 +155,6 @@ extension Problem {
   }
   static var fenced: Problem {
     Problem(
-      .unavailable, "Not applied: this key's partition is changing its owner. Try again shortly.", isTransient: true)
+      .unavailable, "Not applied: the owner of this key's partition is changing. Try again shortly.", isTransient: true)
   }
 }

@@ -102,7 +102,7 @@ package struct ResponseStream: Sendable {
       let (line, count, next) = (base + offset, end &- offset, min(end &+ 1, bytes.count))
       headCount &+= next &- offset
       offset = next
-      guard headCount <= ResponseStream.maximumHead else { throw .malformed("a head of more than 64 KiB") }
+      guard headCount <= ResponseStream.maximumHead else { throw .malformed("headers larger than 64 KiB") }
       if end < bytes.count && held.isEmpty {
         if try readHeadLine(line, count) { return true }
       } else {
@@ -144,7 +144,7 @@ package struct ResponseStream: Sendable {
     if keepsFields { keepField(line, count) }
     if let (text, count) = Self.value(of: "content-length", line, count) {
       guard length == nil, let number = Text.parseDecimal(text, count, maximum: 1 << 48) else {
-        throw .malformed("a reply with no valid Content-Length")
+        throw .malformed("a reply with an invalid Content-Length")
       }
       length = Int(number)
     } else if let (text, count) = Self.value(of: "transfer-encoding", line, count) {

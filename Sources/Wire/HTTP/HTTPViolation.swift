@@ -36,7 +36,8 @@
   public var sentence: StaticString {
     switch self {
     case .tls: "This port speaks plain HTTP, not TLS: use http:// instead of https://."
-    case .http2Preface: "This port speaks HTTP/1.1, not HTTP/2 with prior knowledge: let the client use HTTP/1.1."
+    case .http2Preface:
+      "This port speaks HTTP/1.1, not HTTP/2 with prior knowledge: configure the client to use HTTP/1.1."
     case .emptyLines: "There are too many empty lines before the request line: send the request line first."
     case .badMethod: "A request must start with a method such as GET, followed by one space."
     case .methodCase: "Methods are case-sensitive: write GET, HEAD, PUT, POST, DELETE, PATCH or OPTIONS in capitals."

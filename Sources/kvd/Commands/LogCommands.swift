@@ -85,7 +85,7 @@ struct LogTail: ClientCommand {
       let query = "?from=\(cursor ?? "\(next)")&limit=1000\(hasCursors ? "&ids=cursor" : "")"
       let page = try ask(query + (waits ? "&wait=30s" : ""), wasReached: true)
       if page.isReset || page.next < next {
-        writeError("kvd: the log has started again; messages of the old one may be missing.\n")
+        writeError("kvd: the log has restarted; earlier messages may be missing.\n")
       } else if page.first > next {
         writeError("kvd: the log has dropped messages \(next) to \(page.first - 1).\n")
       }

@@ -32,7 +32,7 @@ struct Recover: ClientCommand {
     }
     let table = try ClusterTable(asking: node.description)
     print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
-    guard table.report.isStalled else { return print("Nothing waits for lost nodes.") }
+    guard table.report.isStalled else { return print("The cluster is not waiting for lost nodes.") }
     let silent = table.silent.sorted { $0.name < $1.name }
     let chosen = lost.isEmpty ? silent : silent.filter { lost.contains($0.name) || lost.contains($0.id) }
     for name in lost where !chosen.contains(where: { $0.name == name || $0.id == name }) {
@@ -42,7 +42,7 @@ struct Recover: ClientCommand {
       throw ClientFailure(description: "all members are reachable. Wait for them to reconnect.")
     }
     for member in chosen {
-      print("\(member.name) (\(member.http ?? "no address")) doesn't answer\(Recover.time(member.failedAttempts)).")
+      print("\(member.name) (\(member.http ?? "no address")) has not responded\(Recover.time(member.failedAttempts)).")
     }
     let names = chosen.map(\.name).joined(separator: ", ")
     print(
@@ -66,11 +66,11 @@ struct Recover: ClientCommand {
     guard answer?.status == 204 else {
       throw answer?.failure(from: node.authority) ?? ClientFailure(description: "\(node) is not responding.")
     }
-    print("The cluster goes on with the data that it has: see \(node.url)/v1/lost")
+    print("The cluster continues with its remaining data: see \(node.url)/v1/lost")
   }
 
   /// How long so many pings without an answer took: ten a second.
-  private static func time(_ attempts: Int64) -> String { attempts < 10 ? "" : ", for \(attempts / 10) s now" }
+  private static func time(_ attempts: Int64) -> String { attempts < 10 ? "" : " for \(attempts / 10) s" }
 
   private func confirm(_ names: String) -> Bool {
     guard isatty(0) == 1 else {
@@ -96,7 +96,7 @@ struct Recover: ClientCommand {
       if answer.status == 200 { count += 1 } else { refusal = answer.failure(from: address).description }
     }
     if count == 0 { throw ClientFailure(description: refusal ?? "no node could be notified.") }
-    print("Told \(count) node\(count == 1 ? "" : "s").")
+    print("Notified \(count) node\(count == 1 ? "" : "s").")
   }
 
   /// Waits until every partition has an owner, which is none of the lost nodes.
@@ -107,7 +107,7 @@ struct Recover: ClientCommand {
       guard let report = try? ClusterReport(asking: node.description), report.hasQuorum, report.ownerless == 0,
         !report.members.contains(where: { ids.contains($0.id) && $0.partitions > 0 })
       else { continue }
-      return print("The cluster takes writes again. What may be missing: \(node.url)/v1/lost")
+      return print("The cluster accepts writes again. For data that may be missing, see \(node.url)/v1/lost")
     }
     throw ClientFailure(
       description: "the cluster is still waiting. More nodes may be missing, or the others cannot reach each other."

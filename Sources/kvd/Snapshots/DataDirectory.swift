@@ -33,7 +33,7 @@ final class DataDirectory {
       throw ClientFailure(description: "--data-dir: \(DraftFile.failure(path))")
     }
     guard flock(dirfd(folder), LOCK_EX | LOCK_NB) == 0 else {
-      throw ClientFailure(description: "--data-dir: another node uses \(path). Each needs a directory of its own.")
+      throw ClientFailure(description: "--data-dir: another node is using \(path). Each node needs its own directory.")
     }
     while let item = readdir(folder) {
       let name = withUnsafeBytes(of: item.pointee.d_name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }

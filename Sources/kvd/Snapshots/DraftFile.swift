@@ -36,7 +36,7 @@ struct DraftFile: ~Copyable {
       var status = stat()
       guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFLNK else { return }
       guard status.st_uid == geteuid() || status.st_uid == 0 else {
-        throw ClientFailure(description: "\(path) is another user's symbolic link: name the file itself.")
+        throw ClientFailure(description: "\(path) is another user's symbolic link: specify its target instead.")
       }
       var bytes = [UInt8](repeating: 0, count: 4096)
       let count = bytes.withUnsafeMutableBytes { readlink(path, $0.baseAddress!, $0.count) }
@@ -103,6 +103,6 @@ struct DraftFile: ~Copyable {
   }
 
   static func failure(_ path: String) -> ClientFailure {
-    ClientFailure(description: "\(path) can't be written: \(String(cString: strerror(errno)))")
+    ClientFailure(description: "cannot write \(path): \(String(cString: strerror(errno)))")
   }
 }

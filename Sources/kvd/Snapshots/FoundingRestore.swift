@@ -59,7 +59,7 @@ struct FoundingRestore {
       "The snapshot needs at least \((share >> 20) + 1) MiB on \(member.label), "
         + "whose --memory is \(member.memory) MiB: restart with more memory, "
         + "start more than \(max(Int(topology.copies), topology.memberCount)) nodes, "
-        + "or run kvd recover to go on without the data."
+        + "or run kvd recover to continue without the data."
     }
     let earlier = node.shared.restoreObstacle.withLock { exchange(&$0, with: obstacle) }
     if let obstacle, obstacle != earlier { log(.error, obstacle) }
@@ -79,7 +79,7 @@ struct FoundingRestore {
     var nextLog = Clock.monotonic() + FoundingRestore.logInterval
     restorer.onProgress = { (percent) throws(ClientFailure) in
       guard node.view.topology?.restorer?.id == node.id else {
-        throw ClientFailure(description: "this node was away, or leaves")
+        throw ClientFailure(description: "this node was disconnected or is leaving")
       }
       let now = Clock.monotonic()
       guard now >= nextReport else { return }
@@ -87,18 +87,18 @@ struct FoundingRestore {
       node.ask(for: .restore(.progress(node.id, percent: UInt8(clamping: percent))))
       guard now >= nextLog else { return }
       nextLog = now + FoundingRestore.logInterval
-      node.log(.info, "\(percent) % of the snapshot are back", type: "RESTORE", [("file", name)])
+      node.log(.info, "loaded \(percent) % of the snapshot", type: "RESTORE", [("file", name)])
     }
     do {
       // The previous cluster can't have used more epochs than its time allowed, also for keys that it had removed.
       try restorer.restore(above: max(snapshot.highestEpoch, Epoch(at: snapshot.origin.time) ?? Epoch(0)))
       guard node.view.topology.map(FoundingRestore.losses) == losses else {
-        throw ClientFailure(description: "nodes failed that held a part of it")
+        throw ClientFailure(description: "nodes that held part of the data have failed")
       }
       isComplete = restorer.failed == 0
       log(restorer.failed == 0 ? .notice : .error, "restored: \(restorer.summary)")
     } catch {
-      log(.error, "the restore was interrupted, and starts again: \(error)")
+      log(.error, "the restore was interrupted and will be retried: \(error)")
       usleep(1_000_000)
     }
   }
@@ -107,13 +107,13 @@ struct FoundingRestore {
 
   private func conclude(_ topology: Topology) {
     guard topology.permits(.restarts) || topology.isWritten else {
-      return log(.error, "the file is ignored, since nodes of an older version are members: use kvd restore")
+      return log(.error, "the file is ignored, since some members run an older version: use kvd restore")
     }
     guard isComplete != nil, let restoration = topology.restoration, let source = restoration.source else {
-      return log(.notice, "the cluster exists, or got its data from another node: the file is ignored")
+      return log(.notice, "the cluster already exists, or another node loaded its data: the file is ignored")
     }
     guard restoration.mayHaveLostWrites else { return }
-    log(.warning, "the cluster has the data of \(timestamp(source.time)): later writes are lost")
+    log(.warning, "the cluster's data is from \(timestamp(source.time)): later writes are lost")
   }
 
   private mutating func endProbation(_ topology: Topology) -> Progress {

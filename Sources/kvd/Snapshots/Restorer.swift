@@ -66,7 +66,7 @@ final class Restorer {
 
   /// What became of it.
   var summary: String {
-    "\(written) written" + (kept > 0 ? ", \(kept) kept as they were" : "") + (expired > 0 ? ", \(expired) expired" : "")
+    "\(written) written" + (kept > 0 ? ", \(kept) kept" : "") + (expired > 0 ? ", \(expired) expired" : "")
       + (failed > 0 ? ", \(failed) failed" : "")
   }
 
@@ -111,7 +111,7 @@ final class Restorer {
         mortalMaps.insert([UInt8](name))
       }
       let reason = try send { $0.append(map: [UInt8](name), settings: [UInt8](settings), to: &$1) }
-      if let reason { report("the settings of the map \(Restorer.quoted(name))", count: 1, reason) }
+      if let reason { report("settings of map \(Restorer.quoted(name))", count: 1, reason) }
     case .records(var records):
       while let record = records.next() { try write(record) }
     case .log(var piece):
@@ -169,7 +169,7 @@ final class Restorer {
       if let reason = try send(
         replaces: replaces && isFirst, hasResults: piece.base > 0, { $0.append(log: piece, to: &$1) })
       {
-        report("the log \(Restorer.quoted(log)) from position \(piece.position)", count: max(1, piece.count), reason)
+        report("log \(Restorer.quoted(log)) from position \(piece.position)", count: max(1, piece.count), reason)
         logOutcome = .failed
       } else if kept > before {
         logOutcome = .kept
@@ -184,7 +184,7 @@ final class Restorer {
   }
 
   private static func describe(_ record: RecordView) -> String {
-    "the key \(quoted(record.key)) of the map \(quoted(record.mapName.utf8))"
+    "key \(quoted(record.key)) in map \(quoted(record.mapName.utf8))"
   }
 
   private static func quoted(_ name: some Collection<UInt8>) -> String {
@@ -267,7 +267,9 @@ final class Restorer {
       guard isFounding, answer.status >= 500 else { return answer }
       let noMemory =
         "a node's memory is full. Add nodes, or restart with a larger --memory."
-      if !hasWarned { onWarning("the restore waits: \(answer.status == 507 ? noMemory : problemDetail(answer.body))") }
+      if !hasWarned {
+        onWarning("the restore is waiting: \(answer.status == 507 ? noMemory : problemDetail(answer.body))")
+      }
       hasWarned = true
       usleep(1_000_000)
       try onProgress(percent)
@@ -276,8 +278,8 @@ final class Restorer {
 
   private func refusal(_ answer: HTTPResponse) -> ClientFailure {
     ClientFailure(
-      description: "\(address): \(problemDetail(answer.body))\n\(summary) before that. "
-        + "Run this again to write the rest.")
+      description: "\(address): \(problemDetail(answer.body))\n\(summary) before the error. "
+        + "Run the command again to restore the rest.")
   }
 
   private static func counts(_ body: [UInt8]) -> (written: Int, kept: Int, expired: Int)? {

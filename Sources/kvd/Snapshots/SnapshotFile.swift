@@ -84,7 +84,7 @@ final class SnapshotFile: @unchecked Sendable {
       throw ClientFailure(
         description: path == "-"
           ? "a snapshot cannot be read from a pipe, since it is verified first: save it to a file."
-          : "\"\(path)\" isn't a file.")
+          : "\"\(path)\" is not a regular file.")
     }
     let count = Int(status.st_size)
     guard count > 0 else { return UnsafeRawBufferPointer(start: nil, count: 0) }
@@ -96,7 +96,7 @@ final class SnapshotFile: @unchecked Sendable {
   }
 
   private static func unreadable(_ path: String) -> ClientFailure {
-    ClientFailure(description: "\"\(path)\" can't be read: \(String(cString: strerror(errno)))")
+    ClientFailure(description: "cannot read \"\(path)\": \(String(cString: strerror(errno)))")
   }
 
   /// Shows all blocks in their order, with the records that count. Each is checked again, since the file may have

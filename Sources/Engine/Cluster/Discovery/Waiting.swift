@@ -38,55 +38,55 @@ package enum Waiting: Equatable, Sendable {
     switch self {
     case .leader(let cluster, let address):
       """
-      The cluster \(cluster.short) has data but no leader, says its member at \(address): this node joins as soon as \
-      it has one. It needs a majority: bring its missing nodes back. If they were replaced or are permanently lost, \
-      run kvd recover on that member.
+      The cluster \(cluster.short) has data but no leader, according to its member at \(address). This node joins as \
+      soon as a leader is elected, which requires a majority: restart the missing nodes. If they were replaced or are \
+      permanently lost, run kvd recover on that member.
       """
     case .admission(let cluster, let address):
       """
-      The cluster \(cluster.short) is there, but its leader at \(address) doesn't let this node in: check that UDP and \
-      TCP pass between the two, both ways.
+      The cluster \(cluster.short) exists, but its leader at \(address) has not admitted this node: check that UDP \
+      and TCP are allowed between the two nodes in both directions.
       """
     case .key(let address):
       """
-      A node at \(address) is in a cluster of this name with another key: give this node the same \
-      --cluster-key-file, or another --cluster name.
+      A node at \(address) is in a cluster with the same name but a different key: give this node the same \
+      --cluster-key-file, or a different --cluster name.
       """
     case .names(let names):
       Waiting.words(names)
-        + " If the name is new, DNS may have cached that it didn't exist, often for 30 s: this node keeps trying."
-        + " If it lasts, check the name, its server and, in Kubernetes, the service's publishNotReadyAddresses."
+        + " If the name is new, DNS may have cached a negative response, often for 30 s; this node keeps retrying."
+        + " If this persists, check the name, DNS and, in Kubernetes, the service's publishNotReadyAddresses."
     case .addresses(let heard, let count, let silent):
       """
-      \(heard) of \(count) nodes are heard, of those that --join lists and this one: it takes more than half. Nothing \
-      comes from \(silent.map { "\($0)" }.joined(separator: ", "))\(count - heard > silent.count ? ", …" : ""). Start \
-      them, let UDP pass, or take out of --join what isn't there.
+      \(heard) of \(count) nodes found, counting those in --join and this one; more than half are required. No \
+      response from \(silent.map { "\($0)" }.joined(separator: ", "))\(count - heard > silent.count ? ", …" : ""). \
+      Start them, allow UDP traffic, or remove unused addresses from --join.
       """
     case .nodes(let heard, let count):
-      "\(heard) of \(count) nodes are heard: start the others, or start this one with a lower --expect."
+      "\(heard) of \(count) nodes found: start the others, or start this one with a lower --expect."
     case .hearsay(let address):
-      "The node at \(address) hears a cluster that this one doesn't: let UDP pass between this node and all others."
+      "The node at \(address) sees a cluster that this node can't reach: allow UDP between this node and all others."
     case .turn(let address):
-      "The node at \(address) is to found the cluster, and hasn't yet: ask its /readyz?verbose."
+      "Waiting for the node at \(address) to found the cluster: see its /readyz?verbose."
     case .keepers(let names):
       """
-      A newer snapshot may be on \(names.joined(separator: ", ")): start each with its --data-dir, or run \
-      kvd recover to go on without it.
+      A newer snapshot may be on \(names.joined(separator: ", ")): start each with its --data-dir, or run kvd recover \
+      to continue without it.
       """
     case .damagedSnapshot:
       """
       The newest snapshot in --data-dir is damaged or missing: start the nodes that have another copy, or run kvd \
-      recover to go on with older data.
+      recover to continue with older data.
       """
     case .snapshot(let address):
       "The node at \(address) knows of a newer snapshot, and its /readyz?verbose says where. If that node is down, "
-        + "start it, or run kvd recover to go on without it."
+        + "start it, or run kvd recover to continue without it."
     }
   }
 
   private static func words(_ names: [JoinList.Unresolved]) -> String {
     let known = names.first { $0.reason != nil } ?? names[0]
-    let more = names.count > 1 ? ", nor have \(names.count - 1) other names of --join" : ""
+    let more = names.count > 1 ? ", nor do \(names.count - 1) other names in --join" : ""
     return "\(known.name) has no addresses\(more): \(known.reason ?? "the name server hasn't answered yet")."
   }
 }

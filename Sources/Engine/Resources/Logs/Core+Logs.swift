@@ -32,7 +32,7 @@ extension Core {
     var (isSplit, hasConcern) = (false, false)
     try shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("split") {
-        guard value.equals("lines") else { throw Problem(.invalid, "split is lines.") }
+        guard value.equals("lines") else { throw Problem(.invalid, "split must be lines.") }
         isSplit = true
       } else {
         guard word.equals("w") || word.equals("timeout") else {
@@ -111,7 +111,7 @@ extension Problem {
       .notFound, "The log has no message at this position. GET /v1/logs/{log} shows its first and last positions.")
   }
   static var copyCannotTell: Problem {
-    Problem(.unavailable, "This node's copy of the log has no newer messages, and may be behind. Ask another node.")
+    Problem(.unavailable, "This node's copy of the log has no newer messages, and may be behind. Use another node.")
   }
   static var messageTooLarge: Problem {
     Problem(

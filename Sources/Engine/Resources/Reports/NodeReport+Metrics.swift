@@ -37,7 +37,7 @@ extension NodeReport {
         UInt64(view.topology?.stalledCount ?? 0)
       ),
       (
-        "kvd_cluster_partitions_short", "Partitions with fewer copies than --replicas asks for.",
+        "kvd_cluster_partitions_short", "Partitions with fewer copies than --replicas specifies.",
         UInt64(view.topology?.shortCount ?? 0)
       ),
       (

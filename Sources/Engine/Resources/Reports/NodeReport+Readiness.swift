@@ -22,17 +22,18 @@ extension NodeReport {
     guard let view else { return nil }
     if view.isOutdated {
       return Problem(
-        .unavailable, "This node's version is too old for its cluster, which doesn't let it in: upgrade it.")
+        .unavailable, "This node's version is too old to join its cluster: upgrade it.")
     }
     if view.topology == nil && view.cluster == .none {
-      return Problem(.unavailable, "The node is seeking its cluster.")
+      return Problem(.unavailable, "The node is looking for its cluster.")
     }
     if view.isForming { return Problem(.unavailable, "The node is joining its cluster.") }
     if isRestoring { return .restoring }
     if view.isLeaving { return Problem(.unavailable, "The node is leaving its cluster.") }
     if !hasLease { return Problem(.unavailable, "The node is read-only: it can't reach a majority of its cluster.") }
     if preferredRival != nil {
-      return Problem(.unavailable, "Clients should use another cluster of this name: /readyz?verbose says where it is.")
+      return Problem(
+        .unavailable, "Clients should use another cluster with the same name: see /readyz?verbose for its address.")
     }
     return nil
   }

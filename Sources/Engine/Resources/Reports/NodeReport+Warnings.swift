@@ -37,7 +37,7 @@ extension NodeReport {
     let missing = view.health.filter { $0.state == .unhealthy }.compactMap { topology.member($0.id) }.map(\.label)
     guard !missing.isEmpty else { return [] }
     return [
-      Warning(name: "quorum", text: "Nothing can be written without a majority of the cluster: \(Self.remedy(missing))")
+      Warning(name: "quorum", text: "Writes require a majority of the cluster: \(Self.remedy(missing))")
     ]
   }
 
@@ -52,7 +52,7 @@ extension NodeReport {
       }
     }
     let names = missing.sorted().compactMap { topology.members[Int($0)] }.map(\.label)
-    let subject = count == 1 ? "1 partition takes" : "\(count) partitions take"
+    let subject = count == 1 ? "1 partition accepts" : "\(count) partitions accept"
     return [
       Warning(
         name: "stalled",
@@ -79,8 +79,9 @@ extension NodeReport {
       let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"
       return Warning(
         name: "rivals",
-        text: "Another cluster of this name, \($0.cluster)\(size), is at \($0.address): \(use). Save what you need of "
-          + "one of them, and restart its nodes: they join the other.")
+        text:
+          "Another cluster with the same name, \($0.cluster)\(size), is at \($0.address): \(use). Back up what you "
+          + "need from one of them, then restart its nodes so that they join the other.")
     }
   }
 }
@@ -88,7 +89,7 @@ extension NodeReport {
 // MARK: Warnings that depend only on the view
 
 private func waitingWarnings(_ view: ClusterView) -> [Warning] {
-  view.waiting.map { [Warning(name: "waiting", text: "This node waits for its cluster. \($0.sentence)")] } ?? []
+  view.waiting.map { [Warning(name: "waiting", text: "This node is waiting for its cluster. \($0.sentence)")] } ?? []
 }
 
 private func keyWarnings(_ view: ClusterView) -> [Warning] {
@@ -96,8 +97,8 @@ private func keyWarnings(_ view: ClusterView) -> [Warning] {
   return [
     Warning(
       name: "key",
-      text: "A node at \(address) has this cluster's name and another key: give all nodes the same "
-        + "--cluster-key-file, or that one another --cluster name.")
+      text: "A node at \(address) has the same cluster name but a different key: give all nodes the same "
+        + "--cluster-key-file, or give that node a different --cluster name.")
   ]
 }
 
@@ -118,7 +119,7 @@ private func copyWarnings(_ view: ClusterView) -> [Warning] {
   let thin = topology.thinCount
   guard thin > 0 || topology.hasBrittleMajority else { return [] }
   let what =
-    thin > 0 ? "\(thin) of \(partitionCount) partitions are short of copies" : "The cluster is short of voters"
+    thin > 0 ? "\(thin) of \(partitionCount) partitions are under-replicated" : "The cluster has too few voters"
   return [Warning(name: "copies", text: what + ": until they are restored, the loss of another node may stop writes.")]
 }
 
@@ -143,7 +144,7 @@ private func replicaWarnings(_ view: ClusterView) -> [Warning] {
       Warning(
         name: "replicas",
         text:
-          "Nodes were started with different --replicas, \(dispute): each partition has \(topology.copies) until all "
+          "Nodes were started with different --replicas, \(dispute): the cluster keeps \(topology.copies) until all "
           + "of them agree.")
     ]
   }
@@ -153,7 +154,7 @@ private func replicaWarnings(_ view: ClusterView) -> [Warning] {
     Warning(
       name: "replicas",
       text:
-        "This node was started with --replicas \(own), and the cluster has \(topology.copies): that can change when "
+        "This node was started with --replicas \(own), but the cluster uses \(topology.copies): this can change once "
         + "all nodes run version 0.2 or later.")
   ]
 }

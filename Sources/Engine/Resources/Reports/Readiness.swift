@@ -112,7 +112,7 @@ struct Readiness {
     case _ where !hasCopies: return Problem(.unavailable, "The node is still receiving its copies of the data.")
     case _ where !reachesOwners: return Problem(.unavailable, "The node can't reach the owners of all partitions yet.")
     case .missingCopies: return Problem(.unavailable, "Other nodes still lack copies of the data: see /readyz?verbose.")
-    case .missingVoters: return Problem(.unavailable, "The cluster is still replacing a node that it lost.")
+    case .missingVoters: return Problem(.unavailable, "The cluster is still replacing a lost node.")
     case nil: return nil
     }
   }
@@ -131,7 +131,8 @@ struct Readiness {
     case .missingCopies(let count, let members) where hasCopies:
       let location = members.isEmpty ? "" : " on \(members.joined(separator: ", "))"
       return warning("copies", "copies are missing\(location) (partitions: \(count)). Do not stop another node.")
-    case .missingVoters where hasCopies: return warning("voters", "the cluster could not lose another voter.")
+    case .missingVoters where hasCopies:
+      return warning("voters", "the cluster would not tolerate the loss of another voter.")
     default: return nil
     }
   }
@@ -139,11 +140,11 @@ struct Readiness {
   /// The lines of `/readyz?verbose`.
   func text(wasReady: Bool) -> String {
     func line(_ isGood: Bool, _ text: String) -> String { "[\(isGood ? "+" : wasReady ? "!" : "-")]\(text)\n" }
-    return line(hasCopies, "replicas: \(inSync) of \(wanted) in step")
+    return line(hasCopies, "replicas: \(inSync) of \(wanted) in sync")
       + line(
         reachesOwners,
-        "owners: \(reachable) of \(owners) others reached"
-          + (ownerless == 0 ? "" : ", \(ownerless) partitions without one"))
+        "owners: \(reachable) of \(owners) others reachable"
+          + (ownerless == 0 ? "" : ", \(ownerless) partitions without an owner"))
       + (obstacle == nil || wasReady ? "" : line(false, "redundancy failed: no other node may stop yet"))
   }
 }

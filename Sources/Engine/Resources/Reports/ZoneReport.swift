@@ -79,13 +79,15 @@ struct ZoneReport {
     let remedy =
       zones.count + unzoned.count < 3
       ? ""
-      : topology.copies < 3 ? " Use --replicas 3 or more." : " If this lasts, check for stalled copies and small nodes."
+      : topology.copies < 3
+        ? " Use --replicas 3 or more." : " If this persists, check for stalled copies and small nodes."
     return "The loss of \(effects.joined(separator: "; the loss of ")).\(remedy)"
   }
 
   private var countMessage: String? {
     guard zones.count < 3, unzoned.isEmpty else { return nil }
-    return "Too few zones: the active nodes are in \(sizes). Surviving the loss of a zone takes nodes in three zones."
+    return
+      "Too few zones: the active nodes are in \(sizes). Surviving the loss of a zone requires nodes in three zones."
   }
 
   private var unzonedMessage: String? {

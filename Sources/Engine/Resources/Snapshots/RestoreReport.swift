@@ -7,8 +7,9 @@ extension ClusterView {
     if let waiting, waiting.concernsSnapshots { return waiting.sentence }
     guard let topology, topology.isRestoring, !isForming, topology.restorer == nil else { return nil }
     if let restoreObstacle { return restoreObstacle }
-    return "The snapshot is restored to \(topology.restoration?.percent ?? 0) %, and no node continues: start a node "
-      + "that has the file, or run kvd recover to go on without the rest."
+    return
+      "The restore has stopped at \(topology.restoration?.percent ?? 0) %, and no node can resume it: start a node "
+      + "that has the file, or run kvd recover to continue without the rest."
   }
 
   var snapshotWarnings: [Warning] {

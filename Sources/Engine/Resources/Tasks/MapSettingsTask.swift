@@ -16,7 +16,7 @@ final class MapSettingsTask: RequestTask {
   init(_ name: UnsafeRawBufferPointer, _ settings: MapSettings, _ context: inout some TaskHost) throws(Problem) {
     let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
     guard context.keyspace.maps.hasRoom(for: map) else {
-      throw Problem(.outOfMemory, "The limit on maps with settings is reached. Maps without settings are not limited.")
+      throw Problem(.outOfMemory, "Too many maps have settings. There is no limit on maps without settings.")
     }
     guard settings.mode == .replicated || !map.isEmpty else {
       throw Problem(.invalid, "The default map's mode cannot be changed. Use a named map.")

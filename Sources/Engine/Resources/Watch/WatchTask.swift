@@ -27,7 +27,7 @@ final class WatchTask: HTTPTask, RequestTask {
     guard context.shard.cluster.permits(.messages) else { throw .needs(.messages) }
     guard !context.shard.cluster.isCutOff(now: context.shard.monotonic, context.shard.limits) else {
       throw Problem(
-        .unavailable, "This node can't reach a majority of its cluster, and sees no changes. Ask another node.")
+        .unavailable, "This node can't reach a majority of its cluster, and receives no changes. Use another node.")
     }
     var map: [UInt8] = []
     var prefix: [UInt8] = []
