@@ -83,7 +83,7 @@ async function readPage(current) {
   try {
     return await askJSON(path + after);
   } catch (error) {
-    const isTooOld = error.status === 503 && error.message.includes('must run version');
+    const isTooOld = error.status === 503 && error.message.includes('requires version');
     if (current.unsorted || !(error.status === 413 || isTooOld)) throw error;
     current.unsorted = isTooOld ? 'some nodes are too old to sort' : 'the map is too large to sort';
     current.next = null;
