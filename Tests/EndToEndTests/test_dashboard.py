@@ -72,7 +72,7 @@ class TestCluster:
             assert page.text("#health") == "Degraded" and page.text("#ring-words") == "short of copies"
             # Then the one that the page came from.
             all[0].process.kill()
-            until(lambda: "n1 doesn’t answer" in page.text("#silence"), "the page says so", 20)
+            until(lambda: "n1 isn’t responding" in page.text("#silence"), "the page says so", 20)
             assert page.run("return document.querySelector('#silence a').href") == all[1].url + "/"
             page.errors()
 
@@ -192,7 +192,7 @@ class TestKeys:
         lone.call("PUT", path, "theirs")
         page.type("#value", "mine")
         page.click(".editor .main")
-        until(lambda: "somebody else wrote this key" in page.text(".editor .problem"), "the conflict is shown", 20)
+        until(lambda: "another client has changed" in page.text(".editor .problem"), "the conflict is shown", 20)
         assert "theirs" in page.text(".editor .problem") and lone.call("GET", path).body == b"theirs"
         page.click(".editor .main")
         until(lambda: lone.call("GET", path).body == b"mine", "the user has seen it", 20)
@@ -382,7 +382,7 @@ def test_signing_in_and_out(lone, shared_page):
         page.open(f"http://127.0.0.1:{guard.server_port}")
         page.type("#token", "wrong")
         page.click("#sign-in button")
-        until(lambda: page.text("#sign-in-problem") == "This token isn’t known here.", "it is refused", 20)
+        until(lambda: page.text("#sign-in-problem") == "This token is invalid.", "it is refused", 20)
         page.type("#token", "s3cret")
         page.click("#sign-in button")
         until(lambda: page.text("#health") == "Healthy", "the page works", 20)

@@ -9,8 +9,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "kvd node {{ $labels.instance }} doesn't answer"
-          description: Other nodes have taken over its keys. Start it again, or a new node in its place.
+          summary: "kvd node {{ $labels.instance }} is not responding"
+          description: Other nodes have taken over its keys. Restart it, or start a replacement.
 
       - alert: KvdPodsMissing
         # A deleted or Pending pod is not a target, so KvdNodeDown can't see it. Needs kube-state-metrics.
@@ -42,15 +42,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "kvd node {{ $labels.instance }} is read-only"
-          description: It can't reach a majority of its cluster. Check the network, and whether enough nodes run.
+          description: It can't reach a majority of its cluster. Check the network, and whether enough nodes are running.
 
       - alert: KvdPartitionsStalled
         expr: max by (job, cluster, namespace, service) (kvd_cluster_partitions_stalled{job="kvd"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions of kvd take no writes"
-          description: Too few of their nodes are up. Bring these back, start new ones there, or run kvd recover.
+          summary: "{{ $value }} kvd partitions accept no writes"
+          description: Too few of their nodes are up. Restart them, start new nodes at their addresses, or run kvd recover.
 
       - alert: KvdDataLost
         expr: |
@@ -59,7 +59,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: kvd has lost data
-          description: GET /v1/lost lists the partitions that began anew, and the writes that a failover dropped.
+          description: GET /v1/lost lists the partitions that restarted empty, and the writes that a failover dropped.
 
       - alert: KvdRestartedEmpty
         # The cluster was founded within the last hour without a snapshot, and an earlier one had keys.
@@ -100,7 +100,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of kvd have fewer copies than --replicas asks for"
+          summary: "{{ $value }} kvd partitions have fewer copies than --replicas specifies"
           description: The loss of another node may stop writes. Add a node, or memory, or lower --replicas.
 
       - alert: KvdCopiesStalled
@@ -156,14 +156,14 @@ groups:
         annotations:
           summary: "kvd node {{ $labels.instance }} is slow"
           description: >-
-            1 % of its requests take longer than {{ $value | humanizeDuration }}. See its processor and network.
+            1 % of its requests take longer than {{ $value | humanizeDuration }}. Check its CPU and network.
 
       - alert: KvdRestarting
         expr: resets(kvd_uptime_seconds{job="kvd"}[30m]) >= 3
         labels: {severity: critical}
         annotations:
           summary: "kvd node {{ $labels.instance }} keeps restarting"
-          description: Each time its data must be copied from other nodes. Its log says why it ends.
+          description: Each time its data must be copied from other nodes. Its log says why it exits.
 
       - alert: KvdCertificateExpiring
         expr: kvd_tls_certificate_expiry_timestamp_seconds{job="kvd"} - time() < 7 * 86400
@@ -188,5 +188,5 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: The nodes of kvd have different versions
+          summary: kvd nodes have different versions
           description: An upgrade wasn't finished. New features are available once all nodes have the new version.

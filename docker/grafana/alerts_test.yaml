@@ -59,15 +59,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kvd, instance: n1}
             exp_annotations:
-              summary: "kvd node n1 doesn't answer"
-              description: Other nodes have taken over its keys. Start it again, or a new node in its place.
+              summary: "kvd node n1 is not responding"
+              description: Other nodes have taken over its keys. Restart it, or start a replacement.
       - alertname: KvdPartitionsStalled
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical, job: kvd}
             exp_annotations:
-              summary: 341 partitions of kvd take no writes
-              description: Too few of their nodes are up. Bring these back, start new ones there, or run kvd recover.
+              summary: 341 kvd partitions accept no writes
+              description: Too few of their nodes are up. Restart them, start new nodes at their addresses, or run kvd recover.
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 7m

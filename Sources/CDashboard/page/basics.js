@@ -94,7 +94,7 @@ async function ask(path, { accepted = [], seconds = 10, ...options } = {}) {
   try {
     response = await fetch(path, { cache: 'no-store', signal: AbortSignal.timeout(seconds * 1000), ...options });
   } catch (error) {
-    throw new Silence(error.name === 'TimeoutError' ? 'The node took too long to answer.' : 'The node doesn’t answer.');
+    throw new Silence(error.name === 'TimeoutError' ? 'The request timed out.' : 'The node isn’t responding.');
   }
   if (response.ok || response.status === 304 || accepted.includes(response.status)) return response;
   throw await refusal(response);
@@ -110,13 +110,13 @@ async function refusal(response) {
   }
   if (response.status === 401) askForToken();
   if (response.status === 403) detail = `Your token doesn’t permit this. ${detail || ''}`.trim();
-  return new Refusal(response.status, detail || `The node answered with status ${response.status}.`);
+  return new Refusal(response.status, detail || `The node responded with status ${response.status}.`);
 }
 
 /** The same for a text. The node may also end while it sends one. */
 async function askText(path) {
   const response = await ask(path);
-  return response.text().catch(() => { throw new Silence('The node has stopped answering.'); });
+  return response.text().catch(() => { throw new Silence('The node stopped responding.'); });
 }
 
 const askJSON = async (path) => JSON.parse(await askText(path));
@@ -152,7 +152,7 @@ signIn.addEventListener('submit', async (event) => {
     if (!/^[\x21-\x7e]+$/.test(token)) throw new Refusal(401, '');
     await ask('v1/session', { method: 'POST', headers: { Authorization: `Bearer ${token}` } });
   } catch (error) {
-    problem.textContent = error.status === 401 ? 'This token isn’t known here.' : error.message;
+    problem.textContent = error.status === 401 ? 'This token is invalid.' : error.message;
     return;
   }
   byId('token').value = '';

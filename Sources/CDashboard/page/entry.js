@@ -21,7 +21,7 @@ async function openKey(map, key, { moves = true } = {}) {
   } catch (error) {
     if (opened !== current) return;
     entry.replaceChildren(entryTitle(current), make('p', { class: 'problem', role: 'alert' }, error.status === 404
-      ? 'This key is gone: it was deleted, or its time to live ran out.' : error.message));
+      ? 'This key was deleted or has expired.' : error.message));
   } finally {
     entry.classList.remove('loading');
   }
@@ -39,7 +39,7 @@ function closeKey() {
 
 /** Reads a value, or only the beginning of a large one. `read` is a read level. */
 async function readValue(map, key, read = 'local') {
-  if (key === '.' || key === '..') throw new Refusal(400, 'Browsers can’t ask for this key. Use curl --path-as-is.');
+  if (key === '.' || key === '..') throw new Refusal(400, 'Browsers can’t request this key. Use curl --path-as-is.');
   const stop = new AbortController();
   const response = await ask(`${keyPath(map, key)}?read=${read}`, { signal: stop.signal });
   const size = Number(response.headers.get('Content-Length'));
@@ -103,7 +103,7 @@ function showEntry(current, place) {
   ]);
   entry.replaceChildren(
     entryTitle(current), facts,
-    current.stale === 'cut-off' ? make('p', { class: 'notice' }, 'This node is cut off: the value may be old.') : '',
+    current.stale === 'cut-off' ? make('p', { class: 'notice' }, 'This node is cut off: the value may be stale.') : '',
     make('p', { id: 'entry-notice', class: 'notice', role: 'status', hidden: true }),
     isEditable(current.text) ? '' : preview(current), editor(current));
 }
@@ -197,7 +197,7 @@ function deletion(current) {
     box.replaceChildren(sure, keep);
     sure.focus();
   } }, 'Delete…');
-  const sure = make('button', { type: 'button', class: 'danger', click: () => remove(current) }, 'Delete for good');
+  const sure = make('button', { type: 'button', class: 'danger', click: () => remove(current) }, 'Delete permanently');
   const keep = make('button', { type: 'button', click: () => {
     box.replaceChildren(first);
     first.focus();
@@ -299,16 +299,16 @@ async function showConflict(current) {
   } catch (error) {
     if (error.status !== 404) return showProblem(error.message);
     current.revision = null;
-    return showProblem('Nothing was changed: this key has been deleted meanwhile. Save again to create it anew.');
+    return showProblem('Nothing was changed: this key has since been deleted. Save again to recreate it.');
   }
   const place = entry.querySelector('.editor .problem');
   current.revision = now.revision;
   place.replaceChildren(
-    'Nothing was changed: somebody else wrote this key meanwhile. It has this value now:',
+    'Nothing was changed: another client has changed this key. Its current value:',
     make('pre', { tabindex: '0' }, now.text === null ? `${bytes(now.size)} of data`
       : formatJSON(now.text).slice(0, shownBytes)),
-    make('button', { type: 'button', click: () => openKey(current.map, current.key) }, 'Take this value'),
-    ' Or save again, to replace it with yours.');
+    make('button', { type: 'button', click: () => openKey(current.map, current.key) }, 'Use this value'),
+    ' Or save again to replace it with yours.');
 }
 
 /** The watcher has heard of a change of the key that is shown. */

@@ -55,7 +55,7 @@ function showProblemOfNode(error) {
   const links = others.flatMap((member, index) => [
     index === 0 ? ' Other nodes: ' : ', ', make('a', { href: dashboardOf(member) + location.hash }, member.name)]);
   box.replaceChildren(
-    make('strong', {}, `${own?.name ?? 'This node'} doesn’t answer.`),
+    make('strong', {}, `${own?.name ?? 'This node'} isn’t responding.`),
     ' This view is out of date. It resumes when the node is back.', ...links);
 }
 

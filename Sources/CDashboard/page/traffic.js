@@ -107,7 +107,7 @@ function showNumbers(metrics) {
     ['Memory', memoryOf(metrics)],
     ['Connections', count(metrics.get('kvd_connections') ?? 0)],
     ['Waiting for other nodes', count(metrics.get('kvd_answers_waiting') ?? 0)],
-    ['Up for', duration(metrics.get('kvd_uptime_seconds') ?? 0)],
+    ['Uptime', duration(metrics.get('kvd_uptime_seconds') ?? 0)],
   ]);
 }
 

@@ -32,7 +32,7 @@ function stopWatching() {
 /** A browser tells nothing of why a stream failed: asks once more, for the sentence. */
 async function explain(failed, path, status) {
   if (failed.readyState !== EventSource.CLOSED) {
-    status('Connecting again…');
+    status('Reconnecting…');
     return;
   }
   const stop = new AbortController();
