@@ -5,6 +5,7 @@ Each operation prints its failed requests and lost keys. Where this can't run, t
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import urllib.parse
@@ -12,6 +13,7 @@ import urllib.parse
 import pytest
 
 import real_kubernetes
+from certificates import Authority
 from manual import edited, example, examples
 from node import BINARY, ROOT, until
 from real_kubernetes import Clients, is_ready
@@ -44,7 +46,8 @@ def cluster(tmp_path):
 
 
 def ask(cluster, path, options=""):
-    return cluster.run(f"curl -sS {options} kvd.kvd.svc.cluster.local:3000{path}")
+    # The Service routes to pods a moment after they are ready.
+    return cluster.run(f"curl -sS --retry 5 --retry-connrefused {options} kvd.kvd.svc.cluster.local:3000{path}")
 
 
 def status_of(cluster, path, options=""):
@@ -145,6 +148,43 @@ def test_tokens_are_introduced_and_the_key_is_rotated(cluster):
         cluster.run(example("Key rotation"))
     secrets = {volume["secret"]["secretName"] for pod in cluster.pods() for volume in pod["spec"]["volumes"]}
     assert secrets == {"kvd-key-2", "kvd-tokens"}
+
+
+def test_tls_is_introduced_and_the_certificate_is_renewed(cluster):
+    authority = Authority(cluster.folder)
+    shutil.copy(authority.cert, cluster.folder / "ca.crt")
+
+    def issue(days):
+        identity = authority.issue("kvd.kvd.svc", (-1, days))
+        shutil.copy(identity.cert, cluster.folder / "tls.crt")
+        shutil.copy(identity.key, cluster.folder / "tls.key")
+        return identity
+
+    def expiries():
+        pages = (cluster.run(f"curl -sS --cacert ca.crt --resolve kvd.kvd.svc:3000:{pod['status']['podIP']} "
+                             "https://kvd.kvd.svc:3000/metrics") for pod in cluster.pods())
+        return [float(re.search(r'^kvd_tls_certificate_expiry.*"server"} (\S+)', page, re.MULTILINE)[1]) for page in pages]
+
+    cluster.run(edited(example("With Helm"), CHART, OLD_CHART))
+    clients = Clients(cluster)
+    create, permit, require = examples("Kubernetes", page="tls")
+    first = issue(days=10)
+    cluster.run(create)
+    with clients.during("helm: upgrade from 0.2.0 with optional TLS"):
+        cluster.run(edited(permit, "--wait", f"--wait --set image.tag={version_of(BINARY)}"))
+    clients.tls = authority.context()
+    with clients.during("helm: require TLS"):
+        cluster.run(require)
+    assert status_of(cluster, "/key-0") == 400
+    assert cluster.run(examples("First response")[1]).count(" active") == 3
+    assert expiries() == [first.expiry] * 3
+    pods = [pod["metadata"]["uid"] for pod in cluster.pods()]
+    with clients.during("helm: renew the certificate"):
+        second = issue(days=20)
+        cluster.run(f"{create.strip()} --dry-run=client -o yaml | kubectl replace -f -\n"
+                    "kubectl -n kvd annotate pods --all renewed=true")
+        until(lambda: expiries() == [second.expiry] * 3, "all pods have the new certificate", 30, 0.5)
+    assert [pod["metadata"]["uid"] for pod in cluster.pods()] == pods
 
 
 def test_a_new_release_starts_from_a_backup_and_is_scraped(cluster):

@@ -4,12 +4,14 @@ import re
 import signal
 import subprocess
 import time
+from types import SimpleNamespace
 
 import pytest
 
+from certificates import Authority, https
 from http1 import Closed
 from load import Load
-from node import BINARY, lasts, until
+from node import BINARY, Node, lasts, until
 from programs import Counter
 
 HOSTS = 4
@@ -68,14 +70,15 @@ class Upgrade:
     def is_whole(self):
         return self.cluster.is_balanced(self.nodes) and all(member["voter"] for member in self.view()["members"])
 
-    def replace(self, host, binary, number=signal.SIGTERM, arguments=()):
-        """Ends a node and starts another in its place."""
+    def replace(self, host, binary, number=signal.SIGTERM, arguments=(), prepare=lambda node: None):
+        """Ends a node and starts another in its place. `prepare` gets the new one before it is used."""
         node = self.cluster.nodes[host]
         node.send_signal(number)
         assert node.wait(60) == (0 if number == signal.SIGTERM else -number)
         self.crashes += number == signal.SIGKILL
         try:
             started, = self.cluster.start([host], *self.options, *arguments, binary=binary, is_ready=False)
+            prepare(started)
             until(lambda: self.is_ready(started), "the new node is ready", 60, every=0.1)
             self.until_whole()
         except Exception:
@@ -169,6 +172,35 @@ def test_links_are_encrypted_in_place_when_the_last_old_node_has_gone(cluster, r
     cluster.start(upgrade.hosts[2:], *upgrade.options, is_ready=False)
     upgrade.until_whole()
     assert [cluster.metric(node, "kvd_tls_plain_links") for node in upgrade.nodes] == [0, 0, 0]
+    upgrade.finish()
+
+
+@pytest.mark.timeout(600)
+def test_clients_move_to_tls_during_an_upgrade(cluster, released, tmp_path):
+    """The steps of docs/tls.md."""
+    (tmp_path / "key").write_text("the key of this cluster")
+    authority = Authority(tmp_path)
+    certificate, context = authority.issue().options, authority.context()
+    cluster.cores = 2
+    upgrade = Upgrade(cluster, released, ["--cluster-key-file", str(tmp_path / "key")])
+    for host in upgrade.hosts:
+        upgrade.replace(host, BINARY, arguments=(*certificate, "--tls", "optional"))
+
+    def use_tls(node):
+        plain = node.connect
+        node.connect = lambda **options: https(SimpleNamespace(connect=plain), context, **options)
+
+    def total(metric):
+        return sum(cluster.metric(node, metric) for node in upgrade.nodes)
+
+    upgrade.load.tls = context
+    for node in upgrade.nodes:
+        use_tls(node)
+    until(lambda: total("kvd_tls_plain_links") + total("kvd_tls_plain_connections") == 0, "nothing is plain", 40)
+    for host in upgrade.hosts:
+        upgrade.replace(host, BINARY, arguments=certificate, prepare=use_tls)
+    assert total("kvd_tls_plain_rejected_total") == 0 and total("kvd_tls_connections") > CLIENTS
+    assert [Node.connect(node).call("GET", "/kept-0").status for node in upgrade.nodes] == [400] * 3
     upgrade.finish()
 
 

@@ -48,6 +48,8 @@ class Load:
         self.failures = []
         # By key, the number that the last acknowledged write has; keys whose last write is in doubt have none.
         self.acknowledged = {}
+        # If set, clients reconnect with this TLS context.
+        self.tls = None
         self._is_over = False
         self._threads = [threading.Thread(target=self._run, args=(number, random.Random(seed * 100 + number)))
                          for number in range(clients)]
@@ -66,7 +68,7 @@ class Load:
                 thread.join(30)
 
     def _run(self, number, chance):
-        node, connection = None, None
+        node, connection, tls = None, None, None
         due = time.monotonic() + chance.random() * self.interval
         count = 0
         while not self._is_over:
@@ -78,6 +80,9 @@ class Load:
             key = f"load-{number}-{chance.randrange(self.keys)}"
             is_write = chance.random() < 0.5
             body = str(count).ljust(self.size).encode() if is_write else None
+            if connection is not None and tls is not self.tls:
+                connection.close()
+                connection = None
             while not self._is_over or is_write:
                 sent = False
                 try:
@@ -86,6 +91,8 @@ class Load:
                         node = chance.choice(nodes or [node])
                         address = node.address
                         connection = self.host.inside(lambda: Connection(address, timeout=10))
+                        if tls := self.tls:
+                            connection.socket = tls.wrap_socket(connection.socket, server_hostname="localhost")
                     sent = True
                     answer = connection.call("PUT" if is_write else "GET", f"/{key}", body)
                 except (Closed, OSError) as error:

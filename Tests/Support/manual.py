@@ -1,13 +1,13 @@
-"""The examples of docs/kubernetes.md."""
+"""The examples of the manual, by default of docs/kubernetes.md."""
 
 import re
 
 from node import ROOT
 
 
-def examples(heading, language="sh"):
+def examples(heading, language="sh", page="kubernetes"):
     """The code blocks of this language between a heading and the next one."""
-    _, *parts = re.split(r"^##+ (.*)\n", (ROOT / "docs/kubernetes.md").read_text(), flags=re.MULTILINE)
+    _, *parts = re.split(r"^##+ (.*)\n", (ROOT / f"docs/{page}.md").read_text(), flags=re.MULTILINE)
     section = dict(zip(parts[::2], parts[1::2]))[heading]
     return re.findall(rf"^```{language}\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
 

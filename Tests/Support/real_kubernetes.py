@@ -118,6 +118,18 @@ def value_of(key):
     return key.encode().ljust(200, b".")
 
 
+class ServiceConnection(http.client.HTTPConnection):
+    """HTTPS to a Service's address, which is verified by the Service's name."""
+
+    def __init__(self, address, name, context):
+        super().__init__(address, 3000, timeout=15)
+        self.name, self.context = name, context
+
+    def connect(self):
+        super().connect()
+        self.sock = self.context.wrap_socket(self.sock, server_hostname=self.name)
+
+
 class Clients:
     """Writers of new keys that never retry: two keep their connection, and two open one for each request."""
 
@@ -129,12 +141,16 @@ class Clients:
         self.cluster = cluster
         self.service = service
         self.token = None
+        # A TLS context, for HTTPS.
+        self.tls = None
         # The keys of all confirmed writes so far.
         self.confirmed = []
         self._numbers = itertools.count()
 
     def _connector(self):
         address = self.cluster.get(f"service {self.service}")["spec"]["clusterIP"]
+        if self.tls:
+            return lambda: closing(ServiceConnection(address, f"{self.service}.kvd.svc", self.tls))
         return lambda: closing(http.client.HTTPConnection(address, 3000, timeout=15))
 
     def _call(self, connection, method, key, body=None):
