@@ -122,9 +122,11 @@ struct MemoryData: Sendable {
       answer =
         maps.isAtomic(map)
         ? batch(name.map, view.record.value)
-        : ClientAnswer(error: 409, "Not applied: a batch needs an atomic map. Use inMemory(atomicMaps:).")
+        : ClientAnswer(error: 409, "Not applied: a batch needs an atomic map. Set its mode with configure(_:).")
     case .takeJob: answer = takeJob(MemoryJob.Topic(map: map, type: name.key))
     case .finishJob: answer = finishJob(view)
+    case .readMapSettings: answer = maps.read(map)
+    case .setMapSettings: answer = maps.set(map, [UInt8](view.record.value))
     default: answer = execute(view, name)
     }
     answer.cluster = cluster
@@ -207,7 +209,7 @@ struct MemoryData: Sendable {
     if let old, view.bounds?.keepsExpiry == true { return old.expiry }
     if view.record.expiry > 0 { return MemoryData.now() + view.record.expiry }
     if let old, view.operation != .put { return old.expiry }
-    return 0
+    return maps.defaultExpiry(storedName: name.map)
   }
 
   /// Evaluates a put or a delete.

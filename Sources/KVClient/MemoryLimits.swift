@@ -16,6 +16,8 @@ enum MemoryLimits {
   static var batchWrites: Int { 32 << 10 }
   /// Bytes of a worker's error message.
   static var workerMessage: Int { 300 }
+  /// The cluster's `--replicas`.
+  static var replicas: Int { 3 }
   /// Milliseconds that a worker has for a job.
   static var jobTimeout: UInt64 { 10_000 }
 

@@ -1,19 +1,52 @@
 import KVClientCore
 import Wire
 
-/// The modes of the in-memory node's maps.
+/// The settings of the in-memory node's maps.
 struct MemoryMaps: Sendable {
-  private let atomic: Set<[UInt8]>
-  private let checked: Set<[UInt8]>
+  private var settings: [[UInt8]: KVMapSettings] = [:]
 
   init(atomic: Set<String>, checked: Set<String>) {
-    self.atomic = Set(atomic.map { Array($0.utf8) })
-    self.checked = Set(checked.map { Array($0.utf8) })
+    for name in atomic { settings[Array(name.utf8)] = KVMapSettings(mode: .atomic) }
+    for name in checked { settings[Array(name.utf8)] = KVMapSettings(mode: .checked) }
   }
 
-  func isAtomic(_ map: [UInt8]) -> Bool { atomic.contains(map) }
-  func isChecked(_ map: [UInt8]) -> Bool { checked.contains(map) }
+  func isAtomic(_ map: [UInt8]) -> Bool { settings[map]?.mode == .atomic }
+  func isChecked(_ map: [UInt8]) -> Bool { settings[map]?.mode == .checked }
 
-  /// The name under which a map's keys are stored. As on a real node, an atomic map has a prefix.
-  func storedName(_ map: [UInt8]) -> [UInt8] { isAtomic(map) ? [RecordLayout.atomicMark] + map : map }
+  /// The name under which a map's keys are stored. As on a real node, atomic maps and caches have a prefix.
+  func storedName(_ map: [UInt8]) -> [UInt8] {
+    switch settings[map]?.mode {
+    case .atomic: [RecordLayout.atomicMark] + map
+    case .cache: [RecordLayout.cacheMark] + map
+    default: map
+    }
+  }
+
+  /// When a new key without a time to live of its own expires (milliseconds since 1970); 0 for never.
+  func defaultExpiry(storedName: [UInt8]) -> UInt64 {
+    let isMarked = storedName.first == RecordLayout.atomicMark || storedName.first == RecordLayout.cacheMark
+    let ttl = settings[isMarked ? Array(storedName.dropFirst()) : storedName]?.ttl
+    return ttl.map { MemoryData.now() + UInt64($0.milliseconds) } ?? 0
+  }
+
+  /// Executes `readMapSettings`.
+  func read(_ map: [UInt8]) -> ClientAnswer {
+    let document = SettingsDocument(settings[map] ?? KVMapSettings()).bytes
+    return ClientAnswer(status: 200, bytes: Array(#"{"settings":"#.utf8) + document + [UInt8(ascii: "}")])
+  }
+
+  /// Executes `setMapSettings`.
+  mutating func set(_ map: [UInt8], _ body: [UInt8]) -> ClientAnswer {
+    guard let document = try? KVCoding.json(body, as: SettingsDocument.self), let new = KVMapSettings(document),
+      new.history >= 0
+    else { return ClientAnswer(error: 400, "history must not be negative.") }
+    guard (1...MemoryLimits.replicas).contains(new.replicas ?? 1) else {
+      return ClientAnswer(error: 400, "replicas must be from 1 to \(MemoryLimits.replicas).")
+    }
+    guard new.mode == .replicated || !map.isEmpty else {
+      return ClientAnswer(error: 400, "The default map's mode cannot be changed. Use a named map.")
+    }
+    settings[map] = new
+    return read(map)
+  }
 }

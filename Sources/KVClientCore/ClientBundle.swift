@@ -118,7 +118,7 @@ extension ClientCore {
   /// - Parameter left: gets those of them that were set apart, and then the bundle if it has others.
   mutating func give(_ bundle: ClientBundle, _ now: UInt64, _ left: inout [ClientConnection.Tag]) -> Int {
     let (operations, ranges) = (bundle.operations, bundle.unsent)
-    let isPlain = !operations.first.isNew && !maps.hasMode(operations.first)
+    let isPlain = operations.first.version == Greeting.currentVersion && !maps.hasMode(operations.first)
     var count = 0
     bundle.unsent = []
     for range in ranges {

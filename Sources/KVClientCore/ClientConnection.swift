@@ -94,7 +94,9 @@ package struct ClientConnection: Sendable {
   /// Bytes that wait to be sent.
   package var unsent: Int { output.count - outputStart }
   /// Whether the node tells its clients who owns what.
-  package var hasRing: Bool { stream.greeting.map { $0.version >= Greeting.ringVersion } ?? false }
+  package var hasRing: Bool { version >= Greeting.ringVersion }
+  /// The protocol version in use; 0 until the connection is open.
+  var version: UInt16 { stream.greeting?.version ?? 0 }
 
   /// Bytes of the longest value that the node takes.
   var valueLimit: Int { stream.greeting.map { Int($0.valueLimit) } ?? 0 }

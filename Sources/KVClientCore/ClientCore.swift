@@ -361,8 +361,9 @@ package struct ClientCore: ~Copyable {
       giveUp(tag, "The request timed out.")
       return true
     }
-    if operation.isNew, !links.contains(where: \.connection.hasRing) {
-      refuse(tag, 503, "This feature requires kvd 0.2.0 or later on all nodes.")
+    if operation.version > Greeting.currentVersion, link(speaking: operation.version) == nil {
+      let release = operation.version == Greeting.ringVersion ? "0.2.0" : "0.3.0"
+      refuse(tag, 503, "This feature requires kvd \(release) or later on all nodes.")
       return true
     }
     return give(operation, job, tag, now)
@@ -375,8 +376,8 @@ package struct ClientCore: ~Copyable {
   ) -> Bool {
     let partition = maps.partition(of: operation)
     guard var place = link(for: partition, job, now) else { return false }
-    if operation.isNew, !links[place].connection.hasRing {
-      place = links.firstIndex(where: \.connection.hasRing) ?? place
+    if operation.version > Greeting.currentVersion, links[place].connection.version < operation.version {
+      place = link(speaking: operation.version) ?? place
     }
     guard links[place].hasRoom else { return false }
     guard operation.count - operation.valueStart <= links[place].connection.valueLimit else {
@@ -418,7 +419,10 @@ package struct ClientCore: ~Copyable {
     return firstOpen
   }
 
-  /// The same, but another one also if its node has just refused the operation.
+  /// Any connection with at least this protocol version.
+  private func link(speaking version: UInt16) -> Int? { links.firstIndex { $0.connection.version >= version } }
+
+  /// Like `link(for:_:)`, but another one also if its node has just refused the operation.
   private mutating func link(for partition: PartitionID, _ job: borrowing Job, _ now: UInt64) -> Int? {
     guard let first = link(for: partition, now) else { return nil }
     guard job.refusedBy == links[first].number else { return first }

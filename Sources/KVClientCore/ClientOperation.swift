@@ -70,7 +70,7 @@ package struct ClientOperation: Sendable {
   /// Where its record starts, and the value of that.
   let recordStart: Int
   let valueStart: Int
-  /// Whether a second execution does no harm: reads, touches, and writes with an idempotency key.
+  /// Whether a second execution does no harm: reads, touches, settings, and writes with an idempotency key.
   package let isRepeatable: Bool
   /// Whether it changes anything.
   package let isWrite: Bool
@@ -78,8 +78,8 @@ package struct ClientOperation: Sendable {
   package let isPatient: Bool
   /// The partition of its key, if its map has no mode; that of a log's name, or the one that is asked about.
   package let partition: PartitionID
-  /// Whether nodes of version 0.1.0 don't know it. They would end the connection, or misread it.
-  let isNew: Bool
+  /// The protocol version that it requires. An older node would close the connection, or misread it.
+  let version: UInt16
   /// Whether it concerns a key, whose partition may depend on its map's mode.
   let hasKey: Bool
   /// Whether a copy may answer it that lacks the newest writes: then it can be asked for a revision.
@@ -116,12 +116,17 @@ package struct ClientOperation: Sendable {
   private init(_ operation: FrameOperation, _ terms: borrowing ClientTerms, _ bytes: [UInt8]) {
     self.bytes = bytes
     isWrite = operation.isWrite
-    isRepeatable = !isWrite || operation == .touch || terms.once != nil || !terms.idempotencyKey.isEmpty
+    isRepeatable =
+      !isWrite || operation == .touch || operation == .setMapSettings || terms.once != nil
+      || !terms.idempotencyKey.isEmpty
     // A request with a range is answered as soon as it is accepted.
     isPatient = operation == .send ? terms.range == nil : !isWrite && (terms.range != nil || operation == .readChanges)
-    isNew =
+    let isNew =
       operation.rawValue > FrameOperation.lost.rawValue || terms.range != nil || terms.bounds != nil
       || (operation == .increment && terms.pointer != nil)
+    version =
+      operation == .readMapSettings || operation == .setMapSettings
+      ? Greeting.settingsVersion : isNew ? Greeting.ringVersion : Greeting.currentVersion
     isContent =
       (operation == .get || operation == .pointerGet) && terms.minimum == nil && terms.concern?.read != .linearizable
     let own: PartitionID
@@ -161,7 +166,7 @@ package struct ClientOperation: Sendable {
     self.bytes = bytes
     (count, recordStart, valueStart, partition) = Self.places(bytes)
     (isRepeatable, isWrite, isPatient) = (other.isRepeatable, other.isWrite, other.isPatient)
-    (hasKey, isNew, isContent) = (other.hasKey, other.isNew, other.isContent)
+    (hasKey, version, isContent) = (other.hasKey, other.version, other.isContent)
   }
 
   /// The length of an operation with a key, where its record and the value of that begin, and the key's partition.
@@ -213,7 +218,7 @@ package struct ClientOperation: Sendable {
     (count, recordStart) = (other.count + FrameRevision.count, other.recordStart + FrameRevision.count)
     valueStart = other.valueStart + FrameRevision.count
     (isRepeatable, isWrite, isPatient) = (other.isRepeatable, other.isWrite, other.isPatient)
-    (partition, hasKey, isNew, isContent) = (other.partition, other.hasKey, other.isNew, false)
+    (partition, hasKey, version, isContent) = (other.partition, other.hasKey, other.version, false)
   }
 
   /// The timeout of a request for a worker, in milliseconds; nil for other operations, or if it has none.
@@ -313,7 +318,7 @@ extension FrameOperation {
   fileprivate var hasKey: Bool {
     switch self {
     case .list, .lost, .readChanges, .listValues, .appendMessage, .readMessages, .setLog, .batch, .readRing, .takeJob,
-      .finishJob, .pullJob:
+      .finishJob, .pullJob, .readMapSettings, .setMapSettings:
       false
     default: true
     }

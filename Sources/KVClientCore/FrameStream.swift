@@ -46,7 +46,7 @@ public struct FrameStream: Sendable {
   /// - Parameter token: what the node may want to see, at most `Greeting.maximumToken` bytes; empty for none.
   package func hello(token: [UInt8], to base: UnsafeMutableRawPointer) -> Int {
     let hello = Greeting(
-      version: Greeting.ringVersion, role: .client, cluster: .none, sender: sender, receiver: .none)
+      version: Greeting.clientVersion, role: .client, cluster: .none, sender: sender, receiver: .none)
     guard token.isEmpty else { return hello.writeHello(token: token, to: base) }
     hello.write(.hello, to: base)
     return Greeting.frameCount
@@ -211,7 +211,7 @@ public struct FrameStream: Sendable {
 
   private mutating func welcome(_ frame: FrameView) throws(CloseReason) {
     let greeting = try Greeting(frame)
-    guard greeting.receiver == sender, greeting.version <= Greeting.ringVersion, greeting.frameLimit >= 4096 else {
+    guard greeting.receiver == sender, greeting.version <= Greeting.clientVersion, greeting.frameLimit >= 4096 else {
       throw .malformed
     }
     incoming = greeting.outgoing

@@ -163,7 +163,8 @@ def test_tls_is_introduced_and_the_certificate_is_renewed(cluster):
     def expiries():
         pages = (cluster.run(f"curl -sS --cacert ca.crt --resolve kvd.kvd.svc:3000:{pod['status']['podIP']} "
                              "https://kvd.kvd.svc:3000/metrics") for pod in cluster.pods())
-        return [float(re.search(r'^kvd_tls_certificate_expiry.*"server"} (\S+)', page, re.MULTILINE)[1]) for page in pages]
+        metric = re.compile(r'^kvd_tls_certificate_expiry.*"server"} (\S+)', re.MULTILINE)
+        return [float(metric.search(page)[1]) for page in pages]
 
     cluster.run(edited(example("With Helm"), CHART, OLD_CHART))
     clients = Clients(cluster)

@@ -47,6 +47,17 @@ import Logging
     case "memory": try await shared(.inMemory(atomicMaps: ["bank"], checkedMaps: ["checked", "unchecked"]))
     case "node": try await shared(KVClient(join: [address]))
     case "compare": try await compare(KVClient(join: [address]), seed: UInt64(arguments[3])!, count: 3000)
+    case "settings": try await concurrentSettings(address)
+    case "configure":
+      do {
+        let kv = try await KVClient(join: [address], token: arguments[3])
+        let map = kv.map("m", of: Int.self)
+        print(try await map.settings().mode)
+        try await map.configure(KVMapSettings(mode: .atomic))
+        return print(try await map.settings().mode)
+      } catch {
+        return print(error)
+      }
     case "outlive": try await outliveCluster(address)
     case "used":
       var configuration = KVClient.Configuration(join: [address])

@@ -15,6 +15,7 @@ extension Checks {
     try await timesToLive(kv)
     try await listings(kv)
     try await batches(kv)
+    try await mapSettings(kv)
     try await bulk(kv)
     try await bulkErrors(kv)
     try await firstCursor(kv)

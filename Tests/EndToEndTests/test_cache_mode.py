@@ -25,6 +25,25 @@ def owner_of(cluster, nodes, key, name="c"):
     return next(node for node in nodes if cluster.status(node)["node"]["name"] == ring["owner"])
 
 
+def test_settings_are_on_all_nodes_when_they_are_confirmed(cluster):
+    cluster.cores = 2
+    nodes = cluster.start_in_step()
+    until(lambda: all(cluster.view(node)["level"] >= 2 and cluster.metric(node, "kvd_links_up") == 4 for node in nodes),
+          "the current feature level, and all links")
+    connections = [node.connect() for node in nodes * 2]
+    for number in range(1, 60):
+        assert connections[number % 3].call("PUT", "/v1/maps/m", b'{"ttl":"%ds"}' % number).status == 200
+        assert {one.call("GET", "/v1/maps/m").json()["settings"]["ttl"] for one in connections} == {f"{number}s"}
+
+    leader = cluster.goose(nodes)
+    silent = next(node for node in nodes if node is not leader)
+    silent.send_signal(signal.SIGSTOP)
+    try:
+        assert leader.call("PUT", "/v1/maps/m", "{}").status == 200
+    finally:
+        silent.send_signal(signal.SIGCONT)
+
+
 def test_a_cache_is_coherent_and_forgets_what_its_owner_had(cluster):
     nodes = started(cluster, '{"mode":"cache"}')
     for key in ("a", "b", "ä/ö", "x" * 900):

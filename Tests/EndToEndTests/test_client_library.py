@@ -57,6 +57,29 @@ def test_a_new_cluster_of_three_nodes_is_restored(programs, start):
     check(programs, address(nodes[0]), "restore")
 
 
+def test_instances_configure_a_map_at_once_and_use_it_immediately(programs, start):
+    name = own_cluster()
+    nodes = [start("--cluster", name, "--expect", "3", memory="128MiB", is_ready=False) for _ in range(3)]
+    until(lambda: all(node.is_ready() and node.call("GET", "/v1/cluster").json()["level"] >= 2 for node in nodes),
+          "a cluster")
+    check(programs, ",".join(map(address, nodes)), "settings")
+
+
+def test_only_an_admin_of_the_map_configures_it(programs, start, tmp_path):
+    texts = {"token": "write writer-0123456789\nadmin outsider-0123456789 other\nadmin admin-0123456789 m\n",
+             "cluster-key": "a key that all nodes of this cluster share"}
+    for name, text in texts.items():
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o600)
+    node = start(*(word for name in texts for word in (f"--{name}-file", str(tmp_path / name))))
+    writer, outsider, admin = (
+        subprocess.run([programs / "client-checks", address(node), "configure", f"{token}-0123456789"],
+                       capture_output=True, text=True, timeout=30).stdout for token in ("writer", "outsider", "admin"))
+    assert writer.startswith("replicated\nRefused (403): ")
+    assert outsider.startswith("Refused (403): ")
+    assert admin == "replicated\natomic\n"
+
+
 def test_a_client_reports_a_stale_replica_and_a_new_cluster(programs, start, io):
     peer = f"127.0.0.1:{free_port()}"
 

@@ -10,7 +10,7 @@ struct CoreSize: Equatable {
   var forwardCalls = 0
 
   /// The limits may only fall: lower them when `Core` shrinks. New behaviour goes into a type of its own.
-  static let limit = CoreSize(members: 411, exposed: 232, files: 40, forwardCalls: 64)
+  static let limit = CoreSize(members: 410, exposed: 232, files: 40, forwardCalls: 64)
 }
 
 /// A function or computed property of `Core`.

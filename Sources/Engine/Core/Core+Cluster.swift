@@ -112,29 +112,8 @@ extension Core {
     if shard.cluster.gate == .holdsAll { return !shard.cluster.isOwnRequest(head, bytes) }
     switch head.pointee.method {
     case .get, .head, .options: return false
-    default: return mustWaitForWrites()
+    default: return shard.mustWritesWaitForCluster()
     }
-  }
-
-  /// The same for frames, which may hold reads and writes.
-  @inline(never)
-  mutating func mustFramesWaitForCluster() -> Bool {
-    switch shard.cluster.gate {
-    case .open, .refusesAll: return false
-    case .holdsAll: return true
-    case .holdsWrites: return mustWaitForWrites()
-    }
-  }
-
-  private mutating func mustWaitForWrites() -> Bool {
-    // Without a lease it wouldn't be answered, and who goes down asks the cluster for nothing any more.
-    guard shard.cluster.hasLease || shard.awaitsLease(), !isShuttingDown else { return false }
-    if !shard.cluster.hasAskedForWrites {
-      shard.cluster.hasAskedForWrites = true
-      shard.cluster.waitDeadline = monotonic + UInt64(limits.clusterWait) * 1_000_000
-      shard.effects.append(.askForWrites)
-    }
-    return true
   }
 
   // MARK: Refusing

@@ -55,7 +55,10 @@ extension AccessState {
 extension OperationKind {
   /// What doing it takes.
   var role: AccessRole {
-    self == .setLog || self == .restoreLog ? .admin : isWrite || concernsJobs ? .write : .read
+    switch self {
+    case .setLog, .restoreLog, .setMapSettings: .admin
+    default: isWrite || concernsJobs ? .write : .read
+    }
   }
 
   /// A bit for each kind that a token permits whatever the map.

@@ -221,9 +221,11 @@ extension Core {
       return
     }
     let place = Destination(rawValue: Int(entry.pointee.core))
-    guard var result = submit(operation, at: place, over: connection, { $0.wait(operation, entry, connection) }) else {
-      return
-    }
+    let immediate =
+      operation.pointee.kind.concernsSettings
+      ? serveSettings(operation, entry)
+      : submit(operation, at: place, over: connection) { $0.wait(operation, entry, connection) }
+    guard var result = immediate else { return }
     if operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
     if result.isCopiedRead(operation.pointee.kind, pin: .none), connections.collectedBytes >= limits.collectedBytes {
       result = OperationResult(.overloaded)

@@ -173,7 +173,7 @@ extension Core {
     // A node that relays knows the cluster; it is told what this one can't do yet, and tries once more.
     guard peer.pointee.isGreeted, !peer.pointee.isNode, count >= 8 else { return false }
     // The frame hasn't been checked yet: its kind may be any byte.
-    return FrameView(bytes).kindByte == FrameKind.request.rawValue && mustFramesWaitForCluster()
+    return FrameView(bytes).kindByte == FrameKind.request.rawValue && shard.mustFramesWaitForCluster()
   }
 
   /// Bytes of the longest frame that is taken now.
@@ -294,7 +294,7 @@ extension Core {
     peer.pointee.ownSession = newSession()
     peer.pointee.frameLimit = Int(hello.frameLimit)
     // Nodes of the first release are content with nothing but their own version.
-    let version = min(hello.version, isNode ? Greeting.version(level: FeatureLevel.current) : Greeting.ringVersion)
+    let version = min(hello.version, isNode ? Greeting.version(level: FeatureLevel.current) : Greeting.clientVersion)
     peer.pointee.version = version
     var welcome = Greeting(
       version: version, role: .peer, cluster: shard.cluster.id, sender: shard.cluster.node, receiver: hello.sender,

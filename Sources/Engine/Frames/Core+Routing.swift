@@ -12,7 +12,7 @@ extension Core {
     let partition = operation.pointee.key.partition
     // A node's ledgers and workers are its own, whoever owns the partitions, and it knows the ring by itself.
     switch operation.pointee.kind {
-    case .lost, .readRing, .takeJob, .summarize: return shard.core(of: partition)
+    case .lost, .readRing, .takeJob, .summarize, .readMapSettings, .setMapSettings: return shard.core(of: partition)
     default: break
     }
     let route = shard.cluster.routes.table[Int(partition.rawValue)]

@@ -230,6 +230,7 @@ extension OperationKind {
     case .mergePatch, .jsonPatch: .patch
     case .list, .readChanges, .listValues, .readPartition: .list
     case .lost, .readRing, .summarize: .status
+    case .readMapSettings, .setMapSettings: .settings
     case .appendMessage, .readMessages, .setLog, .restoreLog: .log
     }
   }

@@ -31,6 +31,8 @@ enum OperationKind: UInt8, CaseIterable {
   case restoreRecords
   /// One core's maps, logs or usage: see `Keyspace+Summary`.
   case summarize
+  /// A map's settings: see `MapSettingsTask`.
+  case readMapSettings, setMapSettings
 
   /// `operation` of a frame.
   @inline(__always) init(_ operation: FrameOperation) { self.init(rawValue: operation.rawValue)! }
@@ -71,6 +73,9 @@ enum OperationKind: UInt8, CaseIterable {
     rawValue >= OperationKind.send.rawValue && rawValue <= OperationKind.pullJob.rawValue
   }
 
+  /// Whether it reads or changes the settings of a map.
+  @inline(__always) var concernsSettings: Bool { rawValue >= OperationKind.readMapSettings.rawValue }
+
   /// Whether clients rely on its order among the operations on its key. Only the core of the key's partition relays
   /// such an operation, so that they all take one path.
   @inline(__always) var isOrdered: Bool {
@@ -81,7 +86,7 @@ enum OperationKind: UInt8, CaseIterable {
   @inline(__always) var isWrite: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob, .summarize:
+      .pullJob, .summarize, .readMapSettings:
       false
     default: true
     }

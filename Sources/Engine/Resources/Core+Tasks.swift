@@ -6,6 +6,13 @@ extension Core: TaskContext {}
 extension Core {
   var mayPostpone: Bool { operations.postponed.count < limits.waitingAnswers }
 
+  /// Serves a frame's operation on the settings of a map. Returns nil if it is answered later.
+  mutating func serveSettings(
+    _ operation: UnsafePointer<Operation>, _ entry: UnsafePointer<FrameEntry>
+  ) -> OperationResult? {
+    MapSettingsTask.serve(operation, &self) { $0.wait(operation, entry, entry.pointee.connection) }
+  }
+
   func pending(_ token: WaitToken) -> PostponedOperation? { operations.postponed.find(token)?.pointee }
 
   mutating func respond(_ request: BatchEntry, _ result: OperationResult, pin: Pin) {

@@ -49,8 +49,12 @@
   @inlinable package static var maximumHello: Int { 368 }
   /// What all clients speak.
   @inlinable package static var currentVersion: UInt16 { 1 }
-  /// The version from which on a node answers its clients' `readRing`. It uses no higher one with them.
+  /// The first version in which a node serves `readRing`.
   package static var ringVersion: UInt16 { 2 }
+  /// The first version in which a node serves `readMapSettings` and `setMapSettings`.
+  package static var settingsVersion: UInt16 { 3 }
+  /// The highest version between clients and nodes.
+  package static var clientVersion: UInt16 { settingsVersion }
   /// The version that nodes of a feature level use between each other.
   package static func version(level: UInt8) -> UInt16 { currentVersion + UInt16(level) }
   /// "kvd1"

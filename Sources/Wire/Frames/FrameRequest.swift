@@ -52,6 +52,10 @@
   case restoreRecords = 27
   /// Reports the maps, logs or usage of the core that has a partition. Only nodes send it.
   case summarize = 28
+  /// Reads the settings of a map. The key is ignored. From a node, the value is the version to wait for.
+  case readMapSettings = 29
+  /// Replaces the settings of a map with the JSON object in the value. The key is ignored.
+  case setMapSettings = 30
 
   /// Whether it is an increment, whose value is a number.
   @inlinable package var isIncrement: Bool { if case .increment = self { true } else { false } }
@@ -68,7 +72,7 @@
   package var isWrite: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob, .summarize:
+      .pullJob, .summarize, .readMapSettings:
       false
     default: true
     }
@@ -80,7 +84,7 @@ extension FrameOperation {
   @inlinable var wantsReply: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob, .summarize:
+      .pullJob, .summarize, .readMapSettings:
       true
     default: false
     }

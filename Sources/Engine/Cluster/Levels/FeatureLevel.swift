@@ -39,6 +39,8 @@ package enum Feature: CaseIterable, Sendable {
   case summaries
   /// Members' zones: a command and a field of the topology, and placement by them.
   case zones
+  /// A node waits until the others have a map's new settings: an operation of its own.
+  case confirmedSettings
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -47,7 +49,7 @@ package enum Feature: CaseIterable, Sendable {
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1
-    case .restarts, .summaries, .zones: 2
+    case .restarts, .summaries, .zones, .confirmedSettings: 2
     }
   }
 }

@@ -1,0 +1,91 @@
+import KVClientCore
+import Wire
+
+/// The settings of a map. A map that has never been configured has the defaults of this type.
+public struct KVMapSettings: Hashable, Sendable {
+  /// How a map stores its keys.
+  public enum Mode: String, Hashable, Sendable {
+    /// Keys are spread over all partitions, and replicated.
+    case replicated
+    /// Values are not replicated, and are lost when their node stops.
+    case cache
+    /// All keys are in one partition, which ``KVMap/batch(_:concern:)`` requires.
+    case atomic
+    /// A worker accepts or rejects each write, which `check` requires.
+    case checked
+  }
+
+  /// Switching to or from `cache` or `atomic` hides the keys that were written in another mode.
+  public var mode: Mode
+  /// The time to live of new keys that don't specify one; nil for none.
+  public var ttl: Duration?
+  /// The number of replicas that write concerns refer to; nil for all that the cluster keeps.
+  public var replicas: Int?
+  /// Bytes of changes that each core keeps for watchers that are slow or reconnect.
+  public var history: Int
+
+  /// Creates settings.
+  public init(mode: Mode = .replicated, ttl: Duration? = nil, replicas: Int? = nil, history: Int = 0) {
+    self.mode = mode
+    self.ttl = ttl
+    self.replicas = replicas
+    self.history = history
+  }
+}
+
+extension KVMap {
+  /// Returns the map's settings. Requires nodes of version 0.3.0 or later.
+  public func settings() async throws -> KVMapSettings {
+    let answer = try await client.call(.readMapSettings, map: map, key: "-", terms: ClientTerms())
+    guard let response = try? KVCoding.json(answer.bytes, as: SettingsDocument.Response.self),
+      let settings = KVMapSettings(response.settings)
+    else { throw unexpected(answer) }
+    return settings
+  }
+
+  /// Replaces all settings of the map. When it returns, they are in effect on all reachable nodes.
+  ///
+  /// ```swift
+  /// try await bank.configure(KVMapSettings(mode: .atomic))
+  /// ```
+  ///
+  /// Every instance of a program may call this at startup with the same settings. It requires nodes of version 0.3.0 or
+  /// later, and the role `admin` if the cluster has tokens.
+  public func configure(_ settings: KVMapSettings) async throws {
+    let body = SettingsDocument(settings).bytes
+    _ = try await client.call(.setMapSettings, map: map, key: "-", value: body, terms: ClientTerms())
+  }
+}
+
+/// Map settings as nodes send and receive them.
+struct SettingsDocument: Decodable {
+  /// The reply to both operations.
+  struct Response: Decodable { let settings: SettingsDocument }
+
+  let mode: String
+  let ttl: String
+  let replicas: Int?
+  let history: Int
+
+  init(_ settings: KVMapSettings) {
+    // Zero would mean that keys never expire.
+    ttl = "\(settings.ttl.map { max(1, $0.milliseconds) } ?? 0)ms"
+    (mode, replicas, history) = (settings.mode.rawValue, settings.replicas, settings.history)
+  }
+
+  var bytes: [UInt8] {
+    let replicas = replicas.map(String.init) ?? "null"
+    return Array(#"{"mode":"\#(mode)","ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)}"#.utf8)
+  }
+}
+
+extension KVMapSettings {
+  /// Nil if the mode is unknown or the time to live is invalid.
+  init?(_ document: SettingsDocument) {
+    let milliseconds = Text.parseDuration(Array(document.ttl.utf8), document.ttl.utf8.count)
+    guard let mode = Mode(rawValue: document.mode), let milliseconds else { return nil }
+    self.init(
+      mode: mode, ttl: milliseconds == 0 ? nil : .milliseconds(milliseconds), replicas: document.replicas,
+      history: document.history)
+  }
+}
