@@ -6,7 +6,7 @@ import Glibc
 /// They wait in `poll`, until a deadline. The socket's own timeouts (SO_RCVTIMEO) would begin anew each time that the
 /// process is stopped or frozen (signal(7)), and so might never end.
 package struct BlockingSocket: ~Copyable {
-  private let descriptor: Int32
+  let descriptor: Int32
   private let patience: Int
 
   /// Connects.
@@ -18,6 +18,9 @@ package struct BlockingSocket: ~Copyable {
     descriptor = Glibc.socket(address.family, Int32(type), 0)
     self.patience = patience
     guard descriptor >= 0 else { throw .system("can't create a socket to connect to \(address)", errno) }
+    // Otherwise a request that follows a TLS handshake waits 40 ms for a delayed acknowledgement.
+    var on: Int32 = 1
+    setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
     try connect(to: address)
   }
 
