@@ -10,6 +10,9 @@ package struct LoadReport {
     self.result = result
   }
 
+  /// Whether all responses were "400 Bad Request", as from a port that requires TLS.
+  package var hasOnlyBadRequests: Bool { result.tally.statusCounts.map(\.status) == [400] }
+
   private var seconds: Double { Double(result.elapsed) / 1e9 }
   private var rate: Double { Double(result.tally.completed) / seconds }
 

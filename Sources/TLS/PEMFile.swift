@@ -50,7 +50,7 @@ package struct PEMFile: Equatable, Sendable {
     guard reason.code == PEM_R_NO_START_LINE else {
       throw TLSError("certificate \(certificates.count + 1) in \"\(path)\" is damaged: \(reason.text)")
     }
-    guard !certificates.isEmpty else { throw TLSError("\"\(path)\" contains no certificate in PEM format") }
+    guard !certificates.isEmpty else { throw missing("certificate") }
     return certificates
   }
 
@@ -60,10 +60,24 @@ package struct PEMFile: Equatable, Sendable {
     let key = withBIO { PEM_read_bio_PrivateKey($0, nil, { _, _, _, _ in -1 }, nil) }
     ERR_clear_error()
     if let key { return key }
-    guard bytes.firstRange(of: Array("ENCRYPTED".utf8)) == nil else {
+    guard !contains("ENCRYPTED") else {
       throw TLSError("the private key in \"\(path)\" is encrypted; remove its passphrase with `openssl pkey`")
     }
-    throw TLSError("\"\(path)\" contains no private key in PEM format")
+    throw missing("private key")
+  }
+
+  private func contains(_ text: String) -> Bool { bytes.firstRange(of: Array(text.utf8)) != nil }
+
+  /// Reports that the file lacks an item, and what it seems to contain instead.
+  private func missing(_ item: String) -> TLSError {
+    let labels = [
+      ("PRIVATE KEY-", "a private key"), ("CERTIFICATE REQUEST-", "a signing request"),
+      ("CERTIFICATE-", "a certificate"),
+    ]
+    let found = labels.first { contains($0.0) && $0.1 != "a \(item)" }.map { ", only \($0.1)" }
+    // An ASN.1 sequence, which starts both formats.
+    let advice = bytes.first == 0x30 ? "; convert DER or PKCS #12 with `openssl x509`, `pkey` or `pkcs12`" : ""
+    return TLSError("\"\(path)\" contains no \(item) in PEM format\(found ?? advice)")
   }
 }
 

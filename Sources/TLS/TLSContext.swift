@@ -117,10 +117,11 @@ package final class TLSContext: @unchecked Sendable {
     let key = try identity.key.privateKey()
     defer { EVP_PKEY_free(key) }
     guard X509_check_private_key(chain[0].x509, key) == 1 else {
+      let match = chain.firstIndex { X509_check_private_key($0.x509, key) == 1 }
       ERR_clear_error()
       throw TLSError(
         "the private key in \"\(identity.key.path)\" does not match the first certificate in \"\(identity.chain.path)\""
-      )
+          + (match.map { ", but certificate \($0 + 1), which must come first" } ?? ""))
     }
     guard SSL_CTX_use_certificate(handle, chain[0].x509) == 1, SSL_CTX_use_PrivateKey(handle, key) == 1,
       chain.dropFirst().allSatisfy({ kvd_tls_add_to_chain(handle, $0.x509) })

@@ -57,6 +57,8 @@ def test_failures_name_their_cause(node, start, kvd, authority, tmp_path):
     assert fails(kvd("get", target, KVD_CA_FILE=str(tmp_path / "missing")), "No such file")
     assert fails(kvd("get", target, KVD_SERVER_NAME="other"), 'is not valid for the name "other"')
     assert fails(kvd("get", f"{node.url}/k"), "requires TLS")
+    assert "requires TLS" in kvd("bench", "--url", node.url, "--records", "10", "--connections", "1").stderr
+    assert fails(kvd("get", target, KVD_CERT_FILE=str(authority.cert)), "Set KVD_KEY_FILE")
     assert fails(kvd("get", url(start(), "/k")), "the server does not use TLS")
     assert fails(kvd("get", url(start(*authority.issue(days=(-2, -1)).options), "/k")), "certificate has expired")
     named = start(*authority.issue("kv.example.com").options)

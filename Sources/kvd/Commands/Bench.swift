@@ -170,10 +170,17 @@ struct Bench: ClientCommand {
         let report = LoadReport(plan: plan, result: try generator.measure())
         try StandardOutput.write(json ? report.json : report.text)
         rows.append(report.row)
+        if plan.wire == .http, report.hasOnlyBadRequests { explainRejection(by: plan.target) }
       }
       if generator.isInterrupted { throw ExitCode(130) }
     }
     if !json && rows.count > 1 { try StandardOutput.write("\n" + LoadReport.tableHead + rows.joined()) }
+  }
+
+  /// Prints the reason if the server rejects every request. The load generator does not read response bodies.
+  private func explainRejection(by target: LoadTarget) {
+    guard let response = try? Target(target.httpURL).request("GET", patience: 2), response.status == 400 else { return }
+    printNotice(response.failure(from: target.httpURL).description)
   }
 
   /// Runs one plan after another with the client library.

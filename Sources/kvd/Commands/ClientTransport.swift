@@ -35,7 +35,8 @@ enum ClientTLS {
   /// Returns the message for an error, with the variable that may fix it.
   static func message(_ error: TLSError, address: String) -> String {
     let hints = [
-      ("trusted authority", " Set KVD_CA_FILE."),
+      ("trusted authority", " Set KVD_CA_FILE, and check that the node's --tls-cert includes the intermediates."),
+      ("contains no private key", " Set KVD_KEY_FILE."),
       ("for the name", " Use a name that the certificate lists, or set KVD_SERVER_NAME."),
       ("requires a client certificate", " Set KVD_CERT_FILE and KVD_KEY_FILE."),
     ]
