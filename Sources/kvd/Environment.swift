@@ -27,7 +27,8 @@ struct Environment {
         values[name] = value
       } else if Environment.vital.contains(name) {
         throw SettingError(sentence: "\(variable) is empty: set it to a file name, or unset it.")
-      } else {
+      } else if name != "zone" {
+        // Kubernetes leaves the zone empty for a pod without that label, which is no mistake.
         warnings.append("\(variable) is empty and is treated as unset")
       }
     }

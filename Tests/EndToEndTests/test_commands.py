@@ -170,7 +170,8 @@ class TestSettings:
     def test_misspelt_and_empty_variables_make_warnings(self, start):
         _, said = self.settings(
             start, KVD_MEMROY="1GiB", KVD_LOGLEVEL="debug", KVD_CORES="", KVD_JOIN="", KVD_SOMETHING_ELSE="1",
-            KVD_PORT="3000")
+            KVD_PORT="3000", KVD_ZONE="")
+        assert not any("KVD_ZONE" in line for line in said)
         for word in ("KVD_MEMORY?", "KVD_LOG_LEVEL?", "KVD_CORES is empty", "KVD_JOIN is empty", "KVD_SOMETHING_ELSE",
                      "KVD_HTTP=0.0.0.0:3000"):
             assert any(word in line for line in said), (word, said)
