@@ -285,6 +285,30 @@ class TestKeys:
         page.click(".editor .problem button")
         until(lambda: lone.call("GET", path).body == b'{"a":', "it is saved", 20)
 
+    def test_a_new_key_warns_of_invalid_json_and_of_an_existing_key(self, page, lone):
+        path = put(lone, "created", "taken", "old")
+        find(page, "created")
+        page.click("#new")
+        page.type("#new-key", "taken")
+        page.type("#value", '{"a":')
+        page.click(".editor .main")
+        until(lambda: "isn’t valid JSON" in page.text(".editor .problem"), "the warning", 20)
+        page.click(".editor .problem button")
+        until(lambda: "already exists" in page.text(".editor .problem"), "the conflict", 20)
+        assert lone.call("GET", path).body == b"old"
+
+    def test_a_permanent_key_gets_the_time_to_live_of_its_map_only_after_a_warning(self, page, lone):
+        path = put(lone, "expiring", "permanent", "old")
+        assert lone.call("PUT", "/v1/maps/expiring", '{"ttl":"1h"}').status < 300
+        find(page, "expiring")
+        choose(page, "permanent")
+        page.type("#value", "new")
+        page.click(".editor .main")
+        until(lambda: "would expire after 1h" in page.text(".editor .problem"), "the warning", 20)
+        assert lone.call("GET", path).body == b"old"
+        page.click(".editor .problem button")
+        until(lambda: lone.call("GET", path).body == b"new", "it is saved", 20)
+
     def test_large_and_binary_values(self, page, lone):
         put(lone, "big", "binary", bytes(range(256)))
         put(lone, "big", "huge", b"0123456789" * 1_000_000, Content_Type="text/plain")

@@ -159,7 +159,10 @@ function editor(current) {
   const value = isText ? make('textarea', { id: 'value', spellcheck: 'false', rows: '14' })
     : make('input', { id: 'value', type: 'file' });
   if (isText) value.value = formatJSON(current.text);
-  const life = make('input', { id: 'life', value: lifeText(current), placeholder: 'none', autocomplete: 'off' });
+  const life = make('input', {
+    id: 'life', value: lifeText(current), autocomplete: 'off',
+    placeholder: current.revision ? 'none' : 'the map’s default',
+  });
   const type = make('input', { id: 'type', value: current.type ?? '', spellcheck: 'false', list: 'types' });
   const saving = make('button', { type: 'button', click: () => download(current) }, 'Download');
   return make(
@@ -221,16 +224,34 @@ function expectsJSON(current, type) {
   return /[/+]json\s*(;|$)/i.test(type) || (type === (current.type ?? '') && isJSONDocument(current.text));
 }
 
-async function save(event, current, fields, { checksJSON = true } = {}) {
+/** Warns of a value that should be JSON, or that looks like JSON in a new key, and isn't valid. */
+function jsonWarning(current, body, type) {
+  const looksLikeJSON = !current.revision && /^\s*(\{\s*"|\[\s*["{])/.test(body);
+  const error = (looksLikeJSON || expectsJSON(current, type)) && jsonError(body);
+  return error && `the value isn’t valid JSON. ${error}`;
+}
+
+/** Warns that a key which is shown without a time to live would get its map's default, as with any PUT. */
+async function expiryWarning({ map, revision }) {
+  if (!revision) return '';
+  const page = await askJSON(`v1/maps/${encodeURIComponent(map)}?limit=1&order=hash`).catch(() => null);
+  const ttl = page?.settings?.ttl ?? '0ms';
+  return ttl !== '0ms' && `the key would expire after ${ttl}, which is the default of its map.`;
+}
+
+async function save(event, current, fields, { warns = true } = {}) {
   event.preventDefault();
   const { value, life, type } = fields;
   const body = value.type === 'file' ? value.files[0] : textToSave(value.value, current.text);
   if (body === undefined) return showProblem('Choose a file first.');
-  const error = checksJSON && value.type !== 'file' && expectsJSON(current, type.value.trim()) && jsonError(body);
-  if (error) {
-    const click = (again) => save(again, current, fields, { checksJSON: false });
+  const warnings = !warns ? [] : [
+    value.type !== 'file' && jsonWarning(current, body, type.value.trim()),
+    !life.value.trim() && await expiryWarning(current),
+  ].filter(Boolean);
+  if (warnings.length > 0) {
+    const click = (again) => save(again, current, fields, { warns: false });
     return showProblem(
-      `Not saved: the value isn’t valid JSON. ${error} `, make('button', { type: 'button', click }, 'Save anyway'));
+      `Not saved: ${warnings.join(' Also, ')} `, make('button', { type: 'button', click }, 'Save anyway'));
   }
   // An untouched time to live goes on; one that was typed begins now.
   const isSame = life.value.trim() === life.defaultValue;
@@ -302,9 +323,10 @@ async function showConflict(current) {
     return showProblem('Nothing was changed: this key has since been deleted. Save again to recreate it.');
   }
   const place = entry.querySelector('.editor .problem');
+  const reason = current.revision ? 'another client has changed this key' : 'this key already exists';
   current.revision = now.revision;
   place.replaceChildren(
-    'Nothing was changed: another client has changed this key. Its current value:',
+    `Nothing was changed: ${reason}. Its current value:`,
     make('pre', { tabindex: '0' }, now.text === null ? `${bytes(now.size)} of data`
       : formatJSON(now.text).slice(0, shownBytes)),
     make('button', { type: 'button', click: () => openKey(current.map, current.key) }, 'Use this value'),

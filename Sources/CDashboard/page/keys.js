@@ -37,6 +37,7 @@ byId('new').addEventListener('click', () => {
 /** Shows what the URL names. The list is kept if only the key differs. */
 function showKeys({ map, prefix = '', key, watch }, reload) {
   map ||= 'default';
+  watch = watch && !['false', '0'].includes(watch);
   if (reload || map !== listing.map || prefix !== listing.prefix || Boolean(watch) !== Boolean(source)) {
     stopWatching();
     [find.map.value, find.prefix.value] = [map, prefix];
