@@ -141,6 +141,12 @@ def map_path():
 
 
 @pytest.fixture
+def space(map_path):
+    """The name of a map that no other test uses."""
+    return map_path.rpartition("/")[2]
+
+
+@pytest.fixture
 def name(key):
     """A key of the map "default" that no other test uses, as bytes."""
     return key[1:].encode()

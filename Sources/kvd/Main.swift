@@ -26,7 +26,20 @@ import Reactor
     if let word = arguments.first, !word.hasPrefix("-"), !names.contains(word) {
       exit(withError: ValidationError("Unknown command \"\(word)\". \(suggestion(for: word))"))
     }
+    if let advice = adviceOnOrder(of: arguments) { exit(withError: ValidationError(advice)) }
     main(arguments)
+  }
+
+  /// Explains two mistakes that the parser would only report as unknown options.
+  private static func adviceOnOrder(of arguments: [String]) -> String? {
+    guard let first = arguments.first else { return nil }
+    if first.hasPrefix("--node"), let command = arguments.first(where: names.contains) {
+      return "Options follow the command: kvd \(command) --node ADDRESS"
+    }
+    guard first == "set" || first == "put" else { return nil }
+    let words = arguments.prefix { $0 != "--" }
+    let negative = zip(words, words.dropFirst()).first { !$0.hasPrefix("--") && $1.hasPrefix("-") && Double($1) != nil }
+    return negative.map { "Put -- before a value that starts with a dash: kvd \(first) KEY -- \($0.1)" }
   }
 
   /// All words that begin a command line.

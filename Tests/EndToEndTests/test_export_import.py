@@ -44,12 +44,6 @@ def kvd(node):
     return Commands(node)
 
 
-@pytest.fixture
-def space(map_path):
-    """The name of a map that no other test uses."""
-    return map_path.rpartition("/")[2]
-
-
 def path(space, key):
     return f"/v1/maps/{space}/{quote(key, safe='')}"
 
@@ -358,6 +352,19 @@ class TestImport:
         line = int(message.partition("Rows from line ")[2].split()[0])
         assert "memory" in message.lower() and 1 < line < 600
         assert {f"key-{number}" for number in range(line - 1)} <= set(Commands(node)("keys").split())
+
+
+@pytest.mark.parametrize("name", ["keys.jsonl", "keys.csv"])
+def test_an_empty_export_does_not_replace_a_full_one(kvd, space, tmp_path, name):
+    file = tmp_path / name
+    for _ in range(2):
+        assert kvd("export", file, "--map", space).startswith("0 keys")
+    kvd("set", "k", "v", "--map", space)
+    kvd("export", file, "--map", space)
+    exported = file.read_bytes()
+    assert "--force" in kvd.error("export", file, "--map", space + "-misspelt")
+    assert file.read_bytes() == exported and os.listdir(tmp_path) == [name]
+    assert kvd("export", file, "--map", space + "-misspelt", "--force").startswith("0 keys")
 
 
 def test_a_terminal_shows_a_progress_bar(kvd, space, tmp_path):

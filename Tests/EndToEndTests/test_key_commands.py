@@ -1,6 +1,8 @@
 """Selecting a node, error messages, and the commands for keys and maps."""
 
 import json
+import pty
+import select
 import socket
 import subprocess
 import threading
@@ -16,12 +18,6 @@ TOKEN = "0123456789abcdefghij"
 @pytest.fixture
 def kvd(node):
     return Commands(node)
-
-
-@pytest.fixture
-def space(map_path):
-    """The name of a map that no other test uses."""
-    return map_path.rpartition("/")[2]
 
 
 def fill(node, space, keys):
@@ -218,3 +214,30 @@ class TestJSON:
             first = watch.stdout.readline()
             watch.kill()
         assert json.loads(first)["key"] == "k"
+
+
+def test_common_mistakes_get_advice(kvd, node, space):
+    assert "The key is empty" in kvd.error("get", "", code=64)
+    assert "kvd keys --node ADDRESS" in kvd.error("--node", node.url, "keys", code=64)
+    assert "kvd set KEY -- -5" in kvd.error("set", "n", "-5", code=64)
+    kvd("set", "--map", space, "*n", "--", "-5")
+    assert kvd("get", "*n", "--map", space) == "-5" and kvd("keys", "*", "--map", space) == "*n\n"
+    assert "not a pattern" in kvd.error("keys", "n*", "--map", space, code=0)
+
+
+def test_a_snapshot_is_not_written_to_a_terminal(kvd):
+    screen, terminal = pty.openpty()
+    with open(screen), open(terminal):
+        assert "binary" in kvd.error("snapshot", "-", stdout=terminal, code=64)
+
+
+def test_a_terminal_shows_that_a_command_is_retrying(start):
+    waiting = start("--expect", "3", is_ready=False)
+    screen, terminal = pty.openpty()
+    with open(screen, "rb", buffering=0) as output, open(terminal), subprocess.Popen(
+            [BINARY, "del", "--all", "--node", waiting.url], stderr=terminal) as command:
+        shown = b""
+        while b"retrying" not in shown and select.select([output], [], [], 20)[0]:
+            shown += output.read(4096)
+        command.kill()
+    assert b"retrying for up to 30 s" in shown

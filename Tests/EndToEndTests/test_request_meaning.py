@@ -201,7 +201,7 @@ class TestText:
         assert run_kvd("get", node.url + key).stdout.encode() == value
         screen, terminal = pty.openpty()
         subprocess.run([BINARY, "get", node.url + key], stdout=terminal, check=True, timeout=20)
-        assert os.read(screen, 100).decode() == "é\\u001b[2J\\u009b\t."
+        assert os.read(screen, 100).decode() == "é\\u001b[2J\\u009b\t.\r\n"
         os.close(screen)
         os.close(terminal)
 

@@ -32,6 +32,8 @@ struct BatchSender {
     let target = try node.target("/v1/batch")
     let deadline = Clock.monotonic() + UInt64(Retry.patience) * 1_000_000_000
     var pending = indices
+    var progress = ProgressLine()
+    defer { progress.clear() }
     while !pending.isEmpty {
       var body: [UInt8] = []
       for index in pending {
@@ -47,7 +49,9 @@ struct BatchSender {
         return try send(Array(pending[(pending.count / 2)...]), of: operations, completion)
       }
       pending = try read(response, pending, mayRetry: Clock.monotonic() < deadline, completion)
-      if !pending.isEmpty { usleep(50_000) }
+      guard !pending.isEmpty else { return }
+      progress.show(Retry.waitingMessage)
+      usleep(50_000)
     }
   }
 

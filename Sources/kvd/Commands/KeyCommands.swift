@@ -1,4 +1,5 @@
 import ArgumentParser
+import Glibc
 import KVClientCore
 import Wire
 
@@ -17,6 +18,7 @@ struct KeyOptions: ParsableArguments {
     _ method: String, _ key: String, query: KeyValuePairs<String, String?> = [:], body: [UInt8] = [],
     fields: [String] = []
   ) throws -> HTTPResponse {
+    guard !key.isEmpty else { throw ValidationError("The key is empty.") }
     let isURL = map == nil && key.contains("://")
     guard !isURL || connection.node == nil else {
       throw ValidationError("--node cannot be combined with a URL. If \"\(key)\" is a key, add --map default.")
@@ -55,7 +57,11 @@ struct Get: ClientCommand {
 
   func execute() throws {
     let response = try options.request("GET", key)
-    guard json else { return try StandardOutput.show(response.body, isLast: true) }
+    guard json else {
+      // On a terminal, the prompt would otherwise follow the value on its line.
+      let needsNewline = isatty(1) == 1 && response.body.last != UInt8(ascii: "\n")
+      return try StandardOutput.show(needsNewline ? response.body + [UInt8(ascii: "\n")] : response.body, isLast: true)
+    }
     var object = JSONObjectWriter()
     response.withEntry(map: options.map ?? "default", key: Array(key.utf8)) { entry in
       object.add(entry, includingMap: options.map != nil || !key.contains("://"))

@@ -75,6 +75,9 @@ struct Keys: ClientCommand {
       remaining -= keys.count
       page = remaining > 0 ? try listing.nextPage() : nil
     }
+    if remaining == limit ?? .max, let prefix, prefix.contains("*") {
+      printNotice("no key starts with \"\(prefix)\". The argument is a prefix, not a pattern: omit the *.")
+    }
   }
 
   /// Reads and sorts the whole listing. If it is too long, returns the unsorted keys that were read so far.

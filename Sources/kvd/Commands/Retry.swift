@@ -4,6 +4,8 @@ import KVClientCore
 /// Asking again where a node can't be reached, or says that it will do shortly.
 enum Retry {
   static var patience: Int { 30 }
+  /// Explains a pause on a terminal.
+  static var waitingMessage: String { "the cluster is unavailable; retrying for up to \(patience) s" }
 
   /// - Parameter wasReached: the address is right, since it has answered before.
   static func untilAnswered(
@@ -11,8 +13,11 @@ enum Retry {
   ) throws -> HTTPResponse {
     // In microseconds. The pauses double up to a second.
     var (waited, pause) = (0, 20_000)
+    var progress = ProgressLine()
+    defer { progress.clear() }
     while true {
       let isLast = waited >= (patience - 1) * 1_000_000
+      if waited >= 1_000_000 { progress.show(waitingMessage) }
       do {
         let answer = try ask()
         if (answer.status != 503 && answer.status != 504) || isLast { return answer }

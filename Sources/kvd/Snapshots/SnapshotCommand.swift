@@ -51,6 +51,7 @@ struct SnapshotCommand: ClientCommand {
       progress.show("saving: \(count >> 20) MiB")
     }
     if try file == "-" || StandardOutput.redirect(toSpecialFile: file) {
+      guard isatty(1) == 0 else { throw ValidationError("A snapshot is binary. Specify a file, or use a pipe.") }
       try target.downloadSnapshot { bytes in
         try StandardOutput.write(bytes)
         note(bytes)

@@ -17,6 +17,7 @@ struct ExportCommand: ClientCommand {
   @Option(help: "Export only keys that start with this prefix.") var prefix: String?
   @Flag(help: "CSV: omit the byte order mark, and the apostrophes that keep cells as text in spreadsheets.")
   var raw = false
+  @Flag(help: "Replace the file even if no keys are found.") var force = false
   @OptionGroup var connection: NodeOptions
 
   /// Bytes that are written at once.
@@ -34,7 +35,16 @@ struct ExportCommand: ClientCommand {
       return
     }
     let draft = try DraftFile(file)
-    let count = try export(source, isFile: true, showsProgress: true) { try draft.write($0) }
+    var size = 0
+    let count = try export(source, isFile: true, showsProgress: true) { bytes in
+      size += bytes.count
+      try draft.write(bytes)
+    }
+    // A misspelt map or a cluster that has lost its data must not destroy an earlier export.
+    var old = stat()
+    guard count > 0 || force || stat(file, &old) != 0 || old.st_size <= size else {
+      throw ClientFailure(description: "no keys were found, so \(file) was not replaced. Use --force to empty it.")
+    }
     try draft.finish()
     try StandardOutput.write("\(counted(count, "key")) exported to \(file)\n")
   }
