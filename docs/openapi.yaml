@@ -7,31 +7,32 @@ info:
     name: Apache-2.0
     identifier: Apache-2.0
   description: |
-    Values are bytes: what was put comes back as it was, with the Content-Type it was put with.
+    Values are arbitrary bytes. They are returned unchanged, with the Content-Type they were stored with.
 
-    - A key is the rest of the path, percent-decoded; it is UTF-8 and may contain slashes. Generic clients encode a slash
-      in a path parameter as `%2F`, which names the same key as `/`.
-    - The keys `livez`, `readyz`, `metrics`, `health`, `messages` and everything that begins with `v1/` are words of this
-      API; as keys they are reached under `/v1/maps/default/{key}`. So are `.` and `..`, which clients resolve away.
-    - HEAD goes wherever GET does and answers the same without the body. OPTIONS goes everywhere and names the methods.
-    - What has content, and 304, says `Cache-Control: no-cache`: a cache may keep it, and asks before it uses it.
-    - A write with a header field that kvd can't do as it says is refused: `Content-Range`, `If-Unmodified-Since`, an unknown
+    - A key is the rest of the path, percent-decoded; it is UTF-8 and may contain slashes. Generic clients encode a
+      slash in a path parameter as `%2F`, which is equivalent to `/`.
+    - The names `livez`, `readyz`, `metrics`, `health`, `messages` and everything under `v1/` are reserved. Access keys
+      with these names at `/v1/maps/default/{key}`. The same applies to `.` and `..`, which clients remove from paths.
+    - HEAD works wherever GET does and omits the body. OPTIONS works everywhere and lists the allowed methods.
+    - Responses with a body, and 304, have `Cache-Control: no-cache`: a cache may store them, but must revalidate them.
+    - Writes with a header that kvd can't honour are rejected: `Content-Range`, `If-Unmodified-Since`, an unknown
       `If-…`, `Kvd-TTL` and `X-HTTP-Method-Override` with 400, `Content-Encoding` with 415.
-    - Every error has a body of type `application/problem+json` (RFC 9457) whose `detail` says what to do.
-    - A node with tokens (`--token-file`) answers 401 to requests without one, and 403 to those that the token doesn't
-      permit; only `/`, `/livez`, `/readyz` and `/health` are open. A write by a page of another origin gets 403, too, unless
-      `--allow-origin` names it. These two aren't listed below.
-    - A request that breaks HTTP/1.1 or a limit before it reaches a resource is answered 400, 408, 413, 414, 417, 431,
-      501, 503 or 505, and the connection is closed. These are listed below only where a well-formed request can meet them.
+    - Every error except the 503 of `/health` and `/readyz?verbose` has a body of type `application/problem+json` (RFC
+      9457) whose `detail` explains what to do.
+    - With `--token-file`, a node returns 401 without a token and 403 if the token doesn't permit the request; only `/`,
+      `/livez`, `/readyz` and `/health` are public. A cross-origin write also gets 403, unless `--allow-origin` lists
+      the origin. These two statuses aren't listed below.
+    - A request that violates HTTP/1.1 or a limit before it is routed gets 400, 408, 413, 414, 417, 431, 501, 503 or
+      505, and the connection is closed. These are listed below only where a well-formed request can cause them.
 tags:
   - name: keys
-    description: One key at a time.
+    description: Operations on keys.
   - name: maps
-    description: All keys of a map, and the map's settings.
+    description: Key listings and map settings.
   - name: logs
     description: Ordered logs.
   - name: node
-    description: The node itself.
+    description: Node and cluster status and administration.
 paths:
   /{key}:
     summary: A key of the map `default`.
@@ -39,7 +40,7 @@ paths:
       - $ref: '#/components/parameters/key'
     get: &get
       tags: [keys]
-      summary: The value, or with `at` what a JSON Pointer names inside it
+      summary: Get the value, or with `at` a part of a JSON value
       parameters:
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/ifMatch'
@@ -50,8 +51,8 @@ paths:
         - name: wait
           in: query
           description: |
-            How long to wait for a change if the key has the revision in If-None-Match, or doesn't exist and there is no such
-            field; at most an hour, also in `s`, `m` and `h`.
+            How long to wait for a change if the key's revision matches If-None-Match or, without that header, if the
+            key doesn't exist. At most an hour. The units `s`, `m` and `h` are also accepted.
           schema:
             type: string
             pattern: '^[0-9]{1,3}ms$'
@@ -59,8 +60,7 @@ paths:
         - $ref: '#/components/parameters/touch'
       responses: &getResponses
         '200':
-          description: |
-            The bytes that were put; with `at` the JSON value as it is written in them, as `application/json`.
+          description: The stored value; with `at`, the selected JSON value verbatim, as `application/json`.
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
@@ -71,12 +71,12 @@ paths:
           content:
             '*/*': {}
         '304':
-          description: If-None-Match names the current revision.
+          description: If-None-Match matches the current revision.
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
         '307':
-          description: With `redirect=true`, where the key's owner answers HTTP; this node has no copy.
+          description: With `redirect=true`, a redirect to the key's owner if this node has no replica.
           headers:
             Location:
               required: true
@@ -106,7 +106,7 @@ paths:
           $ref: '#/components/responses/Full'
     head:
       tags: [keys]
-      summary: As GET, without the body
+      summary: Same as GET, without the body
       parameters:
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/ifMatch'
@@ -119,9 +119,8 @@ paths:
       tags: [keys]
       summary: Store the value, or set a part of a JSON value
       description: |
-        Without `at` the body replaces the value. With `at` it is a JSON text that replaces, or is added as, what the pointer
-        names; missing containers on the way are created, and the Content-Type and the time to live of a value that is there
-        stay.
+        Without `at`, the body replaces the value. With `at`, the body is JSON that is set at the pointer; missing
+        parent containers are created, and an existing value keeps its Content-Type and time to live.
       parameters:
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/ttl'
@@ -172,27 +171,28 @@ paths:
           $ref: '#/components/responses/Full'
     post: &post
       tags: [keys]
-      summary: Count, append, or have a worker serve the request; without `op` and `send` as PUT
+      summary: Increment, append, or send a request to a worker; without `op` or `send`, same as PUT
       description: |
-        `op=incr` adds `by` to a decimal 64-bit integer (a missing key is 0) and answers the sum; `op=append` puts the body
-        behind the value (a missing key is empty). Both keep the Content-Type and the time to live of a value that is there.
-        `op=touch` gives the value the time to live of `ttl`, and keeps everything else, the ETag too.
-        `send` gives the body to a worker, as a request of that type, and answers with the worker's reply: 200, 201, 202 or
-        204, or an error. It goes with `answer`, `w` and `timeout`.
-        Send an Idempotency-Key with what may be sent again. (PUT takes `op`, too, but clients and proxies may repeat a PUT
-        by themselves, and then it counts twice.)
+        `op=incr` adds `by` to a decimal 64-bit integer (a missing key counts as 0) and returns the sum. `op=append`
+        appends the body (a missing key counts as empty). Both keep an existing value's Content-Type and time to live.
+        `op=touch` sets the time to live to `ttl` and changes nothing else, not even the ETag.
+        `send` passes the body to a worker as a request of that type, and returns the worker's reply: 200, 201, 202, 204
+        or an error. It can be combined with `answer`, `w` and `timeout`.
+        Use an Idempotency-Key if the request may be retried. (PUT also accepts `op`, but clients and proxies may retry
+        a PUT automatically, which would apply it twice.)
       parameters:
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/op'
         - name: send
           in: query
-          description: The type of the request, for workers that handle it. Without any it is 503.
+          description: The request type. If no worker handles it, the status is 503.
           schema:
             $ref: '#/components/schemas/JobType'
         - name: answer
           in: query
           description: |
-            With `send`: wait for the worker's reply, until the key's owner has the request in its memory, or for nothing.
+            With `send`: `reply` waits for the worker's reply, `ack` waits until the key's owner has the request in
+            memory, and `none` doesn't wait.
           schema:
             type: string
             enum: [reply, ack, none]
@@ -216,7 +216,7 @@ paths:
         '201':
           $ref: '#/components/responses/Created'
         '202':
-          description: The request is on its way to a worker, as `answer` says.
+          description: The request was accepted for delivery to a worker (see `answer`).
         '400':
           $ref: '#/components/responses/BadRequest'
         '409':
@@ -241,7 +241,7 @@ paths:
           $ref: '#/components/responses/Full'
     delete: &delete
       tags: [keys]
-      summary: Remove the key, or with `at` what a JSON Pointer names inside its value
+      summary: Delete the key, or with `at` a part of a JSON value
       parameters:
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/w'
@@ -255,14 +255,14 @@ paths:
       responses:
         '200':
           description: |
-            With `at`; the rest of the value has this revision. Or the old value, if `Prefer` asks for it.
+            With `at`, ETag is the revision of the edited value. With `Prefer`, the body is the previous value.
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
           content:
             '*/*': {}
         '204':
-          description: The key is gone; ETag is the revision of its removal.
+          description: The key was deleted; ETag is the revision of the deletion.
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
@@ -294,8 +294,8 @@ paths:
       tags: [keys]
       summary: Edit the JSON value with a JSON Merge Patch or a JSON Patch
       description: |
-        An edit is atomic and leaves every byte that it doesn't name as it was. A merge patch of a missing key makes one; a
-        JSON Patch of a missing key is 404. An operation that doesn't fit the document is 409, a malformed patch 400.
+        An edit is atomic and leaves all other bytes unchanged. If the key is missing, a merge patch creates it and a
+        JSON Patch gets 404. An operation that can't be applied to the document gets 409, a malformed patch 400.
       parameters:
         - $ref: '#/components/parameters/ttl'
         - $ref: '#/components/parameters/w'
@@ -348,7 +348,7 @@ paths:
           $ref: '#/components/responses/Full'
     options: &options
       tags: [keys]
-      summary: The methods and the patch formats
+      summary: List the allowed methods and patch formats
       responses:
         '204':
           $ref: '#/components/responses/Methods'
@@ -366,11 +366,11 @@ paths:
   /v1/maps:
     get:
       tags: [maps]
-      summary: The cluster's maps, sorted by name, with their sizes and settings
+      summary: List the cluster's maps, sorted by name, with their sizes and settings
       description: |
-        Lists `default` and every map that has keys or settings, as far as the token covers them. If a node is down,
-        other replicas are counted. If a partition has no reachable replica, it is left out and `warnings` says so.
-        The status is 503 until all nodes run version 0.3.0 or later.
+        Lists `default` and every map with keys or settings that the token may access. If a node is down, other replicas
+        are counted. A partition with no reachable replica is omitted and reported in `warnings`. The status is 503
+        until all nodes run version 0.3.0 or later.
       parameters:
         - $ref: '#/components/parameters/namePrefix'
         - $ref: '#/components/parameters/nameAfter'
@@ -396,7 +396,7 @@ paths:
                     description: The `after` of the next page; null on the last page.
                     type: [string, 'null']
                   warnings:
-                    description: Why the page may be incomplete, in sentences; empty if it is complete.
+                    description: Messages that explain why the page may be incomplete; empty if it is complete.
                     type: array
                     items:
                       type: string
@@ -409,40 +409,40 @@ paths:
       - $ref: '#/components/parameters/map'
     get:
       tags: [maps]
-      summary: One page of the map's keys, and the map's settings
+      summary: List one page of the map's keys, with the map's settings
       description: |
-        Keys come in the order of their hashes, unless `order` says otherwise, or all are in one partition: then they are
-        sorted. A key that exists throughout a listing comes exactly once. The work for a
-        page is bounded, so a page may be short or empty and still have a `next`; the listing ends with `next: null`.
+        Keys are in hash order, unless `order` is set or all keys are in one partition, in which case they are sorted. A
+        key that exists throughout a listing is returned exactly once. The work per page is bounded, so a page may be
+        short or empty and still have a `next`; the listing ends with `next: null`.
       parameters:
         - name: prefix
           in: query
-          description: Only keys that begin with these bytes, fewer than `limits.key`.
+          description: Only keys with this prefix, which must be shorter than `limits.key` bytes.
           schema:
             type: string
         - name: after
           in: query
           description: |
-            The `next` of the page before. With `order` `key` or `-key` also any other text: the page begins behind it.
+            The `next` of the previous page. If `order` is `key` or `-key`, any string: the page starts after it.
           schema:
             type: string
         - name: values
           in: query
-          description: Whether each key comes with its value and ETag. By default only with `order` `value` and `-value`.
+          description: Whether to include each value and ETag. By default, only if `order` is `value` or `-value`.
           schema:
             type: string
             enum: ['true', 'false']
         - name: order
           in: query
           description: |
-            Sorted by key, or by value from the smallest or largest number on. Values that aren't numbers are left out of
-            the latter. `hash` doesn't sort, and works for maps of any size; it is the default except for atomic maps.
+            Sorts by key or by numeric value; `-` means descending. Sorting by value omits non-numeric values. `hash`
+            doesn't sort, and works for maps of any size; it is the default except for atomic maps.
           schema:
             type: string
             enum: [key, '-key', value, '-value', hash]
         - name: limit
           in: query
-          description: Keys of the page at most, up to `limits.listingKeys`.
+          description: The maximum number of keys in the page, up to `limits.listingKeys`.
           schema:
             type: integer
             minimum: 1
@@ -450,19 +450,18 @@ paths:
             default: 1000
         - name: handle
           in: query
-          description: |
-            Instead of a page, wait for a request of this type, as a worker does. It goes with `wait` alone.
+          description: Poll as a worker for a request of this type, instead of listing keys. Combines only with `wait`.
           schema:
             $ref: '#/components/schemas/JobType'
         - name: wait
           in: query
-          description: How long to wait for a request, at most an hour; also in `s`, `m` and `h`.
+          description: How long to wait for a request, at most an hour. The units `s`, `m` and `h` are also accepted.
           schema:
             type: string
             pattern: '^[0-9]{1,3}ms$'
       responses:
         '204':
-          description: With `handle`, there is no request.
+          description: With `handle`, no request is available.
         '200':
           description: A page; or with `handle`, a request.
           content:
@@ -488,7 +487,7 @@ paths:
                                 description: Null if it is longer than 64 KiB.
                                 type: [string, 'null']
                               base64:
-                                description: The value isn't UTF-8, and shown in base64.
+                                description: The value isn't UTF-8 and is base64-encoded.
                                 const: true
                               etag:
                                 type: string
@@ -506,10 +505,10 @@ paths:
           $ref: '#/components/responses/Unavailable'
     post:
       tags: [maps]
-      summary: Finish a request, as the worker that has it
+      summary: Complete a request as a worker
       description: |
-        The sender gets the reply, and the key the value, if the key is still as the worker saw it. 409 if the request isn't
-        the worker's any more, or is given out again because the key was changed.
+        If the key hasn't changed since the worker received it, the value is stored and the sender gets the reply. The
+        status is 409 if the request no longer belongs to this worker, or is dispatched again because the key changed.
       parameters:
         - name: done
           in: query
@@ -525,7 +524,7 @@ paths:
               $ref: '#/components/schemas/JobAnswer'
       responses:
         '204':
-          description: As many nodes hold the change as the sender asked for.
+          description: The change has met the sender's write concern.
         '400':
           $ref: '#/components/responses/BadRequest'
         '409':
@@ -544,12 +543,13 @@ paths:
       tags: [maps]
       summary: Replace the map's settings
       description: |
-        What the body doesn't name gets its default. A map needs no settings to exist. All nodes have the same settings, and
-        the answer comes when this one has them. `ttl` is the time to live of all values made without one. `replicas`, at most the
-        cluster's own, is how many nodes the write concerns `majority` and `all` count. With `mode` `cache` a value is at its
-        owner alone, and for a while at nodes that read it. With `atomic` all keys are in one partition, so that batches can
-        be atomic. What a map has in these modes is apart from what it has in others. With `checked`, a worker has to agree to
-        each write. The map `default` is always replicated. `history` says how many bytes of changes are kept for watchers that are slow or come back.
+        Omitted settings are reset to their defaults. A map needs no settings to exist. Settings are cluster-wide; the
+        response is sent once this node has them. `ttl` is the time to live of values created without one. `replicas`,
+        at most the cluster's, is the number of nodes that the write concerns `majority` and `all` refer to. `history`
+        is the number of bytes of changes kept for watchers that are slow or reconnect.
+        In `mode` `cache`, a value is stored only on its owner, and briefly on nodes that read it. In `atomic`, all keys
+        are in one partition, which allows atomic batches. Switching to or from these two modes hides the values written
+        in another mode. In `checked`, a worker must accept each write. The map `default` is always replicated.
       requestBody:
         required: true
         content:
@@ -558,7 +558,7 @@ paths:
               $ref: '#/components/schemas/MapSettings'
       responses:
         '200':
-          description: The settings from now on.
+          description: The new settings.
           content:
             application/json:
               schema:
@@ -584,19 +584,19 @@ paths:
   /v1/batch:
     post:
       tags: [keys]
-      summary: Many operations in one request
+      summary: Execute multiple operations in one request
       description: |
-        Each operation is answered as if it had come alone, in order, unless the batch is atomic. A batch that is malformed
-        anywhere does nothing. A value with which the answer would be beyond `limits.batchAnswer` (16 MiB) is left out: the
-        result of that `get` is 413. Read the key by itself.
+        Unless the batch is atomic, operations run in order, each as if sent alone. If any part of a batch is malformed,
+        nothing is executed. A `get` whose value would make the response exceed `limits.batchAnswer` (16 MiB) has status
+        413; read that key separately.
 
-        An atomic batch is done as a whole or not at all. Its operations are on one map whose `mode` is `atomic`; else it is
-        409. If one fails, the answer has its status and names its place. It may write 32 KiB; its results may have 1 MiB, and
-        4 KiB with an Idempotency-Key.
+        An atomic batch applies all of its operations or none. They must be on one map whose `mode` is `atomic`;
+        otherwise the status is 409. If an operation fails, the response has its status and index. The batch can write
+        up to 32 KiB; its results may total 1 MiB, or 4 KiB with an Idempotency-Key.
 
-        What the request says is said for each of its operations: `w` and `read`, where an operation has none of its own,
-        `timeout`, and the Idempotency-Key. A batch that is sent again with it changes nothing again, also where only a part
-        of it had been done. It may have `limits.idempotencyKeys` writes for one partition then.
+        The request's `timeout` and Idempotency-Key apply to each operation, as do `w` and `read` unless the operation
+        sets its own. A retry with the same Idempotency-Key applies no operation twice, even if only part of the batch
+        was executed. With an Idempotency-Key, a batch can have up to `limits.idempotencyKeys` writes per partition.
       parameters:
         - $ref: '#/components/parameters/w'
         - $ref: '#/components/parameters/timeout'
@@ -604,7 +604,7 @@ paths:
         - $ref: '#/components/parameters/idempotencyKey'
         - name: atomic
           in: query
-          description: The same as the member `atomic` of the body, for a body that is an array.
+          description: Equivalent to the body's `atomic` field; use it if the body is an array.
           schema:
             type: boolean
             default: false
@@ -626,7 +626,7 @@ paths:
                       $ref: '#/components/schemas/BatchOperations'
       responses:
         '200':
-          description: One result for each operation, in their order.
+          description: One result per operation, in request order.
           content:
             application/json:
               schema:
@@ -658,10 +658,10 @@ paths:
   /v1/logs:
     get:
       tags: [logs]
-      summary: The cluster's logs, sorted by name, with their sizes and retention limits
+      summary: List the cluster's logs, sorted by name, with their sizes and retention limits
       description: |
-        Lists every log that has had a message or has retention limits, as far as the token covers them. Unreachable
-        nodes and older versions are handled as for `/v1/maps`.
+        Lists every log that has had a message or has retention limits, and that the token may access. Unreachable nodes
+        and older versions are handled as for `/v1/maps`.
       parameters:
         - $ref: '#/components/parameters/namePrefix'
         - $ref: '#/components/parameters/nameAfter'
@@ -687,7 +687,7 @@ paths:
                     description: The `after` of the next page; null on the last page.
                     type: [string, 'null']
                   warnings:
-                    description: Why the page may be incomplete, in sentences; empty if it is complete.
+                    description: Messages that explain why the page may be incomplete; empty if it is complete.
                     type: array
                     items:
                       type: string
@@ -702,31 +702,31 @@ paths:
       tags: [logs]
       summary: Read, wait for, or follow messages
       description: |
-        Only messages that a majority holds are shown, in the order of their positions. With `Accept: text/event-stream` the
-        response doesn't end: each message is an event whose id is its position, and `Last-Event-ID` continues behind it. The
-        events `mark`, `reset` and `gap` say where to continue, that the log has started again, and that it has dropped messages.
+        Returns only messages that a majority holds, ordered by position. With `Accept: text/event-stream` the response
+        is a stream: each message is an event whose id is its position, and `Last-Event-ID` resumes after it. The event
+        `mark` gives the resume point, `reset` means that the log has restarted, and `gap` that it has dropped messages.
       parameters:
         - name: from
           in: query
-          description: The first position, the `cursor` of the last page, or `now` for messages that are yet to come.
+          description: The first position, the `cursor` of the previous page, or `now` for new messages only.
           schema:
             type: string
             pattern: '^([0-9]{1,18}(-[0-9]{1,9}-[0-9]{1,18})?|now)$'
         - name: ids
           in: query
-          description: With `cursor`, a page has a `cursor`, and the messages of a stream have cursors as their ids.
+          description: With `cursor`, pages include a `cursor`, and streamed messages have cursors as their ids.
           schema:
             enum: [position, cursor]
         - name: read
           in: query
           description: |
-            `local` reads this node's copy, and `committed` only the owner's. By default the owner is asked, and the copy is read
-            if there is no majority.
+            `local` reads this node's replica, and `committed` only the owner's. The default reads from the owner, and
+            falls back to the local replica if there is no majority.
           schema:
             enum: [local, committed]
         - name: limit
           in: query
-          description: Messages at most; beyond 10000 it is 10000.
+          description: The maximum number of messages; capped at 10000.
           schema:
             type: integer
             format: int64
@@ -735,13 +735,14 @@ paths:
             default: 100
         - name: wait
           in: query
-          description: How long to wait for a message if there is none yet, at most an hour; also in `s`, `m` and `h`.
+          description: |
+            How long to wait if there is no message yet, at most an hour. The units `s`, `m` and `h` are also accepted.
           schema:
             type: string
             pattern: '^[0-9]{1,3}ms$'
       responses:
         '200':
-          description: Messages, and what the log has.
+          description: The messages, and the log's first and last positions.
           content:
             application/json:
               schema:
@@ -754,10 +755,10 @@ paths:
                   last: *position
                   next: *position
                   cursor:
-                    description: Where to continue. Unlike `next`, it shows when the log has started again.
+                    description: Where to continue. Unlike `next`, it detects a restart of the log.
                     type: string
                   reset:
-                    description: The log has started again since the cursor, and the page begins with its oldest message.
+                    description: The log has restarted since the cursor; the page begins with its oldest message.
                     const: true
                   messages:
                     type: array
@@ -796,12 +797,12 @@ paths:
             schema: {}
       responses:
         '201': &appended
-          description: The position, or those of the first and the last line.
+          description: The message's position, or the positions of the first and last lines.
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
             Location:
-              description: The message, or the first one.
+              description: The URL of the message, or of the first one.
               schema:
                 type: string
           content:
@@ -829,7 +830,7 @@ paths:
           $ref: '#/components/responses/Full'
     put:
       tags: [logs]
-      summary: Say what the log keeps
+      summary: Set the log's retention limits
       requestBody:
         required: true
         content:
@@ -854,7 +855,7 @@ paths:
                       minimum: 1
       responses:
         '200':
-          description: The limits in force.
+          description: The limits now in effect.
           content:
             application/json:
               schema:
@@ -870,10 +871,10 @@ paths:
           $ref: '#/components/responses/Full'
     delete:
       tags: [logs]
-      summary: Remove the log
+      summary: Delete the log
       responses:
         '204':
-          description: It is gone; the next message has position 1.
+          description: The log was deleted; the next message gets position 1.
         '400':
           $ref: '#/components/responses/BadRequest'
         '404':
@@ -895,7 +896,7 @@ paths:
           maximum: 9223372036854775807
     get:
       tags: [logs]
-      summary: One message as it was sent
+      summary: Get one message as it was sent
       responses:
         '200':
           description: The message, with its Content-Type.
@@ -914,21 +915,22 @@ paths:
   /v1/snapshot:
     get:
       tags: [node]
-      summary: All data of the cluster
+      summary: Take a snapshot of the cluster
       description: |
-        One file with the keys of all maps, their settings, and ordered logs. It is made while clients write: a key that
-        nobody changes meanwhile is there exactly once, and maps in mode `atomic` are as they were at one moment. A response
-        that breaks off isn't a whole snapshot.
+        One file with the keys and settings of all maps, and the ordered logs. Writes continue during the snapshot: a
+        key that doesn't change meanwhile is included exactly once, and each map in mode `atomic` is saved at a single
+        point in time. A truncated response is not a complete snapshot.
       parameters:
         - name: partial
           in: query
-          description: Whether partitions without a majority are taken from this node's copies, or left out.
+          description: |
+            Allow a snapshot without a majority. Affected partitions are read from this node's replicas, or omitted.
           schema:
             type: boolean
             default: false
       responses:
         '200':
-          description: The snapshot, at most `limits.catchUpRate` bytes a second.
+          description: The snapshot, sent at up to `limits.catchUpRate` bytes per second.
           content:
             application/octet-stream:
               schema:
@@ -940,22 +942,22 @@ paths:
           $ref: '#/components/responses/Unavailable'
     post:
       tags: [node]
-      summary: Write a snapshot back
+      summary: Restore a snapshot
       description: |
-        The whole snapshot is checked first; one that is damaged writes nothing. Keys, logs and settings that exist stay as
-        they are. After an error, a part may be written: send it again. It may have 1 MiB and what `limits.editedValue`
-        permits, and `limits.batchOperations` keys and messages; `kvd restore` takes longer ones.
+        The whole snapshot is verified first; if it is damaged, nothing is written. Existing keys, logs and settings are
+        kept. After an error it may be partly restored; send it again. It is limited to 1 MiB plus `limits.editedValue`,
+        and to `limits.batchOperations` keys and messages; use `kvd restore` for larger snapshots.
       parameters:
         - name: epoch
           in: query
-          description: Makes new revisions higher than those of this epoch. The response is 503 until they are.
+          description: Raises new revisions above this epoch. The status is 503 until that is done.
           schema:
             type: integer
             minimum: 0
             maximum: 3221225472
         - name: replace
           in: query
-          description: Whether keys, logs and settings that exist are replaced.
+          description: Whether to replace existing keys, logs and settings.
           schema:
             type: boolean
             default: false
@@ -968,7 +970,7 @@ paths:
               format: binary
       responses:
         '200':
-          description: How many keys and messages were written, were left as they are, and have expired.
+          description: The numbers of keys and messages that were written, were kept unchanged, or had expired.
           content:
             application/json:
               schema:
@@ -995,8 +997,8 @@ paths:
       tags: [maps]
       summary: Watch a map
       description: |
-        Sends the keys of a map, an event `mark`, and then every change. The response doesn't end. `Last-Event-ID`, or `from`,
-        continues behind a mark.
+        Streams the keys of a map, a `mark` event, and then every change. The stream stays open. `Last-Event-ID` or
+        `from` resumes after a mark.
       parameters:
         - name: map
           in: query
@@ -1005,23 +1007,23 @@ paths:
             type: string
         - name: prefix
           in: query
-          description: Only keys that begin with this.
+          description: Only keys with this prefix.
           schema:
             type: string
         - name: from
           in: query
-          description: The id of a mark, or `now` for changes alone.
+          description: The id of a mark, or `now` for changes only.
           schema:
             type: string
         - name: values
           in: query
-          description: Whether events have the values.
+          description: Whether events include values.
           schema:
             type: boolean
             default: true
       responses:
         '200':
-          description: Events, as they happen.
+          description: The event stream.
           content:
             text/event-stream:
               schema:
@@ -1033,11 +1035,11 @@ paths:
   /messages:
     get:
       tags: [logs]
-      summary: All messages of the log `messages`
-      description: At most 10000 from the first one on; `from`, `limit` and `wait` work as for `/v1/logs/{log}`.
+      summary: Read the log `messages`
+      description: Returns the first 10000 messages at most; `from`, `limit` and `wait` work as for `/v1/logs/{log}`.
       responses:
         '200':
-          description: The data of each message, in their order.
+          description: The data of each message, in order.
           content:
             application/json:
               schema:
@@ -1091,12 +1093,11 @@ paths:
   /:
     get:
       tags: [node]
-      summary: Who this node is
-      description: |
-        Browsers, whose Accept names `application/xhtml+xml`, get the dashboard instead, with an ETag.
+      summary: Get the node's identity and status
+      description: Browsers (requests that accept `application/xhtml+xml`) get the dashboard instead, with an ETag.
       responses:
         '200':
-          description: The node's status; `goose` is the leader of the cluster, of which there is at most one.
+          description: The node's status; `goose` is the cluster's leader. There is at most one.
           content:
             application/json:
               schema:
@@ -1114,10 +1115,11 @@ paths:
                         enum: [seeking, joining, active, down, leaving]
                       waiting:
                         type: string
-                        description: What a node waits for that seeks its cluster, and what helps. Only there if it waits.
+                        description: |
+                          Why a node in state `seeking` is waiting, and the remedy. Present only while it waits.
                   leader: &leader
                     type: [string, 'null']
-                    description: The leader's name; null while this node knows none.
+                    description: The leader's name; null if no leader is known.
                   cluster: &cluster
                     type: object
                     required: [name, id]
@@ -1126,14 +1128,14 @@ paths:
                         type: string
                       id:
                         type: [string, 'null']
-                        description: 32 hexadecimal digits; null while the node seeks its cluster.
+                        description: 32 hexadecimal digits; null during cluster discovery.
                   epoch: &epoch
                     type: integer
                     minimum: 0
-                    description: Counts the changes of the topology, as far as this node has heard of them.
+                    description: The number of topology changes known to this node.
                   quorum: &quorum
                     type: boolean
-                    description: Whether the node reaches a majority; without, it is read-only.
+                    description: Whether the node can reach a majority. If not, it is read-only.
                   version:
                     type: string
                   cores:
@@ -1145,10 +1147,12 @@ paths:
   /health:
     get:
       tags: [node]
-      summary: The health of the cluster as this node sees it
+      summary: Get the cluster's health as this node sees it
       responses:
         '200':
-          description: The node takes writes; `degraded` where another member isn't well, a partition is stalled or a rival cluster is there.
+          description: |
+            The node accepts writes. `degraded` if another member isn't healthy, a partition is stalled, or another
+            cluster has the same name.
           content: &health
             application/json:
               schema:
@@ -1164,15 +1168,15 @@ paths:
                     type: string
                   stalled:
                     type: integer
-                    description: Partitions that take no writes, since too few of the nodes that hold them are up.
+                    description: Partitions that reject writes because too few of their replicas are up.
                   warnings:
                     type: array
-                    description: What the operator should know, and what helps.
+                    description: Warnings for the operator, with remedies.
                     items:
                       type: string
                   nodes:
                     type: object
-                    description: The other members by name, and dead ones that were removed in the last 10 minutes.
+                    description: The other members by name, including dead ones removed in the last 10 minutes.
                     additionalProperties:
                       type: object
                       required: [status, failed_attempts, state, id]
@@ -1181,7 +1185,7 @@ paths:
                           enum: [Healthy, Suspected, Unhealthy]
                         failed_attempts:
                           type: integer
-                          description: Pings in a row without an answer.
+                          description: Consecutive failed pings.
                         state:
                           enum: [joining, active, down, leaving, removed]
                         id:
@@ -1189,15 +1193,15 @@ paths:
                         removed_seconds_ago:
                           type: integer
         '503':
-          description: The node is read-only; the same document.
+          description: The node is read-only. The body has the same format.
           content: *health
   /livez:
     get:
       tags: [node]
-      summary: Whether the process answers
+      summary: Liveness probe
       responses:
         '200': &ok
-          description: It does.
+          description: The check passed.
           content:
             text/plain; charset=utf-8:
               schema:
@@ -1205,11 +1209,11 @@ paths:
   /readyz:
     get:
       tags: [node]
-      summary: Whether the node takes requests
+      summary: Readiness probe
       parameters:
         - name: verbose
           in: query
-          description: Names each part that was looked at; takes no value.
+          description: Lists the individual checks; takes no value.
           allowEmptyValue: true
           schema:
             type: string
@@ -1219,9 +1223,10 @@ paths:
           $ref: '#/components/responses/BadRequest'
         '503':
           description: |
-            It seeks or joins its cluster, still receives its copies or can't reach all owners yet, reaches no majority, or is on
-            its way out; or another cluster of its name has more members. A node that has joined also stays unready until the next
-            node can stop safely: not while it has too little memory for its copies, or other nodes lack theirs. With `verbose` as text.
+            The node is discovering or joining its cluster, is still receiving replicas, can't reach all owners yet, has
+            no majority, or is leaving; or another cluster with the same name has more members. A node that has joined
+            also stays unready until another node can stop safely, that is, while it lacks memory for its replicas or
+            other nodes lack their replicas. With `verbose` the body is plain text.
           content:
             application/problem+json:
               schema:
@@ -1232,11 +1237,11 @@ paths:
   /v1/cluster:
     get:
       tags: [node]
-      summary: The cluster as this node knows it, and the node's own numbers
+      summary: Get this node's view of the cluster, and its own statistics
       parameters:
         - name: data
           in: query
-          description: Shows a number of each partition's data, too; takes no value.
+          description: Also returns a checksum of each partition's data; takes no value.
           allowEmptyValue: true
           schema:
             type: string
@@ -1244,7 +1249,7 @@ paths:
         '400':
           $ref: '#/components/responses/BadRequest'
         '200':
-          description: On a node that is cut off, what it knew last; `quorum` says so.
+          description: The cluster state. An isolated node returns its last known state, with `quorum` false.
           content:
             application/json:
               schema:
@@ -1259,21 +1264,23 @@ paths:
                   quorum: *quorum
                   version:
                     type: string
-                    description: The node's version of kvd.
+                    description: The node's kvd version.
                   level:
                     type: integer
                     description: |
-                      The feature level that all members understand. 0 while one of them runs 0.1.0, from 1 on with 0.2.0 or later; it
-                      never decreases.
+                      The feature level that all members support: 0 while any runs 0.1.0, at least 1 with 0.2.0 or
+                      later. It never decreases.
                   term:
                     type: integer
-                    description: The term of the election that made the leader.
+                    description: The term in which the leader was elected.
                   written:
                     type: boolean
-                    description: Whether the cluster ever took a write; one that never did dissolves into a rival.
+                    description: |
+                      Whether the cluster has ever accepted a write. If not, it merges into a rival cluster (one with
+                      the same name).
                   awaited_data:
                     type: [string, 'null']
-                    description: The snapshot that the node waits for, and that `kvd recover` can go on without.
+                    description: The snapshot that the node is waiting for; `kvd recover` can skip it.
                   commits:
                     type: integer
                     description: Writes in this node's logs.
@@ -1282,17 +1289,17 @@ paths:
                     description: Keys that this node holds.
                   topology:
                     type: [string, 'null']
-                    description: A number of what is said here of members and partitions; equal on nodes that have heard of the same changes.
+                    description: A checksum of the member and partition state; equal on nodes with the same topology.
                   checksum:
                     type: [string, 'null']
                     description: |
-                      A number of the data that this node holds; null until it has looked at it, which it does when it is asked, and
-                      while it changes.
+                      A checksum of this node's data, computed on request. Null until it is computed, and while the data
+                      is changing.
                   data:
                     type: object
                     description: |
-                      With `data`: of each partition that this node holds and has looked at, by the revision of its last record, a
-                      number of its keys and values. Nodes that name the same revision should have the same number.
+                      With `data`: the checksum of the keys and values of each local partition, once computed, keyed by
+                      the revision of its last record. Nodes at the same revision should have the same checksum.
                     additionalProperties:
                       type: string
                   members:
@@ -1320,7 +1327,7 @@ paths:
                           type: boolean
                         version:
                           type: [string, 'null']
-                          description: Its version of kvd; null of other nodes at level 0, and until it has told.
+                          description: Its kvd version; null until reported, and for other nodes at level 0.
                         zone:
                           type: string
                           description: Its zone. Omitted if it has none, and for other nodes below feature level 2.
@@ -1329,10 +1336,10 @@ paths:
                           description: Partitions that it owns.
                         replicas:
                           type: integer
-                          description: Partitions in whose synced set it is.
+                          description: Partitions for which it is an in-sync replica.
                         memory:
                           type: integer
-                          description: Bytes that it may use; 0 until it has told.
+                          description: Its memory limit in bytes; 0 until reported.
                   partitions:
                     type: object
                     required: [total, active, fenced, stalled, lost, copies]
@@ -1346,14 +1353,14 @@ paths:
                       properties:
                         members:
                           type: integer
-                          description: How many nodes it has; 0 if that isn't known.
+                          description: Its number of nodes; 0 if unknown.
                   warnings:
                     type: array
                     items:
                       type: string
                   node_warnings:
                     type: array
-                    description: Those of `warnings` that only this node can detect, such as its stalled copies.
+                    description: The `warnings` that only this node can detect, such as its stalled copies.
                     items:
                       type: string
                   stalled_copies:
@@ -1362,10 +1369,10 @@ paths:
   /v1/usage:
     get:
       tags: [node]
-      summary: The memory use and request counters of every member
+      summary: Get the memory use and request counters of every member
       responses:
         '200':
-          description: The figures of the members that replied.
+          description: The statistics of the members that replied.
           content:
             application/json:
               schema:
@@ -1374,8 +1381,7 @@ paths:
                 properties:
                   nodes:
                     type: array
-                    description: |
-                      The counters start with the node. A forwarded request counts at both nodes that handle it.
+                    description: Counters reset when the node starts. A forwarded request is counted on both nodes.
                     items:
                       type: object
                       required: [name, id, memory_used, memory_limit, reads, writes, log_requests]
@@ -1386,7 +1392,7 @@ paths:
                           type: string
                         memory_used:
                           type: integer
-                          description: Bytes in use, without those that compaction can reclaim.
+                          description: Bytes in use, excluding those that compaction can reclaim.
                         memory_limit:
                           type: integer
                         reads:
@@ -1407,7 +1413,7 @@ paths:
   /v1/ring:
     get:
       tags: [node]
-      summary: Who owns a key's partition and who holds it; without a key, of all partitions
+      summary: Get the owner and replicas of a key's partition, or of all partitions
       parameters:
         - name: key
           in: query
@@ -1417,13 +1423,13 @@ paths:
             maxLength: 16384
         - name: map
           in: query
-          description: The map of the key, `default` if left out; goes with `key`.
+          description: The key's map, `default` if omitted. Requires `key`.
           schema:
             type: string
             pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$'
       responses:
         '200':
-          description: The partition of the key; or all partitions in their order, with the nodes.
+          description: The key's partition; or, without `key`, all partitions in order and the nodes.
           content:
             application/json:
               schema:
@@ -1470,11 +1476,11 @@ paths:
   /v1/lost:
     get:
       tags: [node]
-      summary: Acknowledged writes that failovers dropped, of all nodes, the newest first
+      summary: List acknowledged writes lost in failovers on all nodes, newest first
       description: |
-        Only writes that were answered before a majority had them can be lost in a failover: those at `w=1`, at a number
-        below a majority, and of maps with few `replicas`. Each node keeps the last 4096 that it dropped, per core, while it
-        lives. Where all copies of a partition are gone, `partitions` says so.
+        A failover can lose only writes that were acknowledged before a majority had them: with `w=1`, with a number
+        below the majority, or in maps with few `replicas`. Each node keeps the last 4096 dropped writes per core until
+        it exits. `partitions` lists the partitions that lost all replicas.
       parameters:
         - name: limit
           in: query
@@ -1485,7 +1491,7 @@ paths:
             default: 100
         - name: after
           in: query
-          description: The `next` of the page before.
+          description: The `next` of the previous page.
           schema:
             type: string
             pattern: '^(0|[1-9][0-9]{0,17})-(0|[1-9][0-9]{0,2})-(0|[1-9][0-9]{0,8})-(0|[1-9][0-9]{0,17})$'
@@ -1516,7 +1522,7 @@ paths:
                           type: string
                         key:
                           type: string
-                          description: At most its first 512 bytes.
+                          description: Truncated to 512 bytes.
                         operation:
                           enum: [put, delete]
                         written:
@@ -1530,7 +1536,7 @@ paths:
                           description: The node that dropped it.
                         failover:
                           type: object
-                          description: The epoch that doesn't have it, and who owned the partition in that.
+                          description: The epoch that lacks the write, and the partition's owner in that epoch.
                           required: [epoch, owner]
                           properties:
                             epoch:
@@ -1541,22 +1547,22 @@ paths:
                     type: [string, 'null']
                   total:
                     type: integer
-                    description: All that the nodes that answered have dropped since they started.
+                    description: The number of writes that the responding nodes have dropped since they started.
                   nodes:
                     type: array
-                    description: The nodes whose ledgers are shown.
+                    description: The nodes whose lost writes are listed.
                     items:
                       type: string
                   missing:
                     type: array
-                    description: Members that couldn't be asked.
+                    description: Members that didn't respond.
                     items:
                       type: string
                   partitions:
                     type: array
                     description: |
-                      Partitions that began anew, empty, since all nodes that held them were dead or away for longer than
-                      `abandonAfter`: whatever was written in an epoch before `before` is gone.
+                      Partitions that restarted empty because all their nodes were dead, or unreachable for longer than
+                      `abandonAfter`. All writes with an epoch below `before` are lost.
                     items:
                       type: object
                       required: [partition, before, times]
@@ -1565,17 +1571,17 @@ paths:
                           type: integer
                         before:
                           type: integer
-                          description: The epoch in which it began anew last.
+                          description: The epoch of its latest restart.
                         times:
                           type: integer
                   restored:
                     type: object
-                    description: The snapshot with which the cluster was founded, if it was.
+                    description: The snapshot that the cluster was created from, if any.
                     required: [time, final, complete]
                     properties:
                       time:
                         type: integer
-                        description: When it began, in milliseconds since 1970.
+                        description: When the snapshot started, in milliseconds since 1970.
                       final:
                         type: boolean
                         description: Whether it has every write of the previous cluster.
@@ -1585,9 +1591,9 @@ paths:
                   incomplete:
                     type: array
                     description: |
-                      Partitions that went on with less than a majority of their copies, since all other nodes that held them
-                      are gone for good: writes of an epoch before `before` that only those had are missing. Known as long as a
-                      node lives that was there.
+                      Partitions that continued without a majority of their replicas because the other nodes are
+                      permanently lost. Writes with an epoch below `before` that only those nodes had are missing.
+                      Reported as long as a node that was a member at the time is running.
                     items:
                       type: object
                       required: [partition, before]
@@ -1596,28 +1602,28 @@ paths:
                           type: integer
                         before:
                           type: integer
-                          description: The epoch in which it went on.
+                          description: The epoch in which it continued.
         '400':
           $ref: '#/components/responses/BadRequest'
   /v1/recover:
     post:
       tags: [node]
-      summary: Go on without members that are gone for good
+      summary: Continue without permanently lost members
       description: |
-        A cluster waits for members that hold data and may come back, unless other nodes run at their addresses. This tells it
-        to wait no longer: partitions go on with the copies that are left, and writes that only the lost members had are missing
-        (`incomplete` in `/v1/lost`). The lost members must not run any more. Where no leader is, every node that is left has to
-        be told, as `kvd recover` does. It may be said again.
+        A cluster waits for members that hold data and may return, unless other nodes have taken their addresses. This
+        request ends the wait: partitions continue with the remaining replicas, and writes that only the lost members
+        had are lost (`incomplete` in `/v1/lost`). The lost members must not be running. If there is no leader, send the
+        request to every remaining node, as `kvd recover` does. It is safe to repeat.
       parameters:
         - name: lost
           in: query
-          description: The lost members, by name or id, with commas between them. Either this or `data` is required.
+          description: Comma-separated names or ids of the lost members. Either this or `data` is required.
           schema:
             type: string
             minLength: 1
         - name: data
           in: query
-          description: Go on without the snapshot that the node waits for (`awaited_data` in `/v1/cluster`).
+          description: Continue without the snapshot that the node is waiting for (`awaited_data` in `/v1/cluster`).
           schema:
             type: string
             enum: ['true']
@@ -1625,7 +1631,7 @@ paths:
         '204':
           description: The node no longer waits for the snapshot.
         '200':
-          description: The node counts them as lost until it hears one of them.
+          description: The node treats the members as lost until it hears from one of them.
           content:
             application/json:
               schema:
@@ -1644,12 +1650,13 @@ paths:
                           type: string
                   stalled:
                     type: integer
-                    description: Partitions that take no writes yet.
+                    description: Partitions that don't accept writes yet.
                   quorum: *quorum
         '400':
           $ref: '#/components/responses/BadRequest'
         '409':
-          description: Nothing waits for lost members, or one that was named answers or is no member. Nothing was changed.
+          description: |
+            The cluster isn't waiting for lost members, or a listed node is reachable or not a member. Nothing changed.
           content:
             application/problem+json:
               schema:
@@ -1661,23 +1668,23 @@ paths:
       tags: [node]
       summary: Start a session with the token of this request
       description: |
-        For pages in browsers, whose `EventSource` can't send `Authorization`. For 12 hours the cookie is as good as that field.
+        For browsers, whose `EventSource` can't send `Authorization`. The cookie replaces that header for 12 hours.
       responses:
         '204':
-          description: The cookie is set; it is out of reach for scripts and for pages of other sites.
+          description: The cookie is set. It is hidden from scripts and not sent with cross-site requests.
     delete:
       tags: [node]
       summary: Remove the cookie
       responses:
         '204':
-          description: The cookie is gone.
+          description: The cookie was removed.
   /metrics:
     get:
       tags: [node]
-      summary: Counters and latency histograms, in Prometheus' text format 0.0.4
+      summary: Get counters and latency histograms in the Prometheus text format 0.0.4
       responses:
         '200':
-          description: The sums over the cores.
+          description: The metrics, summed over all cores.
           content:
             text/plain; version=0.0.4; charset=utf-8:
               schema:
@@ -1711,8 +1718,8 @@ components:
       name: at
       in: query
       description: |
-        A JSON Pointer (RFC 6901). In PUT `-` names the element past an array's end. With `op=incr` the
-        number there is counted; `op=append` excludes it.
+        A JSON Pointer (RFC 6901). In a PUT, `-` appends to an array. With `op=incr`, the number at the pointer is
+        incremented. Can't be combined with `op=append`.
       schema:
         type: string
         pattern: '^(/([^~/]|~[01])*)*$'
@@ -1724,14 +1731,14 @@ components:
     touch:
       name: touch
       in: query
-      description: The value's time to live from now on, as `ttl`. The ETag stays. It takes the right to write.
+      description: Sets a new time to live, in the format of `ttl`. The ETag doesn't change. Requires write access.
       schema:
         type: string
         pattern: '^0*[1-9][0-9]*([mM][sS]|[smhdSMHD])?$'
     by:
       name: by
       in: query
-      description: What `op=incr` adds; goes with it only.
+      description: The amount to add. Valid only with `op=incr`.
       schema:
         type: integer
         format: int64
@@ -1741,7 +1748,7 @@ components:
     min:
       name: min
       in: query
-      description: The least sum of `op=incr` with a negative `by`; below it the status is 409. At most `max`.
+      description: The minimum result of `op=incr` with a negative `by`; below it the status is 409. At most `max`.
       schema: &bound
         type: integer
         format: int64
@@ -1750,19 +1757,19 @@ components:
     max:
       name: max
       in: query
-      description: The greatest sum of `op=incr`; above it the status is 409.
+      description: The maximum result of `op=incr`; above it the status is 409.
       schema: *bound
     renew:
       name: renew
       in: query
-      description: With `false` a key that has a value keeps its time to live, and `ttl` is for a new one only.
+      description: If `false`, an existing key keeps its time to live, and `ttl` applies only to new keys.
       schema:
         enum: ['true', 'false']
     ttl:
       name: ttl
       in: query
       description: |
-        Time to live: a whole number above zero with the unit ms, s, m, h or d; without one it is seconds. At most 10^15 ms.
+        Time to live: a positive integer with the unit ms, s (the default), m, h or d. At most 10^15 ms.
       schema:
         type: string
         pattern: '^0*[1-9][0-9]*([mM][sS]|[smhdSMHD])?$'
@@ -1770,9 +1777,9 @@ components:
       name: w
       in: query
       description: |
-        Write concern: the nodes that must hold the write before it is answered; a majority of its copies if left out, and
-        at most 1024. One that can't be reached now is 503, and nothing was applied; one that isn't reached in time is
-        504. A single node satisfies 1, majority and all.
+        Write concern: how many nodes must hold the write before it is acknowledged, at most 1024. The default is a
+        majority of the replicas. If the concern can't currently be met, the status is 503 and nothing is applied; if it
+        isn't met in time, 504. A single node satisfies 1, majority and all.
       schema:
         type: string
         pattern: '^(0*([1-9][0-9]{0,2}|10[01][0-9]|102[0-4])|majority|all)$'
@@ -1780,8 +1787,8 @@ components:
       name: timeout
       in: query
       description: |
-        How long the answer may take, above zero and at most a day; 5 s if left out (limits.writeTimeout). A write that too
-        few nodes hold by then, or whose owner did not answer, is 504. On a single node it has no effect.
+        The request timeout: positive and at most a day; 5 s by default (limits.writeTimeout). A write gets 504 if its
+        write concern isn't met in time or the owner doesn't respond. It has no effect on a single node.
       schema:
         type: string
         pattern: '^[0-9]+([mM][sS]|[smhdSMHD])?$'
@@ -1789,25 +1796,24 @@ components:
       name: read
       in: query
       description: |
-        Read level. `local`: what the copy at hand has, with `Kvd-Stale` where that may be old. `committed`: from the owner,
-        and nothing that a failover could take back; a newer value is waited for. `linearizable`: the same, and no other node
-        has acknowledged anything newer, as a majority confirms. What can't be had is 503, what isn't in time 504. On a
-        single node all three are the same.
+        Read level. `local` reads the nearest replica, with `Kvd-Stale` if it may be out of date. `committed` reads from
+        the owner, and waits until no failover can roll the value back. `linearizable` also confirms with a majority
+        that no other node has acknowledged a newer value. The status is 503 if the level can't be met, and 504 on
+        timeout. On a single node all three are equivalent.
       schema:
         enum: [local, committed, linearizable]
     redirect:
       name: redirect
       in: query
-      description: |
-        Whether to be sent to the key's owner (307) rather than have this node fetch the value, if it has no copy.
+      description: If this node has no replica, redirect to the key's owner (307) instead of forwarding the request.
       schema:
         enum: ['true', 'false']
     minRevision:
       name: min-revision
       in: query
       description: |
-        A revision of this key's partition, as in ETag unquoted: a read waits until the node that answers has it, for
-        `timeout` at most (503 then); a single node doesn't wait.
+        A revision of this key's partition: an ETag without quotes. A read waits until the serving node has it, and gets
+        503 after `timeout`. A single node doesn't wait.
       schema:
         $ref: '#/components/schemas/Revision'
     ifMatch:
@@ -1823,24 +1829,24 @@ components:
     prefer:
       name: Prefer
       in: header
-      description: |
-        With `return=representation` the response is the value that the key had before, with its Content-Type.
+      description: With `return=representation`, the response is the key's previous value, with its Content-Type.
       schema:
         enum: [return=representation, return=minimal]
     idempotencyKey:
       name: Idempotency-Key
       in: header
       description: |
-        A write with the key of an earlier one to the same partition is answered with the first result and changes nothing;
-        if it is another write, with 422; `w`, `timeout`, `read` and `min-revision` may differ. Results are kept for `limits.idempotencyWindow` (10 minutes), at least
-        `limits.idempotencyKeys` (256) per partition. Errors of the server (5xx) aren't kept.
+        A write that repeats an idempotency key in the same partition returns the first result and changes nothing. A
+        different write with that key gets 422; `w`, `timeout`, `read` and `min-revision` may differ. Results are kept
+        for `limits.idempotencyWindow` (10 minutes), at least `limits.idempotencyKeys` (256) per partition. Server
+        errors (5xx) aren't kept.
       schema:
         type: string
         pattern: '^[!-~]{1,255}$'
     namePrefix:
       name: prefix
       in: query
-      description: Only names that start with this.
+      description: Only names with this prefix.
       schema:
         type: string
     nameAfter:
@@ -1861,8 +1867,8 @@ components:
   headers:
     Kvd-Stale:
       description: |
-        The answer may be older than what was acknowledged. `replica`: another node owns the key, and what is on its way here
-        is missing. `cut-off`: this node can't reach a majority, and the others may have gone on without it.
+        The response may lack acknowledged writes. `replica`: another node owns the key, and writes in flight are
+        missing. `cut-off`: this node can't reach a majority, and the others may have continued without it.
       schema:
         enum: [replica, cut-off]
     ETag:
@@ -1872,11 +1878,11 @@ components:
         type: string
         pattern: '^"[0-9]{1,4}-[0-9]+-[0-9]+"$'
     Idempotency-Replayed:
-      description: An earlier attempt with this Idempotency-Key had this result.
+      description: The result was replayed from an earlier request with this Idempotency-Key.
       schema:
         const: 'true'
     Kvd-TTL:
-      description: What is left of the value's time to live, if it has one.
+      description: The value's remaining time to live, if it has one.
       schema:
         type: string
         pattern: '^[0-9]+ms$'
@@ -1897,37 +1903,40 @@ components:
         key:
           type: string
         body:
-          description: What was sent; JSON if its Content-Type says so, else a string.
+          description: |
+            The request body: JSON if its Content-Type is JSON, otherwise a string.
         value:
           description: The key's value, in the same form; null if it has none.
         base64:
-          description: Body and value are in base64, since one of them isn't text.
+          description: |
+            `body` and `value` are base64-encoded because one of them isn't text.
           const: true
     JobAnswer:
-      description: What a worker makes of a request.
+      description: A worker's result for a request.
       type: object
       additionalProperties: false
       properties:
         value:
-          description: The key's new value, a string as text, anything else as JSON; null removes the key.
+          description: The key's new value. A string is stored as text, anything else as JSON; null deletes the key.
         reply:
-          description: For the sender, in the same form.
+          description: The reply to the sender, in the same form.
         status:
-          description: For the sender. An error changes nothing.
+          description: The status for the sender. With an error status the key is unchanged.
           enum: [200, 201, 202, 204, 400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502]
           default: 200
         ttl:
-          description: How long the new value lives.
+          description: The new value's time to live.
           type: string
           pattern: '^[1-9][0-9]{0,5}(ms|[smhd])?$'
         base64:
-          description: Value and reply are strings of base64 (RFC 4648).
+          description: |
+            `value` and `reply` are base64 strings (RFC 4648).
           type: boolean
     Revision:
       type: string
       pattern: '^(0|[1-9][0-9]{0,2}|10[01][0-9]|102[0-3])-(0|[1-9][0-9]{0,8})-(0|[1-9][0-9]{0,17})$'
     EntityTags:
-      description: '`*`, or quoted entity tags with commas between them (RFC 9110, section 13.1).'
+      description: Either `*` or a comma-separated list of quoted entity tags (RFC 9110, section 13.1).
       type: string
       anyOf:
         - const: '*'
@@ -1958,7 +1967,7 @@ components:
           type: string
           pattern: '^[0-9a-f]{32}$'
     Duration:
-      description: A text as in the query word `ttl`, where 0 means none, or a number of seconds.
+      description: A string in the format of the `ttl` query parameter, where 0 means none, or a number of seconds.
       type: [string, integer]
       pattern: '^[0-9]+([mM][sS]|[smhdSMHD])?$'
       minimum: 0
@@ -1976,7 +1985,7 @@ components:
         ttl:
           $ref: '#/components/schemas/Duration'
         history:
-          description: Bytes, or a text such as 64MiB; units are powers of 1024.
+          description: A number of bytes, or a string such as 64MiB; units are powers of 1024.
           type: [string, integer]
           pattern: '^[0-9]+([kKmMgGtT]([iI]?[bB]|[iI])?|[bB])?$'
           minimum: 0
@@ -2077,9 +2086,9 @@ components:
           minLength: 1
           maxLength: 16384
         value:
-          description: Only for `put`, which needs it; a string is stored as its text, any other value as its JSON.
+          description: Required for `put`, and valid only there. A string is stored as text, anything else as JSON.
         base64:
-          description: The value is a string of base64 (RFC 4648), and its bytes are stored.
+          description: The value is a base64 string (RFC 4648), which is decoded before it is stored.
           type: boolean
           default: false
         by:
@@ -2092,7 +2101,7 @@ components:
         max: *bound
         ttl:
           $ref: '#/components/schemas/Duration'
-          description: For `put` and `incr`; another operation with one is 400.
+          description: Only for `put` and `incr`; any other operation gets 400.
         renew:
           type: boolean
           default: true
@@ -2104,7 +2113,7 @@ components:
         read:
           enum: [local, committed, linearizable]
         if-match: &tags
-          description: As the header; one ETag may be without quotes.
+          description: Same as the header; a single ETag may be unquoted.
           type: string
           pattern: '^(\*|[0-9]{1,4}-[0-9]{1,10}-[0-9]{1,15}|"[0-9]{1,4}-[0-9]{1,10}-[0-9]{1,15}")$'
         if-none-match: *tags
@@ -2119,7 +2128,7 @@ components:
       required: [status]
       properties:
         stale:
-          description: As the header `Kvd-Stale`.
+          description: Same as the `Kvd-Stale` header.
           enum: [replica, cut-off]
         status:
           type: integer
@@ -2130,14 +2139,14 @@ components:
         value:
           type: string
         base64:
-          description: The value isn't UTF-8 and is given in base64.
+          description: The value isn't UTF-8 and is base64-encoded.
           const: true
         detail:
           type: string
       additionalProperties: false
   responses:
     Created:
-      description: There was no value; now there is. `op=incr` answers the sum.
+      description: The key was created. `op=incr` returns the sum.
       headers:
         ETag:
           $ref: '#/components/headers/ETag'
@@ -2149,7 +2158,7 @@ components:
             type: string
     Replaced:
       description: |
-        The value was replaced or edited. `op=incr` answers the sum; with `Prefer` the response is the old value.
+        The value was replaced or edited. `op=incr` returns the sum; with `Prefer`, the body is the previous value.
       headers:
         ETag:
           $ref: '#/components/headers/ETag'
@@ -2158,7 +2167,7 @@ components:
       content:
         '*/*': {}
     Methods:
-      description: The methods of the resource.
+      description: The methods that the resource allows.
       headers:
         Allow:
           required: true
@@ -2168,7 +2177,7 @@ components:
           schema:
             type: string
     BadRequest:
-      description: The request is malformed; it changed nothing.
+      description: The request is malformed. Nothing changed.
       content: &problem
         application/problem+json:
           schema:
@@ -2178,21 +2187,23 @@ components:
       content: *problem
     Conflict:
       description: |
-        What is stored doesn't fit: it isn't JSON or not of the shape that the pointer or patch needs, a `test` failed, it
-        is no integer, or the sum would overflow or pass `min` or `max`. Nothing changed.
+        The operation can't be applied: the value isn't JSON or lacks the structure that the pointer or patch requires,
+        a `test` failed, the value isn't an integer, or the sum would overflow or exceed `min` or `max`. Nothing
+        changed.
       content: *problem
     PreconditionFailed:
-      description: If-Match or If-None-Match is not met. Nothing changed.
+      description: The If-Match or If-None-Match condition failed. Nothing changed.
       content: *problem
     ContentTooLarge:
       description: |
-        The body, or the value before or after an edit, is beyond `limits.value`, `limits.editedValue` or `limits.batchBody`.
+        The body, or the value before or after an edit, exceeds `limits.value`, `limits.editedValue` or
+        `limits.batchBody`.
       content: *problem
     KeyTooLong:
-      description: The key is beyond `limits.key`, or the request line beyond `limits.head`.
+      description: The key exceeds `limits.key`, or the request line exceeds `limits.head`.
       content: *problem
     UnsupportedPatch:
-      description: The Content-Type is no patch format.
+      description: The Content-Type is not a supported patch format.
       headers:
         Accept-Patch:
           required: true
@@ -2200,20 +2211,21 @@ components:
             type: string
       content: *problem
     KeyReused:
-      description: The Idempotency-Key was used with another write.
+      description: The Idempotency-Key was used for a different write.
       content: *problem
     HeadTooLarge:
-      description: The header fields are beyond `limits.head`.
+      description: The headers exceed `limits.head`.
       content: *problem
     Unknown:
       description: |
-        It is not known whether the write was applied, or will be: its owner, or enough of its copies, did not answer in
-        time. Read the key, or retry with the same Idempotency-Key.
+        The write may have been applied, or may still be: the owner, or too many replicas, did not respond in time. Read
+        the key, or retry with the same Idempotency-Key.
       content: *problem
     TooManyWaiting:
       description: |
-        Not applied: of the requests that wait for other nodes, more are this connection's than there is room left for all
-        (limits.waitingAnswers). Take their answers first. In a batch this is the status of single operations.
+        Not applied: this connection has more requests waiting for other nodes than the capacity left for all
+        connections (limits.waitingAnswers). Read their responses first. In a batch, individual operations get this
+        status.
       headers:
         Retry-After:
           required: true
@@ -2223,8 +2235,8 @@ components:
       content: *problem
     Unavailable:
       description: |
-        Not applied: the node owns no such partition, is read-only or still seeks its cluster; or the write concern can't be
-        met, the node has too much waiting, or the map's mode was changed while the value came. Try again.
+        Not applied: the node doesn't own the partition, is read-only, is still discovering its cluster or is
+        overloaded; the write concern can't be met; or the map's mode changed while the value was being received. Retry.
       headers:
         Retry-After:
           required: true
@@ -2234,6 +2246,5 @@ components:
       content: *problem
     Full:
       description: |
-        Not applied: the node's memory is full, or that of another one that holds a copy of the key. Reads go on, and keys
-        can be deleted.
+        Not applied: memory is full on this node or on another replica of the key. Reads and deletions still work.
       content: *problem
