@@ -64,6 +64,31 @@ def test_the_loss_of_a_zone_loses_no_write_and_stalls_no_partition(cluster, zone
 
 
 @extended
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("evict, fault", [("none", "kill"), ("lru", "terminate")])
+def test_two_zones_are_not_overfilled_with_the_copies_of_the_third(cluster, evict, fault):
+    nodes = start_in_zones(cluster, "aabbcc", "--evict", evict, memory="128MiB")
+    value, keys = bytes(50_000), [f"/large{number}" for number in range(3400)]
+    assert {nodes[0].call("PUT", key, value).status for key in keys} == {201}
+    writers = Writers(cluster, cluster.network.hosts[6])
+    writers.avoided = nodes[4:]
+    for node in nodes[4:]:
+        getattr(node.process, fault)()
+    until(lambda: len(cluster.view(nodes[0])["members"]) == 4, "the zone's nodes are removed", 90, every=0.2)
+    until_settled(cluster, nodes[:4])
+    assert spread(cluster, nodes[0]) == {(1, 1)} and "two zones have no memory for more" in listing(nodes[0])
+    assert nodes[0].call("PUT", "/everywhere?w=all", "v").status == 201
+
+    nodes[4:] = cluster.start(cluster.network.hosts[4:6], "--zone", "c", "--evict", evict, memory="128MiB",
+                              is_ready=False)
+    until_settled(cluster, nodes)
+    writers.stop()
+    assert spread(cluster, nodes[0]) == {(1, 1, 1)} and 507 not in writers.retries
+    assert writers.lost(nodes[0]) == [] and within(writers.longest, FAILOVER)
+    assert {nodes[0].call("HEAD", key).status for key in keys} == {200}
+
+
+@extended
 @pytest.mark.timeout(600)
 def test_a_running_cluster_gets_zones_without_an_outage(cluster):
     hosts = cluster.network.hosts[:6]

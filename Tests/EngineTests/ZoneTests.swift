@@ -151,6 +151,24 @@ import Wire
     #expect(ZoneReport(topology).messages.contains { $0.hasPrefix("Partitions have 3 copies instead of 4") })
   }
 
+  @Test(
+    "after the loss of a zone, copies are restored only if they fit",
+    arguments: [
+      ("aabbcc", "c", 90, nil), ("aabbcc", "c", 110, 2), ("aabbcc", "", 190, nil), ("aabbccdd", "d", 190, nil),
+      // No node would hold more than it does now.
+      ("aaaabc", "c", 95, nil), ("abc", "c", 95, nil),
+      // Two zones that have all copies keep them.
+      ("aabb", "", 130, nil),
+    ] as [(String, String, Int, UInt8?)])
+  func budget(layout: String, lost: String, dataMebibytes: Int, expected: UInt8?) throws {
+    var topology = try #require(group(layout).nodes[0].topology)
+    for slot in topology.members.indices where topology.members[slot] != nil {
+      topology.members[slot]!.memory = 100
+      if topology.members[slot]!.zone == lost { topology.members[slot]!.state = .down }
+    }
+    #expect(CopyBudget(topology, dataMebibytes: dataMebibytes).limit == expected)
+  }
+
   @Test("zones stay out of the topology until the last older member has gone")
   func levels() throws {
     var group = group("-abc", oldest: 1)

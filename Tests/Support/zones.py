@@ -10,9 +10,10 @@ from http1 import Closed, Connection
 from node import lasts, until
 
 
-def start_in_zones(cluster, zones, *arguments):
+def start_in_zones(cluster, zones, *arguments, **options):
     """Starts a node in each zone of the list, and waits until all partitions are where they should be."""
-    nodes = [cluster.start([host], "--zone", zone, "--expect", str(len(zones)), *arguments, is_ready=False)[0]
+    nodes = [cluster.start([host], "--zone", zone, "--expect", str(len(zones)), *arguments, is_ready=False,
+                           **options)[0]
              for host, zone in zip(cluster.network.hosts, zones)]
     cluster.until_one(nodes, seconds=60)
     until_settled(cluster, nodes)

@@ -50,6 +50,16 @@ struct Placing: Equatable, Sendable {
     return replicas
   }
 
+  /// Places fewer copies in the two zones that are active. A third zone that is down keeps its places until stand-ins
+  /// would be chosen.
+  mutating func limit(to copies: UInt8) {
+    if Set(members.map(\.zone)).count > 2 {
+      guard !replaced.isEmpty else { return }
+      self = withoutDown
+    }
+    self.copies = copies
+  }
+
   /// The same without those that are down.
   private var withoutDown: Placing {
     let left = members.indices.filter { !down.contains(members[$0].id) }
@@ -96,6 +106,7 @@ extension ControlPlane {
     placing.down = present.filter { $0.state == .down }.map(\.id)
     placing.replaced = placing.down.filter { isMissed($0, now) }
     if placing.replaced != placing.down { plan.isWaiting = true }
+    if let copies = CopyBudget(topology, dataMebibytes: planner.data.mebibytes).limit { placing.limit(to: copies) }
     if planner.ring?.placing != placing {
       planner.ring = (placing, placing.replicas { topology.slot(of: $0)! })
       planner.placedVersion = 0

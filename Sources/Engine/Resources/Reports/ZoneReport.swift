@@ -43,7 +43,7 @@ struct ZoneReport {
   /// The problems and their remedies, the most serious first.
   var messages: [String] {
     guard !zones.isEmpty else { return [] }
-    return [lossMessage, countMessage, unzonedMessage, copiesMessage, balanceMessage].compactMap { $0 }
+    return [lossMessage, countMessage, unzonedMessage, copiesMessage, memoryMessage, balanceMessage].compactMap { $0 }
   }
 
   /// Whether a member remains if this zone is lost. One that is leaving still holds its copies and may vote.
@@ -101,6 +101,15 @@ struct ZoneReport {
     guard possible < wanted else { return nil }
     return "Partitions have \(possible) copies instead of \(wanted), because one zone would have half of them or more. "
       + "The zones are \(sizes): add nodes to the small zones, and use an odd --replicas."
+  }
+
+  /// Explains the effect of `CopyBudget`.
+  private var memoryMessage: String? {
+    guard zones.count == 2, unzoned.isEmpty, let placed = topology.partitions.map(\.replicas.count).max(),
+      placed > 1, placed < topology.possibleCopies
+    else { return nil }
+    return "Partitions have \(placed) copies instead of \(topology.possibleCopies), because two zones have no memory "
+      + "for more. Bring back the third zone, or add nodes."
   }
 
   /// Warns if the nodes of a small zone hold over 1.5 times as many copies as those of a larger one.
