@@ -85,7 +85,7 @@ struct ClusterOptions {
     name = try ServerSettings.label(values["cluster"] ?? "kvd", "cluster")
     replicas = try ClusterOptions.replicas(values["replicas"])
     setsReplicas = values["replicas"] != nil
-    zone = values["zone"] == nil ? "" : try ServerSettings.label(values["zone"]!, "zone")
+    zone = try values["zone"].map(ClusterOptions.zone) ?? ""
     keys = try ClusterOptions.keys(values["cluster-key-file"])
     let marks: [[UInt8]] = [[0xEF, 0xBB, 0xBF], [0xFF, 0xFE], [0xFE, 0xFF]]
     if keys.contains(where: { key in marks.contains { key?.starts(with: $0) == true } }) {
@@ -103,6 +103,16 @@ struct ClusterOptions {
       throw SettingError(sentence: "--expect takes a number of nodes from 1 to \(maximumExpect), not \"\(text)\".")
     }
     return count
+  }
+
+  /// Invisible characters would make one zone count as two, so that it could get a majority of the copies.
+  private static func zone(_ text: String) throws(SettingError) -> String {
+    let invisible = text.unicodeScalars.first {
+      $0.properties.isWhitespace || [.control, .format].contains($0.properties.generalCategory) || $0 == "\u{FFFD}"
+    }
+    guard let invisible, !invisible.isASCII else { return try ServerSettings.label(text, "zone") }
+    let code = String(invisible.value, radix: 16, uppercase: true)
+    throw SettingError(sentence: "--zone contains the invisible or invalid character U+\(code). Retype the name.")
   }
 
   private static func replicas(_ text: String?) throws(SettingError) -> UInt8 {

@@ -153,7 +153,7 @@ struct ServerSettings {
   /// A text that fits log lines and listings.
   static func label(_ text: String, _ option: String) throws(SettingError) -> String {
     guard !text.isEmpty, text.utf8.count <= 200, text.utf8.allSatisfy({ $0 > 32 && $0 != 127 }) else {
-      throw SettingError(sentence: "--\(option) takes 1 to 200 visible characters without spaces.")
+      throw SettingError(sentence: "--\(option) takes 1 to 200 bytes of visible characters without spaces.")
     }
     return text
   }

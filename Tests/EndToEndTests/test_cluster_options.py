@@ -32,7 +32,7 @@ WRONG = [
     ("join", ",".join(f"n{i}" for i in range(65)), "more than 64"),
     ("expect", "0", "from 1 to 32"), ("expect", "33", "from 1 to 32"), ("expect", "three", "three"),
     ("cluster", " ", "1 to 200"), ("cluster", "two words", "without spaces"), ("cluster", "x" * 201, "1 to 200"),
-    ("zone", "two words", "without spaces"), ("zone", "z" * 201, "1 to 200"),
+    ("zone", "two words", "without spaces"), ("zone", "z" * 201, "1 to 200"), ("zone", "east\u200b", "U+200B"),
     ("cluster-key-file", "/nowhere/key", "/nowhere/key"), ("cluster-key-file", "/dev/null", "16 to 1024"),
     ("exit-when-isolated", "soon", "soon"), ("exit-when-isolated", "0", "30s"),
     ("exit-when-isolated", "500ms", "from 1s"), ("exit-when-isolated", "400d", "365d"),
