@@ -33,7 +33,7 @@ struct NodeReportTests {
     var report = lone
     report.fullNodes = ["a", "b"]
     #expect(report.warnings.map(\.name) == ["memory"])
-    #expect(string(report.healthText()).contains("Writes are refused: a, b has no memory left."))
+    #expect(string(report.healthText()).contains("Writes are refused: a, b have no memory left."))
     #expect(string(CoreMetrics().text(report)).contains("\nkvd_full_nodes 2\n"))
   }
 

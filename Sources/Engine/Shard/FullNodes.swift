@@ -10,7 +10,7 @@ struct FullNodes {
   static var lasting: UInt64 { 5_000 }
   static var quiet: UInt64 { 60_000 }
 
-  static var help: String { "Delete keys, or raise its --memory." }
+  static var help: String { "Delete keys, or raise --memory." }
 
   /// Records that a node is full. Returns whether to notify the other cores and whether to warn the operator.
   mutating func note(_ node: NodeID, now: UInt64) -> (isDue: Bool, isNews: Bool) {

@@ -23,7 +23,8 @@ extension NodeReport {
   private func memoryWarnings() -> [Warning] {
     let names = fullNodes.joined(separator: ", ")
     guard !names.isEmpty else { return [] }
-    return [Warning(name: "memory", text: "Writes are refused: \(names) has no memory left. \(FullNodes.help)")]
+    let verb = fullNodes.count == 1 ? "has" : "have"
+    return [Warning(name: "memory", text: "Writes are refused: \(names) \(verb) no memory left. \(FullNodes.help)")]
   }
 
   /// The end of a warning about missing nodes: their names, and what the operator can do.
