@@ -52,6 +52,4 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case skipsNoEpochs
   /// Copies are placed regardless of zones.
   case placesWithoutZones
-  /// Voters are chosen regardless of zones.
-  case votesWithoutZones
 }

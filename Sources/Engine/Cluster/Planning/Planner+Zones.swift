@@ -7,10 +7,9 @@ struct VoterZones {
   /// The slots of the voters that are active and respond.
   private let fit: [MemberSlot]
 
-  /// - Parameter ignoresZones: a planted bug.
-  init(_ topology: Topology, fit: [NodeID], ignoresZones: Bool = false) {
+  init(_ topology: Topology, fit: [NodeID]) {
     self.topology = topology
-    zones = ignoresZones ? ZoneMap() : ZoneMap(topology)
+    zones = ZoneMap(topology)
     self.fit = fit.compactMap(topology.slot)
   }
 

@@ -254,7 +254,7 @@ extension ControlPlane {
     func state(_ node: NodeID) -> MemberState? { node == tiebreaker ? .active : topology.member(node)?.state }
     let fit = voters.filter { state($0) == .active && !isSilent($0, now) }
     let members = topology.members.compactMap { $0 }
-    let zones = VoterZones(topology, fit: fit, ignoresZones: settings.has(.votesWithoutZones))
+    let zones = VoterZones(topology, fit: fit)
     let healthy = members.filter {
       $0.state == .active && !voters.contains($0.id) && isHeard($0.id, now) && health(of: $0.id) == .healthy
     }
