@@ -5,7 +5,7 @@ import secrets
 import pytest
 
 from names import NameServer
-from node import run_kvd, until
+from node import own_cluster, run_kvd, until
 
 HOSTS = 5
 SERVICE = "kvd.default.svc"
@@ -163,3 +163,13 @@ def test_ls_of_a_waiting_node_on_loopback(start):
         return "1 of 3 nodes" in run_kvd("ls", "--once", "%s:%d" % node.address).stdout
 
     until(listed, "it says how many nodes there are")
+
+
+def test_a_waiting_node_does_not_pretend_to_be_empty(start):
+    node = start("--cluster", own_cluster(), "--expect", "2", is_ready=False, limits={"clusterWait": 100})
+    reads = ["/key", "/v1/maps/m/key", "/v1/maps", "/v1/maps/m", "/v1/maps/m?order=key", "/v1/logs", "/v1/logs/orders",
+             "/v1/logs/orders/1", "/messages", "/v1/watch", "/v1/snapshot"]
+    responses = {target: node.call("GET", target) for target in reads}
+    responses["/v1/batch"] = node.call("POST", "/v1/batch", '[{"op":"get","key":"key"}]')
+    assert {target: one.status for target, one in responses.items()} == dict.fromkeys(responses, 503)
+    assert all(b"still looking for its cluster" in one.body for one in responses.values())

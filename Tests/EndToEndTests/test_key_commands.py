@@ -232,7 +232,7 @@ def test_a_snapshot_is_not_written_to_a_terminal(kvd):
 
 
 def test_a_terminal_shows_that_a_command_is_retrying(start):
-    waiting = start("--expect", "3", is_ready=False)
+    waiting = start("--expect", "3", is_ready=False, limits={"clusterWait": 100})
     screen, terminal = pty.openpty()
     with open(screen, "rb", buffering=0) as output, open(terminal), subprocess.Popen(
             [BINARY, "del", "--all", "--node", waiting.url], stderr=terminal) as command:

@@ -42,7 +42,8 @@ extension Core {
   ) throws(Problem) {
     let isRead = head.pointee.method == .get || head.pointee.method == .head
     if !head.pointee.unserved.isNone { throw Problem(head.pointee.unserved) }
-    if shard.cluster.isClosed, resource.concernsKeys, !shard.cluster.isOwnRequest(head, bytes) {
+    let isUnavailable = shard.cluster.isClosed || shard.cluster.gate == .refusesAll
+    if isUnavailable, resource.concernsKeys, !shard.cluster.isOwnRequest(head, bytes) {
       // If the keepers can't save the final snapshot, an operator still can.
       guard shard.cluster.isClosing, isRead, case .endpoint(let place) = resource,
         Endpoint.all[place].path.description == Endpoint.snapshot.path.description

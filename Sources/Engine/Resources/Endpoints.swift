@@ -49,7 +49,6 @@ extension Endpoint {
     bodyLimit: { (1 << 20) + $0.editedValue }, advice: " Use kvd restore for larger snapshots.",
     serve: { (core, request) throws(Problem) in
       guard core.shard.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
-      if core.shard.cluster.gate == .refusesAll, !core.shard.cluster.isClosed { throw core.shard.noCluster }
       if request.head.pointee.method == .post { return try RestoreTask(request, &core).start(&core) }
       try core.connections.access.checkAllMaps(request.entry.connection, .read)
       try SnapshotTask(request, core.keyspace.maps, &core.shard).start(&core)

@@ -74,7 +74,6 @@ extension Core {
     _ body: UnsafeRawBufferPointer, _ entry: BatchEntry
   ) throws(Problem) {
     guard shard.cluster.permits(.handlers) else { throw .needs(.handlers) }
-    if shard.cluster.gate == .refusesAll { throw shard.noCluster }
     let name = map.equals("default") ? [] : [UInt8](map)
     if head.pointee.method == .post { return try serveFinish(name, head, bytes, body, entry) }
     try connections.access.checkTouch(entry.connection, head, bytes, map)

@@ -5,7 +5,6 @@ extension Core {
   mutating func serveLog(_ request: LogRequest) throws(Problem) {
     guard !request.name.isEmpty else { throw .badLogName }
     do { try shard.checkMapName(request.name.bytes) } catch { throw .badLogName }
-    if shard.cluster.gate == .refusesAll { throw shard.noCluster }
     guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
     var position: UInt64?
     if let text = request.position {

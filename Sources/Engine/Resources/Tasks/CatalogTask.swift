@@ -37,7 +37,6 @@ final class CatalogTask: HTTPTask, RequestTask {
         throw shard.unknownParameter(name, known: "prefix, after and limit")
       }
     }
-    if shard.cluster.gate == .refusesAll { throw shard.noCluster }
     guard shard.cluster.permits(.summaries) else { throw .needs(.summaries) }
     request.prefixes = Self.narrow(prefix, to: http.entry.connection.pointee.credential?.pointee.grant.prefixes ?? [])
     self.request = request

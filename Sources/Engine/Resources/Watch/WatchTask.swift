@@ -23,7 +23,6 @@ final class WatchTask: HTTPTask, RequestTask {
   private let origin: Origin
 
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
-    if context.shard.cluster.gate == .refusesAll { throw context.shard.noCluster }
     guard context.shard.cluster.permits(.messages) else { throw .needs(.messages) }
     guard !context.shard.cluster.isCutOff(now: context.shard.monotonic, context.shard.limits) else {
       throw Problem(
