@@ -421,7 +421,8 @@ class TestBinary:
         (lambda number, operations, seed: [reply(number + 9, [result(0, 200)], seed)], "invalid frame"),
         (lambda number, operations, seed: [reply(number, [result(9, 200)], seed)], "invalid frame"),
         (lambda number, operations, seed: [reply(number, [result(0, 200)] * 2, seed)], "invalid frame"),
-        (lambda number, operations, seed: [frames.frame(frames.ACK, number, struct.pack("<Q", 99), seed)], "invalid frame"),
+        (lambda number, operations, seed: [frames.frame(frames.ACK, number, struct.pack("<Q", 99), seed)],
+         "invalid frame"),
         (lambda number, operations, seed: [frames.frame(77, number, b"", seed)], "frame type"),
         (lambda number, operations, seed: [frames.frame(
             frames.CLOSE, number, frames.padded(struct.pack("<HHI", 15, 4, 0) + b"Gone"), seed)], "Gone"),
