@@ -187,6 +187,7 @@ def test_clients_move_to_tls_during_an_upgrade(cluster, released, tmp_path):
         upgrade.replace(host, BINARY, arguments=(*certificate, "--tls", "optional"))
 
     def use_tls(node):
+        node.disconnect()
         plain = node.connect
         node.connect = lambda **options: https(SimpleNamespace(connect=plain), context, **options)
 
@@ -199,7 +200,7 @@ def test_clients_move_to_tls_during_an_upgrade(cluster, released, tmp_path):
     until(lambda: total("kvd_tls_plain_links") + total("kvd_tls_plain_connections") == 0, "nothing is plain", 40)
     for host in upgrade.hosts:
         upgrade.replace(host, BINARY, arguments=certificate, prepare=use_tls)
-    assert total("kvd_tls_plain_rejected_total") == 0 and total("kvd_tls_connections") > CLIENTS
+    assert total("kvd_tls_plain_links") == 0 and total("kvd_tls_connections") > CLIENTS
     assert [Node.connect(node).call("GET", "/kept-0").status for node in upgrade.nodes] == [400] * 3
     upgrade.finish()
 

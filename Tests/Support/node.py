@@ -141,15 +141,19 @@ class Node:
         try:
             answer = self._connection.call(method, target, body, headers)
         except (Closed, BrokenPipeError, ConnectionResetError):
-            self._connection.close()
-            self._connection = None
+            self.disconnect()
             if fresh:
                 raise
             return self.call(method, target, body, headers)
         if (answer.header("connection") or "").lower() == "close":
+            self.disconnect()
+        return answer
+
+    def disconnect(self):
+        """Closes the connection that `call` keeps, if any."""
+        if self._connection is not None:
             self._connection.close()
             self._connection = None
-        return answer
 
     def alive(self):
         """Checks on a new connection that the server still answers."""
