@@ -45,7 +45,7 @@
     "showsUncommitted": 1,
     "shrinksEarly": 1,
     "skipsChanges": 3,
-    "splitsBatches": 1,
+    "splitsBatches": 13,
     "takesOldEpochs": 1,
     "takesReplays": 1,
     "votesForStaleLogs": 4,
