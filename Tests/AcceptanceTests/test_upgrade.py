@@ -201,6 +201,7 @@ def test_clients_move_to_tls_during_an_upgrade(cluster, released, tmp_path):
     for host in upgrade.hosts:
         upgrade.replace(host, BINARY, arguments=certificate, prepare=use_tls)
     assert total("kvd_tls_plain_links") == 0 and total("kvd_tls_connections") > CLIENTS
+    assert total("kvd_tls_plain_rejected_total") == 0
     assert [Node.connect(node).call("GET", "/kept-0").status for node in upgrade.nodes] == [400] * 3
     upgrade.finish()
 
