@@ -16,6 +16,8 @@ struct ControlGroup {
   var dead: Set<Int> = []
   /// Which host each node is on: its own, unless it takes another one's.
   var hosts: [Int] = []
+  /// Called whenever a node has received a datagram, for states that last less than a tick.
+  var observer: (ControlPlane) -> Void = { _ in }
 
   static func id(_ number: Int) -> NodeID { NodeID(high: UInt64(2 * number) + 1, low: 0) }
   static func address(_ number: Int) -> PeerAddress { PeerAddress(v4: UInt32(number) + 1, port: 3100) }
@@ -83,6 +85,7 @@ struct ControlGroup {
   mutating func deliver(_ datagram: [UInt8], _ from: Int, _ to: Int) {
     guard !dead.contains(to), !dead.contains(from) else { return }
     nodes[to].receive(datagram, from: Self.address(hosts[from]), now, &chance)
+    observer(nodes[to])
     carryOut(to)
   }
 

@@ -60,6 +60,23 @@ import Wire
     #expect(group.run { $0.nodes[0].topology?.members.allSatisfy { $0?.version.isEmpty != true } == true })
   }
 
+  @Test("a node that joins an upgraded cluster encrypts its links while it replays the log from before the upgrade")
+  func joiningAfterUpgrade() {
+    var group = group([2, 1, 2])
+    #expect(group.run { $0.active().count == 3 })
+    #expect(!ClusterView(group.nodes[0]).permitsEncryptedLinks)
+    group.nodes[1].leave()
+    #expect(group.run { $0.nodes[0].topology?.level == 2 })
+    var replayed: [Bool] = []
+    group.observer = { node in
+      guard node.id == ControlGroup.id(3), node.topology?.level == 1 else { return }
+      replayed.append(ClusterView(node).permitsEncryptedLinks)
+    }
+    group.start()
+    #expect(group.run { $0.active().contains(3) })
+    #expect(Set(replayed) == [true])
+  }
+
   @Test("a leader that heard nothing of a member's level doesn't raise the cluster's")
   func unheard() {
     var group = group([1, 0, 1])

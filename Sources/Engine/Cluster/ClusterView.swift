@@ -22,6 +22,8 @@ package final class ClusterView: Sendable {
   package let cluster: ClusterID
   /// As far as this node has applied the control plane's log; nil until it has the log or a snapshot.
   package let topology: Topology?
+  /// Whether all members support TLS on links, even if `topology` does not show it yet.
+  package let permitsEncryptedLinks: Bool
   package let term: Term
   package let role: Raft.Role
   /// The leader; nil when this node knows none.
@@ -67,6 +69,7 @@ package final class ClusterView: Sendable {
     identity = control.identity
     cluster = control.cluster
     topology = control.topology
+    permitsEncryptedLinks = control.knownLevel >= Feature.encryptedLinks.level
     term = control.standing.term
     role = control.standing.role
     leader = control.standing.leader

@@ -21,9 +21,9 @@ extension TLSTransport {
 
   /// Starts to encrypt links once all members support it.
   mutating func adopt(_ view: ClusterView) {
-    let didSupportTLS = clusterSupportsTLS
-    clusterSupportsTLS = view.topology?.permits(.encryptedLinks) ?? didSupportTLS
-    guard clusterSupportsTLS, !didSupportTLS, options.encryptsLinks else { return }
+    guard view.permitsEncryptedLinks, !clusterSupportsTLS else { return }
+    clusterSupportsTLS = true
+    guard options.encryptsLinks else { return }
     for case let connection? in connections where connection.origin == .dialed && connection.state == .plainLink {
       pendingUpgrades.append(connection)
     }

@@ -60,6 +60,8 @@ package struct Discovery: Sendable {
     var isLed: Bool
     let since: UInt64
     var nextSend: UInt64
+    /// The highest feature level that its members have announced for it.
+    var level: UInt8 = 0
   }
 
   /// A cluster that was heard and must not get another one beside it.
@@ -468,6 +470,7 @@ package struct Discovery: Sendable {
       target?.address = leaderAddress
       target?.isLed = true
     }
+    if let known = target, known.cluster == cluster { target?.level = max(known.level, hello.notes.clusterLevel) }
   }
 
   private mutating func note(_ hello: Hello, _ from: NodeID, _ address: PeerAddress, _ now: UInt64) {

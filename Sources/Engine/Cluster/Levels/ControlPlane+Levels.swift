@@ -13,6 +13,13 @@ extension ControlPlane {
     return notes
   }
 
+  /// The level that the cluster is known to have reached. The topology of a joining node may show a lower one, because
+  /// it replays the log from an earlier snapshot.
+  var knownLevel: UInt8 {
+    let announced = discovery.target.flatMap { $0.cluster == cluster ? $0.level : nil } ?? 0
+    return max(announced, parts.hasTopology ? parts.topology.level : 0)
+  }
+
   /// Whether this member understands more than its cluster uses, so that the leader must hear of it.
   var isAheadOfCluster: Bool { parts.hasTopology && parts.topology.level < settings.level }
 
