@@ -89,15 +89,22 @@ class TestFounding:
         until(lambda: others[0].call("GET", "/counter").status == 200, "the data is back", 60)
         until(lambda: [keys(node) >= 100_001 for node in others] == [True, True], "both have all keys")
 
-    def test_an_operator_goes_on_when_nobody_has_the_file(self, cluster, large):
+    @pytest.mark.parametrize("has_majority", [True, False], ids=["majority", "no majority"])
+    def test_an_operator_goes_on_when_nobody_has_the_file(self, cluster, large, has_majority):
         first, = cluster.start(cluster.network.hosts[:1], "--expect", "3", "--restore", str(large), is_ready=False)
-        other, _ = cluster.start(cluster.network.hosts[1:], "--expect", "3", is_ready=False)
+        other, third = cluster.start(cluster.network.hosts[1:], "--expect", "3", is_ready=False)
         until(lambda: logged(first, "restoring"), "it restores", 20, 0.002)
         cluster.kill(first)
-        until(lambda: cluster.view(other)["awaited_data"], "it says what it waits for", 20)
+        until(lambda: "has stopped" in (cluster.view(other)["awaited_data"] or ""), "it says what it waits for", 20)
         assert "restoring" in other.call("PUT", "/new", b"v").problem(503)["detail"]
-        assert other.host.run([str(BINARY), "recover", "--yes"]).returncode == 0
-        until(lambda: other.call("PUT", "/new", b"v").status == 201, "it takes writes", 20)
+        assert cluster.view(other)["partitions"]["stalled"] == 0
+        if not has_majority:
+            cluster.kill(third)
+            until(lambda: not (view := cluster.view(other))["quorum"] and
+                  [member["status"] for member in view["members"]].count("Unhealthy") == 2, "it has no majority", 20)
+        done = other.host.run([str(BINARY), "recover", "--yes"])
+        assert done.returncode == 0 and cluster.view(other)["awaited_data"] is None, done
+        until(lambda: other.call("PUT", "/new", b"v").status in (200, 201), "it takes writes", 20)
         assert not other.call("GET", "/v1/lost").json()["restored"]["complete"]
 
     def test_a_file_yields_to_the_living_cluster(self, cluster, start, tmp_path):

@@ -20,12 +20,60 @@ import Wire
   @Test("an operator's word at one node ends the wait of all")
   func forced() {
     var group = ControlGroup()
-    let rank = SnapshotRank(generation: 7, time: 9)
     for number in 0..<2 { start(state(number, rank, known: rank, keepers: [0, 1, 2]), in: &group) }
     group.run(milliseconds: 10_000)
     #expect(group.nodes.map(\.waiting) == [.keepers(["n2"]), .keepers(["n2"])])
     group.nodes[1].stopWaitingForData(now: group.now)
     #expect(group.run { $0.nodes.allSatisfy { $0.topology?.memberCount == 2 } })
+  }
+
+  private let rank = SnapshotRank(generation: 7, time: 9)
+
+  /// Three nodes with the same file, in a cluster that none of them has started to restore.
+  private func foundedToRestore() -> ControlGroup {
+    var group = ControlGroup()
+    for number in 0..<3 { start(state(number, rank, known: rank, keepers: [0, 1, 2]), in: &group) }
+    group.run(milliseconds: 10_000)
+    return group
+  }
+
+  private func claim(by node: ControlPlane) -> TopologyCommand? {
+    ClusterView(node).claim(rank, SnapshotOrigin(time: 0))
+  }
+
+  @Test("a restore does not start while a partition has only its owner", arguments: [true, false])
+  func singleCopy(isPlaced: Bool) {
+    let node = foundedToRestore().nodes[0]
+    #expect(claim(by: node) != nil)
+    let owner = node.topology!.partitions[5].owner!
+    node.topology!.partitions[5].synced = [owner]
+    if !isPlaced { node.topology!.partitions[5].replicas = [] }
+    #expect(claim(by: node) == nil)
+    #expect(ClusterView(node).awaitedData?.hasPrefix("The restore has not started yet.") == true)
+  }
+
+  @Test("abandoning a restore survives other requests and the loss of the leader")
+  func abandoning() {
+    var group = foundedToRestore()
+    let leader = group.nodes.firstIndex { $0.leader == $0.id }!
+    let node = group.nodes[(leader + 1) % 3]
+    group.dead = [leader]
+    node.stopWaitingForData(now: group.now)
+    node.request(.setStorage(node.id, MemberStorage(directory: 9)), now: group.now)
+    #expect(group.run { _ in node.topology?.isRestoring == false })
+  }
+
+  @Test("a request to abandon a restore expires when a node starts to restore")
+  func overtaken() throws {
+    var group = foundedToRestore()
+    let leader = group.nodes.firstIndex { $0.leader == $0.id }!
+    let node = group.nodes[(leader + 1) % 3]
+    group.nodes[leader].propose(try #require(claim(by: group.nodes[leader])), group.now)
+    node.stopWaitingForData(now: group.now)
+    #expect(group.run { _ in node.topology?.restorer != nil })
+    group.dead = [leader]
+    group.run(milliseconds: 10_000)
+    #expect(node.topology?.awaitsRestorer == true)
   }
 
   @Test("a restore is claimed once, taken over only with the same file, and survives the topology's bytes")

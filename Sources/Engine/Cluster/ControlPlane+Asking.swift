@@ -15,17 +15,18 @@ extension ControlPlane {
     mayWantRequest = true
   }
 
-  /// Asks for a command, as an owner that wants to resize does. One at a time: the next one replaces it. It is asked
-  /// for again until the topology's version changes, so it must be one that can be applied twice.
-  package func request(_ command: TopologyCommand) {
+  /// Requests an idempotent command. The next request, or any change of the topology, cancels it, so the caller must
+  /// retry until the topology shows the result.
+  package func request(_ command: TopologyCommand, now: UInt64) {
     pendingCommand = command.encoded()
     mayWantRequest = true
+    nextRequest = min(nextRequest, now)
   }
 
-  /// The same, without delay.
-  package func request(_ command: TopologyCommand, now: UInt64) {
-    request(command)
-    nextRequest = min(nextRequest, now)
+  /// Stops retrying the requests that the topology has fulfilled or ruled out.
+  func forgetObsoleteRequests() {
+    abandonsRestore = abandonsRestore && parts.topology.awaitsRestorer
+    forgetMapRequests()
   }
 
   /// What this node's owners, candidates and promisers want: all of it, in place of what they wanted before. It is

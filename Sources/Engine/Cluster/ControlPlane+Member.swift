@@ -224,7 +224,7 @@ extension ControlPlane {
     guard parts.hasTopology else { return false }
     if isLeaving || pendingCommand != nil || !partitionRequests.isEmpty || !mapRequests.isEmpty { return true }
     if !successors.givenUp.isEmpty, parts.raft.role != .leader { return true }
-    if wantsWritten && !parts.topology.takesWrites { return true }
+    if abandonsRestore || wantsWritten && !parts.topology.takesWrites { return true }
     return needsDetails(parts.topology) || missingDetails(parts.topology) != nil
   }
 
@@ -246,6 +246,7 @@ extension ControlPlane {
     if wantsWritten, !topology.takesWrites {
       requests.append(.request(.command(TopologyCommand.markWritten.encoded())))
     }
+    if abandonsRestore { requests.append(.request(.command(TopologyCommand.restore(.abandon).encoded()))) }
     if let pendingCommand { requests.append(.request(.command(pendingCommand))) }
     for entry in mapRequests { requests.append(.request(.command(TopologyCommand.setMap(entry).encoded()))) }
     if leader != id {
@@ -347,7 +348,7 @@ extension ControlPlane {
     guard hasChanged else { return }
     parts.news.effects.append(.topologyChanged)
     pendingCommand = nil
-    forgetMapRequests()
+    forgetObsoleteRequests()
     mayWantRequest = true
     adoptMembers(now)
     tellStalled()
@@ -367,7 +368,7 @@ extension ControlPlane {
     }
     parts.raft.restore(topology, from: piece, now)
     parts.place(topology)
-    forgetMapRequests()
+    forgetObsoleteRequests()
     if !parts.hasMembership { parts.place(Membership(id, cluster: cluster, settings: settings)) }
     parts.news.effects.append(.topologyChanged)
     mayWantRequest = true

@@ -55,6 +55,7 @@ package final class ControlPlane {
   /// What this node asks of the leader until the topology shows it, and when next.
   package internal(set) var isLeaving = false
   var wantsWritten = false
+  var abandonsRestore = false
   var pendingCommand: [UInt8]?
   var partitionRequests: [PartitionRequest] = []
   var mapRequests: [MapEntry] = []

@@ -66,11 +66,14 @@ extension Topology {
     return member.state == .active ? member : nil
   }
 
+  /// Whether the cluster is waiting for a node to start or resume the restore.
+  var awaitsRestorer: Bool { isRestoring && restorer == nil }
+
   /// Whether a node that has this snapshot may begin to restore it. Two files are never merged.
   package func mayRestore(_ rank: SnapshotRank) -> Bool {
     guard permits(.restarts) else { return false }
     guard let restoration else { return !isWritten }
-    return isRestoring && restorer == nil && (restoration.source?.rank ?? rank) == rank
+    return awaitsRestorer && (restoration.source?.rank ?? rank) == rank
   }
 
   /// Higher than the generation of the snapshot that the cluster was founded with, whatever the clocks say.
@@ -93,7 +96,7 @@ extension Topology {
       restoration?.phase = .restored
       restoration?.isComplete = isComplete
     case .abandon:
-      guard isRestoring, restorer == nil else { return false }
+      guard awaitsRestorer else { return false }
       restoration?.phase = .written
     }
     return restoration != before

@@ -38,6 +38,9 @@ struct ClusterReport {
   var stalled: Int64 = 0
   /// Partitions that have no owner now, stalled or not.
   var ownerless: Int64 = 0
+  /// Describes the snapshot that the node is waiting for, if any.
+  var awaitedData: String?
+
   /// Whether writes wait for nodes that are away.
   var isStalled: Bool { stalled > 0 || !hasQuorum }
 
@@ -73,6 +76,7 @@ struct ClusterReport {
         clusterID = value["id"]?.plainText
       case "version": version = value.plainText
       case "level": level = value.integer ?? 0
+      case "awaited_data": awaitedData = value.plainText
       case "leader": leader = value.plainText
       case "epoch": epoch = value.integer ?? 0
       case "quorum": hasQuorum = value.boolean ?? false

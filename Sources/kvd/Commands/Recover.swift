@@ -25,14 +25,18 @@ struct Recover: ClientCommand {
 
   func execute() throws {
     let node = try connection.address(or: address)
-    if let answer = try? node.target("/v1/cluster").request("GET", patience: 2),
-      let awaited = answer.body.withUnsafeBytes({ JSONValue.string("awaited_data", in: $0) })
-    {
-      return try stopWaiting(node, for: awaited)
-    }
     let table = try ClusterTable(asking: node.description)
+    if let awaited = table.report.awaitedData { return try stopWaiting(node, for: awaited, table) }
     print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
     guard table.report.isStalled else { return print("The cluster is not waiting for lost nodes.") }
+    let report = try giveUpLostNodes(table, via: node)
+    print(
+      report.awaitedData ?? "The cluster accepts writes again. For data that may be missing, see \(node.url)/v1/lost")
+  }
+
+  /// Returns once every partition has an owner that is not one of the lost nodes.
+  @discardableResult
+  private func giveUpLostNodes(_ table: ClusterTable, via node: NodeAddress) throws -> ClusterReport {
     let silent = table.silent.sorted { $0.name < $1.name }
     let chosen = lost.isEmpty ? silent : silent.filter { lost.contains($0.name) || lost.contains($0.id) }
     for name in lost where !chosen.contains(where: { $0.name == name || $0.id == name }) {
@@ -55,17 +59,24 @@ struct Recover: ClientCommand {
       """)
     guard yes || confirm(names) else { throw ClientFailure(description: "nothing was changed.") }
     try notify(table, of: chosen, via: node)
-    try watch(node, without: chosen)
+    let ids = chosen.map(\.id)
+    return try poll(node) { report in
+      report.hasQuorum && report.ownerless == 0 && !report.members.contains { ids.contains($0.id) && $0.partitions > 0 }
+    }
   }
 
   /// Lets a cluster go on that waits for a snapshot, or for the rest of one.
-  private func stopWaiting(_ node: NodeAddress, for awaited: String) throws {
+  private func stopWaiting(_ node: NodeAddress, for awaited: String, _ table: ClusterTable) throws {
     print("\(awaited)\n\nIf the cluster continues, writes that exist only in the missing data are lost.")
     guard yes || confirm("that data") else { throw ClientFailure(description: "nothing was changed.") }
+    // A node also lacks a quorum during an election, which needs no help.
+    let lacksMajority = !table.report.hasQuorum && table.silent.count >= max(1, table.addresses.count)
+    if lacksMajority || table.report.stalled > 0 { try giveUpLostNodes(table, via: node) }
     let answer = try? node.target("/v1/recover?data=true").request("POST", patience: 2)
     guard answer?.status == 204 else {
       throw answer?.failure(from: node.authority) ?? ClientFailure(description: "\(node) is not responding.")
     }
+    _ = try poll(node) { $0.awaitedData != awaited }
     print("The cluster continues with its remaining data: see \(node.url)/v1/lost")
   }
 
@@ -99,15 +110,11 @@ struct Recover: ClientCommand {
     print("Notified \(count) node\(count == 1 ? "" : "s").")
   }
 
-  /// Waits until every partition has an owner, which is none of the lost nodes.
-  private func watch(_ node: NodeAddress, without gone: [ClusterReport.Member]) throws {
-    let ids = gone.map(\.id)
+  /// Returns the node's first report that satisfies the condition.
+  private func poll(_ node: NodeAddress, until isDone: (ClusterReport) -> Bool) throws -> ClusterReport {
     for _ in 0..<(4 * Recover.patience) {
       usleep(250_000)
-      guard let report = try? ClusterReport(asking: node.description), report.hasQuorum, report.ownerless == 0,
-        !report.members.contains(where: { ids.contains($0.id) && $0.partitions > 0 })
-      else { continue }
-      return print("The cluster accepts writes again. For data that may be missing, see \(node.url)/v1/lost")
+      if let report = try? ClusterReport(asking: node.description), isDone(report) { return report }
     }
     throw ClientFailure(
       description: "the cluster is still waiting. More nodes may be missing, or the others cannot reach each other."

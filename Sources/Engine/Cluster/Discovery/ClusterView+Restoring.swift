@@ -6,7 +6,10 @@ extension ClusterView {
   package func claim(_ rank: SnapshotRank, _ origin: SnapshotOrigin) -> TopologyCommand? {
     guard let topology, !isForming, topology.mayRestore(rank), isChosen(rank, topology) else { return nil }
     // Once the cluster counts as written, a partition with a single copy would wait for that node if it failed.
-    let hasAllCopies = topology.partitions.allSatisfy { $0.isActive && $0.replicas.allSatisfy($0.synced.contains) }
+    // A new cluster's partitions get an owner before their replicas are placed.
+    let hasAllCopies = topology.partitions.allSatisfy {
+      $0.isActive && !$0.replicas.isEmpty && $0.replicas.allSatisfy($0.synced.contains)
+    }
     guard topology.isWritten || hasAllCopies else { return nil }
     let source = Restoration.Source(
       rank: rank, time: origin.machineTime, isLossless: snapshots.isLossless, logLife: origin.logLife)

@@ -13,7 +13,10 @@ extension ControlPlane {
 
   /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.
   package func stopWaitingForData(now: UInt64) {
-    if hasCluster { request(.restore(.abandon), now: now) } else { discovery.snapshots.force() }
+    guard hasCluster else { return discovery.snapshots.force() }
+    abandonsRestore = topology?.awaitsRestorer == true
+    mayWantRequest = true
+    nextRequest = min(nextRequest, now)
   }
 
   /// What keeps this node from having a cluster, where that is for people to know.

@@ -5,8 +5,12 @@ extension ClusterView {
   /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.
   var awaitedData: String? {
     if let waiting, waiting.concernsSnapshots { return waiting.sentence }
-    guard let topology, topology.isRestoring, !isForming, topology.restorer == nil else { return nil }
+    guard let topology, topology.awaitsRestorer, !isForming else { return nil }
     if let restoreObstacle { return restoreObstacle }
+    guard topology.restoration?.source != nil else {
+      return "The restore has not started yet. If the node that has the file is lost, run kvd recover to continue "
+        + "without the data."
+    }
     return
       "The restore has stopped at \(topology.restoration?.percent ?? 0) %, and no node can resume it: start a node "
       + "that has the file, or run kvd recover to continue without the rest."
