@@ -42,6 +42,15 @@ private final class TestBudget: MemoryBudget, @unchecked Sendable {
     #expect(budget.unclaimed == 4 * Self.share - 2048 && !quota.isHoarding(using: 1024))
   }
 
+  @Test("in a full node, a nearly empty core keeps less freed memory than a full one", arguments: [1024, share])
+  func hoarding(used: Int) {
+    var quotas = quotas()
+    quotas[0].update(used: used + Self.share / 10, resident: used + Self.share / 10)
+    quotas[1].update(used: budget.unclaimed, resident: budget.unclaimed)
+    quotas[0].update(used: used, resident: used + Self.share / 10)
+    #expect(quotas[0].isHoarding(using: used) == (used == 1024))
+  }
+
   @Test("of two cores that want the same pages at once, only one gets them")
   func race() {
     var quotas = quotas()

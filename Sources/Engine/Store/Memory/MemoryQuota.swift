@@ -42,9 +42,10 @@ package struct MemoryQuota: Sendable {
   /// Pages that the writes of a core that uses so many leave to the cores below their share.
   func margin(using used: Int) -> Int { min(max(0, used - share), share / 16) }
 
-  /// Whether the core holds much freed memory while the node runs short.
+  /// Whether the core holds much freed memory while the node runs short. A core with little data may keep less,
+  /// because its compaction is cheap.
   func isHoarding(using used: Int) -> Bool {
-    claimed - used > share / 8 && unclaimed < share * cores / 4
+    claimed - used > share / (used < share / 2 ? 16 : 8) && unclaimed < share * cores / 4
   }
 
   /// Adjusts the claim to the pages that are in use and those that are resident, and reads what is left.
