@@ -40,6 +40,10 @@ package final class TLSContext: @unchecked Sendable {
   package static func server(_ identity: Identity, clientAuthorities: PEMFile?) throws(TLSError) -> TLSContext {
     let context = try TLSContext(minimumVersion: TLS1_2_VERSION)
     try context.use(identity)
+    guard X509_check_purpose(SSL_CTX_get0_certificate(context.handle), X509_PURPOSE_SSL_SERVER, 0) == 1 else {
+      ERR_clear_error()
+      throw TLSError("the key usage of the certificate in \"\(identity.chain.path)\" excludes server authentication")
+    }
     if let clientAuthorities {
       // Browsers choose their certificate by these names.
       for authority in try context.trust(clientAuthorities) { SSL_CTX_add_client_CA(context.handle, authority.x509) }

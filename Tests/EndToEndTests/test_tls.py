@@ -231,6 +231,8 @@ def test_unusable_options_are_explained(identity, authority, tmp_path):
             ([*identity.options, "--tls", "maybe"], "required, optional"),
             ([*identity.options, "--tls-client-ca", cert], "requires --cluster-key-file"),
             (["--tls-cert", cert, "--tls-key", str(authority.key)], "does not match the first certificate"),
+            (authority.issue(extensions=["-addext", "extendedKeyUsage=clientAuth"]).options,
+             "excludes server authentication"),
             (["--tls-cert", key, "--tls-key", key], "contains no certificate in PEM format, only a private key"),
             (["--tls-cert", cert, "--tls-key", cert], "contains no private key in PEM format, only a certificate"),
             (["--tls-cert", file("reversed", authority.cert.read_bytes() + identity.cert.read_bytes()),
