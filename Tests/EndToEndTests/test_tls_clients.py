@@ -5,7 +5,7 @@ import json
 import pytest
 
 from certificates import Authority, https, metrics
-from node import Node, run_kvd
+from node import Node, own_cluster, run_kvd, until
 from streams import nodes
 
 
@@ -96,6 +96,14 @@ def test_bench_loads_and_verifies_the_server(node, kvd, scheme, client):
 def test_the_library_reports_a_wrong_name(node, kvd):
     result = kvd("bench", "--url", "kvds://%s:%d" % node.peer_address, "--client", "swift", KVD_SERVER_NAME="other")
     assert fails(result, 'is not valid for the name "other"'), result
+
+
+def test_ls_names_the_node_whose_certificate_has_expired(start, kvd, authority):
+    options = "--cluster", own_cluster(), "--cores", "1"
+    first = start(*options, *authority.issue().options)
+    start(*options, "--name", "stale", *authority.issue(days=(-2, -1)).options)
+    warning = until(lambda: kvd("ls", "--node", url(first)).stdout.partition("warning: stale: ")[2], "a warning")
+    assert "expired" in warning
 
 
 def test_other_nodes_are_verified_against_the_given_name(io, kvd, authority):

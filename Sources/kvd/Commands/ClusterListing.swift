@@ -142,22 +142,23 @@ struct ClusterTable {
   let report: ClusterReport
   /// By id, from those that answered.
   private let answers: [String: ClusterReport]
-  /// By id, those that don't know the token, and so are there.
-  private let refusing: [String]
+  /// By id, why members that are running gave no report: a rejected token or a TLS error, for example.
+  private let failures: [String: ClientFailure]
 
   /// Asks a node, and then every member that should be there.
   init(asking address: String) throws {
     report = try ClusterReport(asking: address)
     var answers = [report.node: report]
-    var refusing: [String] = []
+    var failures: [String: ClientFailure] = [:]
     for member in report.members where member.id != report.node && member.status != "Unhealthy" {
       guard let http = member.http, member.state != "down" else { continue }
       do { answers[member.id] = try ClusterReport(asking: NodeAddress(address).member(at: http).url) } catch {
-        if (error as? ClientFailure)?.isRefused == true { refusing.append(member.id) }
+        guard let failure = error as? ClientFailure, failure.isRefused || member.status == "Healthy" else { continue }
+        failures[member.id] = failure
       }
     }
     self.answers = answers
-    self.refusing = refusing
+    self.failures = failures
   }
 
   /// Whether all who answered have said what their data is.
@@ -165,7 +166,7 @@ struct ClusterTable {
 
   /// Members that don't answer, and where those that do are reached.
   var silent: [ClusterReport.Member] {
-    report.members.filter { answers[$0.id] == nil && !refusing.contains($0.id) }
+    report.members.filter { answers[$0.id] == nil && failures[$0.id] == nil }
   }
   var addresses: [String] { report.members.filter { answers[$0.id] != nil }.compactMap(\.http) }
 
@@ -200,12 +201,13 @@ struct ClusterTable {
       let answer = answers[member.id]
       let stalled = answer?.stalledCopies ?? 0
       let stalls = stalled == 0 ? "" : ", \(stalled) \(stalled == 1 ? "copy" : "copies") stalled"
+      let absence = failures[member.id]?.isRefused == true ? "refuses the token" : "doesn't answer"
       rows.append([
         member.name, String(member.id.prefix(8)), "\(member.partitions)", "\(member.replicas)",
         answer.map { "\($0.commits)" } ?? "-", answer?.checksum.map { String($0.prefix(12)) } ?? "-",
         ([member.state] + (member.role == "goose" ? ["goose"] : [])
           + (member.status == "Healthy" ? [] : [member.status.lowercased()])
-          + (refusing.contains(member.id) ? ["refuses the token"] : answer == nil ? ["doesn't answer"] : [])
+          + (answer == nil ? [absence] : [])
           + (differences[member.id, default: 0] == 0 ? [] : ["\(differences[member.id]!) partitions differ"]))
           .joined(separator: ", ") + stalls,
         answer?.version ?? member.version ?? "-",
@@ -228,7 +230,10 @@ struct ClusterTable {
       lines.append(cells.joined(separator: "  ").trimmingTrailingBlanks())
     }
     let others = report.members.filter { $0.id != report.node }
-    let warnings = report.warnings + others.flatMap { answers[$0.id]?.nodeWarnings ?? [] }
+    var warnings = report.warnings + others.flatMap { answers[$0.id]?.nodeWarnings ?? [] }
+    for member in others {
+      if let failure = failures[member.id], !failure.isRefused { warnings.append("\(member.name): \(failure)") }
+    }
     lines += warnings.isEmpty ? [] : [""] + warnings.map { "warning: \($0)" }
     return lines
   }
