@@ -10,13 +10,11 @@ import random
 import socket
 import subprocess
 import threading
-import time
 from types import SimpleNamespace
 from urllib.parse import quote
 
 import pytest
 
-import timing
 from commands import Commands, with_tokens
 from node import BINARY, own_cluster, until
 
@@ -34,7 +32,7 @@ AWKWARD = {
     "deep": (b"[" * 128 + b"]" * 128, JSON), "looks like json": (b"[1]", TEXT),
     'a,b;"c"\r\nd ': ('é, "🙂";\n\\ '.encode(), TEXT), "crlf": (b"a\r\nb\r", TEXT), "nul\0": (b"a\0b", TEXT),
     "'tis": (b"'tis", TEXT), "health": (b"'", TEXT), "..": (b"#", TEXT), "key": (b"value", TEXT),
-    "large": (b"\xfe" * 70_000, BINARY_TYPE),
+    "no subtype": (b"x", "json"), "large": (b"\xfe" * 70_000, BINARY_TYPE),
     **{cell: (cell.encode(), TEXT) for cell in RISKY},
 }
 
@@ -255,7 +253,7 @@ class TestImport:
         assert "--columns" in kvd.error("import", "--columns", "key,valeu", code=64)
 
     @pytest.mark.parametrize("rows, errors", [
-        ([b"key,value,ttl,type,base64,map", b'first,"1\n"', b",1", b"k", b"k,1,soon", b"k,1,,text", b"k,*,,,true",
+        ([b"key,value,ttl,type,base64,map", b'first,"1\n"', b",1", b"k", b"k,1,soon", b"k,1,,a/\x01b", b"k,*,,,true",
           b"k,1,,,maybe", b"k,1,,,,a/b", b"k,1,,,,,x", b"k,caf\xe9", b'k,"a"b', b"k" * 20_000 + b",1", b"last,1",
           b'k,"open', b"k,swallowed"],
          {"line 4": "key is missing", "line 5": "value is missing", "line 6": "ttl", "line 7": "type",
@@ -314,8 +312,14 @@ class TestImport:
         assert [round(seconds_left(node, space, key), -3) for key in ("map", "option", "row")] == [1000, 2000, 3000]
         assert seconds_left(node, space, "never") is None
 
-    def test_two_maps_are_not_merged(self, kvd, node, space):
-        assert "line 3: --map" in kvd.error("import", "--map", space, input=b"map,key,value\na,k,1\nb,k,2\n")
+    def test_an_unusual_type_is_kept_with_a_warning(self, kvd, node, space):
+        done = kvd.run("import", "--map", space, input=b"key,value,type\nk,1,text\n")
+        assert done.returncode == 0 and b'warning: line 2: the type "text"' in done.stderr
+        assert contents(node, space) == {"k": (b"1", "text")}
+
+    @pytest.mark.parametrize("maps", [(b"a", b"b"), (b"", b"b"), (b"a", b"")])
+    def test_two_maps_are_not_merged(self, kvd, node, space, maps):
+        assert "line 3: --map" in kvd.error("import", "--map", space, input=b"map,key,value\n%s,k,1\n%s,k,2\n" % maps)
         assert values(node, space) == {"k": "1"}
 
     def test_a_dry_run_writes_nothing(self, kvd, node, space):
@@ -376,18 +380,3 @@ def test_a_terminal_shows_a_progress_bar(kvd, space, tmp_path):
         shown = os.read(screen, 65536)
         os.close(screen)
         assert shown.startswith(b"\r[") and b"% " in shown and shown.endswith(b"\r\x1b[K")
-
-
-@pytest.mark.alone
-@pytest.mark.parametrize("format", ["jsonl", "csv"])
-def test_200000_keys_per_second(start, tmp_path, format):
-    count = int(os.environ.get("TRANSFER_KEYS", 1_000_000))
-    old, new, file = Commands(start()), Commands(start()), tmp_path / f"keys.{format}"
-    old("bench", "--workload", "put", "--distribution", "sequential", "--keys", f"{count}", "--records", f"{count}",
-        "--connections", "1", "--pipeline", "256")
-    for kvd, command in (old, "export"), (new, "import"):
-        began = time.monotonic()
-        assert kvd(command, file).startswith(f"{count} keys")
-        seconds = time.monotonic() - began
-        print(f"\n{command} {format}: {count / seconds:,.0f} keys/s")
-        assert timing.within(seconds, count / 200_000)

@@ -16,10 +16,9 @@ struct Entry {
   static var jsonType: StaticString { "application/json" }
   static var binaryType: StaticString { "application/octet-stream" }
 
-  /// Whether a node accepts this content type, and it has the form `type/subtype`.
+  /// Whether a node accepts this content type, which need not have the form `type/subtype`.
   static func isContentType(_ text: some Collection<UInt8>) -> Bool {
-    text.count <= ContentType.maximumCount && text.contains(UInt8(ascii: "/"))
-      && text.allSatisfy { $0 >= 32 && $0 < 127 }
+    text.count <= ContentType.maximumCount && text.allSatisfy { $0 >= 32 && $0 < 127 }
   }
 
   static func isMapName(_ name: some Collection<UInt8>) -> Bool {

@@ -83,7 +83,7 @@ struct Set: ClientCommand {
 
   func validate() throws {
     _ = try ttl.map(parseTimeToLive)
-    guard type.map({ Entry.isContentType($0.utf8) }) != false else {
+    guard type.map({ Entry.isContentType($0.utf8) && $0.contains("/") }) != false else {
       throw ValidationError("--type expects a content type such as text/plain.")
     }
   }

@@ -45,6 +45,9 @@ final class Importer {
     if warnings < Self.maximumReports.warnings, entry.key.trimmed.count < entry.key.count {
       warn("line \(line): the key \(entry.key.quoted) starts or ends with white space.")
     }
+    if warnings < Self.maximumReports.warnings, !entry.contentType.contains(UInt8(ascii: "/")) {
+      warn("line \(line): the type \(entry.contentType.quoted) is not a media type such as text/plain.")
+    }
     guard let targetMap else { return try writer?.add(entry, line: line) ?? () }
     try targetMap.withUnsafeBytes { map in
       entry.map = map
@@ -88,7 +91,8 @@ final class Importer {
   }
 
   private func map(_ row: Row) throws(RowError) -> UnsafeRawBufferPointer {
-    guard let map = row.map?.trimmed, !map.isEmpty else { return UnsafeRawBufferPointer(literal: "default") }
+    var map = row.map?.trimmed ?? .empty
+    if map.isEmpty { map = UnsafeRawBufferPointer(literal: "default") }
     if map.isEqual(to: sourceMap) { return map }
     guard Entry.isMapName(map) else { throw RowError("invalid map name \(map.quoted): \(Entry.mapNameRule).") }
     // Keys of different maps could overwrite each other.
