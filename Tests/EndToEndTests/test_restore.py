@@ -220,7 +220,13 @@ class TestSaving:
             until(lambda: all[0].call("GET", "/v1/logs/l?read=local").json()["last"] == 1, "it is committed here")
             for node in all[1:]:
                 node.process.kill()
-            until(lambda: all[0].call("HEAD", "/v1/snapshot").status == 503, "it gives up on a majority", 20)
+
+            def status():
+                with all[0].connect() as connection:
+                    return connection.call("HEAD", "/v1/snapshot").status
+
+            # Each core has its own timeout, and a new connection may reach any of them.
+            until(lambda: {status() for _ in range(32)} == {503}, "all cores give up on a majority", 20, 0.2)
             done = run_kvd("snapshot", str(file), "--node", all[0].url)
             assert done.returncode == 1 and "--partial" in done.stderr and not file.exists()
             assert "50 keys, 1 message of logs (partial)" in save(all[0], file, "--partial")
