@@ -69,7 +69,7 @@ class TestCluster:
             assert page.text("#ring-number") == "1,024"
             all[2].process.kill()
             until(lambda: rows(page)["n3"] == "down", "it is shown", 20)
-            assert page.text("#health") == "Degraded" and page.text("#ring-words") == "short of copies"
+            assert page.text("#health") == "Degraded" and page.text("#ring-words") == "under-replicated"
             # Then the one that the page came from.
             all[0].process.kill()
             until(lambda: "n1 isn’t responding" in page.text("#silence"), "the page says so", 20)
@@ -386,7 +386,7 @@ class Guard(ThreadingHTTPServer):
             def do_GET(self):
                 if self.path != "/" and "kvd-session=1" not in (self.headers["Cookie"] or ""):
                     return self.answer(401, b'{"detail":"A token is needed."}')
-                if "/v1/maps/secret" in self.path:
+                if self.path.startswith(("/v1/maps/secret", "/v1/maps/default")):
                     return self.answer(403, b'{"detail":"It is for other maps."}')
                 answer = requests.get(node.url + self.path, headers={"Accept": self.headers["Accept"]}, timeout=10)
                 self.answer(answer.status_code, answer.content, Content_Type=answer.headers["Content-Type"])
@@ -410,8 +410,10 @@ def test_signing_in_and_out(lone, shared_page):
         page.type("#token", "s3cret")
         page.click("#sign-in button")
         until(lambda: page.text("#health") == "Healthy", "the page works", 20)
+        page.click("#keys-link")
+        until(lambda: page.text("#list-status") == "Choose a map.", "the default map is no error", 20)
         find(page, "secret")
-        until(lambda: page.text("#list-status") == "Your token doesn’t permit this. It is for other maps.", "403", 20)
+        until(lambda: page.text("#list-status") == "Access denied. It is for other maps.", "403", 20)
         page.click("#sign-out")
         page.find("#sign-in")
     finally:

@@ -109,7 +109,7 @@ async function refusal(response) {
     detail = text.slice(0, 300);
   }
   if (response.status === 401) askForToken();
-  if (response.status === 403) detail = `Your token doesn’t permit this. ${detail || ''}`.trim();
+  if (response.status === 403) detail = `Access denied. ${detail || ''}`.trim();
   return new Refusal(response.status, detail || `The node responded with status ${response.status}.`);
 }
 

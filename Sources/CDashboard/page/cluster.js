@@ -152,12 +152,12 @@ function showHealthOfData(partitions, cluster) {
   const { total, stalled, lost } = cluster.partitions;
   const short = partitions.filter((partition) => partition.missing > 0).length;
   const moving = partitions.filter((partition) => partition.state === 'fenced').length;
-  const [number, words] = stalled ? [stalled, 'stalled'] : short ? [short, 'short of copies'] : [total, 'partitions'];
+  const [number, words] = stalled ? [stalled, 'stalled'] : short ? [short, 'under-replicated'] : [total, 'partitions'];
   nameRing(count(number), words);
   showFacts(byId('partitions'), [
     ['Partitions', count(total)],
     ['Copies of each', count(copiesIn(cluster))],
-    ['Short of copies', count(short), short ? 'warn' : ''],
+    ['Under-replicated', count(short), short ? 'warn' : ''],
     ['Changing owner', count(moving)],
     ['Stalled', count(stalled), stalled ? 'bad' : ''],
     ['Lost', count(lost), lost ? 'bad' : ''],

@@ -21,7 +21,7 @@ async function openKey(map, key, { moves = true } = {}) {
   } catch (error) {
     if (opened !== current) return;
     entry.replaceChildren(entryTitle(current), make('p', { class: 'problem', role: 'alert' }, error.status === 404
-      ? 'This key was deleted or has expired.' : error.message));
+      ? 'Key not found. It may have been deleted or expired.' : error.message));
   } finally {
     entry.classList.remove('loading');
   }

@@ -72,7 +72,10 @@ async function readOn(current) {
     showList();
     showCatalog();
   } catch (error) {
-    if (current === listing) say(byId('list-status'), error.message);
+    if (current !== listing) return;
+    // A token that is limited to other maps cannot open the default map, which the user has not asked for.
+    const isUnchosen = error.status === 403 && !route().parameters.map;
+    say(byId('list-status'), isUnchosen ? 'Choose a map.' : error.message);
   }
 }
 
