@@ -10,8 +10,8 @@ package struct LoadReport {
     self.result = result
   }
 
-  /// Whether all responses were "400 Bad Request", as from a port that requires TLS.
-  package var hasOnlyBadRequests: Bool { result.tally.statusCounts.map(\.status) == [400] }
+  /// The status of all responses if it was 400 or 401, as from a node that requires TLS or a token.
+  package var rejection: Int? { [400, 401].first { result.tally.statusCounts.map(\.status) == [$0] } }
 
   private var seconds: Double { Double(result.elapsed) / 1e9 }
   private var rate: Double { Double(result.tally.completed) / seconds }

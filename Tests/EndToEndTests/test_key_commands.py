@@ -111,6 +111,7 @@ class TestErrors:
     def test_tokens(self, start, tmp_path):
         node = with_tokens(start, tmp_path, f"read {TOKEN}\nwrite {TOKEN}w")
         assert "Set KVD_TOKEN" in Commands(node).error("keys")
+        assert b"Set KVD_TOKEN" in Commands(node).run("bench", "-r", "5", "-l", "1").stderr
         Commands(node, KVD_TOKEN=TOKEN + "w")("set", "k", "v")
         reader = Commands(node, KVD_TOKEN=TOKEN)
         assert "write" in reader.error("del", "--all")
@@ -189,6 +190,8 @@ class TestMapSettings:
         kvd("map", space, "--ttl", "1h", "--history", "1k", "--replicas", "1")
         assert kvd.json("map", space, "--mode", "atomic") == [
             {"mode": "atomic", "ttl": "1h", "history": 1024, "replicas": 1}]
+        assert "ttl: none" in kvd("map", space, "--ttl", "none")
+        kvd("map", space, "--ttl", "1h")
         assert kvd("map", space, "--ttl", "0", "--replicas", "default") == (
             "mode: atomic\nttl: none\nreplicas: default\nhistory: 1024\n")
 

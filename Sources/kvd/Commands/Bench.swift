@@ -95,10 +95,11 @@ struct Bench: ClientCommand {
     guard url == nil || connection.node == nil else { throw ValidationError("Use either --url or --node.") }
     guard url == nil, servers == nil, let node = try connection.explicitAddress() else { return url }
     guard wire == .binary || client == .swift else { return node.url }
+    let scheme = node.usesTLS ? "kvds" : "kvd"
     guard node.authority.hasSuffix(":3000") else {
-      throw ValidationError("The binary protocol's port of \(node) is unknown. Use --url kvd://host:port.")
+      throw ValidationError("Specify the binary protocol's port with --url \(scheme)://host:port.")
     }
-    return "\(node.usesTLS ? "kvds" : "kvd")://\(node.authority.dropLast(4))3100"
+    return "\(scheme)://\(node.authority.dropLast(4))3100"
   }
 
   /// Whether to run fero's benchmark, which starts its own server, although `--servers` is missing.
@@ -170,7 +171,7 @@ struct Bench: ClientCommand {
         let report = LoadReport(plan: plan, result: try generator.measure())
         try StandardOutput.write(json ? report.json : report.text)
         rows.append(report.row)
-        if plan.wire == .http, report.hasOnlyBadRequests { explainRejection(by: plan.target) }
+        if plan.wire == .http, let status = report.rejection { explainRejection(status, by: plan.target) }
       }
       if generator.isInterrupted { throw ExitCode(130) }
     }
@@ -178,8 +179,9 @@ struct Bench: ClientCommand {
   }
 
   /// Prints the reason if the server rejects every request. The load generator does not read response bodies.
-  private func explainRejection(by target: LoadTarget) {
-    guard let response = try? Target(target.httpURL).request("GET", patience: 2), response.status == 400 else { return }
+  private func explainRejection(_ status: Int, by target: LoadTarget) {
+    let response = try? Target("\(target.httpURL)/v1/cluster").request("GET", patience: 2)
+    guard let response, response.status == status else { return }
     printNotice(response.failure(from: target.httpURL).description)
   }
 

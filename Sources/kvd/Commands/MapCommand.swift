@@ -48,7 +48,7 @@ struct MapCommand: ClientCommand {
     discussion: "Settings that are not specified keep their values.")
   @Argument(help: "Name of the map.") var map: String
   @Option(help: "replicated, cache, atomic or checked.") var mode: String?
-  @Option(help: ArgumentHelp("Default time to live of new keys, such as 1h; 0 for none.", valueName: "duration"))
+  @Option(help: ArgumentHelp("Default time to live of new keys, such as 1h, or none.", valueName: "duration"))
   var ttl: String?
   @Option(help: ArgumentHelp("Replicas that count towards write concerns, or default.", valueName: "n"))
   var replicas: String?
@@ -58,7 +58,8 @@ struct MapCommand: ClientCommand {
   @Flag(help: "Print the settings as a JSON object.") var json = false
   @OptionGroup var connection: NodeOptions
 
-  func validate() throws {
+  mutating func validate() throws {
+    if ttl == "none" { ttl = "0" }
     _ = try ttl.map(parseTimeToLive)
     if let mode, !["replicated", "cache", "atomic", "checked"].contains(mode) {
       throw ValidationError("--mode expects replicated, cache, atomic or checked, not \"\(mode)\".")

@@ -98,7 +98,7 @@ struct Target {
 
   private func failure(_ error: ResponseError) -> ClientFailure {
     switch error {
-    case .noHead: ClientFailure(description: "\(address) did not send an HTTP response.")
+    case .noHead: ClientFailure(description: "\(address) did not send an HTTP response. Check the port.")
     case .malformed(let what): ClientFailure(description: "\(address) sent an invalid HTTP response: \(what).")
     case .truncated(let received, let length?):
       ClientFailure(description: "the response from \(address) was truncated after \(received) of \(length) bytes.")
