@@ -45,7 +45,7 @@ struct ClusterLog {
     func name(_ id: NodeID?) -> String {
       guard let id else { return "" }
       if id == identity.id { return identity.name }
-      return control.topology?.member(id)?.name ?? id.short
+      return control.topology?.member(id)?.label ?? id.short
     }
     switch event {
     case .founded(let cluster, let members):
@@ -61,19 +61,21 @@ struct ClusterLog {
         .warning, "most voters are permanently lost: the remaining members continue", "RALLIED",
         [("voters", "\(count)")])
     case .health(let id, let state):
-      line(state == .healthy ? .info : .warning, "health", "HEALTH", [("node", name(id)), ("state", "\(state)")])
+      line(
+        state == .healthy ? .info : .warning, "member health changed", "HEALTH",
+        [("node", name(id)), ("state", "\(state)")])
     case .memberAdded(let id, let label):
       line(
         .notice, "member added", "HELLO",
         [("node", label.isEmpty ? id.short : label), ("id", "\(id)"), ("status", "connecting")])
     case .memberState(let id, let state):
       line(
-        .notice, "member", "MEMBER",
+        .notice, "member state changed", "MEMBER",
         [("node", name(id)), ("id", "\(id)"), ("state", "\(state)"), ("status", ClusterLog.status(state))])
     case .memberRemoved(let id):
       line(.notice, "member removed", "REMOVED", [("node", name(id)), ("id", "\(id)"), ("status", "removed")])
     case .voters(let voters):
-      line(.info, "voters", "VOTERS", [("voters", voters.map { name($0) }.joined(separator: ","))])
+      line(.info, "voters changed", "VOTERS", [("voters", voters.map { name($0) }.joined(separator: ","))])
     case .level(let level):
       line(.notice, "all nodes support this feature level", "LEVEL", [("level", "\(level)")])
     case .refused(let id, let label, let address):
@@ -92,7 +94,7 @@ struct ClusterLog {
         "REPLICAS", [("replicas", "\(kept)"), ("asked", dispute)])
     case .copyDispute(nil, _): line(.info, "nodes agree on --replicas", "REPLICAS", [])
     case .partitions(let change, let count):
-      line(.debug, "partitions", "PARTITIONS", [("change", "\(change)"), ("count", "\(count)")])
+      line(.debug, "partitions changed", "PARTITIONS", [("change", "\(change)"), ("count", "\(count)")])
     case .lost(let count):
       line(
         .error, "partitions restart empty: all nodes that held them are dead or were away for too long", "LOST",
@@ -117,9 +119,9 @@ struct ClusterLog {
     case .ignored(let reason, let address, let count):
       // Other clusters on the same network are nobody's fault.
       line(
-        reason == .foreign || reason == .misdirected ? .info : .warning, "datagrams are ignored", "IGNORED",
+        reason == .foreign || reason == .misdirected ? .info : .warning, "ignoring datagrams", "IGNORED",
         [("reason", "\(reason)"), ("address", "\(address)"), ("count", "\(count)")])
-    case .restarting(let reason): line(.notice, "beginning anew", "RESTART", [("reason", "\(reason)")])
+    case .restarting(let reason): line(.notice, "restarting as a new node", "RESTART", [("reason", "\(reason)")])
     }
   }
 

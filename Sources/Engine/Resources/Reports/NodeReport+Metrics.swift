@@ -13,7 +13,7 @@ extension NodeReport {
   /// Appends when and how the cluster was founded. Together these show a restart that lost all data.
   private func appendOrigin(of topology: Topology, to text: inout MetricsText) {
     text.describe(
-      "kvd_cluster_founded_timestamp_seconds", "gauge", "When the cluster was founded; 0 if by version 0.1.0.")
+      "kvd_cluster_founded_timestamp_seconds", "gauge", "Cluster creation time; 0 if created by version 0.1.0.")
     text.add(
       "kvd_cluster_founded_timestamp_seconds \(MetricsText.seconds((topology.cluster.foundingTime ?? 0) &* 1_000_000))")
     let isRestored = topology.isRestoring || topology.restoration?.source != nil

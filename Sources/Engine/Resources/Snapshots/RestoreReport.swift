@@ -40,7 +40,7 @@ extension ClusterView {
     gauge("kvd_restoring", "1 while the cluster restores a snapshot.", topology?.isRestoring == true ? 1 : 0)
     gauge(
       "kvd_restored_loss_timestamp_seconds",
-      "The time of the snapshot that the cluster was founded with, if later writes may be lost; else 0.",
+      "Time of the restored snapshot if later writes may have been lost, otherwise 0.",
       topology?.restoration.flatMap { $0.mayHaveLostWrites ? $0.source?.time : nil }.map { $0 / 1000 } ?? 0)
     gauge("kvd_snapshot_failed", "1 if this node's last snapshot failed.", saving?.failure == nil ? 0 : 1)
     guard let saving else { return }
