@@ -142,7 +142,7 @@ extension ClientCore {
   private mutating func open(_ link: Int, _ greeting: Greeting, now: UInt64) {
     let isFirst = firstOpen == nil
     let isConfigured = places.contains { $0.isGiven && $0.address == links[link].address }
-    guard pin.admits(greeting.cluster, isConfigured: isConfigured, hasConnection: !isFirst) else {
+    guard pin.admit(greeting, isConfigured: isConfigured, hasConnection: !isFirst) else {
       effects.append(.disconnect(link: links[link].number))
       effects.append(.tell(.foreignNode(address: links[link].address)))
       return leave(link, "The node is not a member of this client's cluster.", now: now)

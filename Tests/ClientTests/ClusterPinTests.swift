@@ -29,6 +29,21 @@ import Wire
     #expect(!succeeded && network.store.executed == 20)
   }
 
+  @Test("a client does not follow a configured address to a cluster of another name", arguments: ["shop", "dev", nil])
+  func name(new: String?) {
+    var network = TestNetwork(["tunnel"])
+    network.store.ring = testRing(1...1)
+    network.unreachable = ["10.0.0.1:3100"]
+    network.clusterName = "shop"
+    let before = write(1, &network)
+    (network.clusters["tunnel"], network.clusterName) = (other, new)
+    network.store.ring?.cluster = other
+    for number in network.links.keys { network.breakConnection(number) }
+    let after = write(2, &network)
+    #expect(before && after == (new != "dev"))
+    #expect(network.events.contains(.foreignNode(address: "tunnel")) == (new == "dev"))
+  }
+
   @Test("a client reports a new cluster at a configured address, or rejects it", arguments: [true, false])
   func configuredAddress(follows: Bool) {
     var network = TestNetwork(["a"])

@@ -26,6 +26,8 @@ struct TestNetwork: ~Copyable {
   var unreachable: Set<String> = []
   /// The clusters of the nodes that aren't in the usual one, by address.
   var clusters: [String: UniqueID] = [:]
+  /// The name that nodes with a ring announce; nil for none, as before 0.3.0.
+  var clusterName: String?
   /// Whether the next answer says that it is a megabyte longer than it is.
   var damagesLength = false
   /// Bytes that a connection takes in one exchange.
@@ -97,6 +99,7 @@ struct TestNetwork: ~Copyable {
     var node = TestNode()
     node.id = self.node(at: address)
     node.cluster = clusters[address] ?? TestNode.cluster
+    node.nameHash = clusterName.map(Greeting.hash(name:)) ?? 0
     links[number] = Link(address: address, node: node)
     core.connected(number)
   }

@@ -66,6 +66,7 @@ struct TestNode {
   /// Who it is.
   var id = UniqueID(high: 3, low: 4)
   var cluster = TestNode.cluster
+  var nameHash: UInt32 = 0
   private var input: [UInt8] = []
   private var incoming = FrameBinding.none
   private(set) var outgoing = FrameBinding.none
@@ -126,10 +127,11 @@ struct TestNode {
   }
 
   private mutating func welcome(_ hello: Greeting, hasRing: Bool) -> [UInt8] {
-    let greeting = Greeting(
+    var greeting = Greeting(
       version: hasRing ? hello.version : 1, role: .peer, cluster: cluster, sender: id, receiver: hello.sender,
       session: 7,
       frameLimit: UInt32(frameLimit), valueLimit: 1 << 26, keyLimit: 1 << 14)
+    if hasRing { greeting.nameHash = nameHash }
     (incoming, outgoing) = (greeting.incoming, greeting.outgoing)
     return [UInt8](unsafeUninitializedCapacity: Greeting.frameCount) { buffer, count in
       greeting.write(.welcome, to: buffer.baseAddress!)

@@ -33,6 +33,12 @@ def test_no_link_is_broken():
     assert {name: broken for name in names.splitlines() if (broken := broken_links(ROOT / name))} == {}
 
 
+def test_every_table_of_the_manual_has_a_header():
+    """A section that is inserted into a table leaves its last rows without one."""
+    headless = re.compile(r"\n\n\|.*\n(?!\|:?-)")
+    assert [path.name for path in (ROOT / "docs").glob("*.md") if headless.search(path.read_text())] == []
+
+
 def test_the_readme_links_to_every_page_of_the_manual():
     linked = {link.partition("#")[0] for link in links(ROOT / "README.md")}
     assert {f"docs/{path.name}" for path in (ROOT / "docs").glob("*.md")} - linked == set()

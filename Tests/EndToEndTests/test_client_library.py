@@ -82,12 +82,13 @@ def test_only_an_admin_of_the_map_configures_it(programs, start, tmp_path):
 
 def test_a_client_reports_a_stale_replica_and_a_new_cluster(programs, start, io):
     peer = f"127.0.0.1:{free_port()}"
+    options = "--peer", peer, "--cluster", own_cluster()
 
     def fill(node, value):
         assert node.call("PUT", "/k", value).status == 201
         return node.call("GET", "/").json()["cluster"]["id"]
 
-    first = Node("--peer", peer, io=io)
+    first = Node(*options, io=io)
     try:
         old = fill(first, "old")
         program = subprocess.Popen([programs / "client-checks", peer, "outlive"], stdout=subprocess.PIPE, text=True)
@@ -96,7 +97,7 @@ def test_a_client_reports_a_stale_replica_and_a_new_cluster(programs, start, io)
         first.stop()
     with program:
         assert program.stdout.readline() == "stale\n"
-        new = fill(start("--peer", peer), "new")
+        new = fill(start(*options), "new")
         assert program.stdout.read() == f"{old} {new}\nall is well\n"
 
 

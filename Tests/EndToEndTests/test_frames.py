@@ -8,10 +8,18 @@ import threading
 import pytest
 
 from frames import (
-    ABSENT, APPEND, DELETE, GET, INCREMENT, NO_ANSWER, PRESENT, PUT, WITH_ACK, long_request, operation)
+    ABSENT, APPEND, DELETE, GET, INCREMENT, NO_ANSWER, PRESENT, PUT, WITH_ACK, long_request, operation, xxh3)
 from node import until
 
 MIB = 1 << 20
+
+
+@pytest.mark.parametrize("version", [1, 2, 3])
+def test_welcome_has_the_hash_of_the_cluster_name_from_version_3(node, version):
+    name = node.call("GET", "/").json()["cluster"]["name"]
+    with node.frames(greet=False) as wire:
+        wire.greet(version)
+        assert wire.name_hash == (xxh3(name.encode()) & 0xFFFFFFFF | 1 if version == 3 else 0)
 
 
 class TestOperations:

@@ -107,9 +107,10 @@ class TestLogs:
     @pytest.mark.parametrize("reader", ["command", "library"])
     def test_readers_continue_after_a_restart(self, io, programs, reader):
         http, peer = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
+        name = own_cluster()
         with ExitStack() as stack:
             def start(word, count):
-                node = Node("--http", http, "--peer", peer, io=io)
+                node = Node("--http", http, "--peer", peer, "--cluster", name, io=io)
                 stack.callback(node.stop)
                 append(node, "/v1/logs/orders", word, count)
                 return node

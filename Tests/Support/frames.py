@@ -292,9 +292,9 @@ class FrameConnection:
         assert (magic, version, role, zero) == (b"kvd1", expected, 2, 0)
         self.cluster, self.node = received.payload[8:24], received.payload[24:40]
         assert received.payload[40:56] == self.sender
-        self.session, self.frame_limit, self.value_limit, self.key_limit, zero = struct.unpack_from(
+        self.session, self.frame_limit, self.value_limit, self.key_limit, self.name_hash = struct.unpack_from(
             "<QIIII", received.payload, 56)
-        assert zero == 0 and any(self.node)
+        assert (version >= 3 or self.name_hash == 0) and any(self.node)
         self.outgoing = binding(self.cluster, self.sender, self.node, self.session)
         self.incoming = binding(self.cluster, self.node, self.sender, self.session)
         return received

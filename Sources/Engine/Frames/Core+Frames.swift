@@ -300,6 +300,9 @@ extension Core {
       version: version, role: .peer, cluster: shard.cluster.id, sender: shard.cluster.node, receiver: hello.sender,
       session: peer.pointee.ownSession,
       frameLimit: UInt32(limits.frame), valueLimit: UInt32(limits.value), keyLimit: UInt32(limits.key))
+    if !isNode, version >= Greeting.nameVersion, let name = shard.cluster.view?.identity.clusterName {
+      welcome.nameHash = Greeting.hash(name: name)
+    }
     let chunk = connections.reserve(connection, Greeting.keyedWelcomeCount)
     if hello.nonce != nil, let key = keys.firstKey {
       welcome.nonce = nonce(connection.pointee.id, key)

@@ -21,7 +21,7 @@
 /// 88  u32  bytes of the longest frame that the sender takes; in a client's HELLO 0
 /// 92  u32  bytes of the longest value, likewise
 /// 96  u32  bytes of the longest key, likewise
-/// 100 u32  0
+/// 100 u32  in a WELCOME to a client of version 3 or later: the hash of the cluster's name; otherwise 0
 /// 104 u16  in a client's HELLO with a token: its bytes, which follow, padded
 /// 104 16   between nodes that share a key: a nonce
 /// 120 16   of a WELCOME with a nonce: its code, see `FrameHandshake`
@@ -37,6 +37,7 @@
   package var frameLimit: UInt32
   package var valueLimit: UInt32
   package var keyLimit: UInt32
+  package var nameHash: UInt32 = 0
   /// The nonce of a keyed greeting; nil of any other.
   package var nonce: UniqueID?
 
@@ -53,6 +54,8 @@
   package static var ringVersion: UInt16 { 2 }
   /// The first version in which a node serves `readMapSettings` and `setMapSettings`.
   package static var settingsVersion: UInt16 { 3 }
+  /// The first version in which a WELCOME to a client has a `nameHash`.
+  package static var nameVersion: UInt16 { 3 }
   /// The highest version between clients and nodes.
   package static var clientVersion: UInt16 { settingsVersion }
   /// The version that nodes of a feature level use between each other.
@@ -73,6 +76,12 @@
     self.frameLimit = frameLimit
     self.valueLimit = valueLimit
     self.keyLimit = keyLimit
+  }
+
+  /// The `nameHash` of a cluster's name; never 0.
+  package static func hash(name: String) -> UInt32 {
+    let hash = Array(name.utf8).withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
+    return UInt32(truncatingIfNeeded: hash) | 1
   }
 
   /// Writes the greeting as a whole frame of `frameCount` bytes; `nonce` is ignored.
@@ -138,7 +147,7 @@
     store(frameLimit, at: 88)
     store(valueLimit, at: 92)
     store(keyLimit, at: 96)
-    store(UInt32(0), at: 100)
+    store(nameHash, at: 100)
   }
 
   /// Reads a whole HELLO or WELCOME, checksum included.
@@ -168,7 +177,9 @@
     frameLimit = frame.u32(88)
     valueLimit = frame.u32(92)
     keyLimit = frame.u32(96)
-    guard frame.base.load(fromByteOffset: 31, as: UInt8.self) == 0, frame.u32(100) == 0 else { throw .malformed }
+    nameHash = frame.u32(100)
+    guard nameHash == 0 || frame.kind == .welcome && version >= Greeting.nameVersion else { throw .malformed }
+    guard frame.base.load(fromByteOffset: 31, as: UInt8.self) == 0 else { throw .malformed }
   }
 
   /// Of a WELCOME: the binding of the frames that its sender sends.
