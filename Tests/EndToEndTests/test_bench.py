@@ -466,16 +466,17 @@ class TestServers:
 
 
 @pytest.mark.alone
+@pytest.mark.timeout(540)
 def test_the_benchmarks_run(tmp_path):
     """A moment of everything that `make bench` measures, but for the peers that a machine may lack."""
     subprocess.run(["make", "-s", "-C", str(ROOT / "Benchmarks/null")], check=True, capture_output=True, timeout=120)
     results = tmp_path / "results.md"
     run = subprocess.run([sys.executable, str(ROOT / "Benchmarks/bench.py"), "--smoke", "--output", str(results)],
-                         capture_output=True, text=True, timeout=120)
+                         capture_output=True, text=True, timeout=400)
     assert run.returncode == 0, run.stdout + run.stderr
     text = results.read_text()
     assert "## Bars" in text and "nan" not in text and "None" not in text
     for title in ("HTTP GET", "Binary protocol", "Replicated PUT", "Large values", "Round trip", "Pauses", "Memory",
                   "A million records", "Restart", "Data directory", "Scaling", "Threads", "Latency at half",
-                  "Hot leaves", "Cross-check"):
+                  "Hot leaves", "Cross-check", "Export and import"):
         assert f"\n## {title}" in text, title
