@@ -49,7 +49,8 @@ def test_health_names_a_dead_node_after_its_removal(io):
         leaver.stop()
         until(lambda: sorted(health()["nodes"]) == ["n2", "n3"], "a node that left in good health is forgotten", 20)
         victim = start()
-        assert cluster[0].call("PUT", "/quiet?w=all", "x").status == 201
+        # While copies move to the new node, w=all may get 503.
+        until(lambda: cluster[0].call("PUT", "/quiet?w=all", "x").status == 201, "all copies have a write", 20)
         victim.process.kill()
         for node in cluster[:3]:
             until(lambda node=node: health(node)["nodes"].get("n5", {}).get("state") == "removed", "it is removed", 30)
