@@ -55,7 +55,13 @@ def started(name, starts, ready, kind=Cluster, folder=None):
             stack.callback(shutil.rmtree, folder, ignore_errors=True)
         members = [stack.enter_context(start()) for start in starts]
         cluster = kind(name, members, stack)
-        wait_until(f"{name}: not ready", lambda: ready(cluster))
+
+        def is_ready() -> bool:
+            for member in members:
+                member.check_running()
+            return ready(cluster)
+
+        wait_until(f"{name}: not ready", is_ready)
         cluster._stack = stack.pop_all()
         return cluster
 

@@ -9,6 +9,7 @@ import shutil
 import socket
 import subprocess
 import time
+from collections import deque
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -94,10 +95,18 @@ def resident_parts(pid):
                   key=lambda part: -part[1])
 
 
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+_recent_ports: deque[int] = deque(maxlen=1000)
+
+
+def free_port() -> int:
+    """A free port that was not returned recently: its server may not have started yet."""
+    while True:
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            port = probe.getsockname()[1]
+        if port not in _recent_ports:
+            _recent_ports.append(port)
+            return port
 
 
 def first_line(command):

@@ -38,10 +38,17 @@ class Server:
         """Of all processes whose time counts as the server's."""
         return [self.pid]
 
+    def check_running(self) -> None:
+        """Raises an error with the end of the server's log if it has exited."""
+        if self.process.poll() is not None:
+            log = Path(self._log.name).read_text(errors="replace")[-1000:].strip()
+            raise RuntimeError(f"{self.name} exited with code {self.process.returncode}: {log}")
+
     def _wait_until_it_listens(self):
         deadline = time.monotonic() + self._seconds
         while True:
-            if self.process.poll() is not None or time.monotonic() > deadline:
+            self.check_running()
+            if time.monotonic() > deadline:
                 raise RuntimeError(f"{self.name} doesn't listen on port {self.port}: see {self._log.name}")
             try:
                 connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=2)

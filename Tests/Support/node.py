@@ -220,6 +220,8 @@ def own_cluster():
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """A port to listen on. It is left in TIME_WAIT, so for a minute the kernel assigns it to no other test or node,
+    while a server with SO_REUSEADDR can still bind it."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()):
+        listener.accept()[0].close()
+        return listener.getsockname()[1]
