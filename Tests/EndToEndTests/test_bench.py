@@ -13,6 +13,7 @@ from collections import Counter
 
 import frames
 import pytest
+from commands import isolated
 from node import BACKENDS, BINARY, ROOT, free_port, run_kvd
 from scripted import Scripted, http_answer
 
@@ -455,6 +456,14 @@ class TestServers:
         report, = map(json.loads, run.stdout.splitlines())
         assert report["servers"] == 2 and report["clients"] == 4 and "tacks" not in report
         assert report["sacks"]["failed"] == 0 and report["sacks"]["recordsPerSecond"] > 0 and report["stable"] > 0
+
+    def test_servers_get_different_ports(self):
+        """In a small port range, the kernel soon chooses a closed port again."""
+        run = isolated("""echo 40000 40047 >/proc/sys/net/ipv4/ip_local_port_range
+                          echo 0 >/proc/sys/net/ipv4/tcp_max_tw_buckets
+                          "$0" bench -r 10 -c 6,6,6,6,6 --json""")
+        assert run.returncode == 0, run.stderr
+        assert [json.loads(line)["servers"] for line in run.stdout.splitlines()] == [6] * 5
 
     def test_no_server_outlives_it(self):
         with subprocess.Popen([BINARY, "bench", "-r", "1000", "-c", "2"], stdout=subprocess.DEVNULL,

@@ -22,7 +22,8 @@ struct LocalServers: ~Copyable {
     let began = Clock.monotonic()
     unsetenv(ClientToken.fileVariable)  // to them it would be a setting
     do {
-      for _ in 0..<count { try start() }
+      let ports = try FreePorts.find(repeatElement(0, count: 2 * count))
+      for index in 0..<count { try start(http: ports[index], peer: ports[count + index]) }
       for address in clients { try waitUntilReady(address, deadline: began + LocalServers.patience) }
     } catch {
       stop()
@@ -38,8 +39,7 @@ struct LocalServers: ~Copyable {
     for pid in pids { waitpid(pid_t(pid), nil, 0) }
   }
 
-  private mutating func start() throws {
-    let (http, peer) = (try LocalServers.freePort(), try LocalServers.freePort())
+  private mutating func start(http: UInt16, peer: UInt16) throws {
     let arguments = [
       "kvd", "serve", "--http", "127.0.0.1:\(http)", "--peer", "127.0.0.1:\(peer)", "--cores", "1", "--log-level",
       "error", "--cluster", "bench-\(getpid())-\(http)",
@@ -71,10 +71,5 @@ struct LocalServers: ~Copyable {
       guard Clock.monotonic() < deadline else { throw LoadFailure(description: "\(address) is not ready after 30 s") }
       usleep(500)
     }
-  }
-
-  /// A port that nobody listens on at the moment.
-  private static func freePort() throws -> UInt16 {
-    try Listener.listen(on: SocketAddress.parse("127.0.0.1:0")).address.port
   }
 }

@@ -92,23 +92,15 @@ struct DemoCluster {
     let wanted = first == 0 ? any : (0..<count).map { first + UInt16($0) }
     let ports: [UInt16]
     do {
-      ports = try DemoCluster.freePorts((wanted + any)[...])
+      ports = try FreePorts.find(wanted + any)
     } catch let error where firstPort == nil && error.kind == .addressInUse {
-      ports = try DemoCluster.freePorts((any + any)[...])
+      ports = try FreePorts.find(any + any)
     } catch {
       throw ClientFailure(
         description: "cannot listen on ports \(first) to \(first + 2): \(String(cString: strerror(error.errno))). "
           + "Choose others with --port.")
     }
     nodes = DemoCluster.names.enumerated().map { DemoNode(name: $1, httpPort: ports[$0], peerPort: ports[count + $0]) }
-  }
-
-  /// Listens on all ports at the same time, so that those chosen by the kernel differ.
-  private static func freePorts(_ wanted: ArraySlice<UInt16>) throws(ReactorError) -> [UInt16] {
-    guard let port = wanted.first else { return [] }
-    let listener = try Listener.listen(on: SocketAddress.parse("127.0.0.1:\(port)"), patience: 0)
-    let others = try freePorts(wanted.dropFirst())
-    return [listener.address.port] + others
   }
 
   var running: [DemoNode] { nodes.filter { $0.process != nil } }
