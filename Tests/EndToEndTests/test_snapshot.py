@@ -432,6 +432,10 @@ def test_who_may(io, tmp_path):
         saved = snapshot()
         assert admin("/v1/maps/m", b'{"ttl":"2h"}') == 200
         assert [call(who, "POST", saved, "?replace=true") for who in ("writer", "admin")] == [403, 200]
+        (tmp_path / "saved").write_bytes(saved)
+        for token in "reader-token-0123456789", "unknown-token-0123456789":
+            done = run_kvd("restore", str(tmp_path / "saved"), "--to", address(node), environment={"KVD_TOKEN": token})
+            assert done.returncode == 1 and "KVD_TOKEN or --token-file" in done.stderr
     finally:
         node.stop()
 

@@ -277,9 +277,11 @@ final class Restorer {
   }
 
   private func refusal(_ answer: HTTPResponse) -> ClientFailure {
-    ClientFailure(
+    let remedy =
+      [401, 403].contains(answer.status) ? " with a token that permits this (KVD_TOKEN or --token-file)" : ""
+    return ClientFailure(
       description: "\(address): \(problemDetail(answer.body))\n\(summary) before the error. "
-        + "Run the command again to restore the rest.")
+        + "Run the command again\(remedy) to restore the rest.")
   }
 
   private static func counts(_ body: [UInt8]) -> (written: Int, kept: Int, expired: Int)? {
