@@ -33,6 +33,7 @@ def test_the_loss_of_a_zone_loses_no_write_and_stalls_no_partition(cluster, zone
     nodes = start_in_zones(cluster, zones, "--replicas", str(replicas))
     assert spread(cluster, nodes[0]) == {shares}
     until(lambda: "would stall" not in str(cluster.view(nodes[0])["warnings"]), "the voters are spread")
+    until(lambda: cluster.metric(nodes[0], "kvd_cluster_critical_zones") == 0, "no zone is critical")
     writers = Writers(cluster, cluster.network.hosts[6])
     writers.until_more(500)
 
@@ -128,4 +129,5 @@ def test_zones_are_set_like_other_options_and_are_shown_with_warnings(cluster, t
 
     nodes[3].stop()
     until(lambda: "The loss of zone east would stall" in listing(nodes[0]), "the risk is reported")
+    until(lambda: cluster.metric(nodes[0], "kvd_cluster_critical_zones") == 1, "only zone east is critical")
     until(lambda: "[!]zones: Too few zones" in nodes[2].call("GET", "/readyz?verbose").body.decode(), "and its cause")

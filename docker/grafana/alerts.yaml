@@ -103,6 +103,14 @@ groups:
           summary: "{{ $value }} kvd partitions have fewer copies than --replicas specifies"
           description: The loss of another node may stop writes. Add a node, or memory, or lower --replicas.
 
+      - alert: KvdZoneCritical
+        expr: max by (job, cluster, namespace, service) (kvd_cluster_critical_zones{job="kvd"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The loss of one zone would stop writes to kvd
+          description: kvd ls names the zone and the remedy. Surviving such a loss requires nodes in three zones.
+
       - alert: KvdCopiesStalled
         expr: kvd_stalled_copies{job="kvd"} > 0
         for: 1m

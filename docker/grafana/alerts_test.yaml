@@ -13,6 +13,7 @@ tests:
       - {series: 'kvd_cluster_partitions_lost{job="kvd", instance="n1"}', values: 2x400}
       - {series: 'kvd_lost_writes_total{job="kvd", instance="n1"}', values: 7x400}
       - {series: 'kvd_cluster_rivals{job="kvd", instance="n1"}', values: 0x400}
+      - {series: 'kvd_cluster_critical_zones{job="kvd", instance="n1"}', values: 0x400}
       - {series: 'kvd_stalled_copies{job="kvd", instance="n1", reason="memory"}', values: 0x400}
       - {series: 'kvd_full_nodes{job="kvd", instance="n1"}', values: 0x400}
       - {series: 'kvd_memory_used_bytes{job="kvd", instance="n1"}', values: 95x400}
@@ -38,6 +39,7 @@ tests:
       - {series: 'kvd_cluster_partitions_short{job="kvd", instance="n2"}', values: 0x19 341x400}
       - {series: 'kvd_cluster_partitions_lost{job="kvd", instance="n2"}', values: 0x300 341x100}
       - {series: 'kvd_cluster_rivals{job="kvd", instance="n2"}', values: 0x19 1x400}
+      - {series: 'kvd_cluster_critical_zones{job="kvd", instance="n2"}', values: 0x19 1x400}
       - {series: 'kvd_stalled_copies{job="kvd", instance="n2", reason="memory"}', values: 0x19 12x400}
       - {series: 'kvd_full_nodes{job="kvd", instance="n2"}', values: 0x19 1 0 0 1x400}
       - {series: 'kvd_memory_used_bytes{job="kvd", instance="n2"}', values: 90x400}
@@ -88,6 +90,7 @@ tests:
           - {labels: '{alertname="KvdPartitionsStalled"}', value: 1}
           - {labels: '{alertname="KvdDataLost"}', value: 1}
           - {labels: '{alertname="KvdMissingCopies"}', value: 1}
+          - {labels: '{alertname="KvdZoneCritical"}', value: 1}
           - {labels: '{alertname="KvdCopiesStalled"}', value: 1}
           - {labels: '{alertname="KvdTwoClusters"}', value: 1}
           - {labels: '{alertname="KvdMemoryFull"}', value: 1}

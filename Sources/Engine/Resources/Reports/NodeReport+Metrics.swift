@@ -44,6 +44,10 @@ extension NodeReport {
         "kvd_cluster_partitions_lost", "Times that a partition restarted empty because all its copies were lost.",
         UInt64(view.topology?.partitions.reduce(0) { $0 + Int($1.losses) } ?? 0)
       ),
+      (
+        "kvd_cluster_critical_zones", "Zones whose loss would stall partitions.",
+        UInt64(ZoneReport.criticalCount(view))
+      ),
     ]
     for (name, help, value) in gauges {
       text.describe(name, "gauge", help)

@@ -40,6 +40,12 @@ struct ZoneReport {
     return topology.hasZones ? ZoneReport(topology).messages.map { Warning(name: "zones", text: $0) } : []
   }
 
+  /// The number of zones whose loss would stall partitions; 0 if no node has a zone, or if the node is alone.
+  static func criticalCount(_ view: ClusterView) -> Int {
+    guard let topology = view.topology, !view.isForming, topology.memberCount > 1 else { return 0 }
+    return ZoneReport(topology).lossEffects.count
+  }
+
   /// The problems and their remedies, the most serious first.
   var messages: [String] {
     guard !zones.isEmpty else { return [] }
@@ -69,12 +75,17 @@ struct ZoneReport {
       / 2
   }
 
-  private var lossMessage: String? {
-    let effects = zones.compactMap { zone -> String? in
+  /// One description for each zone whose loss would stall partitions.
+  private var lossEffects: [String] {
+    zones.compactMap { zone -> String? in
       if losesMajority(without: zone) { return "zone \(zone.name) would stall all partitions (no majority of voters)" }
       let count = stalledCount(without: zone)
       return count == 0 ? nil : "zone \(zone.name) would stall \(count) of \(partitionCount) partitions"
     }
+  }
+
+  private var lossMessage: String? {
+    let effects = lossEffects
     guard !effects.isEmpty else { return nil }
     let remedy =
       zones.count + unzoned.count < 3
