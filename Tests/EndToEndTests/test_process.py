@@ -308,7 +308,9 @@ class TestStop:
             assert used.call("GET", "/livez").status == 200
             node.send_signal(number)
             assert node.wait(5) == 0
-            assert used.ended() and idle.ended()
+            assert used.ended()
+            # The unused connection may have been accepted only after the signal.
+            assert idle.ended() or (idle.response().status == 503 and idle.ended())
 
     def test_what_is_in_flight_is_finished(self, start):
         node = start()
@@ -316,9 +318,7 @@ class TestStop:
         node.call("PUT", "/large", data)
         with node.connect(receive_buffer=65_536) as reader, node.connect() as writer:
             reader.send(request("GET", "/large"))
-            writer.send(b"PUT /upload HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 6\r\n\r\n")
-            assert writer.head().status == 100
-            writer.send(b"abc")
+            begin_upload(writer, b"abc", length=6)
             assert reader.readable(5)
             node.send_signal(signal.SIGTERM)
             until(lambda: refuses(node), "no connection is accepted any more")
@@ -347,8 +347,7 @@ class TestStop:
     def test_a_client_that_never_finishes_does_not_hold_it_for_ever(self, start):
         node = start(limits={"shutdownTimeout": 500})
         with node.connect() as connection:
-            connection.send(b"PUT /a HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\nabc")
-            node.alive()
+            begin_upload(connection, b"abc", length=100)
             node.send_signal(signal.SIGTERM)
             assert node.wait(10) == 0
 
@@ -357,8 +356,7 @@ class TestStop:
         with node.connect() as upload, node.connect() as asking:
             # A cluster's first write is told another thing when its node goes down.
             assert asking.call("PUT", "/first", b"1").status == 201
-            upload.send(b"PUT /a HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nab")
-            node.alive()
+            begin_upload(upload, b"ab", length=3)
             node.send_signal(signal.SIGTERM)
             until(lambda: refuses(node), "no connection is accepted any more")
 
@@ -373,6 +371,13 @@ class TestStop:
             upload.send(b"c")
             assert upload.response().status == 201
         assert node.wait() == 0
+
+
+def begin_upload(connection, part, length):
+    """Sends part of a PUT's body, after the node has confirmed that the request is in flight."""
+    connection.send(b"PUT /upload HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n" % length)
+    assert connection.head().status == 100
+    connection.send(part)
 
 
 def refuses(node):
