@@ -11,6 +11,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from certificates import metrics
 
 from confine import forbid_io_uring
 from http1 import Closed, Connection, request
@@ -304,13 +305,13 @@ class TestStop:
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
     def test_an_idle_node_stops_at_once(self, start, number):
         node = start()
-        with node.connect() as idle, node.connect() as used:
-            assert used.call("GET", "/livez").status == 200
-            node.send_signal(number)
-            assert node.wait(5) == 0
-            assert used.ended()
-            # The unused connection may have been accepted only after the signal.
-            assert idle.ended() or (idle.response().status == 503 and idle.ended())
+        with node.connect() as used:
+            before = metrics(used)["kvd_connections_opened_total"]
+            with node.connect() as idle:
+                until(lambda: metrics(used)["kvd_connections_opened_total"] > before, "the connection is accepted")
+                node.send_signal(number)
+                assert node.wait(5) == 0
+                assert used.ended() and idle.ended()
 
     def test_what_is_in_flight_is_finished(self, start):
         node = start()
