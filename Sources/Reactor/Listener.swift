@@ -34,14 +34,14 @@ package struct Listener: ~Copyable, Sendable {
   /// opens the port to `another(like:)`. The port is never free in between. One gap remains: once the group exists,
   /// another process of the same user can join it if it uses SO_REUSEPORT itself.
   ///
-  /// - Parameter patience: nanoseconds to keep trying while the port is in use. The kernel removes an io_uring and its
-  ///   sockets some milliseconds after the process has ended. Without patience a server that is restarted at once would
+  /// - Parameter timeout: nanoseconds to keep trying while the port is in use. The kernel removes an io_uring and its
+  ///   sockets some milliseconds after the process has ended. Without retries a server that is restarted at once would
   ///   find its own port taken.
   /// - Throws: `ReactorError` of kind `addressInUse`, `addressNotAvailable`, `notPermitted` or `outOfResources`.
   package static func listen(
-    on address: SocketAddress, shared: Bool = false, backlog: Int32 = defaultBacklog, patience: UInt64 = 500_000_000
+    on address: SocketAddress, shared: Bool = false, backlog: Int32 = defaultBacklog, timeout: UInt64 = 500_000_000
   ) throws(ReactorError) -> Listener {
-    let end = Clock.monotonic() &+ patience
+    let end = Clock.monotonic() &+ timeout
     while true {
       do throws(ReactorError) {
         return try open(address, sharedBeforeBind: false, sharedAfterBind: shared, backlog: backlog)

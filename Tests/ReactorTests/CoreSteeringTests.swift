@@ -51,7 +51,7 @@ import Testing
       defer { Glibc.close(descriptor) }
       try #require(address.withSockaddr { Glibc.connect(descriptor, $0, $1) } == 0)
       let own = try #require(localAddress(of: descriptor))
-      let listening = try Listener.listen(on: own, patience: 0).address
+      let listening = try Listener.listen(on: own, timeout: 0).address
       #expect(listening == own)
     }
   }

@@ -40,7 +40,7 @@ import Testing
     let address = first.address
     #expect(address.port != 0)
     let error = #expect(throws: ReactorError.self) {
-      _ = try Listener.listen(on: address, shared: secondShares, patience: 0)
+      _ = try Listener.listen(on: address, shared: secondShares, timeout: 0)
     }
     #expect(error?.kind == .addressInUse)
     #expect(error?.sentence.contains(address.description) == true)
@@ -79,7 +79,7 @@ import Testing
     let first = try Listener.listen(on: try SocketAddress.parse("127.0.0.1:0"))
     let address = first.address
     let thread = try Thread.start(name: "waits") {
-      #expect(throws: Never.self) { _ = try Listener.listen(on: address, patience: 20_000_000_000) }
+      #expect(throws: Never.self) { _ = try Listener.listen(on: address, timeout: 20_000_000_000) }
     }
     Glibc.close(first.take())
     thread.join()

@@ -7,7 +7,7 @@ enum FreePorts {
   /// All ports are bound at the same time, because the kernel may choose a port again as soon as it is closed.
   static func find(_ wanted: some Collection<UInt16>) throws(ReactorError) -> [UInt16] {
     guard let port = wanted.first else { return [] }
-    let listener = try Listener.listen(on: SocketAddress.parse("127.0.0.1:\(port)"), patience: 0)
+    let listener = try Listener.listen(on: SocketAddress.parse("127.0.0.1:\(port)"), timeout: 0)
     let others = try find(wanted.dropFirst())
     return [listener.address.port] + others
   }
