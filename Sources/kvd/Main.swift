@@ -3,7 +3,7 @@ import Reactor
 
 /// The one binary: `kvd` is `kvd serve`; the other subcommands are small clients.
 @main struct Kvd: ParsableCommand {
-  static let version = "0.3.0"
+  static let version = "0.4.0"
 
   static let configuration = CommandConfiguration(
     commandName: "kvd",

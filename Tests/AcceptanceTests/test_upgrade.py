@@ -16,8 +16,8 @@ from programs import Counter
 
 HOSTS = 4
 # The feature level of each release, and of this version.
-LEVELS = {"0.1.0": 0, "0.2.0": 1}
-LEVEL = 2
+LEVELS = {"0.1.0": 0, "0.2.0": 1, "0.3.0": 2}
+LEVEL = 3
 KEYS = 2000
 CLIENTS = 8
 
@@ -156,6 +156,8 @@ def test_old_and_new_nodes_come_and_go_beside_each_other(upgrade, released):
 
 @pytest.mark.timeout(600)
 def test_links_are_encrypted_in_place_when_the_last_old_node_has_gone(cluster, released, tmp_path):
+    if LEVELS[version(released)] >= 2:
+        pytest.skip("this release encrypts its links itself")
     (tmp_path / "key").write_text("the key of this cluster")
     cluster.cores = 2
     upgrade = Upgrade(cluster, released, ["--cluster-key-file", str(tmp_path / "key")], rate=400)
@@ -210,7 +212,7 @@ def test_clients_move_to_tls_during_an_upgrade(cluster, released, tmp_path):
 def test_zones_take_effect_when_the_last_released_node_has_gone(upgrade):
     for host, zone in zip(upgrade.hosts, "abc"):
         upgrade.replace(host, BINARY, arguments=("--zone", zone))
-        if zone != "c":
+        if zone != "c" and upgrade.level < 2:
             assert any("--zone has no effect" in warning for warning in upgrade.view()["warnings"])
     until(lambda: {member.get("zone") for member in upgrade.view()["members"]} == set("abc"), "zones are known", 40)
     until(lambda: upgrade.view()["warnings"] == [], "no warning is left")
