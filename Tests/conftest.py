@@ -12,6 +12,8 @@ from namespaces import Network, require_network
 from node import BACKENDS, BINARY, Node, io_uring_refusal
 from programs import build
 
+pytest_plugins = ["leftovers"]
+
 REFUSAL = io_uring_refusal()
 
 

@@ -1,16 +1,15 @@
 """The console examples of README.md and of the pages under docs/ do what they show: each line that begins with `$` is
 run, and prints what stands below it."""
 
-import contextlib
 import os
 import re
 import shlex
-import signal
 import subprocess
 from pathlib import Path
 
 import pytest
 
+import leftovers
 from manual import edited
 from node import BINARY, free_port, own_cluster
 
@@ -61,7 +60,7 @@ def test_a_page_prints_what_it_shows(start, page):
     assert not wrong, "\n".join(wrong)
 
 
-def test_the_cluster_of_the_readme_survives_a_kill(tmp_path):
+def test_the_cluster_of_the_readme_survives_a_kill_and_then_stops(tmp_path):
     [script] = re.findall(r"^```sh\n(.*?)^```$", PAGES["README.md"], re.DOTALL | re.MULTILINE)
     # Other tests run at the same time, so the nodes get free ports and a cluster name of their own.
     http, peer = ([0, *(free_port() for _ in range(3))] for _ in range(2))
@@ -71,14 +70,11 @@ def test_the_cluster_of_the_readme_survives_a_kill(tmp_path):
         script = edited(script, old, new)
     ports = f"http=({' '.join(map(str, http))}); peer=({' '.join(map(str, peer))})\n"
     with open(tmp_path / "output", "w") as output:
-        shell = subprocess.Popen(["bash", "-c", ports + script], stdout=output, start_new_session=True,
-                                 env={**os.environ, "KVD_CORES": "1", "KVD_MEMORY": "64MiB"})
-    try:
-        shell.wait(60)
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(shell.pid, signal.SIGKILL)
+        subprocess.run(["bash", "-c", ports + script], stdout=output, timeout=60,
+                       env={**os.environ, "KVD_CORES": "1", "KVD_MEMORY": "64MiB"})
     assert (tmp_path / "output").read_text() == "still here"
+    assert script.endswith("kill $(jobs -p)\n")
+    assert leftovers.running_after(10) == {}, "the nodes exit by themselves"
 
 
 def test_the_examples_are_there():

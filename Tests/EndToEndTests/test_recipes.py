@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import leftovers
 from node import ROOT, Node, lasts, own_cluster, until
 
 PAGE = ROOT / "docs/recipes.md"
@@ -27,7 +28,9 @@ class Machines:
         self.programs.nodes[:] = [self.address(node) for node in self.nodes]
 
     def start(self):
-        return Node("--cluster", self.cluster, "--expect", "3", memory="64MiB", limits={"evictAfter": 1000})
+        node = Node("--cluster", self.cluster, "--expect", "3", memory="64MiB", limits={"evictAfter": 1000})
+        leftovers.share(node.process)
+        return node
 
     def address(self, node):
         return "%s:%d" % node.address
