@@ -74,6 +74,13 @@ struct ClusterLog {
         [("node", name(id)), ("id", "\(id)"), ("state", "\(state)"), ("status", ClusterLog.status(state))])
     case .memberRemoved(let id):
       line(.notice, "member removed", "REMOVED", [("node", name(id)), ("id", "\(id)"), ("status", "removed")])
+    case .outOfService(let id, let hasStalledCore, let others):
+      line(
+        .warning, "member taken out of service", "FAULT",
+        [
+          ("node", name(id)), ("reason", hasStalledCore ? "stalled core" : "failed links"),
+          ("unreachable", others.map { name($0) }.joined(separator: ",")),
+        ])
     case .voters(let voters):
       line(.info, "voters changed", "VOTERS", [("voters", voters.map { name($0) }.joined(separator: ","))])
     case .level(let level):

@@ -96,7 +96,9 @@ final class ClusterNode {
 
   /// Does what is due, and tells all cores what changed.
   func turn(_ loop: inout Loop, now: UInt64) {
-    if now >= deadline || hasStepped || shared.hasClusterWork { step(&loop, now) }
+    if now >= deadline || hasStepped || shared.hasClusterWork || shared.health.hasNews.load(ordering: .relaxed) {
+      step(&loop, now)
+    }
   }
 
   /// What was sent and received; nil if that may be no news.
@@ -138,6 +140,11 @@ final class ClusterNode {
     }
     if let partitionRequests = shared.takePartitionRequests() {
       control.setPartitionRequests(partitionRequests, now: now)
+      control.tick(now, &chance)
+      carryOut(&loop, now)
+    }
+    if let faults = shared.health.take() {
+      control.setFaults(faults)
       control.tick(now, &chance)
       carryOut(&loop, now)
     }

@@ -41,6 +41,7 @@ struct CoreThread: ~Copyable {
   private var stopDeadline = UInt64.max
   private var timer = TurnTimer()
   private var mailPoll = MailPoll()
+  private var monitor = CoreMonitor()
 
   init(
     shared: SharedState, post: CorePost, configuration: CoreConfiguration, options: LoopOptions, waker: Waker
@@ -75,6 +76,7 @@ struct CoreThread: ~Copyable {
   private mutating func turn() {
     var deadline = min(core.deadline, min(stopDeadline, clusterDeadline))
     if tls.isEnabled { deadline = min(deadline, tls.deadline) }
+    deadline = min(deadline, monitor.deadline)
     if cluster != nil && hasNews { deadline = 0 }
     if isAccepting && core.closesIdle { deadline = 0 }
     let polls = mailPoll.begin() && deadline != 0
@@ -101,6 +103,7 @@ struct CoreThread: ~Copyable {
     if shared.isStopping.load(ordering: .acquiring) { stop() }
     core.endTurn()
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
+    if now >= monitor.earliest { checkHealth(now) }
     if abs(core.storedBytes - storedBytes) >= 1 << 20 { tellStoredBytes() }
     if let partitionRequests = core.takePartitionRequests() {
       shared.setPartitionRequests(partitionRequests, core: index)
@@ -141,6 +144,19 @@ struct CoreThread: ~Copyable {
   private mutating func tellStoredBytes() {
     shared.storedBytes.add(core.storedBytes - storedBytes, ordering: .relaxed)
     storedBytes = core.storedBytes
+  }
+
+  /// Sends this core's heartbeat, and tells the control plane about failed links and stalled cores.
+  @inline(never)
+  private mutating func checkHealth(_ now: UInt64) {
+    if core.check(with: &monitor, heartbeats: shared.health.beat(core: index, now: now)) {
+      shared.health.set(monitor.faults, core: index)
+      shared.wakers[0].wake()
+    }
+    // All cores stop together, so a stalled one would keep the process alive for ever.
+    guard isStopping, let stalled = monitor.faults.stalledCores.first else { return }
+    writeError("kvd: core \(stalled) is not responding: exiting without it\n")
+    _exit(1)
   }
 
   // MARK: In
@@ -212,6 +228,7 @@ struct CoreThread: ~Copyable {
     viewNumber = number
     isLeaving = view.isLeaving
     core.adopt(view)
+    monitor.resume()
     if let access = shared.newestAccess(after: &accessNumber) { core.adopt(access) }
     guard tls.isEnabled else { return }
     tls.adopt(view)

@@ -39,6 +39,7 @@ final class SharedState: @unchecked Sendable {
   /// What each core's partitions want of the control plane, and whether any of it is news.
   private let partitionRequests = Mutex<[[PartitionRequest]]>([])
   let hasPartitionRequests = Atomic<Bool>(false)
+  let health: CoreHealth
   /// Bytes of memory that the data of all cores takes, to a mebibyte each.
   let storedBytes = Atomic<Int>(0)
   /// What each core has at stake while the node leaves.
@@ -72,6 +73,7 @@ final class SharedState: @unchecked Sendable {
     self.backend = backend
     self.connectionLimit = connectionLimit
     departures = Mutex([Departure?](repeating: nil, count: settings.cores))
+    health = CoreHealth(cores: settings.cores)
     var random = SystemRandomNumberGenerator()
     nodeID = (random.next(), random.next())
   }

@@ -81,7 +81,7 @@ import Wire
     var isExposed = false
     for step in 0..<60 {
       if step == 0 || step < 30 && chance.permille(300) { entry.replicas = draw() }
-      around.turn(to: entry.replicas)
+      around.turn(to: entry)
       var owner = Owner(entry.owner!, entry, committed: .none, now: 0)
       owner.setFollowers(SlotList(Set(entry.synced).union(entry.replicas).sorted()), now: 0)
       for index in owner.followers.indices where step >= 30 || chance.permille(600) {

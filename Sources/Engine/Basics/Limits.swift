@@ -91,7 +91,7 @@ package struct Limits: Sendable, Equatable {
   package var linkGreeting = 1_000
   /// Between attempts to link to a node: this at first, doubled each time up to the second.
   package var linkRetry = 20
-  package var linkRetryMost = 2_000
+  package var linkRetryMost = 1_000
   /// Without a word of a linked node before it is asked for one, and before it is given up. Between the two there is
   /// room for two lost words and a pause.
   package var linkPing = 500
@@ -117,7 +117,7 @@ package struct Limits: Sendable, Equatable {
   /// what needs a majority for the node to have one again (503 then). Finding takes less than a second where nodes hear
   /// each other, and electing another leader hardly more.
   package var clusterWait = 5_000
-  /// How long a node is down before its cluster goes on without it for good.
+  /// How long a node is silent before its cluster goes on without it for good, if at least three members remain.
   package var evictAfter = 30_000
   /// How long a partition waits for the nodes that hold it, all of which are down, before it begins anew, empty.
   package var abandonAfter = 600_000

@@ -40,6 +40,8 @@ package enum ClusterEvent: Equatable, Sendable {
   case memberAdded(NodeID, name: String)
   case memberState(NodeID, MemberState)
   case memberRemoved(NodeID)
+  /// This leader marks a member down that it still hears: a core has stalled, or links to these members have failed.
+  case outOfService(NodeID, hasStalledCore: Bool, [NodeID])
   case voters([NodeID])
   /// All members understand this feature level.
   case level(UInt8)

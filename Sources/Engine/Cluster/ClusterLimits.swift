@@ -49,6 +49,9 @@ package enum ClusterLimits {
   /// member says it again.
   package static let rumors = 64
 
+  /// Links in a member's report of faults, failed ones first: what fits a datagram.
+  package static let reportedLinks = 500
+
   /// Nodes whose feature levels are remembered: all members and as many newcomers as one sees at once; 32 KB.
   package static let announcedLevels = Topology.maximumMembers + 256
 

@@ -73,6 +73,23 @@ package struct ClusterSettings: Equatable, Sendable {
   /// The feature level that this node understands. Tests have it pretend to be of another version.
   package var level = FeatureLevel.current
 
+  // MARK: Failover
+
+  /// Between a member's reports while it has faults.
+  package var faultReport = 200 * millisecond
+  /// How long the links to a member that answers datagrams again get to reconnect, before they count as failed.
+  package var reconnectGrace = 2500 * millisecond
+  /// How long a member that is down must work before it is active again: at least until all reports about it have
+  /// arrived, and at most a minute however often it has failed.
+  package var minimumReturnDelay = 300 * millisecond
+  package var maximumReturnDelay = 60_000 * millisecond
+  /// How long a member must stay up until its earlier failures are forgotten.
+  package var failureMemory = 600_000 * millisecond
+  /// How often a node at most gives up the leadership because it cannot hear some members.
+  package var resignInterval = 30_000 * millisecond
+  /// How long a single active member waits before it becomes the only voter. It may be about to stop as well.
+  package var loneVoterDelay = 1000 * millisecond
+
   // MARK: Planning
 
   /// How long after its lease a member that others still hear stays up.

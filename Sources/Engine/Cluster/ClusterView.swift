@@ -30,6 +30,8 @@ package final class ClusterView: Sendable {
   package let leader: NodeID?
   /// All other members, in the order of their ids.
   package let health: [Health]
+  /// The failed links and stalled cores of this node.
+  package let faults: LocalFaults
   /// Other clusters of the same name that were heard lately.
   package let rivals: [Rivals.Rival]
   /// Partitions that went on with less than a majority of their copies, as far as this node was there.
@@ -76,6 +78,7 @@ package final class ClusterView: Sendable {
     health = (control.membership?.all ?? []).map {
       Health(id: $0.id, state: $0.state, failedAttempts: $0.failedAttempts)
     }
+    faults = control.faults
     rivals = control.rivals.all
     remnants = control.remnants
     waiting = control.waiting
@@ -116,6 +119,7 @@ package final class ClusterView: Sendable {
     isDecisive(since: earlier) || health != earlier.health || rivals != earlier.rivals || ignored != earlier.ignored
       || departure != earlier.departure || saving != earlier.saving || restoreObstacle != earlier.restoreObstacle
       || waiting != earlier.waiting || outsider != earlier.outsider || clockError != earlier.clockError
+      || faults != earlier.faults
   }
 }
 

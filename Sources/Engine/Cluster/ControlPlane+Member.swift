@@ -278,7 +278,12 @@ extension ControlPlane {
     guard parts.raft.isSettled, let topology, let member = topology.member(source) else { return }
     switch request {
     case .leave:
-      if member.state == .active || member.state == .joining { propose(.setState(source, .leaving), now) }
+      // One that is out of service can leave once others have its partitions.
+      let mayLeave = member.state != .down || !holdsPartitions(source, topology)
+      if member.state != .leaving, mayLeave { propose(.setState(source, .leaving), now) }
+    case .faults(let bytes):
+      guard let report = try? FaultReport(decoding: bytes) else { return ignore(.malformed, address, now) }
+      failover.reports.note(report, of: source, settings, now)
     case .rival(let cluster, let isWritten):
       guard cluster != self.cluster else { return }
       if rivals.note(cluster, isWritten: isWritten, isLed: true, size: nil, address, now) {
@@ -340,6 +345,8 @@ extension ControlPlane {
         guard parts.topology.apply(command, at: index) else { continue }
         hasChanged = true
         tell(command)
+        if case .setState(let node, let state) = command { failover.history.note(state, of: node, settings, now) }
+        if case .removeMember(let node) = command { failover.history.forget(node) }
         // Whatever follows, this node has been removed, and others have taken over what it had.
         if command == .removeMember(id) { return begin(anew: isLeaving ? .left : .evicted) }
       }
@@ -351,6 +358,7 @@ extension ControlPlane {
     forgetObsoleteRequests()
     mayWantRequest = true
     adoptMembers(now)
+    barDownMembers()
     tellStalled()
     tellCopies()
     if let other = parts.topology.dissolved, parts.raft.role != .leader { begin(anew: .dissolved(other)) }

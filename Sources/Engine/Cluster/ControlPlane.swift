@@ -34,6 +34,7 @@ package final class ControlPlane {
   }
 
   var planner = Planner()
+  var failover = FailoverState()
   /// What others said of the feature levels that they understand.
   var announcedLevels = AnnouncedLevels()
   /// The time by which values expire, and since when this node has it from a leader or leads.
@@ -258,6 +259,7 @@ package final class ControlPlane {
     } else {
       parts.raft.tick(now, &chance)
       if parts.hasMembership { parts.membership.tick(now, &chance) }
+      reportFaults(now)
       if now >= nextHello { announce(now) }
       if mayWantRequest, now >= nextRequest {
         mayWantRequest = wantsRequest

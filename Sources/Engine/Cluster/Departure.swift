@@ -152,7 +152,8 @@ package struct LeaveWatch: Sendable {
     }
     // Once all were leaving, one that is down has ended by that.
     let wasDeserted = deserted != nil
-    guard others.allSatisfy({ $0.state == .leaving || wasDeserted && $0.state == .down }) else {
+    guard others.allSatisfy({ $0.state == .leaving || $0.state == .down && (wasDeserted || isLost($0, control, now)) })
+    else {
       deserted = nil
       return false
     }
@@ -165,10 +166,22 @@ package struct LeaveWatch: Sendable {
     if control.hasNewcomers(now), !isLate { return false }
     guard !others.isEmpty else { return true }
     if control.parts.raft.role == .leader {
-      return isLate || index.map { index in others.allSatisfy { control.parts.raft.hasApplied($0.id, index) } } ?? false
+      guard let index, !isLate else { return isLate }
+      return others.allSatisfy { $0.state == .down || control.parts.raft.hasApplied($0.id, index) }
     }
     let heard = control.parts.raft.heardLeader ?? 0
     return now >= max(since, heard) + 3 * control.settings.heartbeat || now >= since + 2 * control.settings.joinTimeout
+  }
+
+  /// Whether a member that is down will not come back to take over: nothing listens at its address and no new process
+  /// has appeared there for a while, or it has been down for as long as it takes to evict a member.
+  private func isLost(_ member: Member, _ control: ControlPlane, _ now: UInt64) -> Bool {
+    guard !control.settings.has(.waitsForDownMembers) else { return false }
+    let isRefused = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
+    // One that is running but out of service gets its time from when this node was told to stop.
+    var downSince = control.failover.history.downSince(member.id) ?? since
+    if control.health(of: member.id) == .healthy { downSince = max(downSince, since) }
+    return now >= downSince + (isRefused ? control.settings.joinTimeout : control.settings.evictAfter)
   }
 }
 

@@ -18,6 +18,12 @@ struct PeerState {
   var wasShared = false
   /// The other side is a node: what it relays is executed here or nowhere.
   var isNode = false
+  /// Whether anything but PING and PONG was sent since the last PING.
+  var hasSent = false
+  /// Bytes from a node that have not been counted as progress yet.
+  var uncountedBytes = 0
+  /// While a frame from a node takes long to arrive: when to tell the sender next (monotonic milliseconds); else 0.
+  var keepAliveAt: UInt64 = 0
   /// The other node has sent its last plain frame: a PONG with `upgradeMarkerID`. TLS follows.
   var hasUpgradeMarker = false
   static var upgradeMarkerID: UInt64 { .max }

@@ -51,6 +51,40 @@ extension Core {
       }
     }
     boundKept(connection, peer)
+    guard peer.pointee.isNode else { return }
+    peer.pointee.uncountedBytes &+= count
+    if peer.pointee.uncountedBytes >= LinkHealth.progressBytes { noteProgress(connection, peer) }
+  }
+
+  /// Data from a node shows that its link works even if it completes no frame. The sender's pings are queued behind
+  /// that frame, so it gets a PONG without them.
+  @inline(never)
+  private mutating func noteProgress(
+    _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
+  ) {
+    defer { peer.pointee.uncountedBytes = 0 }
+    guard isTaking(connection) else { return }
+    let now = monotonicMilliseconds
+    let link = link(of: connection).map { links[$0] }.flatMap {
+      $0.pointee.connection == connection.pointee.id ? $0 : nil
+    }
+    link?.pointee.health.received(peer.pointee.uncountedBytes)
+    guard !shard.has(.ignoresSlowProgress) else { return }
+    link?.pointee.heard = now
+    let value = link?.pointee.value
+    if let value, let waiter = operations.postponed.find(value.token) {
+      operations.postponed.postpone(value.token, to: max(waiter.pointee.deadline, now + UInt64(limits.linkSilence)))
+    }
+    guard peer.pointee.isInValue || value != nil || !connection.pointee.input.isEmpty else {
+      peer.pointee.keepAliveAt = 0
+      return
+    }
+    if peer.pointee.keepAliveAt > 0 {
+      guard now >= peer.pointee.keepAliveAt else { return }
+      runBatch()
+      connections.writeSignal(.pong, id: 0, to: connection, &shard)
+    }
+    peer.pointee.keepAliveAt = now + UInt64(limits.linkPing)
   }
 
   /// Takes the frames that were kept, as far as it goes, and answers them at once: their bytes don't outlive this call.
@@ -243,13 +277,14 @@ extension Core {
     case .ping:
       guard frame.length == FrameLayout.headCount else { return refuse(connection, .malformed) }
       runBatch()
-      let chunk = connections.reserve(connection, FrameLayout.headCount)
-      FrameLayout.seal(
-        chunk.end, length: FrameLayout.headCount, .pong, id: frame.id, peer.pointee.outgoing)
-      connections.didWriteFrame(connection, chunk, FrameLayout.headCount, &shard)
+      connections.writeSignal(.pong, id: frame.id, to: connection, &shard)
     case .pong:
       guard frame.length == FrameLayout.headCount else { return refuse(connection, .malformed) }
       if frame.id == PeerState.upgradeMarkerID { peer.pointee.hasUpgradeMarker = true }
+      if isLinks {
+        let link = links[peer.pointee.link]
+        link.pointee.health.pong(of: frame.id, latest: link.pointee.pinged)
+      }
     case .close:
       guard CloseFrame.read(frame) != nil else { return refuse(connection, .malformed) }
       runBatch()

@@ -79,10 +79,12 @@ extension Core {
     link.pointee.since = monotonicMilliseconds
     link.pointee.heard = monotonicMilliseconds
     link.pointee.pinged = 0
+    peer.pointee.hasSent = false
+    link.pointee.health.connected(skipsProbe: shard.has(.skipsLinkProbe))
     links.hasChanged = true
     if !operations.held.isEmpty { operations.held.nextTry = 0 }
     shard.metrics.count(.linksOpened)
-    links.nextTick = min(links.nextTick, monotonicMilliseconds + UInt64(limits.linkPing))
+    links.nextTick = min(links.nextTick, deadline(of: link))
   }
 
   /// Another node has opened a connection and shown who it is: a link to it that has none uses that as well. So what
@@ -120,12 +122,6 @@ extension Core {
     }
   }
 
-  /// When a waiting link dials. Of two nodes the lesser is the first, so that both don't at once.
-  private func dialTime(_ link: UnsafeMutablePointer<Link>) -> UInt64 {
-    let isSecond = link.pointee.node < shard.cluster.node
-    return link.pointee.retryAt + (isSecond ? UInt64(limits.linkRetry) : 0)
-  }
-
   /// The link needs its connection no more; the other node may. No other link takes it, for that would count its
   /// requests from 1 again.
   private mutating func release(_ connection: UnsafeMutablePointer<Connection>) {
@@ -155,9 +151,13 @@ extension Core {
   // MARK: Time
 
   /// Dials, gives up and asks for signs of life, as the time says; notes when to look again.
-  mutating func tickLinks() {
+  private mutating func tickLinks() {
     let now = monotonicMilliseconds
     var next = UInt64.max
+    let overdue = links.all.first {
+      $0.pointee.health.unansweredSince.map { now >= $0 + UInt64(limits.linkPing) } == true
+    }
+    if let overdue, !shard.has(.skipsLinkProbe) { links.probeNeighbours(of: overdue.pointee.index, now: now) }
     for link in links.all where link.pointee.isInUse {
       tick(link, now)
       if link.pointee.isInUse { next = min(next, deadline(of: link)) }
@@ -170,7 +170,8 @@ extension Core {
     case .waiting:
       findShared(link)
       guard link.pointee.state == .waiting else { return }
-      guard now >= dialTime(link), !isShuttingDown, link.pointee.address != .none else { return }
+      let dialTime = link.pointee.dialTime(own: shard.cluster.node, limits)
+      guard now >= dialTime, !isShuttingDown, link.pointee.address != .none else { return }
       link.pointee.state = .dialing
       link.pointee.since = now
       shard.effects.append(.connect(link: link.pointee.index, link.pointee.address))
@@ -181,26 +182,28 @@ extension Core {
       if !link.pointee.isWanted, now >= link.pointee.since + UInt64(limits.shutdownTimeout) {
         return lose(link.pointee.index, .removed)
       }
-      let last = max(link.pointee.heard, link.pointee.pinged)
-      guard now >= last + UInt64(limits.linkPing), let connection = connections.find(link.pointee.connection!),
-        let peer = connection.pointee.peer
+      // Pings that are almost due go now, so that a core with many links wakes up for batches of them.
+      guard let connection = connections.find(link.pointee.connection!), let peer = connection.pointee.peer,
+        now + UInt64(limits.linkPing) / 4 >= link.pointee.pingTime(hasSent: peer.pointee.hasSent, limits)
       else { return }
       link.pointee.pinged = now
-      let chunk = connections.reserve(connection, FrameLayout.headCount)
-      FrameLayout.seal(chunk.end, length: FrameLayout.headCount, .ping, id: now, peer.pointee.outgoing)
-      connections.didWriteFrame(connection, chunk, FrameLayout.headCount, &shard)
+      for _ in 0..<link.pointee.health.ping(now: now) {
+        connections.writeSignal(.ping, id: now, to: connection, &shard)
+      }
     }
   }
 
   private func deadline(of link: UnsafeMutablePointer<Link>) -> UInt64 {
     switch link.pointee.state {
-    case .waiting: isShuttingDown || link.pointee.address == .none ? .max : dialTime(link)
+    case .waiting:
+      isShuttingDown || link.pointee.address == .none ? .max : link.pointee.dialTime(own: shard.cluster.node, limits)
     case .dialing, .greeting: link.pointee.since + UInt64(limits.linkGreeting)
     case .up:
       min(
         link.pointee.heard + UInt64(limits.linkSilence),
         link.pointee.isWanted ? .max : link.pointee.since + UInt64(limits.shutdownTimeout),
-        max(link.pointee.heard, link.pointee.pinged) + UInt64(limits.linkPing))
+        link.pointee.pingTime(
+          hasSent: connections.find(link.pointee.connection!)?.pointee.peer?.pointee.hasSent == true, limits))
     }
   }
 
@@ -226,6 +229,9 @@ extension Core {
     let link = links[index]
     let id = link.pointee.connection
     if !link.pointee.isAnswered && executed == nil { logLost(link, loss) }
+    link.pointee.health.lost(
+      wasUp: link.pointee.state == .up, isRefused: link.pointee.state == .dialing && loss == .failed,
+      heard: link.pointee.heard)
     if link.pointee.state == .up {
       shard.metrics.count(.linksLost)
       link.pointee.failures = 0
@@ -237,7 +243,7 @@ extension Core {
     link.pointee.state = .waiting
     links.hasChanged = true
     link.pointee.since = monotonicMilliseconds
-    link.pointee.retryAt = monotonicMilliseconds + backoff(link.pointee.failures)
+    link.pointee.retryAt = monotonicMilliseconds + link.pointee.backoff(shard.configuration.limits, &shard.turn.chance)
     links.nextTick = min(links.nextTick, link.pointee.retryAt)
     let isAnswered = link.pointee.isAnswered
     if let value = link.pointee.value { abandon(value, link) }
@@ -287,13 +293,6 @@ extension Core {
     }
   }
 
-  /// Milliseconds before the next attempt: exponential with a cap, half of it by chance, so that nodes that lost each
-  /// other together don't dial together.
-  private mutating func backoff(_ failures: Int) -> UInt64 {
-    let most = min(UInt64(limits.linkRetry) << UInt64(min(failures, 20)), UInt64(limits.linkRetryMost))
-    return most / 2 + shard.turn.chance.below(most / 2 + 1)
-  }
-
   /// One that holds a frame doesn't any more.
   mutating func drop(_ frame: UnsafeMutablePointer<LinkFrame>) {
     frame.pointee.holds -= 1
@@ -327,7 +326,7 @@ extension Core {
   }
 
   /// During a shutdown: closes the links once no core has clients, because any core's client may need them.
-  mutating func closeLinksAtEnd() {
+  private mutating func closeLinksAtEnd() {
     guard connections.open == links.connectionCount, links.drain(&shard), links.connectionCount > 0 else { return }
     for link in links.all where link.pointee.connection != nil { lose(link.pointee.index, .removed) }
   }

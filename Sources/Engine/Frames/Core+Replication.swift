@@ -53,6 +53,7 @@ extension Core {
       if links.hasChanged { replicator.setLink(slot, session: link(to: slot)?.pointee.session, &shard) }
       assert(replicator.linkSession(slot) == link(to: slot)?.pointee.session, "the replicator missed a link's change")
       replicator.setUnsent(connection(to: slot)?.pointee.output.unsent, to: slot)
+      replicator.setCongested(link(to: slot)?.pointee.isCongested(limits, now: monotonicMilliseconds) == true, slot)
     }
     links.hasChanged = false
     replicator.announce(&shard, &keyspace.results)

@@ -38,6 +38,7 @@ struct Link {
   var retryAt: UInt64 = 0
   var heard: UInt64 = 0
   var pinged: UInt64 = 0
+  var health = LinkHealth()
   /// The other side's limits.
   var frameLimit = 0
   /// The least that a node may name: some operation must fit.
@@ -64,6 +65,18 @@ struct Link {
 
   /// Whether nothing is waited for.
   var isAnswered: Bool { operations == 0 && value == nil }
+
+  /// When a waiting link dials. Of two nodes the lesser is the first, so that both don't at once.
+  func dialTime(own: NodeID, _ limits: borrowing Limits) -> UInt64 {
+    retryAt + (node < own ? UInt64(limits.linkRetry) : 0)
+  }
+
+  /// Milliseconds before the next attempt: exponential with a cap, half of it by chance, so that nodes that lost each
+  /// other together don't dial together.
+  func backoff(_ limits: borrowing Limits, _ chance: inout Chance) -> UInt64 {
+    let most = min(UInt64(limits.linkRetry) << UInt64(min(failures, 20)), UInt64(limits.linkRetryMost))
+    return most / 2 + chance.below(most / 2 + 1)
+  }
 
   /// The frame of this id that still waits for results.
   func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {

@@ -43,6 +43,7 @@ struct LinkTable: ~Copyable {
     let index = free ?? all.count
     var fresh = Link(member.id, member.peer, index: index)
     fresh.retryAt = now
+    fresh.heard = now
     if free != nil {
       all[index].pointee = fresh
     } else {
@@ -58,11 +59,20 @@ struct LinkTable: ~Copyable {
   mutating func readdress(_ index: Int, _ address: PeerAddress, now: UInt64) {
     let link = all[index]
     guard link.pointee.address != address else { return }
+    if link.pointee.address == .none { link.pointee.heard = now }
     link.pointee.address = address
     guard link.pointee.state == .waiting else { return }
     link.pointee.failures = 0
     link.pointee.retryAt = now
     nextTick = 0
+  }
+
+  /// Requests probes of the next few links after one that does not respond; see `LinkHealth.probedNeighbours`.
+  mutating func probeNeighbours(of index: Int, now: UInt64) {
+    let others = (1..<all.count).lazy.map { [all] in all[(index + $0) % all.count] }
+    for link in others.filter({ $0.pointee.state == .up }).prefix(LinkHealth.probedNeighbours) {
+      if link.pointee.health.unansweredSince == nil { link.pointee.health.requestProbe(now: now) }
+    }
   }
 
   /// Links of this core that are up, or that should be.

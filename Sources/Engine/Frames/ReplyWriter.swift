@@ -41,6 +41,7 @@ extension Connections {
     _ shard: inout Shard
   ) {
     shard.metrics.count(.framesSent)
+    connection.pointee.peer?.pointee.hasSent = true
     advance(connection, chunk, count)
   }
 }

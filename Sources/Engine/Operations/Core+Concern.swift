@@ -211,7 +211,9 @@ extension Core {
 
   /// Until when an operation may wait, in monotonic milliseconds.
   func deadline(of operation: UnsafePointer<Operation>) -> UInt64 {
-    var patience = UInt64(limits.writeTimeout)
+    // A long value takes time to transfer: the default grows by about a second per MiB.
+    let size = operation.pointee.body.count + (operation.pointee.staged?.filled ?? 0)
+    var patience = UInt64(limits.writeTimeout) + UInt64(size >> 20) * 1000
     if operation.pointee.hasOptions && operation.pointee.options.timeout > 0 {
       patience = UInt64(operation.pointee.options.timeout)
     }

@@ -8,6 +8,8 @@ package struct Surroundings: Sendable {
   package var replicationFactor: UInt8
   /// The same of partitions whose copies all members have memory for.
   private let mostCopies: UInt8
+  /// See `Topology.minimumFactor`.
+  package var minimumFactor: UInt8 = 1
   /// Whether the member of a slot is there and not down.
   package var isUp: [Bool]
   /// Whether it is active: neither newcomer nor about to leave.
@@ -27,9 +29,10 @@ package struct Surroundings: Sendable {
 
   /// Turns to a partition that these should hold. They are fewer than configured where others have no memory for it
   /// (`Placing`): then writes wait for no more.
-  mutating func turn(to replicas: SlotList) {
-    self.replicas = replicas
-    replicationFactor = min(mostCopies, UInt8(max(1, replicas.count)))
+  mutating func turn(to entry: PartitionEntry) {
+    replicas = entry.replicas
+    let floor = min(minimumFactor, entry.replicationFactor)
+    replicationFactor = max(min(mostCopies, UInt8(max(1, replicas.count))), floor)
   }
 
   func isUp(_ slot: MemberSlot) -> Bool { Int(slot) < isUp.count && isUp[Int(slot)] }
@@ -37,8 +40,8 @@ package struct Surroundings: Sendable {
 }
 
 extension Owner {
-  /// How long a member of S may have something to take and take nothing, before it is removed (nanoseconds). One that
-  /// is connected stays where the others are too few for a majority: it may be slow, and is better than nobody.
+  /// How long a member of S may have something to take and take nothing, before it is removed (nanoseconds). It stays
+  /// where the others are too few for a majority: the owner may be the one that is cut off.
   static let stuckAfter: UInt64 = 3_000_000_000
   /// How long a hand-over may keep writes waiting before it is given up.
   static let handOverPatience: UInt64 = 500_000_000
@@ -161,8 +164,7 @@ extension Owner {
     if follower.phase == .stuck { return true }
     let isOwing = follower.phase != .streaming || follower.next > follower.acked.next
     guard follower.acked < last, isOwing, now >= follower.progressAt + Owner.stuckAfter else { return false }
-    return follower.phase == .idle
-      || synced.count > WriteConcern.majority.nodes(copies: Int(replicationFactor))
+    return synced.count > WriteConcern.majority.nodes(copies: Int(replicationFactor))
   }
 
   /// Asks to remove `gone` from S if all others hold everything acknowledged ★ (Slot.tla: `AskShrink`); from then on

@@ -37,6 +37,9 @@ extension Owner {
     followers[index].wasAskedAgain = false
   }
 
+  /// Gives a follower more time: its link is busy with earlier data, so its silence says nothing.
+  mutating func excuse(_ index: Int, now: UInt64) { followers[index].progressAt = now }
+
   /// Asks followers again that were asked something and said nothing for so long, or that don't get on.
   package mutating func retry(after patience: UInt64, last: Offset, now: UInt64) {
     for index in followers.indices

@@ -52,5 +52,9 @@
     case keepsSurplus
     /// A watcher's read that was woken and then refused waits on, and its timeout says that nothing has changed.
     case forgetsWakeUp
+    /// A link that has reconnected counts as working, whether or not it carries large packets.
+    case skipsLinkProbe
+    /// Only complete frames show that a link is alive.
+    case ignoresSlowProgress
   }
 #endif

@@ -31,6 +31,15 @@ extension ReplicationState {
     }
   }
 
+  /// Restarts the timeouts of followers whose links are congested. Sending their records again would make it worse.
+  mutating func excuseCongested(_ part: Int, now: UInt64) {
+    let owner = owner(part)
+    for index in owner.pointee.followers.indices {
+      let slot = Int(owner.pointee.followers[index].slot)
+      if slot < peers.count, peers[slot]?.pointee.isCongested == true { owner.pointee.excuse(index, now: now) }
+    }
+  }
+
   /// What had more to say than the last turn could take.
   @inline(never)
   mutating func touchUnfinished() {

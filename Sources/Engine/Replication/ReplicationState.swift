@@ -10,6 +10,8 @@ struct ReplicationPeer {
   var isConnected = false
   /// Bytes that wait to be sent on its link; nil if that takes nothing.
   var unsent: Int?
+  /// See `Link.isCongested`.
+  var isCongested = false
   /// Bytes that followers of this member that are behind may still get, and when that was reckoned (monotonic
   /// nanoseconds).
   var credit = 0

@@ -22,14 +22,16 @@ extension Replicator {
     let members = topology.members
     let isActive = members.map { $0?.state == .active }
     let factor = UInt8(clamping: max(1, min(Int(topology.copies), isActive.count { $0 })))
-    let mayHandOver = state.around.mayHandOver
+    let (mayHandOver, minimumFactor) = (state.around.mayHandOver, state.around.minimumFactor)
     state.around = Surroundings(
       replicas: [], replicationFactor: factor, isUp: members.map { $0 != nil && $0!.state != .down },
       isActive: isActive)
     state.around.mayHandOver = mayHandOver
     state.around.zones = ZoneMap(topology)
+    state.around.minimumFactor = topology.minimumFactor
+    let concernsAll = isNew || state.around.minimumFactor != minimumFactor
     state.updatePeers(members, own: slot, partCount: shard.partitions.count, now: shard.monotonic)
-    for partition in isNew ? Array(shard.partitions) : changed where shard.partitions.contains(partition) {
+    for partition in concernsAll ? Array(shard.partitions) : changed where shard.partitions.contains(partition) {
       adopt(topology.partitions[partition], partition, slot, hasCaches: hasCaches, &shard)
     }
     handOverMore(&shard)
@@ -67,7 +69,7 @@ extension Replicator {
     let part = partition - shard.partitions.lowerBound
     let id = PartitionID(UInt16(partition))
     var deposed: [UInt64] = []
-    state.around.turn(to: entry.replicas)
+    state.around.turn(to: entry)
     let epoch = state[part].entry.epoch
     let wasOwner = state[part].isOwner
     noteOwnRecords(part, &shard)
@@ -263,6 +265,7 @@ extension Replicator {
       let leads = state[part].leads
       let isSettled = !leads || state.owner(part).pointee.isSettled(last: last)
       if !isSettled {
+        state.excuseCongested(part, now: shard.monotonic)
         state.owner(part).pointee.retry(after: ReplicationState.patience, last: last, now: shard.monotonic)
         state.owner(part).pointee.askAgain()
         state.connectFollowers(part, now: shard.monotonic)
@@ -355,7 +358,7 @@ extension Replicator {
   /// the store itself: the successor must have the entire log ★ (Slot.tla: `StopRule`).
   mutating func updatePartitionRequest(_ part: Int, _ shard: inout Shard) {
     noteOwnRecords(part, &shard)
-    state.around.turn(to: state[part].entry.replicas)
+    state.around.turn(to: state[part].entry)
     state.around.mayHandOver = state.handOvers.hasRoom
     let owner = state[part].leads ? state.owner(part) : nil
     let wasHandingOver = owner?.pointee.successor != nil

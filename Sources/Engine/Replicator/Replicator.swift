@@ -63,6 +63,11 @@ struct Replicator: ~Copyable {
   /// Sets the number of unsent bytes on a member's link; nil if the link cannot send.
   @inline(__always) mutating func setUnsent(_ bytes: Int?, to slot: Int) { state.peers[slot]?.pointee.unsent = bytes }
 
+  /// See `Link.isCongested`.
+  @inline(__always) mutating func setCongested(_ isCongested: Bool, _ slot: Int) {
+    state.peers[slot]?.pointee.isCongested = isCongested
+  }
+
   /// Whether sections for a member wait for `endFrame`.
   @inline(__always) func hasFrame(for slot: Int) -> Bool { state.peers[slot]?.pointee.writer.pointee.isEmpty == false }
 

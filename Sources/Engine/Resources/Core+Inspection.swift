@@ -7,6 +7,20 @@ extension Core {
   /// The number of keys on this core.
   package var keyCount: Int { shard.store.count }
 
+  /// What `/readyz` and `/livez` would answer on this core.
+  package var probes: (isReady: Bool, isLive: Bool) {
+    var report = report
+    return (report.checkReadiness() == nil, !report.needsRestart)
+  }
+
+  /// Checks this core's links and the other cores' heartbeats, within a turn. Returns whether the monitor's `faults`
+  /// have changed.
+  package mutating func check(with monitor: inout CoreMonitor, heartbeats: [UInt64]) -> Bool {
+    guard monitor.check(links, heartbeats: heartbeats, shard) else { return false }
+    reports.stalledCores = monitor.faults.stalledCores
+    return true
+  }
+
   /// The state of a core's copy of a partition.
   package struct PartitionState: Equatable, Sendable {
     /// The end of its log.

@@ -17,8 +17,9 @@ extension Endpoint {
     }
   }
 
-  /// Liveness: whether the process responds.
+  /// Liveness: whether the process responds. It fails only if a restart would help and lose nothing.
   static let live = Endpoint(path: "livez", route: .probe) { (core, request) throws(Problem) in
+    if !core.reports.stalledCores.isEmpty, core.report.needsRestart { throw .stalledCore }
     core.respond(request.entry, text: "ok\n")
   }
 
@@ -29,7 +30,7 @@ extension Endpoint {
       guard name.equals("verbose") else { throw shard.unknownParameter(name, known: "verbose") }
       isVerbose = true
     }
-    var report = NodeReport(core.shard, core.links, core.reports.stalledCopies, isVerbose: isVerbose)
+    var report = NodeReport(core.shard, core.links, core.reports, isVerbose: isVerbose)
     let problem = report.checkReadiness()
     core.shard.cluster.wasReady = report.wasReady
     guard isVerbose else {
@@ -40,11 +41,12 @@ extension Endpoint {
     core.respond(request.entry, status: problem == nil ? .ok : .unavailable, text, ContentType.plainText)
   }
 
-  /// The health of the node and its cluster. Responds with 503 while the node is read-only.
+  /// The health of the node and its cluster. Responds with 503 while the node is read-only or cannot serve.
   static let health = Endpoint(path: "health", route: .probe) { (core, request) throws(Problem) in
     let report = core.report
     let text = report.healthText(removed: core.reports.removedMembers, now: core.monotonic)
-    core.respond(request.entry, status: report.hasQuorum ? .ok : .unavailable, text, ContentType.json)
+    let canServe = report.hasQuorum && report.fault == nil
+    core.respond(request.entry, status: canServe ? .ok : .unavailable, text, ContentType.json)
   }
 
   /// The cluster's members and partitions. The query parameter `data` adds each partition's checksum.
@@ -150,7 +152,7 @@ extension Endpoint.Request {
 
 extension Core {
   /// The current state of the node and its cluster.
-  var report: NodeReport { NodeReport(shard, links, reports.stalledCopies) }
+  var report: NodeReport { NodeReport(shard, links, reports) }
 
   /// Responds to `GET /`, which needs header fields that no other response has. Copies the body unless `isLasting`.
   fileprivate mutating func respond(

@@ -52,4 +52,18 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case skipsNoEpochs
   /// Copies are placed regardless of zones.
   case placesWithoutZones
+  /// Silent members lose their votes and are evicted, however few remain.
+  case evictsToOne
+  /// The replication factor follows the number of active members down to one.
+  case lowersFactorToOne
+  /// Members do not report failed links and stalled cores.
+  case ignoresFaults
+  /// A member that is down gets leases as long as the leader hears it.
+  case leasesDownMembers
+  /// A member that keeps failing returns without a back-off.
+  case returnsAtOnce
+  /// A leader marks all members down that it cannot hear, even if the others hear them.
+  case keepsLeadership
+  /// A stopping node waits for members that are down.
+  case waitsForDownMembers
 }

@@ -208,6 +208,16 @@ package struct Topology: Equatable, Sendable {
     partitions.withUnsafeBufferPointer { entries in inactive.count { isStalled(entries[$0]) } }
   }
 
+  /// The replication factor below which partitions do not go while members are down or all are stopping, so that no
+  /// write is confirmed by a single node. A cluster with one voter depends on a single node anyway.
+  package var minimumFactor: UInt8 {
+    #if DEBUG
+      if mutation == .lowersFactorToOne { return 1 }
+    #endif
+    guard copies > 1, voters.count > 1 else { return 1 }
+    return members.contains { $0?.state == .down } || members.count { $0?.state == .active } < 2 ? 2 : 1
+  }
+
   /// The slot of a member; nil when it isn't one. Members are few: a scan.
   package func slot(of id: NodeID) -> MemberSlot? {
     for (slot, member) in members.enumerated() where member?.id == id { return MemberSlot(slot) }

@@ -122,6 +122,8 @@ package enum LeaderRequest: Equatable, Sendable {
   case rival(ClusterID, isWritten: Bool)
   /// What the owners and replicas on the sender want for their partitions, as bytes.
   case partitionRequests([UInt8])
+  /// The sender's failed links and stalled cores, as bytes. From feature level 3 on.
+  case faults([UInt8])
 }
 
 extension BeaconWriter {
@@ -155,7 +157,7 @@ extension BeaconWriter {
   }
 
   /// Appends kind 1, then by kind: 0 leave: nothing; 1 command: count 2, bytes; 2 rival: cluster 16, written 1;
-  /// 3 requests: count 2, bytes.
+  /// 3 requests and 4 faults: count 2, bytes.
   package mutating func request(_ request: LeaderRequest) {
     switch request {
     case .leave: u8(0)
@@ -168,6 +170,9 @@ extension BeaconWriter {
       u8(isWritten ? 1 : 0)
     case .partitionRequests(let bytes):
       u8(3)
+      block(bytes)
+    case .faults(let bytes):
+      u8(4)
       block(bytes)
     }
   }
@@ -214,6 +219,7 @@ extension BeaconReader {
       let cluster = try id()
       return .rival(cluster, isWritten: try flag())
     case 3: return .partitionRequests(try block())
+    case 4: return .faults(try block())
     default: throw .malformed
     }
   }

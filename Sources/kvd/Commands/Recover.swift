@@ -12,7 +12,8 @@ struct Recover: ClientCommand {
       command shows the remaining nodes and asks whether to continue with their data. Writes that only the lost nodes \
       had are lost. Make sure that those nodes are no longer running.
 
-      It also starts a cluster that is waiting for a node with a newer snapshot.
+      With --lost, it removes a node that a cluster of three keeps as a member although it is down. It also starts a \
+      cluster that is waiting for a node with a newer snapshot.
       """)
   @Argument(help: ArgumentHelp("Same as --node.", valueName: "node")) var address: String?
   @Option(name: .long, help: "Name or ID of a lost node; repeatable. (default: all unreachable nodes)") var lost:
@@ -28,7 +29,13 @@ struct Recover: ClientCommand {
     let table = try ClusterTable(asking: node.description)
     if let awaited = table.report.awaitedData { return try stopWaiting(node, for: awaited, table) }
     print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
-    guard table.report.isStalled else { return print("The cluster is not waiting for lost nodes.") }
+    guard table.report.isStalled else {
+      guard !lost.isEmpty else { return print("The cluster is not waiting for lost nodes.") }
+      let ids = table.silent.filter { lost.contains($0.name) || lost.contains($0.id) }.map(\.id)
+      try giveUpLostNodes(table, via: node)
+      _ = try poll(node) { report in !report.members.contains { ids.contains($0.id) } }
+      return print("The cluster continues without \(lost.joined(separator: ", ")).")
+    }
     let report = try giveUpLostNodes(table, via: node)
     print(
       report.awaitedData ?? "The cluster accepts writes again. For data that may be missing, see \(node.url)/v1/lost")

@@ -90,10 +90,18 @@ extension Raft {
     }
   }
 
+  /// Grants these nodes no more leases, and all others leases again.
+  mutating func barLeases(of nodes: [NodeID]) {
+    for position in peers.indices {
+      peers[position].isBarred = nodes.contains(peers[position].id)
+      if peers[position].isBarred { peers[position].leaseFrom = 0 }
+    }
+  }
+
   /// Notes a lease for a follower whose clock read `clock` when it answered.
   mutating func grantLease(_ position: Int, clock: UInt64, _ now: UInt64) {
     guard peers[position].applied >= peers[position].leaseAfter || settings.has(.fencesEarly) else { return }
-    guard leads(now) || settings.has(.grantsBlindly) else { return }
+    guard !peers[position].isBarred, leads(now) || settings.has(.grantsBlindly) else { return }
     peers[position].leaseFrom = clock
     peers[position].leaseEnd = max(peers[position].leaseEnd, now + leaseHorizon)
   }

@@ -126,6 +126,8 @@ package struct Raft: Sendable {
     /// No lease before it has applied this entry, a fence of its partitions; at first, the one that was the last when
     /// it became a follower: it may have been one before, and not know what it has lost since.
     var leaseAfter: LogIndex
+    /// No lease at all: the member is down.
+    var isBarred = false
   }
 
   /// A snapshot of which some pieces are there; they may come in any order.

@@ -5,7 +5,7 @@ import Wire
 /// levels tells how to add to them.
 package enum FeatureLevel {
   /// What this version understands.
-  package static let current: UInt8 = 2
+  package static let current: UInt8 = 3
 }
 
 /// What older nodes can't read, and so is used only where none of them is a member: commands and snapshots of the
@@ -41,6 +41,8 @@ package enum Feature: CaseIterable, Sendable {
   case zones
   /// A node waits until the others have a map's new settings: an operation of its own.
   case confirmedSettings
+  /// Members report failed links and stalled cores to the leader: a request of its own.
+  case faultReports
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -50,6 +52,7 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
+    case .faultReports: 3
     }
   }
 }
@@ -129,7 +132,8 @@ extension Problem {
     // One sentence for each level: the version that understands it first.
     switch feature.level {
     case 1: Problem(.unavailable, "Not applied: this feature requires version 0.2.0 or later on all nodes.")
-    default: Problem(.unavailable, "Not applied: this feature requires version 0.3.0 or later on all nodes.")
+    case 2: Problem(.unavailable, "Not applied: this feature requires version 0.3.0 or later on all nodes.")
+    default: Problem(.unavailable, "Not applied: this feature requires version 0.4.0 or later on all nodes.")
     }
   }
 }

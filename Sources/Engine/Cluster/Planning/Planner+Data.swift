@@ -116,11 +116,10 @@ extension ControlPlane {
       return
     }
     // One that is down may have promised before; it can't bring others in step.
-    let promises = planner.partitionRequests.promises(partition, entry.epoch).filter {
-      view.isActive[Int($0.slot)] || view.isLeaving[Int($0.slot)]
-    }
+    let all = planner.partitionRequests.promises(partition, entry.epoch)
+    let promises = all.filter { view.isActive[Int($0.slot)] || view.isLeaving[Int($0.slot)] }
     func hasPromised(_ slot: MemberSlot) -> Bool { promises.contains { $0.slot == slot } }
-    if let last = entry.owner, view.mayHoldLease[Int(last)], !hasPromised(last) { return }
+    if let last = entry.owner, view.mayHoldLease[Int(last)], !all.contains(where: { $0.slot == last }) { return }
     let mayCome = entry.synced.contains {
       (view.isActive[Int($0)] || view.isLeaving[Int($0)]) && view.isHeard[Int($0)] && !hasPromised($0)
     }

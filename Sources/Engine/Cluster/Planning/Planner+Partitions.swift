@@ -87,7 +87,7 @@ extension ControlPlane {
         mayHoldLease.append(member.map { control.parts.raft.mayHoldLease($0.id, now) } ?? false)
         applied.append(member.flatMap { control.parts.raft.applied(by: $0.id) } ?? LogIndex(0))
       }
-      factor = UInt8(clamping: max(1, topology.possibleCopies))
+      factor = max(UInt8(clamping: topology.possibleCopies), topology.minimumFactor)
     }
   }
 

@@ -12,6 +12,10 @@ struct Planner: Sendable {
   var term = Term(0)
   /// Members that are down, and since when this leader sees them so.
   var downSince: [(id: NodeID, time: UInt64)] = []
+  /// Members that are down, and since when they have worked without a fault.
+  var workingSince: [NodeID: UInt64] = [:]
+  /// Since when at most one member is active.
+  var loneSince: UInt64?
   /// What decided where partitions should be, and where that is, so that it isn't computed without need.
   var ring: (placing: Placing, assignment: [SlotList])?
   /// How much data the cluster has, by what this leader holds.
@@ -58,6 +62,7 @@ extension ControlPlane {
       planner.newcomers = newcomers
       planner.term = parts.raft.term
       parts.raft.setLearners(parts.news.addresses.map(\.id).filter { $0 != id }, now)
+      barDownMembers()
     }
     let isTime = now >= planner.nextLook
     guard
@@ -128,30 +133,49 @@ extension ControlPlane {
       guard let member = topology.member(down.id) else { return false }
       return member.state == .down || (member.state == .joining && !isHeard(down.id, now))
     }
+    planner.workingSince = planner.workingSince.filter { topology.member($0.key)?.state == .down }
+    let plan = failoverPlan(topology, now)
+    if resignIfCutOff(plan, topology, now) { return }
     // Who leads is there, whatever an earlier leader thought.
-    if let own = topology.member(id), own.state == .joining || own.state == .down {
-      propose(.setState(id, .active), now)
-    }
-    for member in topology.members.compactMap({ $0 }) where member.id != id {
+    if topology.member(id)?.state == .joining { propose(.setState(id, .active), now) }
+    if let plan { takeOutOfService(by: plan, topology, now) }
+    var size = nominalSize(topology)
+    for case (let slot, let member?) in topology.members.enumerated() where member.id != id {
       switch member.state {
       case .joining:
         if isInStep(member.id, now), !awaitsZone(of: member, topology) {
           propose(.setState(member.id, .active), now)
-        } else if !isHeard(member.id, now) {
+        } else if !isHeard(member.id, now), hasExpired(member, topology, now) {
           // It never came, or went again before it was active: it holds nothing.
-          expire(member, topology, now)
+          release(member, topology, now)
         }
-      case .active, .leaving: if isLost(member.id, now) { markDown(member, topology, now) }
+      case .active, .leaving: if isLost(member.id, now) { markDown(member, now) }
       case .down:
-        if isInStep(member.id, now), isBack(member.id, now) {
+        let isResponsive = isHeard(member.id, now) && health(of: member.id) == .healthy
+        if hasRecovered(slot, member.id, isResponsive: isResponsive, plan!, now), isBack(member.id, now) {
           propose(.setState(member.id, .active), now)
-        } else {
-          expire(member, topology, now)
+        } else if hasExpired(member, topology, now), mayEvict(member, size: size, topology, now) {
+          if release(member, topology, now), !isDead(member, topology) { size -= 1 }
         }
       }
       if member.state == .leaving { release(member, topology, now) }
     }
+    if let plan, topology.member(id)?.state == .down { returnOrResign(plan, topology, now) }
     planVoters(topology, now)
+  }
+
+  /// The size of the cluster as its users see it: members that are active, or down without proof that they are dead.
+  func nominalSize(_ topology: Topology) -> Int {
+    topology.members.count { $0?.state == .active || $0?.state == .down && !isDead($0!, topology) }
+  }
+
+  /// Whether a member that has been down for long may be removed. Silence alone never takes a cluster below three
+  /// members, nor a partition to a single copy: the rest would then accept writes that one more failure loses.
+  private func mayEvict(_ member: Member, size: Int, _ topology: Topology, _ now: UInt64) -> Bool {
+    if isDead(member, topology) || settings.has(.evictsToOne) { return true }
+    guard !isHeard(member.id, now) else { return false }
+    return topology.voters.count == 1
+      || size > 3 && !topology.partitions.contains { $0.replicas.count == 1 && $0.replicationFactor > 1 }
   }
 
   /// How this node sees another member by its pings; nil before there is a topology.
@@ -178,21 +202,24 @@ extension ControlPlane {
 
   /// Whether a member that was down can be trusted again.
   private func isBack(_ node: NodeID, _ now: UInt64) -> Bool {
-    guard health(of: node) == .healthy else { return false }
+    guard isInStep(node, now) else { return false }
     return planner.downSince.first { $0.id == node }.map { now >= $0.time + settings.downGrace } ?? true
   }
 
-  private func markDown(_ member: Member, _ topology: Topology, _ now: UInt64) {
-    guard let index = propose(.setState(member.id, .down), now) else { return }
+  /// Returns whether the entry was proposed.
+  @discardableResult
+  func markDown(_ member: Member, _ now: UInt64) -> Bool {
+    guard let index = propose(.setState(member.id, .down), now) else { return false }
     parts.raft.withholdLease(member.id, until: index)
     planner.downSince.append((member.id, now))
+    return true
   }
 
-  /// Removes a member that has been down for long, or whose address has another process now, once nothing depends
-  /// on it.
-  private func expire(_ member: Member, _ topology: Topology, _ now: UInt64) {
+  /// Whether a member has been down for long, or its address has another process now. Starts the clock if necessary.
+  private func hasExpired(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
     guard let since = planner.downSince.first(where: { $0.id == member.id })?.time else {
-      return planner.downSince.append((member.id, now))
+      planner.downSince.append((member.id, now))
+      return false
     }
     // One that joins may have come to the address of one that is dead, which the log doesn't have yet.
     let isLast =
@@ -200,10 +227,10 @@ extension ControlPlane {
       || topology.members.contains {
         $0?.state == .active && $0?.id != member.id && $0?.peer == member.peer && isHeard($0!.id, now)
       }
-    guard now >= since + settings.evictAfter || isLast && isReplaced(member, topology) else { return }
+    guard now >= since + settings.evictAfter || isLast && isReplaced(member, topology) else { return false }
     // Whether it goes or stays, the ring does without it from now on.
-    planner.idleVersion = 0
-    release(member, topology, now)
+    if topology.isNamed(topology.slot(of: member.id)!) { planner.idleVersion = 0 }
+    return true
   }
 
   /// Whether a member that is down was replaced: another node, which is active, has its address, so its process is gone
@@ -220,21 +247,22 @@ extension ControlPlane {
   func isGone(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
     guard member.state == .down else { return false }
     if isReplaced(member, topology) { return true }
+    guard !isHeard(member.id, now) else { return false }
     let patience = max(settings.evictAfter, settings.abandonAfter)
     return planner.downSince.first { $0.id == member.id }.map { now >= $0.time + patience } ?? false
   }
 
-  /// Removes a member that owns nothing, is in no synced set and doesn't vote.
-  private func release(_ member: Member, _ topology: Topology, _ now: UInt64) {
-    guard !topology.voters.contains(member.id), !holdsPartitions(member.id, topology) else { return }
+  /// Removes a member that owns nothing, is in no synced set and doesn't vote. Returns whether that was proposed.
+  @discardableResult
+  private func release(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
+    guard !topology.voters.contains(member.id), !holdsPartitions(member.id, topology) else { return false }
     // The leader may end before a member has heard of its removal, which would then wait for the final snapshot.
-    guard !topology.isClosing else { return }
-    propose(.removeMember(member.id), now)
+    guard !topology.isClosing else { return false }
+    return propose(.removeMember(member.id), now) != nil
   }
 
-  private func holdsPartitions(_ node: NodeID, _ topology: Topology) -> Bool {
-    guard let slot = topology.slot(of: node) else { return false }
-    return topology.partitions.contains { ($0.isActive && $0.owner == slot) || $0.synced.contains(slot) }
+  func holdsPartitions(_ node: NodeID, _ topology: Topology) -> Bool {
+    topology.slot(of: node).map(topology.holdsPartitions) ?? false
   }
 
   /// Whether a member has been down for so long that the cluster does without it, or its process was replaced.
@@ -261,7 +289,8 @@ extension ControlPlane {
     let candidates = zones.preferred(healthy).filter { isInStep($0.id, now) }
     let expired = members.filter { isExpired($0, topology, now) }.map(\.id)
     let expected = members.count { $0.state == .active || $0.state == .down && !expired.contains($0.id) }
-    let wanted = tiebreaker == nil ? zones.voterCount(atMost: Planner.voterCount(expected)) : 3
+    let keepsThree = voters.count > 1 && nominalSize(topology) >= 3 && !settings.has(.evictsToOne)
+    let wanted = tiebreaker == nil ? max(zones.voterCount(atMost: Planner.voterCount(expected)), keepsThree ? 3 : 1) : 3
 
     if topology.member(id)?.state == .leaving, let successor = fit.first(where: { $0 != id && $0 != tiebreaker }) {
       return parts.raft.transfer(to: successor, now)
@@ -283,7 +312,15 @@ extension ControlPlane {
     let hasReserve = members.contains { $0.state == .active && !voters.contains($0.id) }
     // When one that is there goes without a successor, those that are down go before it.
     let shrinks = !hasReserve && voters.contains { state($0) == .leaving }
-    if let gone = unfit.first(where: {
+    let isShrinkDue = mayShrinkVoters(topology, now)
+    // Silence alone never leaves fewer than three voters, except for the moment in which one is replaced.
+    let removable = unfit.filter { voter in
+      guard voters.count <= 3 else { return true }
+      guard keepsThree else { return isShrinkDue }
+      let isSilenced = topology.member(voter).map { $0.state != .leaving && !isDead($0, topology) } ?? false
+      return voters.count == 3 && (!isSilenced || !candidates.isEmpty)
+    }
+    if let gone = removable.first(where: {
       fit.count >= wanted || (state($0) == .leaving && !hasReserve) || state($0) == nil || expired.contains($0)
         || (state($0) == .down && (!candidates.isEmpty || shrinks || isBrittle))
     }) {
@@ -295,6 +332,19 @@ extension ControlPlane {
       // The next plan removes a voter of the fullest zone.
       change(voters: voters + [candidate.id], now)
     }
+  }
+
+  /// Whether three voters may become fewer after members have left or died. Not while all members are stopping: the
+  /// leader would confirm their last writes alone.
+  private func mayShrinkVoters(_ topology: Topology, _ now: UInt64) -> Bool {
+    let active = topology.members.count { $0?.state == .active && !($0?.id == id && isLeaving) }
+    guard active < 2, !settings.has(.evictsToOne) else {
+      planner.loneSince = nil
+      return true
+    }
+    let since = planner.loneSince ?? now
+    planner.loneSince = since
+    return active == 1 && (parts.raft.voters.count < 3 || now >= since + settings.loneVoterDelay)
   }
 
   /// A voter that leaves, but votes until others have its data. Two members that stay can't lose one and keep a

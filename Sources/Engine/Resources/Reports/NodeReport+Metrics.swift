@@ -7,6 +7,7 @@ extension NodeReport {
     text.add("kvd_full_nodes \(fullNodes.count)")
     if let view { appendMetrics(of: view, to: &text) }
     stalledCopies.appendMetrics(to: &text)
+    appendFaultMetrics(to: &text)
     view?.appendSnapshotMetrics(to: &text)
   }
 

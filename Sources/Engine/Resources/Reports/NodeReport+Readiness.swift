@@ -30,6 +30,7 @@ extension NodeReport {
     if view.isForming { return Problem(.unavailable, "The node is joining its cluster.") }
     if isRestoring { return .restoring }
     if view.isLeaving { return Problem(.unavailable, "The node is leaving its cluster.") }
+    if let fault { return fault }
     if !hasLease { return Problem(.unavailable, "The node is read-only: it can't reach a majority of its cluster.") }
     if preferredRival != nil {
       return Problem(
@@ -50,6 +51,7 @@ extension NodeReport {
       text += hasQuorum ? "[+]quorum ok: leader \(leader)\n" : "[-]quorum failed: read-only\n"
     }
     if hasJoined, let readiness { text += readiness.text(wasReady: wasReady) }
+    if fault != nil { text += "[-]service failed: \(state == "down" ? "out of service" : "faulty")\n" }
     if isRestoring { text += "[-]data failed: restoring\n" }
     if view?.isLeaving == true || isShuttingDown { text += "[-]lifetime failed: leaving\n" }
     for warning in warnings { text += "[!]\(warning.name): \(warning.text)\n" }

@@ -38,7 +38,7 @@ extension NodeReport {
   /// The body of `/health`. Removed members don't affect the status: the cluster has recovered from their loss.
   func healthText(removed: RemovedMembers = RemovedMembers(), now: UInt64 = 0) -> [UInt8] {
     let stalled = view?.topology?.stalledCount ?? 0
-    var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || isRestoring
+    var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || isRestoring || !faultWarnings.isEmpty
     var nodes: [(name: String, id: NodeID, health: HealthState, failedAttempts: Int, state: MemberState)] = []
     for health in view?.health ?? [] {
       guard let member = view?.topology?.member(health.id) else { continue }

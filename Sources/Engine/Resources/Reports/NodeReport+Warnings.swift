@@ -7,7 +7,7 @@ extension NodeReport {
     guard let view else { return ofNode }
     let ofMemory = ofNode + evictionWarnings(view)
     return ofMemory + waitingWarnings(view) + keyWarnings(view) + rivalWarnings(view) + quorumWarnings(view)
-      + stallWarnings(view)
+      + stallWarnings(view) + retainedMemberWarnings
       + copyWarnings(view) + capacityWarnings(view) + replicaWarnings(view) + sizeWarnings(view)
       + ZoneReport.warnings(view) + departureWarnings(view)
       + clockWarnings(view) + view.snapshotWarnings
@@ -16,7 +16,7 @@ extension NodeReport {
   /// The warnings that only this node can detect.
   var nodeWarnings: [NodeWarning] {
     let unready = wasReady || !hasQuorum ? nil : readiness?.warning(node: nodeName)
-    return stalledCopies.warnings(node: nodeName, members: members)
+    return faultWarnings + stalledCopies.warnings(node: nodeName, members: members)
       + (unready.map { [$0] } ?? [])
   }
 

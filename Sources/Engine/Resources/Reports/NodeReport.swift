@@ -26,19 +26,20 @@ struct NodeReport {
   /// The names of the nodes that are out of memory.
   var fullNodes: [String] = []
   var stalledCopies = StalledCopies()
+  var stalledCores: [Int] = []
 }
 
 extension NodeReport {
   /// - Parameter isVerbose: whether the report is for `/readyz?verbose`. Computing `readiness` scans all partitions, so
   ///   other reports include it only while the node is waiting to become ready.
-  init(_ shard: borrowing Shard, _ links: borrowing LinkTable, _ stalledCopies: StalledCopies, isVerbose: Bool = false)
+  init(_ shard: borrowing Shard, _ links: borrowing LinkTable, _ state: borrowing ReportState, isVerbose: Bool = false)
   {
     self.init(
       nodeName: shard.configuration.name, node: shard.cluster.node, version: shard.configuration.version,
       coreCount: shard.coreCount, uptime: (shard.monotonic - (shard.turn.startedAt ?? shard.monotonic)) / 1_000_000_000,
       view: shard.cluster.view, members: shard.cluster.routes.members, hasLease: shard.cluster.hasLease,
       isRestoring: shard.cluster.isRestoring, isShuttingDown: shard.isShuttingDown, wasReady: shard.cluster.wasReady,
-      stalledCopies: stalledCopies)
+      stalledCopies: state.stalledCopies, stalledCores: state.stalledCores)
     for link in links.all where link.pointee.isWanted && linkStates[link.pointee.node] == nil {
       linkStates[link.pointee.node] = link.pointee.state
     }

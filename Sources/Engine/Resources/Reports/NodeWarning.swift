@@ -2,7 +2,18 @@ import Wire
 
 /// A warning that only the affected node can detect. The node logs it, and `kvd ls` collects it from every member.
 struct NodeWarning {
-  enum Kind { case stalledCopies, unready }
+  enum Kind {
+    case stalledCopies, unready, fault
+
+    /// The message and the type of its log lines.
+    fileprivate var heading: (message: String, type: String) {
+      switch self {
+      case .stalledCopies: ("copies make no progress", "COPY")
+      case .unready: ("not ready", "UNREADY")
+      case .fault: ("links or cores have failed", "FAULT")
+      }
+    }
+  }
 
   let kind: Kind
   /// The cause, as one word.
@@ -11,7 +22,9 @@ struct NodeWarning {
   let text: String
 
   /// As shown by `/readyz?verbose`, `/health` and `/v1/cluster`.
-  var warning: Warning { Warning(name: kind == .stalledCopies ? "replication" : "ready", text: text) }
+  var warning: Warning {
+    Warning(name: kind == .stalledCopies ? "replication" : kind == .fault ? reason : "ready", text: text)
+  }
 }
 
 /// Decides when node warnings are logged: when they appear, once a minute while they last, and when they end.
@@ -35,12 +48,12 @@ struct NodeWarningLog {
       let key = Key(kind: warning.kind, reason: warning.reason)
       let isStall = warning.kind == .stalledCopies
       // Every node that joins is unready for a moment. A stall has lasted that long already.
-      current[key] = due[key] ?? (isStall ? now : now + CopyProgress.timeout)
+      current[key] = due[key] ?? (warning.kind == .unready ? now + CopyProgress.timeout : now)
       guard now >= current[key]! else { continue }
       current[key] = now + NodeWarningLog.interval
       hasLoggedStall = hasLoggedStall || isStall
       let fields = [
-        ("message", isStall ? "copies make no progress" : "not ready"), ("type", isStall ? "COPY" : "UNREADY"),
+        ("message", warning.kind.heading.message), ("type", warning.kind.heading.type),
         ("node", node), ("reason", warning.reason), ("help", warning.text),
       ]
       lines.append((.warning, NodeWarningLog.line(fields)))

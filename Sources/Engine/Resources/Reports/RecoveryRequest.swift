@@ -23,7 +23,8 @@ struct RecoveryRequest {
     guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
     guard let view = shard.cluster.view else { throw .nothingToRecover }
     guard let topology = view.topology, !view.isForming else { throw shard.noCluster }
-    guard topology.stalledCount > 0 || !shard.cluster.hasLease else { throw .nothingToRecover }
+    let hasDownMember = topology.members.contains { $0?.state == .down }
+    guard topology.stalledCount > 0 || !shard.cluster.hasLease || hasDownMember else { throw .nothingToRecover }
     let own = shard.cluster.node
     var lost: [Member] = []
     for name in names {

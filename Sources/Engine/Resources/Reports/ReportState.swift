@@ -2,6 +2,8 @@
 struct ReportState: ~Copyable {
   /// Copies on any core of this node that make no progress.
   var stalledCopies = StalledCopies()
+  /// The other cores that have stopped taking turns, as this one sees them.
+  var stalledCores: [Int] = []
   /// Used on core 0 only.
   var warningLog = NodeWarningLog()
   var removedMembers = RemovedMembers()

@@ -1,0 +1,112 @@
+import Wire
+
+/// Whether a link carries data, as opposed to being connected. Times are monotonic milliseconds.
+///
+/// A path that drops large packets (an MTU black hole) lets greetings and pings through. So after a link was lost it
+/// counts as working again only when a probe has arrived: a burst of pings that is larger than a jumbo frame.
+struct LinkHealth {
+  /// While the link has to prove itself: when it last worked, and how many bytes it has received since it reconnected.
+  private(set) var unprovenSince: UInt64?
+  private var provenBytes = 0
+  /// Whether a probe is to be sent, and when the last one was.
+  private(set) var wantsProbe = false
+  private var probedAt: UInt64?
+  /// Whether the last attempt to connect was refused.
+  private(set) var isRefused = false
+  /// When the oldest ping without a response was sent. All earlier bytes may still be in transit.
+  private(set) var unansweredSince: UInt64?
+
+  /// Pings in a probe: 12 KiB.
+  static var probePings: Int { 512 }
+  /// Received bytes that count as progress even if they complete no frame. It is more than pings ever add up to, so a
+  /// frame with a corrupted length does not keep a link alive.
+  static var progressBytes: Int { 4 << 10 }
+  /// How many other links are probed when one stops responding, and how often each is at most. If they fail as well,
+  /// this node is the culprit.
+  static var probedNeighbours: Int { 4 }
+  private static var probeInterval: UInt64 { 10_000 }
+
+  /// - Parameter heard: when the link last received something.
+  mutating func lost(wasUp: Bool, isRefused: Bool, heard: UInt64) {
+    if wasUp, unprovenSince == nil { unprovenSince = heard }
+    self.isRefused = isRefused
+    provenBytes = 0
+    unansweredSince = nil
+  }
+
+  mutating func connected(skipsProbe: Bool) {
+    isRefused = false
+    if skipsProbe { unprovenSince = nil }
+    wantsProbe = unprovenSince != nil
+  }
+
+  mutating func received(_ count: Int) {
+    guard unprovenSince != nil else { return }
+    provenBytes += count
+    if provenBytes >= 2 * LinkHealth.progressBytes { unprovenSince = nil }
+  }
+
+  /// Requests a probe unless there was one recently.
+  mutating func requestProbe(now: UInt64) {
+    if probedAt.map({ now >= $0 + LinkHealth.probeInterval }) ?? true { wantsProbe = true }
+  }
+
+  /// Records that a ping or the probe is sent now. Returns the number of pings to write.
+  mutating func ping(now: UInt64) -> Int {
+    unansweredSince = unansweredSince ?? now
+    guard wantsProbe else { return 1 }
+    (wantsProbe, probedAt) = (false, now)
+    return LinkHealth.probePings
+  }
+
+  /// Takes the response to the ping that was sent at `time`; the newest one was sent at `latest`.
+  mutating func pong(of time: UInt64, latest: UInt64) {
+    guard let since = unansweredSince, time >= since else { return }
+    unansweredSince = time >= latest ? nil : time
+  }
+}
+
+extension Link {
+  /// When the link last carried data, or was created.
+  var lastWorking: UInt64 { health.unprovenSince ?? heard }
+
+  /// Whether what was sent is still in transit behind earlier data, or the responses are.
+  func isCongested(_ limits: borrowing Limits, now: UInt64) -> Bool {
+    guard let since = health.unansweredSince else { return false }
+    return now >= since + UInt64(limits.linkPing) / 2
+  }
+
+  /// When the next ping is due. A link that sends data pings although it hears the other node, to measure congestion.
+  func pingTime(hasSent: Bool, _ limits: borrowing Limits) -> UInt64 {
+    if health.wantsProbe { return 0 }
+    return (hasSent || operations > 0 ? max(since, pinged) : max(heard, pinged)) + UInt64(limits.linkPing)
+  }
+}
+
+extension Shard {
+  /// Whether a bug of the links is planted.
+  @inline(__always) func has(_ bug: LinkBug) -> Bool {
+    #if DEBUG
+      return configuration.mutation == (bug == .skipsLinkProbe ? .skipsLinkProbe : .ignoresSlowProgress)
+    #else
+      return false
+    #endif
+  }
+
+  /// The cases of `ReplicationMutation` that concern links. That type exists in debug builds only.
+  enum LinkBug { case skipsLinkProbe, ignoresSlowProgress }
+}
+
+extension Connections {
+  /// Writes a PING or PONG.
+  mutating func writeSignal(
+    _ kind: FrameKind, id: UInt64, to connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard
+  ) {
+    let peer = connection.pointee.peer!
+    let hasSent = peer.pointee.hasSent
+    let chunk = reserve(connection, FrameLayout.headCount)
+    FrameLayout.seal(chunk.end, length: FrameLayout.headCount, kind, id: id, peer.pointee.outgoing)
+    didWriteFrame(connection, chunk, FrameLayout.headCount, &shard)
+    peer.pointee.hasSent = hasSent && kind == .pong
+  }
+}
