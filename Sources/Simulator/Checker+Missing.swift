@@ -130,7 +130,10 @@ extension Checker {
         + state(of: leader)
     }
     let members = topology.members.compactMap { $0 }
-    let odd = members.filter { member in !nodes.contains { $0.id == member.id } && !isExcused(member.id) }
+    var odd = members.filter { member in !nodes.contains { $0.id == member.id } && !isExcused(member.id) }
+    // Silent members stay where the cluster would otherwise have fewer than three.
+    let retains = core.count < 3 && topology.voters.count > 1 && !odd.isEmpty
+    if retains, odd.allSatisfy({ $0.state == .down }) { odd = [] }
     if !odd.isEmpty {
       return "n\(core[nodes.firstIndex { $0.id == leader.id }!]) leads with members that are gone: "
         + odd.map { "\(name(of: $0.id)) \($0.state)\(uses(of: $0.id, topology, hosts))" }.joined(separator: ", ")
@@ -138,7 +141,7 @@ extension Checker {
     let active = topology.members.indices.filter { topology.members[$0]?.state == .active }
     let eligible = ZoneMap(topology).quorumSize(atMost: min(5, core.count - (1 - core.count % 2)), among: active)
     let voters = eligible - (1 - eligible % 2)
-    if topology.voters.count != voters { return "\(topology.voters.count) voters" }
+    if topology.voters.count != voters, !retains { return "\(topology.voters.count) voters" }
     let copies = topology.possibleCopies
     for (partition, entry) in topology.partitions.enumerated() where !waitsForOrphans(entry, topology) {
       if !entry.isActive { return "partition \(partition) has no owner" }

@@ -15,6 +15,8 @@ struct Client {
   var call: UInt64 = 0
   /// Whether the host's cluster had taken a write then.
   var askedWritten = false
+  /// Whether the request was promised to succeed: see `World.mustServe`.
+  var isPromised = false
   /// The number of the alarm that counts.
   var alarm = 0
   /// The newest committed revision of each key that it saw, and of which cluster.
@@ -71,7 +73,11 @@ extension World {
     }
     let hasPipe = clients[number].pipe >= 0
     if !hasPipe || chance.permille(100) || clients[number].request!.isFinal {
-      let choices = isHealing ? core : Array(hosts.indices)
+      var choices = isHealing ? core : Array(hosts.indices)
+      // Most clients come through a load balancer.
+      if options.partialFault != nil, chance.permille(900), choices.contains(where: isReady) {
+        choices = choices.filter(isReady)
+      }
       let host = choices[chance.below(choices.count)]
       if hasPipe, host != clients[number].host { hangUp(number) }
       clients[number].host = host
@@ -97,7 +103,8 @@ extension World {
     clients[number].askedWritten = isInWritten(number)
     let patience = [300_000_000, 2 * World.second, 8 * World.second][chance.below(3)]
     // One that follows a script wants to see what it is told.
-    let isScripted = clients[number].target != nil
+    clients[number].isPromised = mustServe(clients[number].host)
+    let isScripted = clients[number].target != nil || clients[number].isPromised
     alarm(number, at: now + (isScripted ? 10 * World.second : patience + chance.below(patience)))
     checker.asked(request, clients[number].host)
     push(clients[number].pipe, 0, .bytes, request.bulk.map { bulk!.bytes($0) } ?? workload.bytes(request))
@@ -320,6 +327,7 @@ extension World {
     trace.add(
       now, "c\(number)",
       "n\(clients[number].host) \(operation.key) \(request.query): \(History.words(operation)) (\(word))")
+    if clients[number].isPromised, outcome == .refused || outcome == .unknown { checkFailure(of: number, word) }
     clients[number].told = word
     if case .done(let value?, _) = outcome { clients[number].told += " \(value)" }
     switch outcome {

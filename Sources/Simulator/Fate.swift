@@ -96,6 +96,7 @@ extension World {
   mutating func heal() {
     isHealing = true
     network.endAll()
+    if options.partialFault != nil { endPartialFault() }
     ambushes = []
     for number in hosts.indices {
       hosts[number].pausedUntil = min(hosts[number].pausedUntil, now)
@@ -129,10 +130,13 @@ extension World {
     checker.sample(hosts, network, now)
     if options.cores > 0 { checker.lookAtLogs(hosts, workload.replicatedKeys, now) }
     if options.losesZones, !isHealing { advanceOutages() }
+    if let kind = options.partialFault, !isHealing { advancePartialFault(kind) }
+    checkMajority()
     guard isHealing else { return }
     if let missing = checker.missing(core, hosts, now) ?? missingAtEnd() {
       let settings = options.settings
-      let bound = 40 * World.second + settings.evictAfter + max(settings.evictAfter, settings.abandonAfter)
+      var bound = 40 * World.second + settings.evictAfter + max(settings.evictAfter, settings.abandonAfter)
+      if options.partialFault != nil { bound = 40 * World.second + settings.maximumReturnDelay }
       if now > faultsEnd + bound { checker.violate(.converges, missing, now) }
     } else if checker.hasDroppedSurplus(core, hosts, now) {
       report.convergence = now - faultsEnd

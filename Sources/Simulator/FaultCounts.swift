@@ -68,6 +68,7 @@ package struct FaultCounts: Equatable, Sendable {
   package var zoneLosses = 0
   package var zoneLossesInMoves = 0
   package var zoneLossesWithLeader = 0
+  package var partialFaults = 0
 
   /// Adds another run's.
   package static func += (a: inout FaultCounts, b: FaultCounts) {
@@ -128,6 +129,7 @@ package struct FaultCounts: Equatable, Sendable {
       ("losses of a zone", \.zoneLosses),
       ("losses of a zone during a move", \.zoneLossesInMoves),
       ("losses of the leader's zone", \.zoneLossesWithLeader),
+      ("lasting partial faults", \.partialFaults),
     ]
   }
 }

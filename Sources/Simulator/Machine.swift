@@ -36,6 +36,11 @@ final class Machine {
     var isFull = false
     /// When its next turn is, and when it was last.
     var turn = UInt64.max
+    /// It takes no turn before this time.
+    var busyUntil: UInt64 = 0
+    var monitor = CoreMonitor()
+    /// When it last ran its monitor.
+    var heartbeat: UInt64 = 0
     var adopted = 0
     /// By index of the connection; nil where none is.
     var sockets: [Socket?] = []
@@ -64,6 +69,7 @@ final class Machine {
   /// Settings of maps that clients asked for.
   var maps: [MapEntry] = []
   var hasPartitionRequests = false
+  var hasNewFaults = false
   /// The process ends when its cores have drained, or at this time.
   var isStopping = false
   var reason = RestartReason.left
@@ -133,6 +139,13 @@ final class Machine {
   /// The core that has a partition.
   func core(of partition: Int) -> Int {
     count == 1 ? 0 : (0..<count).first { cores[$0].executes(partition) }!
+  }
+
+  /// Runs a core's monitor.
+  func checkHealth(_ core: Int, _ clock: UInt64) {
+    seats[core].heartbeat = clock
+    let heartbeats = seats.map(\.heartbeat)
+    if cores[core].check(with: &seats[core].monitor, heartbeats: heartbeats) { hasNewFaults = true }
   }
 
   /// Notes what a core takes writes of.

@@ -102,7 +102,8 @@ extension World {
       delay += chance.below(options.tail) * 1000
     }
     if from >= 0, to >= 0, network.clogged(from, to) > now { delay += network.clogged(from, to) - now }
-    let ready = max(departure + delay, pipe.directions[d].lastReady)
+    var ready = max(departure + delay, pipe.directions[d].lastReady)
+    if from >= 0, to >= 0, suffers(.slowLinks) { ready += UInt64(bytes.count) * PartialFault.slowByte }
     pipe.directions[d].lastReady = ready
     pipe.directions[d].segments.append(Pipe.Segment(kind: kind, bytes: bytes, ready: ready))
     pipe.directions[d].bytes += bytes.count
@@ -134,7 +135,8 @@ extension World {
     pipe.directions[d].isScheduled = false
     guard !pipe.directions[d].isEmpty else { return }
     let to = pipe.ends[1 - d].party
-    if isStuck(pipe, d) || (to >= 0 && hosts[to].isDark) {
+    let size = pipe.directions[d].segments[pipe.directions[d].first].bytes.count
+    if isStuck(pipe, d) || (to >= 0 && hosts[to].isDark) || swallows(size, from: pipe.ends[d].party, to: to) {
       // TCP sends it again after a while, and waits twice as long each time.
       pipe.directions[d].patience = min(max(2 * pipe.directions[d].patience, 200_000_000), 2_000_000_000)
       report.faults.retransmissions += 1
@@ -226,7 +228,9 @@ extension World {
   private mutating func accept(_ place: Int, _ d: Int, _ pipe: Pipe, _ number: Int) {
     guard pipe.ends[d].isOpen else { return }
     guard let machine = hosts[number].machine, !machine.isStopping else { return push(place, 1 - d, .reset, []) }
-    let core = machine.count == 1 ? 0 : chance.below(machine.count)
+    var core = machine.count == 1 ? 0 : chance.below(machine.count)
+    // The server steers a link to the core with the same number, so reconnecting does not avoid a stuck one.
+    if options.partialFault != nil, pipe.ends[d].party >= 0 { core = pipe.ends[d].core }
     let id = machine.occupy(core, pipe: place, side: 1 - d)
     pipe.ends[1 - d].incarnation = hosts[number].incarnation
     pipe.ends[1 - d].core = core

@@ -59,6 +59,8 @@ package struct SimulationOptions: Sendable {
   package var zones: [String] = []
   /// Whether whole zones fail while nodes join and leave: see `ZoneOutages`.
   package var losesZones = false
+  /// The one fault of a run that checks failover: see `PartialFault`.
+  package var partialFault: PartialFault.Kind?
 
   // Whole nodes.
   /// Cores of each node; 0 for nodes that are a control plane and nothing else.
@@ -126,7 +128,11 @@ package struct SimulationOptions: Sendable {
   /// Chance in thousandths that one host doesn't come back when the faults end.
   package var sacrifice = 400
 
-  package init(seed: UInt64) { self.seed = seed }
+  package init(seed: UInt64) {
+    self.seed = seed
+    // Nodes fail many times in a short run, and the run would end with a minute of waiting for them.
+    settings.maximumReturnDelay = 2000 * ClusterSettings.millisecond
+  }
 
   /// Options drawn from a seed.
   package static func swarm(_ seed: UInt64) -> SimulationOptions {
@@ -386,6 +392,10 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case twoHops = "an operation takes two hops at most"
     case dropsSurplus = "a settled node holds no data of partitions that it gave up"
     case survivesZoneLoss = "the loss of a zone loses no write and stops none for longer than a failover"
+    case noLoneMajority = "silence never lets one node confirm writes alone"
+    case failsOver = "ready nodes serve within five seconds of a partial fault, and slowness causes no failover"
+    case truthfulProbes = "probes tell whether a node can serve"
+    case stops = "nodes that are all told to stop do so"
   }
 
   /// Which one.

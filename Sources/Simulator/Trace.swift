@@ -34,6 +34,8 @@ struct Trace {
     case .memberAdded(let node, _): "member \(name(node)) added"
     case .memberState(let node, let state): "member \(name(node)) is \(state)"
     case .memberRemoved(let node): "member \(name(node)) removed"
+    case .outOfService(let node, let hasStalledCore, let others):
+      "takes \(name(node)) out of service: " + (hasStalledCore ? "stalled core" : "no link to \(others.map(name))")
     case .voters(let voters): "voters \(voters.map(name).joined(separator: " "))"
     case .copies(let count): "\(count) copies wanted"
     case .copyDispute(let node, let kept):

@@ -236,6 +236,8 @@ struct Workload {
   }
 
   private func concern(_ request: inout Request, _ chance: inout Chance) {
+    // Failover is promised for default options.
+    if options.partialFault != nil, !request.isWeak { return }
     var words: [String] = []
     if request.isWeak {
       words.append("w=1")
@@ -248,7 +250,7 @@ struct Workload {
       default: break
       }
     }
-    if chance.permille(400) { words.append("timeout=\(50 + chance.below(2000))ms") }
+    if chance.permille(400), options.partialFault == nil { words.append("timeout=\(50 + chance.below(2000))ms") }
     request.query = words.joined(separator: "&")
   }
 

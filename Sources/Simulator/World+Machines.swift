@@ -18,8 +18,13 @@ extension World {
   /// Sees to it that a core has a turn no later than at a time.
   mutating func wake(_ number: Int, _ core: Int, at time: UInt64) {
     let machine = hosts[number].machine!
+    guard core != hosts[number].stuckCore else { return }
     var time = max(time, hosts[number].pausedUntil)
     if now < hosts[number].slowUntil { time += chance.below(hosts[number].slowness / 8 + 1) }
+    if suffers(.overload), machine.seats[core].turn == .max, chance.permille(20) {
+      machine.seats[core].busyUntil = now + chance.below(700_000_000)
+    }
+    time = max(time, machine.seats[core].busyUntil)
     guard time < machine.seats[core].turn else { return }
     machine.seats[core].turn = time
     queue.push(.turn, at: time, host: number, from: core)
@@ -29,6 +34,7 @@ extension World {
     let (number, core) = (Int(event.host), Int(event.from))
     guard let machine = hosts[number].machine, machine.seats[core].turn == event.time else { return }
     machine.seats[core].turn = .max
+    guard core != hosts[number].stuckCore else { return }
     if now < hosts[number].pausedUntil { return wake(number, core, at: hosts[number].pausedUntil) }
     report.turns += 1
     turn(number, core, machine)
@@ -42,6 +48,7 @@ extension World {
     if isNews {
       machine.seats[core].adopted = machine.viewNumber
       machine.cores[core].adopt(machine.view)
+      machine.seats[core].monitor.resume()
     }
     hear(machine, core)
     readMail(machine, core)
@@ -64,7 +71,10 @@ extension World {
       machine.seats[core].partitionRequests = partitionRequests
       machine.hasPartitionRequests = true
     }
-    if machine.wantsWrites || machine.hasPartitionRequests || !machine.maps.isEmpty { press(number, machine, clock) }
+    if clock >= machine.seats[core].monitor.earliest { machine.checkHealth(core, clock) }
+    if machine.wantsWrites || machine.hasPartitionRequests || machine.hasNewFaults || !machine.maps.isEmpty {
+      press(number, machine, clock)
+    }
     guard hosts[number].machine === machine else { return }
     sendMail(number, core, machine)
     if machine.cores[core].wantsTurnEnd { machine.cores[core].turnEnded(monotonic: clock) }
@@ -74,7 +84,7 @@ extension World {
 
   private mutating func setAlarm(_ number: Int, _ core: Int, _ machine: Machine, _ clock: UInt64) {
     if !machine.seats[core].inbox.isEmpty || machine.cores[core].hasMail { return wake(number, core, at: now + 2_000) }
-    let deadline = machine.cores[core].deadline
+    let deadline = min(machine.cores[core].deadline, machine.seats[core].monitor.deadline)
     guard deadline != .max else { return }
     if deadline <= clock { return wake(number, core, at: now + 2_000) }
     wake(number, core, at: World.time(hosts[number].offset, hosts[number].drift, deadline))
@@ -225,7 +235,11 @@ extension World {
         pipe.directions[side].scan.take(bytes) { world.checker.sentOn($0, by: number, world.now) }
       }
       // Networks cut streams anywhere.
-      if bytes.count > 1, world.chance.permille(100) {
+      if world.suffers(.slowLinks) {
+        for start in stride(from: 0, to: bytes.count, by: 4096) {
+          world.push(place, side, .bytes, [UInt8](bytes[start..<min(start + 4096, bytes.count)]))
+        }
+      } else if bytes.count > 1, world.chance.permille(100) {
         let cut = 1 + world.chance.below(bytes.count - 1)
         world.push(place, side, .bytes, [UInt8](bytes[..<cut]))
         world.push(place, side, .bytes, [UInt8](bytes[cut...]))
@@ -246,6 +260,7 @@ extension World {
 
   private mutating func dial(_ number: Int, _ core: Int, _ machine: Machine, _ link: Int, _ address: PeerAddress) {
     guard let to = World.host(address), hosts.indices.contains(to) else { return machine.cores[core].dialFailed(link) }
+    checkDial(number)
     var end = Pipe.End(party: number, incarnation: hosts[number].incarnation, core: core)
     end.isOpen = true
     let place = open(from: end, to: to)
@@ -258,7 +273,12 @@ extension World {
 
   /// Gives the control plane what the cores want of it.
   private mutating func press(_ number: Int, _ machine: Machine, _ clock: UInt64) {
-    guard !machine.isStopping else { return }
+    guard !machine.isStopping, now >= hosts[number].controlPausedUntil else { return }
+    if machine.hasNewFaults {
+      machine.hasNewFaults = false
+      hosts[number].control!.setFaults(LocalFaults(merging: machine.seats.map(\.monitor.faults)))
+      hosts[number].control!.tick(clock, &chances[number])
+    }
     if machine.wantsWrites {
       machine.wantsWrites = false
       hosts[number].control!.markWritten()

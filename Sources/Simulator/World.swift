@@ -16,6 +16,11 @@ struct Host {
   /// Before this time it takes up to `slowness` for each datagram and tick.
   var slowUntil: UInt64 = 0
   var slowness: UInt64 = 0
+  /// The core that takes no turns. If it is core 0, the control plane does nothing until this time either.
+  var stuckCore: Int?
+  var controlPausedUntil: UInt64 = 0
+  /// The version of its topology that `checkMajority` has seen.
+  var checkedVersion: UInt64 = 0
   /// Its tick was put off already.
   var isLate = false
   /// When its next tick is due.
@@ -65,6 +70,9 @@ package struct World {
   /// Those that were laid; see `Fate+Ambush`.
   var ambushes: [Ambush] = []
   var outages = ZoneOutages()
+  var partial = PartialFault()
+  /// The version of each cluster's topology from which on it is promised never to depend on a single node.
+  var replicatedSince: [ClusterID: UInt64] = [:]
   /// Datagrams of the past that may come again.
   var past: [(to: Int, from: Int, incarnation: Int, datagram: [UInt8])] = []
   private var scratch: [ClusterEffect] = []
@@ -193,6 +201,7 @@ package struct World {
     switch event.kind {
     case .deliver:
       let datagram = queue.takePayload(event)
+      if now < hosts[number].controlPausedUntil { return }
       if now < hosts[number].pausedUntil {
         // It waits in the socket's buffer.
         guard hosts[number].waiting < World.maximumWaiting else {
@@ -206,8 +215,8 @@ package struct World {
       deliver(datagram, to: number, from: Int(event.from))
     case .wake:
       guard event.time == hosts[number].wake, hosts[number].isUp else { return }
-      if now < hosts[number].pausedUntil {
-        hosts[number].wake = hosts[number].pausedUntil
+      if now < max(hosts[number].pausedUntil, hosts[number].controlPausedUntil) {
+        hosts[number].wake = max(hosts[number].pausedUntil, hosts[number].controlPausedUntil)
         return queue.push(.wake, at: hosts[number].wake, host: number)
       }
       if now < hosts[number].slowUntil, !hosts[number].isLate {
@@ -371,7 +380,7 @@ package struct World {
   /// A node that stopped by itself is gone, or begins anew.
   mutating func end(_ number: Int, _ reason: RestartReason) {
     stop(number)
-    if reason == .left, isHealing || chance.permille(300) {
+    if reason == .left, isHealing || options.partialFault != nil || chance.permille(300) {
       hosts[number].isRetired = true
       return
     }
@@ -380,6 +389,7 @@ package struct World {
 
   private mutating func note(_ event: ClusterEvent, _ number: Int) {
     checker.event(event, number, hosts[number].control!, now)
+    checkEvent(event, number)
     guard trace.isOn else { return }
     let words = Trace.words(event) { checker.name(of: $0) }
     trace.add(now, name(number), words)

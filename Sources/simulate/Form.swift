@@ -18,6 +18,8 @@ struct Form: Sendable {
   var isBulk = false
   /// Whether whole zones fail; see `--zone-outages`.
   var losesZones = false
+  /// Whether one partial fault lasts for long; see `--partial`.
+  var isPartial = false
   /// Whether hosts are in random zones; see `--zones`.
   var hasZones = false
   /// Whether the seed selects one of `modes`; see `--all-modes`.
@@ -28,7 +30,7 @@ struct Form: Sendable {
     "", "--control", "--bulk", "--harsh", "--library 3", "", "--control", "--plain", "--atomic", "--ambush 0",
     "", "--control", "--bulk", "--ambush 1", "--library 3 --harsh", "", "--control", "--ambush 2", "--atomic --harsh",
     "", "--control", "--bulk", "--ambush 3", "--ambush 4", "--plain",
-    "--zone-outages", "--zones", "--zones --control",
+    "--zone-outages", "--zones", "--zones --control", "--partial", "--partial",
   ].map { flags in
     var words = flags.split(separator: " ").map(String.init)
     return Form(&words)
@@ -44,6 +46,7 @@ struct Form: Sendable {
     if isBulk { options = .bulk(seed) }
     if let ambush { options = .ambushed(ambush, seed) }
     if losesZones { options = .zoneOutages(seed) }
+    if isPartial { options = .partialFaults(seed) }
     if hasZones { options.addZones() }
     if isAtomic { options.transfers = 700 }
     options.libraries = libraries
@@ -53,6 +56,7 @@ struct Form: Sendable {
   /// What was said about the options of seeds.
   var flags: String {
     if losesZones { return "--zone-outages " }
+    if isPartial { return "--partial " }
     let start =
       (hasZones ? "--zones " : "") + (libraries > 0 ? "--library \(libraries) " : "") + (isAtomic ? "--atomic " : "")
     if let ambush { return start + "--ambush \(ambush) " }
@@ -69,6 +73,11 @@ struct Form: Sendable {
     }
     if words.first == "--zone-outages" {
       losesZones = true
+      words.removeFirst()
+      return
+    }
+    if words.first == "--partial" {
+      isPartial = true
       words.removeFirst()
       return
     }

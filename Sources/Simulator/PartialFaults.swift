@@ -1,0 +1,233 @@
+import Engine
+import Wire
+
+/// The state of a run with one partial fault. The cluster settles, the fault lasts for longer than `evictAfter`, and
+/// then it ends. All timeouts have their defaults.
+package struct PartialFault: Sendable {
+  /// What goes wrong.
+  package enum Kind: String, CaseIterable, Sendable {
+    /// One node's TCP connections to the others pass nothing, in one direction or both.
+    case blockedTCP = "blocked TCP"
+    /// One node's TCP connections pass small segments only.
+    case blackHole = "MTU black hole"
+    /// Two nodes cannot reach each other, at all or by TCP.
+    case pairCut = "cut between two nodes"
+    case zoneCut = "cut between two zones"
+    /// The leader cannot reach two of its four followers, which the others can.
+    case leaderCut = "cut between the leader and two followers"
+    case stuckCore = "stuck core"
+    /// The leader loses one follower, and after `evictAfter` the other one.
+    case creepingIsolation = "creeping isolation"
+    /// TCP is blocked for a few seconds again and again.
+    case flapping = "flapping node"
+    /// A long value takes several seconds to cross a link.
+    case slowLinks = "slow links"
+    /// Every node is late with everything.
+    case overload = "overload"
+    /// All nodes are told to stop, after one has crashed or was cut off.
+    case stop = "stop of all nodes"
+  }
+
+  enum Phase: Equatable {
+    case settling
+    case active(since: UInt64)
+    case over
+  }
+
+  var phase = Phase.settling
+  /// The host at fault, if the fault is one host's.
+  var culprit: Int?
+  /// From when requests through ready nodes must succeed.
+  var recoveredBy = UInt64.max
+  /// The network partition of a fault that changes, and the time of its next step.
+  var cut: Int?
+  var nextStep = UInt64.max
+  /// How often a member has been marked down since the fault began.
+  var failovers = 0
+  /// Of a run that stops all nodes.
+  var watches: [Int: LeaveWatch] = [:]
+  var stoppedBy = UInt64.max
+
+  /// How long a failover may take.
+  static var failover: UInt64 { 5 * World.second }
+  /// The largest segment that passes a black hole.
+  static var segmentLimit: Int { 1400 }
+  /// Nanoseconds per byte on a slow link: the longest value of the workload takes five seconds.
+  static var slowByte: UInt64 { 25_000 }
+}
+
+extension SimulationOptions {
+  /// Whole nodes with default settings, and one partial fault that outlasts `evictAfter`. In one seed of fifty it also
+  /// outlasts `abandonAfter`.
+  package static func partialFaults(_ seed: UInt64, kind chosen: PartialFault.Kind? = nil) -> SimulationOptions {
+    var chance = Chance(seed: seed ^ 0xFA17)
+    let drawn = PartialFault.Kind.allCases[chance.below(PartialFault.Kind.allCases.count)]
+    let kind = chosen ?? drawn
+    var options = calmWhole(hosts: [3, 3, 4, 5][chance.below(4)], seconds: 45, clients: 3, seed: seed)
+    options.settings = ClusterSettings()
+    options.settings.standsInForData = false
+    options.partialFault = kind
+    options.cores = kind == .stuckCore || chance.permille(200) ? 2 : 1
+    options.delay = chance.permille(500) ? 200...2000 : 50...500
+    (options.keys, options.think) = (20, 60)
+    switch kind {
+    case .zoneCut:
+      options.zones = ["abc", "aabbcc", "abcabc"][chance.below(3)].map(String.init)
+      options.hosts = options.zones.count
+    case .leaderCut: options.hosts = 5
+    case .creepingIsolation: (options.hosts, options.seconds) = (3, 55)
+    case .blackHole: options.longValues = 200
+    case .slowLinks: (options.hosts, options.longValues) = (3, 100)
+    case .flapping: options.seconds = 70
+    default: break
+    }
+    if chance.below(50) == 0, ![.stop, .flapping, .slowLinks, .overload].contains(kind) {
+      (options.seconds, options.think) = (630, 400)
+    }
+    options.settings.expect = options.hosts
+    return options
+  }
+}
+
+extension World {
+  /// Called ten times a second until the faults end.
+  mutating func advancePartialFault(_ kind: PartialFault.Kind) {
+    switch partial.phase {
+    case .settling:
+      guard let leader, hosts[leader].control!.isWritten == true, checker.missing(core, hosts, now) == nil,
+        hosts.indices.allSatisfy({ isReady($0) }), chance.permille(300)
+      else { return }
+      partial.phase = .active(since: now)
+      partial.recoveredBy = now + PartialFault.failover
+      report.faults.partialFaults += 1
+      begin(kind, leader: leader)
+      trace.add(now, "", "\(kind.rawValue) begins" + (partial.culprit.map { " at n\($0)" } ?? ""))
+    case .active:
+      if now >= partial.nextStep { step(kind) }
+      if kind == .stop { watchStop() } else { checkProbes(kind) }
+    case .over: break
+    }
+  }
+
+  /// Ends what `heal` does not know of.
+  mutating func endPartialFault() {
+    if partial.phase == .settling { checker.violate(.converges, "the cluster never settled", now) }
+    partial.phase = .over
+    partial.recoveredBy = .max
+    for number in hosts.indices {
+      guard let core = hosts[number].stuckCore else { continue }
+      hosts[number].stuckCore = nil
+      if hosts[number].machine != nil { wake(number, core, at: now) }
+    }
+  }
+
+  private func links(_ some: [Int], _ others: [Int]) -> [(from: Int, to: Int)] {
+    some.flatMap { one in others.filter { $0 != one }.flatMap { [(from: one, to: $0), (from: $0, to: one)] } }
+  }
+
+  private mutating func begin(_ kind: PartialFault.Kind, leader: Int) {
+    let all = Array(hosts.indices)
+    let victim = victim()
+    var followers = all.filter { $0 != leader }
+    followers.swapAt(0, chance.below(followers.count))
+    switch kind {
+    case .blockedTCP:
+      partial.culprit = victim
+      let direction = chance.below(4)
+      let blocked = links([victim], all).filter { direction > 1 || ($0.from == victim) == (direction == 0) }
+      _ = network.begin(blocked, .streams)
+    case .blackHole:
+      // It is a fault only once a large segment is sent.
+      (partial.culprit, partial.recoveredBy) = (victim, .max)
+    case .pairCut:
+      let other = (victim + 1 + chance.below(all.count - 1)) % all.count
+      _ = network.begin(links([victim], [other]), chance.permille(500) ? .all : .streams)
+    case .zoneCut:
+      let spared = options.zones[victim]
+      let zones = ["a", "b", "c"].filter { $0 != spared }.map { zone in all.filter { options.zones[$0] == zone } }
+      _ = network.begin(links(zones[0], zones[1]))
+    case .leaderCut: _ = network.begin(links([leader], Array(followers.prefix(2))))
+    case .stuckCore:
+      let core = chance.permille(250) ? 0 : 1
+      (partial.culprit, hosts[victim].stuckCore) = (victim, core)
+      if core == 0 { hosts[victim].controlPausedUntil = faultsEnd }
+    case .creepingIsolation:
+      _ = network.begin(links([leader], [followers[0]]))
+      partial.culprit = leader
+      partial.nextStep = now + options.settings.evictAfter + 6 * World.second
+    case .flapping: (partial.culprit, partial.nextStep) = (victim, now)
+    case .slowLinks: partial.recoveredBy = .max
+    case .overload:
+      partial.recoveredBy = .max
+      for number in all { (hosts[number].slowUntil, hosts[number].slowness) = (faultsEnd, 60_000_000) }
+    case .stop:
+      (partial.culprit, partial.recoveredBy) = (victim, .max)
+      partial.nextStep = now + chance.below(4 * World.second)
+      if chance.permille(500) { stop(victim) } else { partial.cut = network.begin(links([victim], all)) }
+    }
+  }
+
+  private mutating func step(_ kind: PartialFault.Kind) {
+    partial.nextStep = .max
+    let (culprit, all) = (partial.culprit!, Array(hosts.indices))
+    switch kind {
+    case .creepingIsolation:
+      trace.add(now, "", "n\(culprit) is cut off completely")
+      _ = network.begin(links([culprit], all))
+      partial.recoveredBy = now + PartialFault.failover
+    case .flapping:
+      if let cut = partial.cut {
+        network.end(cut)
+        (partial.cut, partial.nextStep) = (nil, now + 4 * World.second)
+      } else {
+        partial.cut = network.begin(links([culprit], all), .streams)
+        (partial.recoveredBy, partial.nextStep) = (now + PartialFault.failover, now + 4 * World.second)
+      }
+    default:
+      trace.add(now, "", "all nodes are told to stop")
+      for number in all where hosts[number].isUp && number != culprit {
+        partial.watches[number] = LeaveWatch(now: hosts[number].clock(now), delay: 0)
+      }
+      // A node that is merely silent may still come back and take the data over.
+      partial.stoppedBy = now + 10 * World.second + (partial.cut == nil ? 0 : options.settings.evictAfter)
+    }
+  }
+
+  /// Does what the server does after a signal. The run ends when all nodes but the culprit have stopped.
+  private mutating func watchStop() {
+    guard partial.stoppedBy != .max else { return }
+    let running = partial.watches.keys.sorted().filter { hosts[$0].isUp }
+    guard let first = running.first else {
+      report.convergence = 0
+      return trace.add(now, "", "all nodes have stopped")
+    }
+    if now > partial.stoppedBy { return checker.violate(.stops, "\(name(first)) is still running", now) }
+    for number in running where !hosts[number].machine!.isStopping {
+      let (control, clock) = (hosts[number].control!, hosts[number].clock(now))
+      if partial.watches[number]!.begins(now: clock) {
+        control.leave()
+        control.tick(clock, &chances[number])
+        afterStep(number)
+      } else if partial.watches[number]!.isOver(control, now: clock) {
+        beginStop(number, hosts[number].machine!, .left)
+      }
+    }
+  }
+
+  // MARK: The network
+
+  /// Whether a fault of this kind is in force.
+  func suffers(_ kind: PartialFault.Kind) -> Bool {
+    guard options.partialFault == kind, case .active = partial.phase else { return false }
+    return true
+  }
+
+  /// Whether a black hole swallows a segment between two hosts. The first one starts the clock.
+  mutating func swallows(_ count: Int, from: Int, to: Int) -> Bool {
+    guard suffers(.blackHole), count > PartialFault.segmentLimit, from >= 0, to >= 0,
+      from == partial.culprit || to == partial.culprit
+    else { return false }
+    partial.recoveredBy = min(partial.recoveredBy, now + PartialFault.failover)
+    return true
+  }
+}
