@@ -1206,6 +1206,12 @@ paths:
             text/plain; charset=utf-8:
               schema:
                 type: string
+        '503':
+          description: A thread is stuck, and other nodes can replace this node's replicas and vote.
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
   /readyz:
     get:
       tags: [node]
@@ -1224,9 +1230,10 @@ paths:
         '503':
           description: |
             The node is discovering or joining its cluster, is still receiving replicas, can't reach all owners yet, has
-            no majority, or is leaving; or another cluster with the same name has more members. A node that has joined
-            also stays unready until another node can stop safely, that is, while it lacks memory for its replicas or
-            other nodes lack their replicas. With `verbose` the body is plain text.
+            no majority, has failed links or a stuck thread, or is leaving; or another cluster with the same name has
+            more members. A node that has joined also stays unready until another node can stop safely, that is, while
+            it lacks memory for its replicas or other nodes lack their replicas.
+            With `verbose` the body is plain text.
           content:
             application/problem+json:
               schema:
@@ -1613,7 +1620,8 @@ paths:
         A cluster waits for members that hold data and may return, unless other nodes have taken their addresses. This
         request ends the wait: partitions continue with the remaining replicas, and writes that only the lost members
         had are lost (`incomplete` in `/v1/lost`). The lost members must not be running. If there is no leader, send the
-        request to every remaining node, as `kvd recover` does. It is safe to repeat.
+        request to every remaining node, as `kvd recover` does. It is safe to repeat. It also removes a member that a
+        cluster of three keeps although it is down.
       parameters:
         - name: lost
           in: query

@@ -119,6 +119,22 @@ groups:
           summary: "{{ $value }} copies on kvd node {{ $labels.instance }} make no progress: {{ $labels.reason }}"
           description: kvd ls names the cause and the remedy. Do not stop other nodes until the copies have caught up.
 
+      - alert: KvdLinksFailed
+        expr: kvd_cluster_failed_links{job="kvd"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "kvd node {{ $labels.instance }} has no working link to {{ $value }} other nodes"
+          description: kvd ls names them. Check firewalls, routes and the MTU for the peer port.
+
+      - alert: KvdCoreStalled
+        expr: kvd_stalled_cores{job="kvd"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} threads of kvd node {{ $labels.instance }} are stuck"
+          description: Restart the node once its /livez fails, which means that other nodes have its data.
+
       - alert: KvdTwoClusters
         expr: max by (job, cluster, namespace, service) (kvd_cluster_rivals{job="kvd"}) > 0
         for: 1m

@@ -15,6 +15,8 @@ tests:
       - {series: 'kvd_cluster_rivals{job="kvd", instance="n1"}', values: 0x400}
       - {series: 'kvd_cluster_critical_zones{job="kvd", instance="n1"}', values: 0x400}
       - {series: 'kvd_stalled_copies{job="kvd", instance="n1", reason="memory"}', values: 0x400}
+      - {series: 'kvd_cluster_failed_links{job="kvd", instance="n1"}', values: 0x20 2 0x400}
+      - {series: 'kvd_stalled_cores{job="kvd", instance="n1"}', values: 0x400}
       - {series: 'kvd_full_nodes{job="kvd", instance="n1"}', values: 0x400}
       - {series: 'kvd_memory_used_bytes{job="kvd", instance="n1"}', values: 95x400}
       - {series: 'kvd_log_dead_bytes{job="kvd", instance="n1"}', values: 40x400}
@@ -41,6 +43,8 @@ tests:
       - {series: 'kvd_cluster_rivals{job="kvd", instance="n2"}', values: 0x19 1x400}
       - {series: 'kvd_cluster_critical_zones{job="kvd", instance="n2"}', values: 0x19 1x400}
       - {series: 'kvd_stalled_copies{job="kvd", instance="n2", reason="memory"}', values: 0x19 12x400}
+      - {series: 'kvd_cluster_failed_links{job="kvd", instance="n2"}', values: 0x19 2x400}
+      - {series: 'kvd_stalled_cores{job="kvd", instance="n2"}', values: 0x19 1x400}
       - {series: 'kvd_full_nodes{job="kvd", instance="n2"}', values: 0x19 1 0 0 1x400}
       - {series: 'kvd_memory_used_bytes{job="kvd", instance="n2"}', values: 90x400}
       - {series: 'kvd_log_dead_bytes{job="kvd", instance="n2"}', values: 2x400}
@@ -63,6 +67,20 @@ tests:
             exp_annotations:
               summary: "kvd node n1 is not responding"
               description: Other nodes have taken over its keys. Restart it, or start a replacement.
+      - alertname: KvdLinksFailed
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvd, instance: n2}
+            exp_annotations:
+              summary: "kvd node n2 has no working link to 2 other nodes"
+              description: kvd ls names them. Check firewalls, routes and the MTU for the peer port.
+      - alertname: KvdCoreStalled
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvd, instance: n2}
+            exp_annotations:
+              summary: "1 threads of kvd node n2 are stuck"
+              description: Restart the node once its /livez fails, which means that other nodes have its data.
       - alertname: KvdPartitionsStalled
         eval_time: 7m
         exp_alerts:
@@ -78,6 +96,8 @@ tests:
           - {labels: '{alertname="KvdNoQuorum"}', value: 1}
           - {labels: '{alertname="KvdPartitionsStalled"}', value: 1}
           - {labels: '{alertname="KvdCopiesStalled"}', value: 1}
+          - {labels: '{alertname="KvdLinksFailed"}', value: 1}
+          - {labels: '{alertname="KvdCoreStalled"}', value: 1}
           - {labels: '{alertname="KvdTwoClusters"}', value: 1}
           - {labels: '{alertname="KvdMemoryFull"}', value: 1}
           - {labels: '{alertname="KvdErrors"}', value: 1}
@@ -92,6 +112,8 @@ tests:
           - {labels: '{alertname="KvdMissingCopies"}', value: 1}
           - {labels: '{alertname="KvdZoneCritical"}', value: 1}
           - {labels: '{alertname="KvdCopiesStalled"}', value: 1}
+          - {labels: '{alertname="KvdLinksFailed"}', value: 1}
+          - {labels: '{alertname="KvdCoreStalled"}', value: 1}
           - {labels: '{alertname="KvdTwoClusters"}', value: 1}
           - {labels: '{alertname="KvdMemoryFull"}', value: 1}
           - {labels: '{alertname="KvdMemoryLow"}', value: 1}
