@@ -136,6 +136,19 @@ class TestFaults:
         network.heal(a, b)
         assert hears_all(sockets, network)
 
+    def test_a_link_can_drop_only_large_packets(self, network, sockets):
+        def sizes_received():
+            for size in (1450, 1300):
+                sockets[0].sendto(b"%d " % size + bytes(size - 5), (b.address, PORT))
+            return [int(data.split()[0]) for _, data, _ in arrivals(sockets)]
+
+        until(lambda: hears_all(sockets, network), "all hosts hear each other")
+        a, b, _ = network.hosts
+        network.cut(a, b, only="large")
+        assert sizes_received() == [1300]
+        network.heal(a, b)
+        assert sizes_received() == [1450, 1300]
+
     def test_hosts_can_be_split_and_isolated(self, network, sockets):
         a, b, c = network.hosts
         network.split([a], [b, c])

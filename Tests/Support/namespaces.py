@@ -27,10 +27,10 @@ CLONE_NEWNET = 0x40000000
 
 
 # What a link can be cut for, and the names of the sets that hold such links.
-CUTS = {None: "cut", "udp": "cut_udp", "tcp": "cut_tcp"}
+CUTS = {None: "cut", "udp": "cut_udp", "tcp": "cut_tcp", "large": "cut_large"}
+MATCHES = {None: "", "udp": "ip protocol udp", "tcp": "ip protocol tcp", "large": "meta length > 1400"}
 SETS = [*CUTS.values(), "lossy"]
-RULES = [f"add rule bridge links forward {'' if only is None else f'ip protocol {only} '}iifname . oifname @{name} drop"
-         for only, name in CUTS.items()]
+RULES = [f"add rule bridge links forward {MATCHES[only]} iifname . oifname @{name} drop" for only, name in CUTS.items()]
 
 
 class NotPermitted(Exception):
@@ -163,7 +163,7 @@ class Network:
                 "route add 224.0.0.0/4 dev eth0", "route add 255.255.255.255/32 dev eth0")
             self._ip(self.switch, f"link set {host.port} master br0", f"link set {host.port} up")
             self.hosts.append(host)
-        # The filter has sets of directed links: cut for everything, for one protocol, and lossy.
+        # The filter has sets of directed links: cut for everything, for one kind of packet, and lossy.
         self._nft("\n".join(["add table bridge links"]
                             + [f"add set bridge links {name} {{ typeof iifname . oifname; }}" for name in SETS]
                             + ["add chain bridge links forward { type filter hook forward priority 0; }"] + RULES))
@@ -181,7 +181,8 @@ class Network:
     # Faults. Each is idempotent, and takes effect before the call returns.
 
     def cut(self, a, b, one_way=False, only=None):
-        """Drops what goes from `a` to `b`, and unless `one_way`, from `b` to `a` as well; `only` "udp" or "tcp"."""
+        """Drops what goes from `a` to `b`, and unless `one_way`, from `b` to `a` as well. `only` is "udp", "tcp", or
+        "large" for an MTU black hole: packets of more than 1,400 bytes vanish without an ICMP error."""
         self._change("add", CUTS[only], a, b, one_way)
 
     def heal(self, a=None, b=None, one_way=False):
@@ -223,6 +224,12 @@ class Network:
         place = ["dev", host.port, "root"]
         shape = ["replace", *place, "tbf", "rate", rate, "burst", "16k", "limit", "64k"] if rate else ["del", *place]
         _run(_tool("ip"), "netns", "exec", self.switch, _tool("tc"), "qdisc", *shape)
+
+    def throttle(self, host, rate=None):
+        """Limits the rate at which a host sends, as in "100mbit"; without a rate, removes the limit."""
+        root = ["dev", "eth0", "root"]
+        shape = ["replace", *root, "tbf", "rate", rate, "burst", "256k", "latency", "20ms"] if rate else ["del", *root]
+        _run(_tool("tc"), "-n", host.namespace, "qdisc", *shape)
 
     def unplug(self, host):
         """Takes a host's cable out: unlike with `cut`, the host sees that (no carrier)."""
