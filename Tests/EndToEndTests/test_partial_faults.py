@@ -1,0 +1,212 @@
+"""One machine or link fails partly, in a cluster of three nodes with two cores each and the default timeouts."""
+
+import os
+import re
+import time
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from http1 import Closed, Connection
+from namespaces import NotPermitted
+from node import BINARY, lasts, until
+from partial_faults import (BEYOND_EVICTION_SECONDS, FAULTS, LARGE_VALUE_BYTES, RECOVERY_SECONDS, Roles, cut_off,
+                            isolated_leader, slow_links)
+from timing import within
+from writers import Write, Writers, probe
+
+# The last host is the client's.
+HOSTS = 4
+QUICK = ("tcp-blocked-at-follower", "cut-between-followers", "stuck-core-1-of-follower")
+# For a node that has failed for the first time to serve again, including its back-off.
+RETURN_SECONDS = 20
+
+
+@pytest.fixture
+def client(network):
+    return network.hosts[3]
+
+
+@pytest.fixture
+def roles(cluster):
+    cluster.cores = 2
+    nodes = cluster.start(cluster.network.hosts[:3], "--expect", "3", memory="512MiB")
+    cluster.until_one(nodes)
+    cluster.until_in_step(nodes)
+    until(lambda: all(member["voter"] for member in cluster.view(nodes[0])["members"]), "all nodes vote", 20)
+    yield Roles.of(nodes, cluster.goose(nodes))
+    # Shown if the test has failed.
+    for node in nodes:
+        print(f"--- {name_of(node)}", *node.lines[-30:], sep="\n")
+
+
+@pytest.fixture
+def writers(client, roles):
+    with Writers(client, roles) as writers:
+        until(lambda: all(writers.acknowledged(node=node) for node in roles), "writes through all nodes")
+        yield writers
+
+
+def name_of(node):
+    return node.events_named("starting")[0]["name"]
+
+
+@contextmanager
+def injected(fault, roles):
+    with ExitStack() as stack:
+        try:
+            suspects = stack.enter_context(fault(roles))
+        except NotPermitted as error:
+            pytest.skip(f"this machine refuses the fault ({error})")
+        yield suspects
+
+
+def until_serving(writers, count, since, seconds=20):
+    """Waits until exactly so many nodes are ready and acknowledge all writes, and returns them."""
+    try:
+        return until(lambda: len(serving := writers.serving(since)) == count and serving,
+                     f"exactly {count} nodes serve", seconds, every=0.1)
+    except AssertionError as error:
+        raise AssertionError(f"{error}: {writers.summary(since)}") from None
+
+
+def check_recovery(writers, began):
+    """Two nodes serve in time, and keep serving. Returns them."""
+    until_serving(writers, 2, began)
+    # The fault outlasts the bound, so that a node that returns too early is noticed.
+    lasts(max(0, began + RECOVERY_SECONDS + 3 - time.monotonic()))
+    serving = until_serving(writers, 2, began)
+    writers.wait_for_results()
+    outage = writers.outage(began)
+    assert within(outage, RECOVERY_SECONDS), f"an outage of {outage:.1f} s: {writers.summary(began)}"
+    return serving
+
+
+def check_reports(cluster, client, node, victim):
+    """A node that serves reports exactly the victim as down."""
+    expected = {name_of(each): "down" if each is victim else "active" for each in cluster.nodes.values()}
+    assert {member["name"]: member["state"] for member in cluster.view(node)["members"]} == expected
+    listing = client.run([BINARY, "ls", "--once", "--node", node.url]).stdout
+    rows = [row for row in map(str.split, listing.splitlines()) if row and row[0] in expected]
+    assert {row[0]: row[6].rstrip(",") for row in rows} == expected, listing
+    assert node.call("GET", "/health").json()["status"] == "degraded"
+    assert probe(client, node, "/readyz") - {None} == {200}
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("fault", [pytest.param(name, marks=() if name in QUICK else pytest.mark.extended)
+                                   for name in FAULTS])
+def test_one_node_is_out_of_service_until_the_fault_ends(cluster, client, roles, writers, fault):
+    with injected(FAULTS[fault], roles) as suspects:
+        serving = check_recovery(writers, time.monotonic())
+        victim, = (node for node in roles if node not in serving)
+        assert victim in suspects
+        until(lambda: probe(client, victim, "/readyz") - {None} == {503}, "all cores that respond are unready")
+        if not fault.startswith("stuck"):
+            # A restart would not help, and might destroy the last copy of a write.
+            assert probe(client, victim, "/livez") - {None} == {200}
+        for node in serving:
+            check_reports(cluster, client, node, victim)
+    ended = time.monotonic()
+    until(lambda: cluster.is_balanced(list(roles)) and victim.is_ready(), "the node returns", 60, every=0.2)
+    assert within(time.monotonic() - ended, RETURN_SECONDS)
+    until_serving(writers, 3, ended)
+    assert writers.lost(victim) == []
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("fault, metric", [("cut-between-followers", "kvd_cluster_failed_links"),
+                                           ("stuck-core-1-of-follower", "kvd_stalled_cores")])
+def test_a_metric_shows_the_fault_while_it_lasts(cluster, client, roles, fault, metric):
+    def is_reported(node):
+        # A connection may reach the stuck core.
+        with suppress(Closed, OSError), client.inside(lambda: Connection(node.address, timeout=3)) as connection:
+            return re.search(rf"^{metric} [1-9]", connection.call("GET", "/metrics").body.decode(), re.MULTILINE)
+
+    def is_zero():
+        return all(cluster.metric(node, metric) == 0 for node in roles)
+
+    until(is_zero, "no node reports a fault")
+    with injected(FAULTS[fault], roles):
+        until(lambda: any(map(is_reported, roles)), "a node reports the fault", 30, every=0.1)
+    until(is_zero, "no node reports the fault any more", 30, every=0.1)
+
+
+def bytes_sent(node):
+    line, = (line for line in Path(f"/proc/{node.process.pid}/net/dev").read_text().splitlines() if "eth0:" in line)
+    return int(line.partition(":")[2].split()[8])
+
+
+@pytest.mark.extended
+def test_a_large_value_crosses_slow_links_once(cluster, roles, writers):
+    def links_lost():
+        return [cluster.metric(node, "kvd_links_lost_total") for node in roles]
+
+    owner_name = roles.leader.call("GET", "/v1/ring?key=large").json()["owner"]
+    owner, = (node for node in roles if name_of(node) == owner_name)
+    value = os.urandom(LARGE_VALUE_BYTES)
+    with injected(slow_links, roles):
+        began, lost_before, sent_before = time.monotonic(), links_lost(), bytes_sent(owner)
+        with owner.connect(timeout=40) as connection:
+            assert connection.call("PUT", "/large?w=all&timeout=30s", value).status == 201
+        written = time.monotonic()
+        until_serving(writers, 3, written)
+        assert within(writers.outage(written), RECOVERY_SECONDS)
+        assert links_lost() == lost_before
+        assert bytes_sent(owner) - sent_before < 2.5 * LARGE_VALUE_BYTES, "each replica is sent the value once"
+        assert all(write.was_ready for write in writers.finished(began)), "no node is taken out of service"
+    assert [node.call("GET", "/large").body == value for node in roles] == [True] * 3
+    assert writers.lost(owner) == []
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_a_leader_that_loses_one_link_after_the_other_acknowledges_nothing(cluster, client, roles, writers):
+    with injected(isolated_leader, roles):
+        began = time.monotonic()
+        lasts(RECOVERY_SECONDS)
+        assert len(writers.acknowledged(began, roles.leader)) == 0
+        assert check_recovery(writers, began) == roles.without(roles.leader)
+        assert probe(client, roles.leader, "/readyz") - {None} == {503}
+        assert probe(client, roles.leader, "/livez") - {None} == {200}
+        cluster.kill(roles.leader)
+    assert len(writers.acknowledged(began, roles.leader)) == 0
+    assert writers.lost(roles.follower) == []
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(240)
+def test_the_last_of_three_nodes_acknowledges_nothing_if_the_others_fell_silent(roles, writers):
+    with cut_off(roles, "follower"):
+        lasts(BEYOND_EVICTION_SECONDS)
+        assert writers.serving(0) == roles.without(roles.follower)
+        with cut_off(roles, "other"):
+            began = time.monotonic()
+            lasts(BEYOND_EVICTION_SECONDS)
+            assert len(writers.finished(began, roles.leader)) > 0
+            assert len(writers.acknowledged(began)) == 0
+    until_serving(writers, 3, time.monotonic(), 90)
+    assert writers.lost(roles.leader) == []
+
+
+def test_the_writers_notice_a_lost_and_a_changed_value(cluster, client):
+    node, = cluster.start(cluster.network.hosts[:1])
+    with Writers(client, [node]) as writers:
+        until(lambda: len(writers.acknowledged()) >= 3, "three writes")
+    assert writers.lost(node) == []
+    first, second, *_ = (write.key for write in writers.acknowledged())
+    assert [node.call("DELETE", f"/{first}").status, node.call("PUT", f"/{second}", "other").status] == [204, 200]
+    assert writers.lost(node) == [first, second]
+
+
+@pytest.mark.parametrize("writes, seconds", [
+    ([(11, 13, True, 504), (16, 18, True, None), (17, 17.25, True, 201)], 7.25),
+    ([(11, 13, True, 504), (11.25, 11.5, True, 201), (12, 13.5, True, 201)], 3.5),
+    ([(9, 11, True, 504), (11, 11.25, True, 201), (19, 19.25, False, 503)], 1.25),
+    ([(11, 11.25, False, 503)], float("inf")),
+])
+def test_an_outage_lasts_until_all_writes_through_ready_nodes_succeed(client, writes, seconds):
+    writers = Writers(client, [])
+    writers.writes = [Write(None, "key", *fields) for fields in writes]
+    assert writers.outage(10) == seconds
