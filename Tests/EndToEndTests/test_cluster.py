@@ -244,12 +244,14 @@ class TestPartitions:
         cluster.until_one(nodes[:2], 3)
 
     def test_a_node_that_was_away_for_too_long_begins_anew(self, cluster):
-        nodes = cluster.start(cluster.network.hosts[:3], limits={"evictAfter": 1500})
+        """Four nodes, because a cluster of three evicts no member."""
+        nodes = cluster.start(cluster.network.hosts[:4], limits={"evictAfter": 1500})
         cluster.until_one()
+        until(lambda: cluster.is_balanced(nodes), "a balanced cluster", 30)
         away = nodes[2]
         before = cluster.status(away)
         cluster.network.isolate(away.host)
-        until(lambda: len(cluster.view(nodes[0])["members"]) == 2, "the others do without it")
+        until(lambda: len(cluster.view(nodes[0])["members"]) == 3, "the others do without it", 30)
         cluster.network.heal()
         cluster.until_one(nodes)
         after = cluster.status(away)

@@ -1,4 +1,4 @@
-"""One machine or link fails partly, in a cluster of three nodes with two cores each and the default timeouts."""
+"""One machine or link fails partly, in a cluster of three nodes. Those of `roles` have the default timeouts."""
 
 import os
 import re
@@ -188,6 +188,27 @@ def test_the_last_of_three_nodes_acknowledges_nothing_if_the_others_fell_silent(
             assert len(writers.acknowledged(began)) == 0
     until_serving(writers, 3, time.monotonic(), 90)
     assert writers.lost(roles.leader) == []
+
+
+def test_a_silent_member_of_three_remains_a_voter(cluster):
+    def members():
+        return sorted((member["state"], member["voter"]) for member in cluster.view(leader)["members"])
+
+    nodes = cluster.start(cluster.network.hosts[:3], "--expect", "3", limits={"evictAfter": 1000})
+    cluster.until_one()
+    cluster.until_in_step(nodes)
+    leader = cluster.goose()
+    until(lambda: members() == [("active", True)] * 3, "all nodes vote")
+    away = next(node for node in nodes if node is not leader)
+    before = cluster.status(away)["node"]["id"]
+    cluster.network.isolate(away.host)
+    until(lambda: members().count(("active", True)) < 3, "the leader notices")
+    # Three times `evictAfter`.
+    lasts(3)
+    assert members() == [("active", True), ("active", True), ("down", True)]
+    cluster.network.heal()
+    cluster.until_one(nodes)
+    assert cluster.status(away)["node"]["id"] == before
 
 
 def test_the_writers_notice_a_lost_and_a_changed_value(cluster, client):
