@@ -253,5 +253,6 @@ def test_a_long_history_is_true(run, io):
         fault = run.chance.choice(FAULTS)
         print(f"{time.monotonic():.1f} {fault}", flush=True)
         getattr(run, fault)()
-        run.until_whole(30)
+        # A node that keeps failing has a back-off of up to 60 s.
+        run.until_whole(90)
     run.check(f"{len(run.hosts)}-{io}-{SEED}")
