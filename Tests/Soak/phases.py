@@ -1,18 +1,23 @@
 """The steps of a soak run. A phase is a function of a `Run`; `PHASES` at the end has their order."""
 
+import os
 import signal
 import subprocess
 import time
 from array import array
+from contextlib import contextmanager
+from functools import partial
 
 import bulk
 import checker
 from actors import Appender, Churner, Incrementer, JobSender, KeyWriter, Transferrer, paused
 from dataset import partition_of
 from figures import mebibytes
-from fleet import Client, process_memory
+from fleet import CONNECTION_ERRORS, Client, process_memory
 from followers import LogFollower, Mirror, Worker
 from http1 import request
+from partial_faults import FAULTS, LARGE_VALUE_BYTES, RECOVERY_SECONDS, Roles, isolated_leader, slow_links
+from writers import Writers
 
 # Of five nodes each holds three fifths of the partitions, but large values and the atomic map aren't spread evenly.
 MOST_KEPT_AFTER_SCALE_OUT = 0.85
@@ -161,6 +166,76 @@ def cut(run):
     fleet.wait_balanced()
 
 
+@contextmanager
+def checked_writes(run):
+    """Yields the roles of the nodes, and writers that use each of them. Afterwards all nodes must serve again, with
+    every write that was acknowledged."""
+    fleet = run.fleet
+    leader = fleet.named(fleet.json(fleet.nodes[0], "/")["leader"])
+    roles = Roles.of(run.random.sample(fleet.nodes, len(fleet.nodes)), leader)
+    with Writers(fleet.client_host, roles) as writers:
+        yield roles, writers
+    began = time.monotonic()
+    fleet.wait_balanced()
+    run.note(f"all nodes were back after {time.monotonic() - began:.1f} s")
+    run.expect(f"{len(writers.acknowledged()):,} acknowledged writes",
+               [f"lost {key}" for key in writers.lost(roles.other)])
+    # They aren't part of the model.
+    writers.delete_keys(roles.other)
+
+
+def expect_recovery(run, writers, count):
+    """From now on `count` nodes must serve, and writes through ready nodes may fail only briefly."""
+    def differences():
+        serving = len(writers.serving(began))
+        return [] if serving == count else [f"{serving} nodes serve: {writers.summary(began)}"]
+
+    began = time.monotonic()
+    run.fleet.pause(2 * RECOVERY_SECONDS)
+    run.expect(f"{count} nodes serve", checker.eventually(run.fleet, differences, run.patience))
+    writers.wait_for_results()
+    outage = writers.outage(began)
+    run.expect(f"writes through ready nodes succeed after {outage:.1f} s",
+               [] if outage < RECOVERY_SECONDS else [f"the limit is {RECOVERY_SECONDS} s: {writers.summary(began)}"])
+
+
+def partial_fault(prefix, run):
+    """Injects one of the faults whose names have this prefix."""
+    name = run.random.choice([name for name in FAULTS if name.startswith(prefix)])
+    with checked_writes(run) as (roles, writers), FAULTS[name](roles) as suspects:
+        run.note(f"{name}: {' and '.join(node.label for node in suspects)}")
+        expect_recovery(run, writers, 2)
+
+
+def large_value(run):
+    """Writes a value that takes longer than a link's timeout to replicate."""
+    fleet = run.fleet
+    with checked_writes(run) as (roles, writers), slow_links(roles):
+        owner = fleet.named(fleet.json(roles.leader, "/v1/ring?key=large")["owner"])
+        try:
+            with fleet.http(owner, timeout=70) as connection:
+                status = connection.call("PUT", "/large?timeout=60s", os.urandom(LARGE_VALUE_BYTES)).status
+        except CONNECTION_ERRORS as error:
+            status = repr(error)
+        run.expect("a large value is written at 100 Mbit/s", [] if status == 201 else [f"the result is {status}"])
+        expect_recovery(run, writers, 3)
+    with Client(fleet) as client:
+        client.expect("DELETE", "/large", statuses=(204, 404))
+
+
+def isolate_leader(run):
+    """The leader loses one link after the other, and is then replaced, so that writes that only it has are lost."""
+    with checked_writes(run) as (roles, writers):
+        run.note(f"cutting {roles.leader.label} off from {roles.follower.label}, and later from {roles.other.label}")
+        with isolated_leader(roles):
+            began = time.monotonic()
+            expect_recovery(run, writers, 2)
+            run.fleet.kill(roles.leader)
+        run.expect("the isolated leader acknowledges nothing",
+                   [f"acknowledged {write.key}" for write in writers.acknowledged(began, roles.leader)])
+        run.fleet.start(roles.leader.host)
+
+
 def rolling_restart(run):
     """As an orchestrator does it: /readyz of the new process alone decides when the next node stops."""
     for node in run.random.sample(run.fleet.nodes, len(run.fleet.nodes)):
@@ -305,6 +380,12 @@ PHASES = [
     ("kill -9", kill, True),
     ("pause", pause, True),
     ("cut", cut, True),
+    ("TCP blocked", partial(partial_fault, "tcp-blocked"), True),
+    ("MTU black hole", partial(partial_fault, "mtu-black-hole"), True),
+    ("one link cut", partial(partial_fault, "cut-between"), True),
+    ("stuck core", partial(partial_fault, "stuck-core"), True),
+    ("slow links", large_value, True),
+    ("isolated leader", isolate_leader, True),
     ("rolling restart", rolling_restart, True),
     ("full stop", full_stop, True),
     ("snapshot", snapshot, False),

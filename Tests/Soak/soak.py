@@ -15,7 +15,7 @@ from node import BINARY, ROOT
 from phases import PHASES
 from runner import FULL_SIZE, Run
 
-TIME_LIMIT = 30 * 60
+TIME_LIMIT = 45 * 60
 CHECKED_KEYS = 300_000
 MOST_NODES = 5
 
