@@ -27,7 +27,7 @@ PYTEST := cd Tests && ../.build/venv/bin/python -m pytest
 export SWIFT FUZZ_SECONDS
 
 .PHONY: help build install deb release publish-image publish run test test-all test-rest unit lint \
-  documentation format sanitize fuzz e2e conformance contract simulate soak histories joins acceptance null bench micro clean
+  documentation format sanitize fuzz e2e conformance contract simulate soak histories joins faults acceptance null bench micro clean
 .DEFAULT_GOAL := help
 
 help: ## show this list
@@ -132,6 +132,10 @@ joins: build ## a node joins one that holds MIB=5120, or takes a snapshot: its m
 	@.ci/install test
 	@cd Tests && KVD_JOIN_MIB=$(MIB) ../.build/venv/bin/python -m pytest EndToEndTests/test_joins.py \
 	  -k costs -s $(ARGS)
+
+faults: $(if $(KVD_BINARY),,build) ## three nodes serve kvd bench through each kind of fault: seconds with errors, and writes lost
+	@.ci/install test
+	@PYTHONPATH=Tests/Support .build/venv/bin/python Benchmarks/faults.py $(ARGS)
 
 acceptance: build ## nodes of each release are replaced one by one under load; builds the releases once, some minutes each
 	@.ci/install test-all
