@@ -14,6 +14,8 @@ final class ClusterNode {
   /// What the cores were told last, and when news that can wait may be told again.
   private var view: ClusterView
   private var nextNews: UInt64 = 0
+  /// When the view is next compared with the control plane in full.
+  private var nextComparison: UInt64 = 0
   /// The control plane has taken a step since `publish`.
   private var hasStepped = false
   private var hasNewCounts = false
@@ -269,6 +271,9 @@ final class ClusterNode {
     shared.clockOffset.store(control.clock.offset, ordering: .relaxed)
     // Behind the view: no core may meet a longer lease with older news of what it owns.
     defer { shared.leaseEnd.store(control.leaseEnd(now), ordering: .releasing) }
+    // A member of a cluster steps at least ten times a second, so news that can wait is not forgotten.
+    guard now >= nextComparison || view.isAlone || leaving != nil || view.mayBeOutdated(by: control) else { return }
+    nextComparison = now + ClusterNode.newsInterval / 2
     let next = ClusterView(control, after: view, departure: leaving?.departure, isStopping: leaving != nil)
     guard next.differs(from: view) else { return }
     let isDecisive = next.isDecisive(since: view)

@@ -169,7 +169,8 @@ import Simulator
         return false
       }
       let options: @Sendable (UInt64) -> SimulationOptions = { seed in
-        var options = data == nil && !form.losesZones ? SimulationOptions.swarm(seed) : form.options(seed)
+        var options =
+          data == nil && !form.losesZones && !form.isPartial ? SimulationOptions.swarm(seed) : form.options(seed)
         options.settings.mutation = control
         options.replicationMutation = data
         return options

@@ -6,7 +6,8 @@ import Wire
 @Suite struct FailoverTests {
   private let settings = ClusterSettings()
   private let second = 1000 * ClusterSettings.millisecond
-  private let (a, b) = (NodeID(high: 1, low: 1), NodeID(high: 2, low: 2))
+  private let a = NodeID(high: 1, low: 1)
+  private let b = NodeID(high: 2, low: 2)
 
   private func cover(_ count: Int, _ edges: [(Int, Int)], stalled: Int? = nil) -> Set<Int> {
     var reports = [FaultReport?](repeating: FaultReport(), count: count)

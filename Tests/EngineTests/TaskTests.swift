@@ -17,7 +17,7 @@ private struct FakeContext: TaskContext, ~Copyable {
     _read { yield home.shard }
     _modify { yield &home.shard }
   }
-  var report: NodeReport { NodeReport(home.shard, links, StalledCopies()) }
+  var report: NodeReport { NodeReport(home.shard, links, ReportState()) }
   var mayPostpone: Bool { true }
 
   func destination(of operation: UnsafePointer<Operation>) -> Int { 0 }

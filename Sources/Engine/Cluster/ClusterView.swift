@@ -92,6 +92,7 @@ package final class ClusterView: Sendable {
     self.clockError = topology.map { $0.level > 0 } == true && clockError.magnitude >= 10 ? clockError : 0
     isLeaving = control.isLeaving || isStopping
     self.departure = departure
+    isAlone = (topology?.memberCount ?? 1) < 2
     if let earlier, let topology, earlier.identity.id == control.id, earlier.cluster == cluster,
       earlier.topology?.version == topology.version
     {
@@ -104,7 +105,7 @@ package final class ClusterView: Sendable {
   }
 
   /// Whether other members exist.
-  package var isAlone: Bool { (topology?.memberCount ?? 1) < 2 }
+  package let isAlone: Bool
 
   /// Whether something changed since `earlier` that decides what a node may do; the rest is news that can wait.
   package func isDecisive(since earlier: ClusterView) -> Bool {
@@ -112,6 +113,15 @@ package final class ClusterView: Sendable {
       || role != earlier.role || leader != earlier.leader || isLeaving != earlier.isLeaving
       || isOutdated != earlier.isOutdated
       || (topology == nil) != (earlier.topology == nil)
+  }
+
+  /// Whether a new view could differ decisively from this one. This is cheap, whereas making a view takes time for each
+  /// member.
+  package func mayBeOutdated(by control: borrowing ControlPlane) -> Bool {
+    let (standing, version, id) = (control.standing, control.topologyVersion, control.cluster)
+    let isLeaving = control.isLeaving
+    return topology == nil || cluster != id || topology?.version != version || term != standing.term
+      || role != standing.role || leader != standing.leader || self.isLeaving != isLeaving
   }
 
   /// Whether anything changed since `earlier`.

@@ -49,10 +49,13 @@ extension Core {
 
   /// Sends what the partitions have to send in this turn: one frame to each member, unless it would be too long.
   mutating func turnReplication() {
-    for slot in 0..<replicator.slotCount {
+    let checksAll = links.hasChanged || replicator.isTickDue(now: monotonic)
+    for position in 0..<(checksAll ? replicator.slotCount : replicator.activeCount) {
+      let slot = checksAll ? position : replicator.activeSlot(position)
       if links.hasChanged { replicator.setLink(slot, session: link(to: slot)?.pointee.session, &shard) }
       assert(replicator.linkSession(slot) == link(to: slot)?.pointee.session, "the replicator missed a link's change")
       replicator.setUnsent(connection(to: slot)?.pointee.output.unsent, to: slot)
+      guard checksAll else { continue }
       replicator.setCongested(link(to: slot)?.pointee.isCongested(limits, now: monotonicMilliseconds) == true, slot)
     }
     links.hasChanged = false
@@ -60,11 +63,12 @@ extension Core {
     drainReplicator()
     replicator.continueCatchUp(&shard)
     drainReplicator()
-    let count = replicator.slotCount
-    for position in replicator.firstSlot..<replicator.firstSlot + count {
-      let slot = position < count ? position : position - count
+    replicator.orderActiveSlots()
+    for position in 0..<replicator.activeCount {
+      let slot = replicator.activeSlot(position)
       replicator.endFrame(to: slot, isLinkBusy: replicator.hasFrame(for: slot) && isLinkBusy(slot), &shard)
     }
+    replicator.pruneActiveSlots()
     drainReplicator()
   }
 

@@ -6,6 +6,27 @@ extension ReplicationState {
     Int(slot) < peers.count && peers[Int(slot)]?.pointee.isConnected == true
   }
 
+  /// Adds a member to `activeSlots`.
+  @inline(__always) mutating func activate(_ slot: Int) {
+    guard let peer = peers[slot], !peer.pointee.isActive else { return }
+    peer.pointee.isActive = true
+    activeSlots.append(slot)
+  }
+
+  /// Removes the members from `activeSlots` that have nothing to send any more.
+  mutating func pruneActiveSlots() {
+    var kept = 0
+    for position in activeSlots.indices {
+      let slot = activeSlots[position]
+      let peer = peers[slot]!
+      peer.pointee.isActive = !peer.pointee.writer.pointee.isEmpty || peer.pointee.unsent ?? 0 > 0
+      guard peer.pointee.isActive else { continue }
+      activeSlots[kept] = slot
+      kept += 1
+    }
+    activeSlots.removeLast(activeSlots.count - kept)
+  }
+
   mutating func updatePeers(_ members: [Member?], own: MemberSlot?, partCount: Int, now: UInt64) {
     for slot in 0..<max(members.count, peers.count) {
       let member = slot < members.count && slot != own.map(Int.init) ? members[slot] : nil
@@ -13,6 +34,7 @@ extension ReplicationState {
       if let peer = peers[slot], peer.pointee.node != member?.id {
         ReplicationPeer.deallocate(peer)
         peers[slot] = nil
+        activeSlots.removeAll { $0 == slot }
         for part in 0..<partCount where parts![part].leads {
           parts![part].owner!.forget(MemberSlot(slot), now: now)
           touch(part)

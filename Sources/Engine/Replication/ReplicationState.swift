@@ -12,6 +12,8 @@ struct ReplicationPeer {
   var unsent: Int?
   /// See `Link.isCongested`.
   var isCongested = false
+  /// Whether it is in `ReplicationState.activeSlots`.
+  var isActive = false
   /// Bytes that followers of this member that are behind may still get, and when that was reckoned (monotonic
   /// nanoseconds).
   var credit = 0
@@ -79,6 +81,8 @@ struct ReplicationState: ~Copyable {
   /// The slot whose frame leaves first, before the others' keep the processor busy: that node answers a client as soon
   /// as it has it.
   var foremost = 0
+  /// The slots that have sections to send or unsent bytes. A turn looks at these, not at every member.
+  var activeSlots: [Int] = []
   /// Whether this core's partitions have other owners than before.
   var hasOtherOwners = false
   /// Partitions that have something to say when the turn ends.

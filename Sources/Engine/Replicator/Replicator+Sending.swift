@@ -438,6 +438,7 @@ extension Replicator {
   ) {
     sendFrame(to: slot, &shard)
     state.peers[slot]!.pointee.unsent? += FrameLayout.headCount + SectionLayout.appendCount + record.length
+    state.activate(slot)
     let long = OutgoingRecord(
       record: record, first: first, committed: committed, epoch: epoch, stream: stream,
       segment: shard.store.pin(record), partition: id)
@@ -449,5 +450,6 @@ extension Replicator {
   mutating func makeRoom(_ count: Int, _ slot: Int, isAwaited: Bool = true, _ shard: inout Shard) {
     if state.peers[slot]!.pointee.writer.pointee.room < count { sendFrame(to: slot, &shard) }
     if isAwaited { state.peers[slot]!.pointee.isAwaited = true }
+    state.activate(slot)
   }
 }

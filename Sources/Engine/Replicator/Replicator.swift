@@ -43,9 +43,23 @@ struct Replicator: ~Copyable {
 
   // MARK: Members
 
-  /// The number of member slots. The frame to `firstSlot` should be sent first.
+  /// The number of member slots.
   @inline(__always) var slotCount: Int { state.peers.count }
-  @inline(__always) var firstSlot: Int { state.foremost }
+
+  /// How many members have something to send, and their slots by position.
+  @inline(__always) var activeCount: Int { state.activeSlots.count }
+  @inline(__always) func activeSlot(_ position: Int) -> Int { state.activeSlots[position] }
+
+  /// Moves the member whose frame should be sent first to position 0.
+  @inline(__always) mutating func orderActiveSlots() {
+    if let position = state.activeSlots.firstIndex(of: state.foremost) { state.activeSlots.swapAt(0, position) }
+  }
+
+  /// Ends a turn's sending.
+  @inline(__always) mutating func pruneActiveSlots() { state.pruneActiveSlots() }
+
+  /// Whether `announce` is about to check the followers' timeouts, which needs the state of all links.
+  @inline(__always) func isTickDue(now: UInt64) -> Bool { now >= state.nextTick }
 
   /// The member in a slot; nil for this node and for an empty slot.
   @inline(__always) func node(at slot: Int) -> NodeID? { slot < slotCount ? state.peers[slot]?.pointee.node : nil }
@@ -61,7 +75,11 @@ struct Replicator: ~Copyable {
   }
 
   /// Sets the number of unsent bytes on a member's link; nil if the link cannot send.
-  @inline(__always) mutating func setUnsent(_ bytes: Int?, to slot: Int) { state.peers[slot]?.pointee.unsent = bytes }
+  @inline(__always) mutating func setUnsent(_ bytes: Int?, to slot: Int) {
+    state.peers[slot]?.pointee.unsent = bytes
+    if bytes ?? 0 > 0 { state.activate(slot) }
+    assert(!hasFrame(for: slot) || state.peers[slot]!.pointee.isActive, "a section was written without makeRoom")
+  }
 
   /// See `Link.isCongested`.
   @inline(__always) mutating func setCongested(_ isCongested: Bool, _ slot: Int) {
