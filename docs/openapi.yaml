@@ -14,6 +14,7 @@ info:
     - The names `livez`, `readyz`, `metrics`, `health`, `messages` and everything under `v1/` are reserved. Access keys
       with these names at `/v1/maps/default/{key}`. The same applies to `.` and `..`, which clients remove from paths.
     - HEAD works wherever GET does and omits the body. OPTIONS works everywhere and lists the allowed methods.
+      On `/livez`, `/readyz` and `/health` it returns 503 whenever GET does, unless it is a CORS preflight.
     - Responses with a body, and 304, have `Cache-Control: no-cache`: a cache may store them, but must revalidate them.
     - Writes with a header that kvd can't honour are rejected: `Content-Range`, `If-Unmodified-Since`, an unknown
       `If-…`, `Kvd-TTL` and `X-HTTP-Method-Override` with 400, `Content-Encoding` with 415.

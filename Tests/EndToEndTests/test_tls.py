@@ -179,6 +179,7 @@ def test_only_probes_are_served_in_plain(node):
         with node.connect() as plain:
             plain.send(request("GET", target) + request("GET", "/v1/cluster"))
             assert plain.response().status == 200 and plain.rest() == b""
+        assert node.call("OPTIONS", target).status == 204
     for target in ("/", "/metrics", "/livez/../metrics", "/healthy", "/livez?" + "x" * 300):
         node.call("GET", target).problem(400)
 

@@ -31,6 +31,12 @@ extension Core {
 
   /// Answers with a text that shows a state, whatever the status.
   mutating func respond(_ request: BatchEntry, status: Status = .ok, _ text: [UInt8], _ contentType: UInt8) {
+    if request.method == .options, status == .ok {
+      // A probe that passes responds to OPTIONS as every other resource does.
+      var result = OperationResult(status: .noContent)
+      result.allow = "GET, HEAD, OPTIONS"
+      return respond(request.connection, request, result)
+    }
     var result = OperationResult(status: status)
     result.showsValue = true
     result.contentType = RecordContentType(code: contentType)

@@ -13,6 +13,12 @@ extension Core {
     let resource = Resource.route(path)
     do {
       if head.pointee.method == .options {
+        if let probe = resource.probe, head.pointee.field("access-control-request-method", in: bytes) == nil {
+          // Not a CORS preflight, so possibly a health check: OPTIONS is HAProxy's default method.
+          entry.route = probe.route
+          try probe.serve(&self, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry))
+          return shard.turn.scratch.reset()
+        }
         var result = OperationResult(status: .noContent)
         result.allow = resource.allow
         return respond(connection, entry, result)
@@ -131,6 +137,12 @@ extension Core {
 }
 
 extension Resource {
+  /// The endpoint, if it is a health probe.
+  fileprivate var probe: Endpoint? {
+    guard case .endpoint(let index) = self, Endpoint.all[index].route == .probe else { return nil }
+    return Endpoint.all[index]
+  }
+
   /// Whether it can be followed as server-sent events.
   fileprivate var hasEvents: Bool {
     switch self {

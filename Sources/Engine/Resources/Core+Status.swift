@@ -26,6 +26,7 @@ extension Endpoint {
   static let ready = Endpoint(path: "readyz", route: .probe) { (core, request) throws(Problem) in
     var isVerbose = false
     try core.shard.readQuery(request.head, request.bytes) { (shard, name, _) throws(Problem) in
+      if request.entry.method == .options, !name.equals("verbose") { return }
       guard name.equals("verbose") else { throw shard.unknownParameter(name, known: "verbose") }
       isVerbose = true
     }

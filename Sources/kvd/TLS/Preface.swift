@@ -19,7 +19,7 @@ enum Preface: Equatable {
 
   /// The content type of a TLS handshake record. No HTTP request or HELLO starts with this byte.
   static var handshakeRecord: UInt8 { 0x16 }
-  private static let probePrefixes = ["GET", "HEAD"].flatMap { method in
+  private static let probePrefixes = ["GET", "HEAD", "OPTIONS"].flatMap { method in
     ["/livez", "/readyz", "/health"].flatMap { path in [" ", "?"].map { Array("\(method) \(path)\($0)".utf8) } }
   }
   /// Bytes of a probe's request line.
