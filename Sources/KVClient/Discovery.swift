@@ -15,10 +15,6 @@ import Wire
 /// Its sockets are bound to what everybody is sent to, and not to all addresses: a datagram that is meant for a node of
 /// this machine alone never comes here instead.
 struct Discovery: ~Copyable {
-  /// Where members say HELLO: see "Ports and addresses" in the article about beacons.
-  private static var port: UInt16 { 3099 }
-  private static var group: UInt32 { 0xEFC0_6B76 }
-  private static var group6: (high: UInt64, low: UInt64) { (0xFF15 << 48, 0x6B76_6400) }
   /// Milliseconds that others have to be heard, too, once a node was.
   private static var patience: UInt64 { 50 }
   /// Milliseconds between two looks at whether somebody still waits.
@@ -27,18 +23,19 @@ struct Discovery: ~Copyable {
   private static var maximumCount: Int { 16 }
 
   private let nameHash: UInt64
+  private let channel: BeaconChannel
   private var sockets: [pollfd] = []
 
   /// The addresses of some members of a cluster.
   ///
   /// - Throws: `KVError.unavailable` if none is heard in time; `CancellationError`.
-  static func find(_ cluster: String, timeout: Duration) async throws -> [String] {
+  static func find(_ cluster: String, on channel: BeaconChannel, timeout: Duration) async throws -> [String] {
     let isOver = Flag()
     let deadline = Driver.now() + UInt64(max(0, timeout.milliseconds))
     let found = await withTaskCancellationHandler {
       await withCheckedContinuation { (waiter: CheckedContinuation<[String], Never>) in
         let isStarted = startThread {
-          let discovery = Discovery(cluster)
+          let discovery = Discovery(cluster, channel)
           waiter.resume(returning: discovery.listen(until: deadline) { isOver.isSet })
         }
         if !isStarted { waiter.resume(returning: []) }
@@ -55,7 +52,8 @@ struct Discovery: ~Copyable {
         """)
   }
 
-  private init(_ cluster: String) {
+  private init(_ cluster: String, _ channel: BeaconChannel) {
+    self.channel = channel
     nameHash = Array(cluster.utf8).withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
     var list: UnsafeMutablePointer<ifaddrs>?
     guard getifaddrs(&list) == 0 else { return }
@@ -83,11 +81,11 @@ struct Discovery: ~Copyable {
       guard let mask = interface.ifa_netmask.map({ address($0) }), mask < .max - 1 else { continue }
       places.insert(address(interface.ifa_addr) | ~mask)
     }
-    for place in places { _ = bind(AF_INET, SocketPlace(v4: place, port: Self.port)) }
-    guard let descriptor = bind(AF_INET, SocketPlace(v4: Self.group, port: Self.port)) else { return }
+    for place in places { _ = bind(AF_INET, SocketPlace(v4: place, port: channel.port)) }
+    guard let descriptor = bind(AF_INET, SocketPlace(v4: channel.group, port: channel.port)) else { return }
     for interface in interfaces {
       var request = ip_mreq(
-        imr_multiaddr: in_addr(s_addr: Self.group.bigEndian),
+        imr_multiaddr: in_addr(s_addr: channel.group.bigEndian),
         imr_interface: in_addr(s_addr: address(interface.ifa_addr).bigEndian))
       setsockopt(
         descriptor, Int32(IPPROTO_IP), IP_ADD_MEMBERSHIP, &request, socklen_t(MemoryLayout<ip_mreq>.size))
@@ -95,11 +93,11 @@ struct Discovery: ~Copyable {
   }
 
   private mutating func hear6(_ interfaces: [ifaddrs]) {
-    let place = SocketPlace(high: Self.group6.high, low: Self.group6.low, port: Self.port)
+    let place = SocketPlace(high: channel.group6.high, low: channel.group6.low, port: channel.port)
     guard !interfaces.isEmpty, let descriptor = bind(AF_INET6, place) else { return }
     for index in Set(interfaces.map { if_nametoindex($0.ifa_name) }) {
       // An address, and the interface.
-      var request = (Self.group6.high.bigEndian, Self.group6.low.bigEndian, index)
+      var request = (channel.group6.high.bigEndian, channel.group6.low.bigEndian, index)
       setsockopt(descriptor, Int32(IPPROTO_IPV6), IPV6_JOIN_GROUP, &request, 20)
     }
   }

@@ -59,7 +59,9 @@ public final class KVClient: Sendable {
       if let encryption = configuration.encryption, encryption.serverName == nil {
         throw KVError.refused(status: 400, reason: "TLS with discovered nodes requires a server name.")
       }
-      addresses = try SocketPlace.addresses(in: await Discovery.find(cluster, timeout: configuration.timeout))
+      let channel = try configuration.beaconChannel()
+      addresses = try SocketPlace.addresses(
+        in: await Discovery.find(cluster, on: channel, timeout: configuration.timeout))
     }
     guard !addresses.isEmpty else { throw KVError.unavailable(reason: "No node address was given.") }
     guard configuration.token.utf8.count <= Greeting.maximumToken else {

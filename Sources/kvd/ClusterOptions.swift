@@ -8,6 +8,11 @@ import Wire
 struct ClusterFlags: ParsableArguments {
   @Option(help: "Addresses of other nodes: host, host:port or host:first-last; comma-separated, repeatable.")
   var join: [String] = []
+  @Option(help: "Find nodes on the local networks: on, broadcast, multicast or off. (default: on)")
+  var discovery: String?
+  @Option(help: "UDP port for discovery. (default: 3099)") var discoveryPort: String?
+  @Option(help: "Multicast groups for discovery. (default: 239.192.107.118,ff15::6b76:6400)")
+  var multicastGroup: String?
   @Option(help: "Nodes to wait for before a cluster is founded. (default: 1)") var expect: String?
   @Option(help: "The cluster's name. (default: kvd)") var cluster: String?
   @Option(help: "Number of copies of each key, or all. (default: 3)")
@@ -25,6 +30,7 @@ struct ClusterFlags: ParsableArguments {
   var pairs: [(String, String?)] {
     [
       ("join", join.isEmpty ? nil : join.joined(separator: ",")), ("expect", expect), ("cluster", cluster),
+      ("discovery", discovery), ("discovery-port", discoveryPort), ("multicast-group", multicastGroup),
       ("replicas", replicas), ("zone", zone),
       ("cluster-key-file", clusterKeyFile.isEmpty ? nil : clusterKeyFile.joined(separator: "\n")),
       ("exit-when-isolated", exitWhenIsolated),
@@ -36,6 +42,7 @@ struct ClusterFlags: ParsableArguments {
 struct ClusterOptions {
   /// Where other nodes may be.
   let join: JoinTargets
+  let discovery: DiscoveryOptions
   /// Nodes that must see each other before they found a cluster.
   let expect: Int
   /// Only nodes of one name form a cluster.
@@ -53,7 +60,8 @@ struct ClusterOptions {
   /// Milliseconds of being cut off after which the process ends; nil for never.
   let exitWhenIsolated: UInt64?
 
-  static let names = ["join", "expect", "cluster", "replicas", "zone", "cluster-key-file", "exit-when-isolated"]
+  static let names =
+    ["join", "expect", "cluster", "replicas", "zone", "cluster-key-file", "exit-when-isolated"] + DiscoveryOptions.names
 
   /// The most founders that one founding names.
   private static var maximumExpect: Int { 32 }
@@ -81,6 +89,7 @@ struct ClusterOptions {
     } catch {
       throw SettingError(sentence: "--join: \(error.sentence)")
     }
+    discovery = try DiscoveryOptions(values, peer: peer)
     expect = try ClusterOptions.expect(values["expect"])
     name = try ServerSettings.label(values["cluster"] ?? "kvd", "cluster")
     replicas = try ClusterOptions.replicas(values["replicas"])

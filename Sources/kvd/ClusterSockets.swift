@@ -10,19 +10,13 @@ import Wire
 ///
 /// A node on one address hears and speaks on that address's network alone; one on 127.0.0.1, on this machine alone.
 struct ClusterSockets {
-  /// The UDP port of beacons. Not that of `--peer`, which one node of a machine has for itself.
-  static var beaconPort: UInt16 { 3099 }
-  /// The multicast group of beacons, of the block for private use (RFC 2365, organisation-local scope).
-  static var group: SocketAddress { SocketAddress(v4: 0xEFC0_6B76, port: beaconPort) }  // 239.192.107.118
-  /// The group on IPv6 networks: a transient one of the site's scope (RFC 4291, section 2.7), so that datagrams to it
-  /// come from addresses that can be answered without naming an interface; they stay on the link all the same.
-  static var group6: SocketAddress { SocketAddress(high: 0xFF15 << 48, low: 0x6B76_6400, port: beaconPort) }
   /// What the loop calls the socket of the `--peer` port, and those of the beacon port.
   static var peerTag: UInt16 { 0 }
   static var beaconTag: UInt16 { 1 }
   /// Nanoseconds between two looks at the interfaces of the machine.
   private static var patience: UInt64 { 5_000_000_000 }
 
+  private let discovery: DiscoveryOptions
   private let peer: DatagramSocketID
   /// Where others reach this node, with the port that the kernel may have chosen.
   let address: SocketAddress
@@ -33,11 +27,14 @@ struct ClusterSockets {
   private var nextLook: UInt64 = 0
 
   /// Gives the sockets to the loop. Beacons that can't be heard are a notice: `--join` may do without them.
-  init(_ socket: consuming DatagramSocket, _ loop: inout Loop, notice: (String) -> Void) throws(ReactorError) {
+  init(
+    _ socket: consuming DatagramSocket, _ discovery: DiscoveryOptions, _ loop: inout Loop, notice: (String) -> Void
+  ) throws(ReactorError) {
+    self.discovery = discovery
     address = socket.address
     peer = try loop.add(socket, tag: ClusterSockets.peerTag)
     look(now: 0)
-    for place in ClusterSockets.places(address, interfaces) {
+    for place in listeningAddresses {
       do throws(ReactorError) {
         var options = DatagramSocket.Options()
         options.isShared = true
@@ -51,19 +48,21 @@ struct ClusterSockets {
   }
 
   /// Where to listen for beacons: everywhere, or at the addresses that only the peer address's network sends to.
-  private static func places(_ address: SocketAddress, _ interfaces: [NetworkInterface]) -> [SocketAddress] {
-    let isV6 = address.v4 == nil
-    guard !address.isUnspecified else {
+  private var listeningAddresses: [SocketAddress] {
+    guard discovery.usesBroadcast || discovery.usesMulticast else { return [] }
+    let (isV6, port) = (address.v4 == nil, discovery.port)
+    if address.isUnspecified {
+      // Bound to its groups, a socket hears neither broadcasts nor the groups that other processes have joined.
+      guard discovery.usesBroadcast else { return isV6 ? [discovery.group, discovery.group6] : [discovery.group] }
       // An IPv6 socket hears IPv4, too.
-      return [isV6 ? SocketAddress(high: 0, low: 0, port: beaconPort) : SocketAddress(v4: 0, port: beaconPort)]
+      return [isV6 ? SocketAddress(high: 0, low: 0, port: port) : SocketAddress(v4: 0, port: port)]
     }
-    var places = interfaces.compactMap(\.broadcast)
-    if interfaces.contains(where: \.canMulticast) { places.append(isV6 ? group6 : group) }
-    return places.map {
-      var place = $0
-      place.port = beaconPort
-      return place
+    var addresses = discovery.usesBroadcast ? interfaces.compactMap(\.broadcast) : []
+    if discovery.usesMulticast, interfaces.contains(where: \.canMulticast) {
+      addresses.append(isV6 ? discovery.group6 : discovery.group)
     }
+    for index in addresses.indices { addresses[index].port = port }
+    return addresses
   }
 
   /// Looks at the machine's interfaces, which come and go, when it is time to.
@@ -81,15 +80,16 @@ struct ClusterSockets {
     if !address.isUnspecified { found.removeAll { $0.address.number != address.number } }
     guard found != interfaces else { return false }
     interfaces = found
-    targets = BeaconTarget.all(
-      on: found, group: ClusterSockets.group, group6: ClusterSockets.group6, port: ClusterSockets.beaconPort)
+    let groups = [discovery.group, discovery.group6]
+    targets = BeaconTarget.all(on: found, group: groups[0], group6: groups[1], port: discovery.port)
+      .filter { [discovery] in groups.contains($0.address) ? discovery.usesMulticast : discovery.usesBroadcast }
     return true
   }
 
   private func join(_ loop: inout Loop) {
-    for listener in listeners {
-      loop.join(ClusterSockets.group, on: interfaces.filter { $0.address.v4 != nil }, listener)
-      loop.join(ClusterSockets.group6, on: interfaces.filter { $0.address.v4 == nil }, listener)
+    for listener in listeners where discovery.usesMulticast {
+      loop.join(discovery.group, on: interfaces.filter { $0.address.v4 != nil }, listener)
+      loop.join(discovery.group6, on: interfaces.filter { $0.address.v4 == nil }, listener)
     }
   }
 

@@ -5,7 +5,7 @@ import Wire
 /// The configuration file: a JSON object with the command line's names, and `limits` with the names of `Limits`.
 enum ConfigurationFile {
   /// Settings that may be arrays of texts.
-  private static let lists = ["join", "cluster-key-file", "allow-origin"]
+  private static let lists = ["join", "cluster-key-file", "allow-origin", "multicast-group"]
   /// Bytes of a configuration file at most.
   private static var maximumCount: Int { 1 << 20 }
 

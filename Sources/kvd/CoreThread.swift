@@ -59,7 +59,9 @@ struct CoreThread: ~Copyable {
 
   /// Has this core run the control plane.
   mutating func take(_ control: ControlPlane, _ datagrams: consuming DatagramSocket) throws {
-    let sockets = try ClusterSockets(datagrams, &loop) { [shared] in shared.log.write(.notice, $0, []) }
+    let sockets = try ClusterSockets(datagrams, shared.settings.cluster.discovery, &loop) { [shared] in
+      shared.log.write(.notice, $0, [])
+    }
     cluster = ClusterNode(control, shared, sockets)
     clusterDeadline = 0
   }

@@ -56,9 +56,6 @@ struct ServerSettings {
     if http == peer && http.port != 0 {
       throw SettingError(sentence: "--http and --peer must use different ports, not both \(http).")
     }
-    if peer.port == ClusterSockets.beaconPort {
-      throw SettingError(sentence: "--peer must not use port \(peer.port), where all nodes listen for beacons.")
-    }
     name = try ServerSettings.name(values["name"] ?? ServerSettings.hostName)
     cores = try ServerSettings.cores(values["cores"], memory: values["memory"])
     cluster = try ClusterOptions(values, peer: peer)

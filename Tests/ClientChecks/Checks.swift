@@ -44,6 +44,11 @@ import Logging
       } catch {
         return print(error)
       }
+    case "find-in-group":
+      var configuration = KVClient.Configuration()
+      (configuration.discoveryPort, configuration.multicastGroup) = (4099, arguments[3])
+      _ = try await KVClient(configuration: configuration)
+      return print("found")
     case "memory": try await shared(.inMemory(atomicMaps: ["bank"], checkedMaps: ["checked", "unchecked"]))
     case "node": try await shared(KVClient(join: [address]))
     case "compare": try await compare(KVClient(join: [address]), seed: UInt64(arguments[3])!, count: 3000)

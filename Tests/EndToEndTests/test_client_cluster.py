@@ -18,6 +18,13 @@ def test_a_program_finds_the_nodes_and_disturbs_no_founding(network, cluster, pr
     assert nobody.stdout.startswith('Not done: No node of the cluster "another" was found'), nobody
 
 
+def test_a_program_finds_nodes_on_another_port_and_group(network, cluster, programs):
+    cluster.start(network.hosts[:1], "--discovery", "multicast", "--discovery-port", "4099",
+                  "--multicast-group", "239.192.0.7")
+    result = network.hosts[-1].run([programs / "client-checks", "", "find-in-group", "239.192.0.7"])
+    assert result.stdout == "found\n", result
+
+
 def test_a_program_outlives_all_nodes_that_it_was_started_with(network, cluster, programs):
     old = cluster.start(network.hosts[:3])
     cluster.until_one(old)
