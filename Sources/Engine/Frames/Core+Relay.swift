@@ -58,6 +58,14 @@ extension Core {
 
   /// The same for whoever asked, on this core or another one.
   mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, for target: Requester) {
+    // Only instead of the owner: without one, a read that the replica returns would have nowhere to go.
+    if operations.zoneReads.isEnabled,
+      link == Int(shard.cluster.routes.table[Int(operation.pointee.key.partition.rawValue)].owner),
+      let (replica, read) = operations.zoneReads.route(operation, operations.postponed, now: monotonicMilliseconds),
+      replica != link, links[replica].pointee.state == .up, refusal(.link(replica), operation) == nil
+    {
+      return withUnsafePointer(to: read) { relay($0, over: replica, for: target) }
+    }
     shard.metrics.count(.relayed)
     // The owner keeps the time; this node only makes sure that somebody answers.
     let token = operations.postponed.add(
@@ -85,6 +93,9 @@ extension Core {
   private mutating func write(
     _ operation: UnsafePointer<Operation>, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
   ) {
+    if operations.zoneReads.isEnabled, operation.pointee.kind.isWrite {
+      operations.zoneReads.noteSentWrite(token, to: operation.pointee.key.partition, operations.postponed)
+    }
     if RelayedPoll.needsRenewal(operation) {
       var poll = operation.pointee
       poll.options.timeout = RelayedPoll.interval
@@ -252,6 +263,9 @@ extension Core {
       ? isWrite ? .ownerUnreachable : .ownerUnreachableRead : isWrite ? .ownerMoved : .ownerMovedRead
     guard operations.held.count < limits.waitingAnswers else { return complete(entry.token, OperationResult(moved)) }
     shard.metrics.count(.relayRetries)
+    if operations.zoneReads.isEnabled, answer.pointee.kind.readsOneKey {
+      operations.zoneReads.noteReturnedRead(of: answer.pointee.partition, now: monotonicMilliseconds)
+    }
     // Here it waits for as long as its client says.
     operations.postponed.postpone(entry.token, to: answer.pointee.deadline - UInt64(limits.linkGrace))
     if frame.pointee.isLong {

@@ -29,6 +29,10 @@ extension Core {
     // The owner has every revision there is; a copy may not have it yet.
     let ownerAnswers = route.owner >= 0 && canAsk(Int(route.owner))
     if isLocal && route.isReadable && !(isPatient && ownerAnswers) { return shard.core(of: partition) }
+    // Another node has chosen this copy, which serves the read if it has the revision.
+    if isLocal, route.isReadable, operation.pointee.isRelayed, operation.pointee.kind.readsOneKey {
+      return shard.core(of: partition)
+    }
     if ownerAnswers { return Destination(owner: route.owner).rawValue }
     if isLocal { return anyCopy(partition) }
     // A copy may know enough of what a majority has.
@@ -66,6 +70,8 @@ extension Core {
     if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
+    operations.zoneReads.adopt(
+      topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()
     replicator.replicate(by: topology, as: own, changed, hasCaches: keyspace.maps.hasCaches, &shard)
     links.hasChanged = true

@@ -7,6 +7,9 @@ extension Core {
   mutating func answerWhenCopied(_ token: WaitToken, _ result: OperationResult) {
     let revision = result.revision
     let core = shard.core(of: revision.partition)
+    if operations.zoneReads.isEnabled {
+      operations.zoneReads.noteWrite(revision, now: monotonicMilliseconds)
+    }
     guard shard.isReplicated, shard.cluster.routes.table[Int(revision.partition.rawValue)].isReadable,
       core != index || !shard.hasReached(revision)
     else { return complete(token, result) }

@@ -25,7 +25,11 @@ extension Core {
   mutating func executeRead(_ operation: UnsafePointer<Operation>) -> OperationResult {
     guard operation.pointee.hasOptions else { return execute(operation) }
     let options = operation.pointee.options
-    if mustWaitForRevision(operation) { return OperationResult(.revisionNotReached) }
+    if mustWaitForRevision(operation) {
+      // A replica may lag for long, and the node that relayed the read can ask the owner instead.
+      let returns = operation.pointee.isRelayed && !shard.cluster.routes.owns(operation.pointee.key.partition)
+      return returns ? shard.wrongOwner(operation.pointee.key.partition) : OperationResult(.revisionNotReached)
+    }
     guard options.readLevel != .local else { return execute(operation) }
     let partition = operation.pointee.key.partition
     // Behind a write that waits, since it came later.

@@ -22,6 +22,7 @@ struct OperationState: ~Copyable {
   var jobs = JobTable()
   /// Large reads that wait for a later turn.
   var pacer = ReadPacer()
+  var zoneReads = ZoneReads()
   /// Where an operation that waited is decoded.
   let retried = UnsafeMutablePointer<Operation>.allocate(capacity: 1)
 
