@@ -53,7 +53,8 @@ paths:
           in: query
           description: |
             How long to wait for a change if the key's revision matches If-None-Match or, without that header, if the
-            key doesn't exist. At most an hour. The units `s`, `m` and `h` are also accepted.
+            key doesn't exist. At most an hour. The units `s`, `m` and `h` are also accepted. A node that stops ends
+            the wait with 503.
           schema:
             type: string
             pattern: '^[0-9]{1,3}ms$'
@@ -738,6 +739,7 @@ paths:
           in: query
           description: |
             How long to wait if there is no message yet, at most an hour. The units `s`, `m` and `h` are also accepted.
+            A node that stops ends the wait with an empty page or with 503.
           schema:
             type: string
             pattern: '^[0-9]{1,3}ms$'

@@ -19,6 +19,7 @@ struct Shutdown {
   var askedAt: UInt64 = 0
   /// When a core that leaves says again what others have yet to take (monotonic nanoseconds).
   var nextReport: UInt64 = 0
+  var waits = ShutdownWaits()
   static var interval: UInt64 { 5_000_000 }
 }
 

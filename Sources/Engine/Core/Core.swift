@@ -106,6 +106,7 @@ package struct Core: ~Copyable {
     runBatch()
     turnResources()
     turnConnections()
+    if isShuttingDown { shutdown.waits.expedite(&operations, &shard) }
     turnOperations()
     if shard.isReplicated { turnReplication() }
     if !links.all.isEmpty { turnLinks() }

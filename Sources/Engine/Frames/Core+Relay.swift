@@ -93,6 +93,7 @@ extension Core {
   private mutating func write(
     _ operation: UnsafePointer<Operation>, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
   ) {
+    if RelayedPoll.mayWait(operation) { operations.postponed.markRelayedPoll(token) }
     if operations.zoneReads.isEnabled, operation.pointee.kind.isWrite {
       operations.zoneReads.noteSentWrite(token, to: operation.pointee.key.partition, operations.postponed)
     }

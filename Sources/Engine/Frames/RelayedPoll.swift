@@ -9,6 +9,15 @@ enum RelayedPoll {
   /// client that has half-closed gets the owner's result.
   static var interval: UInt32 { 4_000 }
 
+  /// Whether an operation may wait at its owner for a change or a worker. Pulling a job doesn't count: its reply must
+  /// not be dropped.
+  @inline(__always)
+  static func mayWait(_ operation: UnsafePointer<Operation>) -> Bool {
+    guard operation.pointee.mayLongPoll else { return false }
+    let kind = operation.pointee.kind
+    return kind.isWrite ? kind != .finishJob : !kind.concernsJobs && operation.pointee.options.timeout > 0
+  }
+
   /// Whether an operation is a read that would wait for longer than the interval.
   @inline(__always)
   static func needsRenewal(_ operation: UnsafePointer<Operation>) -> Bool {

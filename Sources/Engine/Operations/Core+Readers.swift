@@ -96,7 +96,7 @@ extension Core {
     _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     guard !isShuttingDown, operations.postponed.count < limits.waitingAnswers else {
-      return result.status == .ok ? result : OperationResult(.overloaded)
+      return result.status == .ok ? result : OperationResult(isShuttingDown ? .goingDown : .overloaded)
     }
     shard.metrics.count(.readsParked)
     let partition = operation.pointee.key.partition

@@ -51,6 +51,8 @@ struct PostponedOperation {
   fileprivate(set) var grantee = MemberSlot.max
   /// Of a plain put to this core: its result is a status and a revision, nothing else, and so is all of its answer.
   fileprivate(set) var isPlain = false
+  /// It was relayed, and waits at the owner for a change or a worker.
+  fileprivate(set) var isRelayedPoll = false
   fileprivate var generation: UInt32
   /// Neighbours in the wheel's bucket, or the next free one; -1 for none.
   fileprivate var next: Int32
@@ -161,6 +163,16 @@ struct PostponedOperations: ~Copyable {
       changed.append(token)
     }
     return changed
+  }
+
+  /// Notes that a relayed operation may wait at its owner for a change or a worker.
+  mutating func markRelayedPoll(_ token: WaitToken) {
+    if find(token) != nil { entries[token.index].isRelayedPoll = true }
+  }
+
+  /// The tokens of all entries.
+  var tokens: [WaitToken] {
+    (0..<used).compactMap { entries[$0].isUsed ? WaitToken(index: $0, generation: entries[$0].generation) : nil }
   }
 
   /// Notes that a member may answer by itself.
