@@ -228,6 +228,18 @@ package struct Loop: ~Copyable {
     epoll!.pointee.listen(descriptor, tag: tag)
   }
 
+  /// Makes all listeners ignore new connection attempts. Those that the kernel has begun are still accepted. The others
+  /// are refused when their clients retransmit after `stopAccepting`.
+  package mutating func ignoreNewConnections() {
+    let listeners =
+      if let uring {
+        UnsafeBufferPointer(start: uring.pointee.common.listeners, count: uring.pointee.common.listenerCount)
+      } else {
+        UnsafeBufferPointer(start: epoll!.pointee.common.listeners, count: epoll!.pointee.common.listenerCount)
+      }
+    for listener in listeners where !listener.isStopping { kvd_drop_syn(listener.descriptor) }
+  }
+
   /// Closes all listeners of this loop. Connections that the kernel has accepted already may still be reported.
   package mutating func stopAccepting() {
     if let uring { return uring.pointee.stopAccepting() }

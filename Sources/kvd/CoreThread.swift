@@ -15,6 +15,7 @@ struct CoreThread: ~Copyable {
   private var tls: TLSTransport
   private var isStopping = false
   private var isAccepting = true
+  private var listenerDrain = ListenerDrain()
   private var hasDrained = false
   private var stopRequest = StopRequest()
   /// The node leaves its cluster: it wants to know what this core has at stake.
@@ -78,7 +79,7 @@ struct CoreThread: ~Copyable {
     var deadline = min(core.deadline, min(stopDeadline, clusterDeadline))
     if tls.isEnabled { deadline = min(deadline, tls.deadline) }
     if cluster != nil && hasNews { deadline = 0 }
-    if isAccepting && core.closesIdle { deadline = 0 }
+    if isStopping && isAccepting { deadline = core.closesIdle ? 0 : min(deadline, listenerDrain.deadline) }
     let polls = mailPoll.begin() && deadline != 0
     if polls { deadline = 0 }
     if deadline != 0 && post.count > 1 {
@@ -162,6 +163,7 @@ struct CoreThread: ~Copyable {
     case .received: core.receive(id, event.pointee.bytes, event.pointee.count)
     case .sent: core.sent(id)
     case .accepted:
+      listenerDrain.noteAccepted()
       let (isPeer, isExcess) = (event.pointee.tag == Self.peerTag, isBeyondLimit())
       if tls.isEnabled, tls.accept(socket, isPeerPort: isPeer, isBeyondLimit: isExcess) { return }
       core.opened(id, isPeer: isPeer, isBeyondLimit: isExcess)
@@ -315,11 +317,13 @@ struct CoreThread: ~Copyable {
       core.beginShutdown()
       stopDeadline = Clock.monotonic() + UInt64(shared.settings.limits.shutdownTimeout) * 1_000_000
     }
-    if core.closesIdle && isAccepting {  // and what has connected by now is told to go elsewhere
+    // Other nodes can take the clients of one that has left its cluster, so it refuses connections as soon as it can.
+    if isAccepting, core.closesIdle || isLeaving && listenerDrain.advance(&loop, now: Clock.monotonic()) {
       isAccepting = false
       loop.stopAccepting()
       tls.beginShutdown()
     }
+    core.connections.isAccepting = isLeaving && (isAccepting || tls.hasUnopenedConnections)
     if Clock.monotonic() >= stopDeadline || (stopDeadline != .max && shared.isHurried.load(ordering: .acquiring)) {
       core.closeAll()
       stopDeadline = .max

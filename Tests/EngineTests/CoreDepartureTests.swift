@@ -173,6 +173,26 @@ struct CoreDepartureTests {
     cluster.checkAtRest()
   }
 
+  @Test("a node without clients keeps its links while it still accepts connections", arguments: [1, 2])
+  func acceptedInShutdown(cores: Int) {
+    let cluster = TestCluster(2, cores: cores)
+    cluster.settle()
+    let node = cluster.nodes[0]
+    for core in 0..<cores {
+      node.turn(core) {
+        $0.shard.cluster.isLeaving = true
+        $0.beginShutdown()
+        $0.connections.isAccepting = true
+      }
+    }
+    cluster.settle()
+    let client = node.connect()
+    put(cluster, client)
+    for core in 0..<cores { node.turn(core) { $0.connections.isAccepting = false } }
+    cluster.settle()
+    #expect(client.takeAnswers().map(\.status) == [201])
+  }
+
   @Test("a write that waits for this node's copy waits no longer when there is none any more")
   func copyGivenUp() {
     for isShutdown in [false, true] {

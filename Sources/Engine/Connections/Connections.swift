@@ -24,6 +24,11 @@ package struct Connections: ~Copyable {
   /// Large responses and values that several connections send.
   var shared = SharedBuffers()
   var hangUps = HangUps()
+  /// Set by the owner during a shutdown for as long as more connections may be opened. The listeners count as one
+  /// open connection meanwhile, so that the core keeps its links for the clients that they will bring.
+  package var isAccepting = false {
+    didSet { if isAccepting != oldValue { open += isAccepting ? 1 : -1 } }
+  }
   /// Link frames that output no longer references. The core releases each one.
   var releasedFrames = EventQueue<UnsafeMutablePointer<LinkFrame>>()
 

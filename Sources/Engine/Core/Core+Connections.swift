@@ -5,7 +5,7 @@ extension Core {
   package mutating func opened(_ id: ConnectionID, isPeer: Bool = false, isBeyondLimit: Bool = false) {
     let connection = occupy(id)
     if isPeer { becomePeer(connection) }
-    if isShuttingDown {
+    if isShuttingDown, isPeer || !shutdown.servesNewClients {
       fail(connection, .goingDown, route: .other)
     } else if isBeyondLimit || connections.open > limits.connections {
       fail(connection, .tooManyConnections, route: .other)

@@ -21,6 +21,9 @@ struct Shutdown {
   var nextReport: UInt64 = 0
   var waits = ShutdownWaits()
   static var interval: UInt64 { 5_000_000 }
+
+  /// Whether new HTTP connections are still served, by relaying their requests to the nodes that remain.
+  var servesNewClients: Bool { graceEnd != 0 && !closesIdle }
 }
 
 extension Core {
@@ -65,6 +68,12 @@ extension Core {
   mutating func lookForLast() {
     let received = shard.metrics.value(.receivedBytes)
     defer { shutdown.received = received }
+    if connections.isAccepting, shutdown.servesNewClients {
+      // The grace period starts after the last connection was accepted.
+      shutdown.graceEnd = monotonic + UInt64(limits.leaveGrace) * 1_000_000
+      shutdown.deadline = monotonic + Shutdown.interval
+      return
+    }
     if monotonic < shutdown.graceEnd {
       guard monotonic >= shutdown.deadline else { return }
       shutdown.deadline = min(shutdown.graceEnd, monotonic + Shutdown.interval)

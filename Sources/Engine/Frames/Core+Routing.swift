@@ -19,7 +19,9 @@ extension Core {
     if route.owner == Routes.own { return shard.core(of: partition) }
     if operation.pointee.kind.isWrite {
       // A node without a majority refuses writes at once instead of waiting for an owner that it can't reach either.
-      return shard.cluster.hasLease ? Destination(owner: route.owner).rawValue : shard.core(of: partition)
+      // One that has left its cluster has no lease either, but still relays for its last clients.
+      let relays = shard.cluster.hasLease || shard.isShuttingDown && shard.cluster.isLeaving
+      return relays ? Destination(owner: route.owner).rawValue : shard.core(of: partition)
     }
     if operation.pointee.key.isCached && operation.pointee.kind != .list {
       return cachedPlace(operation, owner: route.owner)
