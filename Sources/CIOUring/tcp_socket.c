@@ -16,3 +16,15 @@ void kvd_drop_syn(int listener) {
   struct sock_fprog filter = {sizeof program / sizeof *program, program};
   setsockopt(listener, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter);
 }
+
+bool kvd_read_tcp_progress(int descriptor, struct kvd_tcp_progress *progress) {
+  struct tcp_info info = {0};
+  socklen_t size = sizeof info;
+  // Emulated kernels leave most fields zero, which would look like constant progress.
+  if (getsockopt(descriptor, IPPROTO_TCP, TCP_INFO, &info, &size) != 0 || info.tcpi_snd_mss == 0) return false;
+  progress->bytes = info.tcpi_bytes_acked + info.tcpi_bytes_received;
+  progress->since_data_sent = info.tcpi_last_data_sent;
+  progress->since_data_received = info.tcpi_last_data_recv;
+  progress->since_ack = info.tcpi_last_ack_recv;
+  return true;
+}

@@ -152,6 +152,12 @@ package struct Loop: ~Copyable {
     return Glibc.poll(&request, 1, 0) > 0
   }
 
+  /// What the kernel knows of a connection's transfers; nil if it is closed or the kernel doesn't say. A system call.
+  package func progress(of socket: SocketID) -> TransferProgress? {
+    guard let slot = find(socket), !slot.pointee.flags.contains(.closing) else { return nil }
+    return TransferProgress(descriptor: slot.pointee.descriptor)
+  }
+
   /// Reads again.
   package mutating func resume(_ socket: SocketID) {
     if let uring { return uring.pointee.resume(socket) }

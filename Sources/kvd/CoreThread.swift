@@ -38,8 +38,7 @@ struct CoreThread: ~Copyable {
   /// When the pages that only starting needed are unmapped (monotonic nanoseconds); core 0 does that, once.
   private var forgetsAt: UInt64
   private static var startTime: UInt64 { 2_000_000_000 }
-  /// When waiting for what is in flight ends (monotonic nanoseconds).
-  private var stopDeadline = UInt64.max
+  private var stopDeadline = ShutdownDeadline()
   private var timer = TurnTimer()
   private var mailPoll = MailPoll()
 
@@ -76,7 +75,7 @@ struct CoreThread: ~Copyable {
   }
 
   private mutating func turn() {
-    var deadline = min(core.deadline, min(stopDeadline, clusterDeadline))
+    var deadline = min(core.deadline, min(stopDeadline.time, clusterDeadline))
     if tls.isEnabled { deadline = min(deadline, tls.deadline) }
     if cluster != nil && hasNews { deadline = 0 }
     if isStopping && isAccepting { deadline = core.closesIdle ? 0 : min(deadline, listenerDrain.deadline) }
@@ -102,6 +101,7 @@ struct CoreThread: ~Copyable {
     }
     if post.count > 1 { readMail() }
     if shared.isStopping.load(ordering: .acquiring) { stop() }
+    if core.connections.isSweepDue(now: now) { creditSendProgress(now) }
     core.endTurn()
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
     if abs(core.storedBytes - storedBytes) >= 1 << 20 { tellStoredBytes() }
@@ -138,6 +138,13 @@ struct CoreThread: ~Copyable {
     cluster.turn(&loop, now: now)
     if let counts = cluster.takeCounts(&loop) { core.datagrams = counts }
     clusterDeadline = cluster.deadline
+  }
+
+  @inline(never)
+  private func creditSendProgress(_ now: UInt64) {
+    core.connections.creditSendProgress(now: now / 1_000_000, shared.settings.limits) {
+      loop.progress(of: SocketID($0))?.sendIdleTime
+    }
   }
 
   @inline(never)
@@ -315,7 +322,8 @@ struct CoreThread: ~Copyable {
     if !isStopping {
       isStopping = true
       core.beginShutdown()
-      stopDeadline = Clock.monotonic() + UInt64(shared.settings.limits.shutdownTimeout) * 1_000_000
+      stopDeadline = ShutdownDeadline(
+        timeout: shared.settings.limits.shutdownTimeout, transferred: transferredBytes(), now: Clock.monotonic())
     }
     // Other nodes can take the clients of one that has left its cluster, so it refuses connections as soon as it can.
     if isAccepting, core.closesIdle || isLeaving && listenerDrain.advance(&loop, now: Clock.monotonic()) {
@@ -324,15 +332,27 @@ struct CoreThread: ~Copyable {
       tls.beginShutdown()
     }
     core.connections.isAccepting = isLeaving && (isAccepting || tls.hasUnopenedConnections)
-    if Clock.monotonic() >= stopDeadline || (stopDeadline != .max && shared.isHurried.load(ordering: .acquiring)) {
+    var isOver = stopDeadline.time != .max && shared.isHurried.load(ordering: .acquiring)
+    if !isOver, Clock.monotonic() >= stopDeadline.time {
+      let transferred = transferredBytes()
+      isOver = !stopDeadline.extend(transferred: transferred, now: Clock.monotonic())
+    }
+    if isOver {
       core.closeAll()
-      stopDeadline = .max
+      stopDeadline = ShutdownDeadline()
     }
     if !hasDrained && !isAccepting && core.openConnections == 0 && !tls.hasUnopenedConnections {
       hasDrained = true
       shared.drained.add(1, ordering: .acquiringAndReleasing)
       shared.wakeOthers(than: index)
     }
+  }
+
+  /// The bytes that each client connection has transferred so far.
+  private func transferredBytes() -> [ConnectionID: UInt64] {
+    var bytes: [ConnectionID: UInt64] = [:]
+    for id in core.connections.clients { bytes[id] = loop.progress(of: SocketID(id))?.bytes }
+    return bytes
   }
 
   /// All cores leave together: each may have work of the others until all have drained.

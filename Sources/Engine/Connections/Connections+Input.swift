@@ -146,7 +146,11 @@ extension Connections {
     if connection.pointee.output.gaps > 0 { return nil }
     switch connection.pointee.phase {
     case .idle: return connection.pointee.activity + UInt64(shard.limits.idleTimeout)
-    case .head: return connection.pointee.phaseStart + UInt64(shard.limits.headTimeout)
+    case .head:
+      // A frame may be much longer than an HTTP head. While bytes keep arriving it gets proportionally more time.
+      let (start, timeout) = (connection.pointee.phaseStart, UInt64(shard.limits.headTimeout))
+      let heads = connection.pointee.peer == nil ? 0 : UInt64(connection.pointee.input.count / shard.limits.head)
+      return min(start + heads * timeout, max(start, connection.pointee.activity)) + timeout
     case .body: return connection.pointee.activity + UInt64(shard.limits.bodyTimeout)
     }
   }

@@ -1,0 +1,48 @@
+"""A transfer that is slow but makes progress doesn't time out."""
+
+import pytest
+
+from http1 import request
+
+HOSTS = 2
+MIB = 1 << 20
+
+
+@pytest.fixture
+def slow_host(network):
+    """A host that receives 2 Mbit/s."""
+    host = network.hosts[1]
+    network.slow(host, "2mbit")
+    yield host
+    network.slow(host)
+
+
+def connect(host, node):
+    return host.inside(node.connect_plainly)
+
+
+@pytest.mark.both_backends
+def test_a_slow_reader_outlasts_the_send_timeout(cluster, slow_host):
+    """One send takes two seconds at this rate."""
+    [node] = cluster.start(cluster.network.hosts[:1], limits={"sendTimeout": 1000})
+    assert node.call("PUT", "/large", b"v" * (2 * MIB)).status == 201
+    with connect(slow_host, node) as connection:
+        assert len(connection.call("GET", "/large").body) == 2 * MIB
+
+
+def test_a_slow_download_outlasts_the_shutdown_timeout(cluster, slow_host):
+    [node] = cluster.start(cluster.network.hosts[:1], limits={"shutdownTimeout": 2000})
+    assert node.call("PUT", "/large", b"v" * (2 * MIB)).status == 201
+    with connect(slow_host, node) as connection:
+        connection.send(request("GET", "/large"))
+        assert connection.readable(10)
+        node.process.terminate()
+        assert len(connection.response().body) == 2 * MIB
+    assert node.wait() == 0
+
+
+def test_a_long_frame_outlasts_the_head_timeout(cluster, slow_host):
+    """Each head's worth of bytes arrives well within the timeout, but the frame doesn't."""
+    [node] = cluster.start([slow_host], limits={"headTimeout": 1500, "frame": MIB})
+    with cluster.network.hosts[0].inside(node.frames) as connection:
+        assert connection.put(b"large", b"v" * 900_000).status == 201
