@@ -149,7 +149,8 @@ extension LoadGenerator {
   }
 
   /// Waits until every connection has answered a PING: what was sent before it is executed then.
-  mutating func drain(until deadline: UInt64) throws {
+  mutating func drain() throws {
+    var deadline = now + LoadGenerator.patience
     for index in 0..<plan.connections where clients[index].isConnected && !clients[index].isSending {
       let client = clients + index
       client.pointee.stream.ping(to: client.pointee.buffer)
@@ -158,6 +159,7 @@ extension LoadGenerator {
     while (0..<plan.connections).contains(where: { clients[$0].isConnected && clients[$0].stream.isPinged }) {
       turn(deadline: deadline)
       if let failure { throw failure }
+      if now >= deadline { deadline = progressDeadline() }
       if now >= deadline { throw LoadFailure(description: "\(plan.target.name) did not respond to PING") }
     }
   }

@@ -29,7 +29,7 @@ package struct LoadGenerator: ~Copyable {
   /// Room in a send buffer besides requests: the head of each frame, and greetings.
   private static let overhead = 4096
   /// How long replies are waited for after the last request, and connections at the beginning.
-  private static let patience: UInt64 = 10_000_000_000
+  static let patience: UInt64 = 10_000_000_000
   /// Broken connections after which a run is given up.
   private static let maximumBroken: UInt64 = 10_000
   /// The loop doesn't sleep when the next request is due this soon: the kernel's timers are coarser.
@@ -210,16 +210,12 @@ package struct LoadGenerator: ~Copyable {
       if let failure { throw failure }
       progress.show(tally, at: now)
     }
-    let deadline = now + LoadGenerator.patience
-    while outstanding > 0 && now < deadline {
-      turn(deadline: deadline)
-      if let failure { throw failure }
-    }
+    try awaitReplies()
     tally.unanswered += UInt64(outstanding)
     outstanding = 0
     let elapsed = max(1, now - began)
     // What is sent without any answer is still to be executed, and belongs to this run.
-    if plan.wire == .binary && answer == .none { try drain(until: now + LoadGenerator.patience) }
+    if plan.wire == .binary && answer == .none { try drain() }
     progress.clear()
     var result = LoadResult(
       tally: tally, elapsed: elapsed, clientSeconds: Double(Clock.threadTime() - client) / 1e9)

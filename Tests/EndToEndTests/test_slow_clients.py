@@ -3,6 +3,7 @@
 import pytest
 
 from http1 import request
+from node import BINARY
 
 HOSTS = 2
 MIB = 1 << 20
@@ -46,3 +47,13 @@ def test_a_long_frame_outlasts_the_head_timeout(cluster, slow_host):
     [node] = cluster.start([slow_host], limits={"headTimeout": 1500, "frame": MIB})
     with cluster.network.hosts[0].inside(node.frames) as connection:
         assert connection.put(b"large", b"v" * 900_000).status == 201
+
+
+@pytest.mark.extended
+def test_bench_waits_for_a_slow_transfer(cluster, slow_host):
+    """The value takes 17 s."""
+    cluster.start([slow_host])
+    result = cluster.network.hosts[0].run(
+        [BINARY, "bench", "--url", f"http://{slow_host.address}:3000", "--fill", "--keys", "1", "--value-size", "4MiB",
+         "--workload", "get", "--connections", "1", "--duration", "1s"], seconds=90)
+    assert result.returncode == 0, result
