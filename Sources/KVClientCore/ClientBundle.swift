@@ -9,12 +9,14 @@ final class ClientBundle {
   let tag: ClientConnection.Tag
   let operations: ClientOperations
   let deadline: UInt64
+  let timeout: UInt64
   var results: ClientResults
   /// The operations that were neither given to a connection nor set apart for one, in their order.
   var unsent: [Range<Int>]
 
-  init(_ operations: ClientOperations, _ tag: ClientConnection.Tag, deadline: UInt64) {
+  init(_ operations: ClientOperations, _ tag: ClientConnection.Tag, deadline: UInt64, now: UInt64) {
     self.tag = tag
+    timeout = deadline - min(deadline, now)
     self.operations = operations
     self.deadline = deadline
     results = ClientResults(count: operations.count)
@@ -38,7 +40,7 @@ extension ClientCore {
   ) {
     precondition(tag == Self.bundleTag(tag), "the tag of an operation")
     hasOperations = true
-    bundles.insert(ClientBundle(operations, tag, deadline: deadline), tag)
+    bundles.insert(ClientBundle(operations, tag, deadline: deadline, now: now), tag)
     firstDeadline = min(firstDeadline, deadline)
     waiting.append(tag)
   }
@@ -59,7 +61,7 @@ extension ClientCore {
   mutating func setApart(_ tag: ClientConnection.Tag) {
     guard let (bundle, place) = bundle(of: tag), bundle.results.isOpen(place) else { return }
     bundle.results.setApart(place)
-    jobs.insert(Job(bundle.operations[place], deadline: bundle.deadline), tag)
+    jobs.insert(Job(bundle.operations[place], deadline: bundle.deadline, timeout: bundle.timeout), tag)
   }
 
   /// The same for all operations without a result, of the bundles with a deadline up to this one.

@@ -93,6 +93,10 @@ package struct ClientConnection: Sendable {
   package var isOpen: Bool { stream.greeting != nil && !isClosed }
   /// Bytes that wait to be sent.
   package var unsent: Int { output.count - outputStart }
+  /// Whether it is in the middle of receiving a large reply.
+  var isReceivingLargeReply: Bool { stream.partialCount >= Self.batchBytes }
+  /// The operations that were sent, or are being sent, and have no reply yet.
+  var unanswered: [Tag] { requests.flatMap { $0.entries.filter { !$0.isAnswered }.map(\.tag) } }
   /// Whether the node tells its clients who owns what.
   package var hasRing: Bool { version >= Greeting.ringVersion }
   /// The protocol version in use; 0 until the connection is open.

@@ -20,6 +20,9 @@ struct ClientLink: Sendable {
   /// Whether bytes were left over when it was last sent to.
   var isFull = false
   var isConnected = false
+  /// When a large transfer last advanced; nil if none has. `didTransfer` until `advance` has noted the time.
+  var transferredAt: UInt64?
+  var didTransfer = false
 
   /// Whether it takes another operation.
   var hasRoom: Bool {
@@ -88,7 +91,10 @@ extension ClientCore {
     links[link].connection.send(body)
     let left = links[link].connection.unsent
     // A socket with room takes bytes for a dead node, too. A full one does so only when the node has received some.
-    if links[link].isFull, left < before { links[link].hasProgress = true }
+    if links[link].isFull, left < before {
+      links[link].hasProgress = true
+      if before >= ClientConnection.batchBytes { links[link].didTransfer = true }
+    }
     links[link].isFull = left > 0
     return !hadRoom && links[link].hasRoom && !waiting.isEmpty
   }
@@ -110,6 +116,7 @@ extension ClientCore {
       links[link].heard = now
       links[link].pinged = nil
     }
+    if links[link].connection.isReceivingLargeReply { links[link].transferredAt = now }
     // Taken last, since it may say that this node is down, whose other answers are as good as ever.
     var nextRing: ClientAnswer?
     events.reverse()
@@ -350,6 +357,26 @@ extension ClientCore {
       }
       effects.append(.disconnect(link: links[index].number))
       leave(index, silence, now: now)
+    }
+  }
+
+  /// Notes the time of the transfers that `send` has seen.
+  mutating func noteTransfers(_ now: UInt64) {
+    for link in links.indices where links[link].didTransfer {
+      (links[link].transferredAt, links[link].didTransfer) = (now, false)
+    }
+  }
+
+  /// Restarts the expired timeouts of operations from when a large transfer on their connection last advanced: it is
+  /// theirs, or they are queued behind it. They aren't retried after that, so a busy connection can't keep them alive.
+  func extendDeadlines(_ now: UInt64) {
+    for link in links.indices {
+      guard let transferredAt = links[link].transferredAt, transferredAt <= now else { continue }
+      for tag in links[link].connection.unanswered {
+        guard let job = jobs[tag], job.deadline <= now, job.timeout > now - transferredAt else { continue }
+        job.deadline = transferredAt + job.timeout
+        job.timeoutEnd = min(job.timeoutEnd, now)
+      }
     }
   }
 

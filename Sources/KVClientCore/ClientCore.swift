@@ -26,7 +26,10 @@ package struct ClientCore: ~Copyable {
     /// Nil to wait only for a connection.
     let operation: ClientOperation?
     var deadline: UInt64
-    /// For a request to a worker: when its timeout ends. The deadline is a little later, to allow for the response.
+    /// The time that its caller gave it.
+    let timeout: UInt64
+    /// After this it isn't sent any more. For a request to a worker it is when its timeout ends; the deadline is a
+    /// little later, to allow for the response.
     var timeoutEnd = UInt64.max
     /// When it may be sent again; 0 while it isn't put off.
     var notBefore: UInt64 = 0
@@ -41,8 +44,9 @@ package struct ClientCore: ~Copyable {
     /// Why it has no result yet.
     var reason: String?
 
-    init(_ operation: ClientOperation?, deadline: UInt64) {
+    init(_ operation: ClientOperation?, deadline: UInt64, timeout: UInt64) {
       self.operation = operation
+      self.timeout = timeout
       self.deadline = deadline
     }
   }
@@ -123,12 +127,13 @@ package struct ClientCore: ~Copyable {
 
   // MARK: - What callers want
 
-  /// Takes an operation, or nil to wait only until there is a connection. Its `finish` comes by the deadline.
+  /// Takes an operation, or nil to wait only until there is a connection. Its `finish` comes by the deadline,
+  /// unless a large transfer is in progress (`extendDeadlines`).
   package mutating func submit(
     _ operation: ClientOperation?, _ tag: ClientConnection.Tag, deadline: UInt64, now: UInt64
   ) {
     if operation != nil { hasOperations = true }
-    let job = Job(operation, deadline: deadline)
+    let job = Job(operation, deadline: deadline, timeout: deadline - min(deadline, now))
     if let timeout = operation?.workerTimeout { job.timeoutEnd = now + UInt64(timeout) }
     jobs.insert(job, tag)
     firstDeadline = min(firstDeadline, deadline)
@@ -291,6 +296,7 @@ package struct ClientCore: ~Copyable {
 
   /// Does what is due, and puts operations into frames. Returns when it wants to be called again at the latest.
   package mutating func advance(now: UInt64) -> UInt64 {
+    noteTransfers(now)
     if now >= firstDeadline { expire(now) }
     if now >= firstDelay { resume(now) }
     watchLinks(now)
@@ -303,6 +309,7 @@ package struct ClientCore: ~Copyable {
   private mutating func expire(_ now: UInt64) {
     setAllApart(until: now)
     firstDeadline = bundles.tags.map { bundles[$0]!.deadline }.filter { $0 > now }.min() ?? .max
+    if jobs.tags.contains(where: { jobs[$0]!.deadline <= now }) { extendDeadlines(now) }
     var late: [ClientConnection.Tag] = []
     for tag in jobs.tags {
       let deadline = jobs[tag]!.deadline

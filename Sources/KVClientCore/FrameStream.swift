@@ -111,6 +111,9 @@ public struct FrameStream: Sendable {
     return frame
   }
 
+  /// Bytes received of a frame that is incomplete.
+  var partialCount: Int { held }
+
   /// A whole frame that is in `bytes`, or ends there.
   private mutating func cut(_ bytes: UnsafeRawBufferPointer, _ offset: inout Int) throws(CloseReason) -> FrameView? {
     if held == 0 {

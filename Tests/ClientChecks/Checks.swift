@@ -15,6 +15,10 @@ import Logging
       let value = String(repeating: "x", count: Int(arguments[3])!)
       _ = try await connect(address).map("default").update("long", to: value)
       return
+    case "long-with-timeout":
+      let map = try await KVClient(join: [address], timeout: .seconds(2)).map("default", of: String.self)
+      try await map.update("long", to: String(repeating: "x", count: Int(arguments[3])!))
+      return print(try await map["long"]?.utf8.count ?? 0)
     case "copy":
       let copy = try await connect(address).map(arguments[3], of: [UInt8].self).replica()
       return print(copy.dictionary.values.map(\.count).sorted())

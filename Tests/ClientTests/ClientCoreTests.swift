@@ -117,6 +117,25 @@ import Wire
     #expect(network.connects.count == 1 && network.node.longValues == [value] && network.now - start > 10_000)
   }
 
+  @Test("a timeout restarts while a large value is sent, but allows no retry after that", arguments: [false, true])
+  func slowUpload(breaks: Bool) throws {
+    var network = TestNetwork()
+    let value = [UInt8](repeating: 7, count: 1 << 20)
+    network.core.submit(
+      try ClientOperation(.put, map: [], key: [1], value: value), 1, deadline: network.now + 1000, now: network.now)
+    let start = network.now
+    network.bandwidth = 10_000
+    while network.results.isEmpty, network.now < start + 60_000 {
+      if breaks, network.now == start + 4000 { network.breakConnection() }
+      _ = network.step()
+      network.exchange()
+      network.now += 100
+    }
+    let isSuccess = (try? network.results[1]?.get()) != nil
+    #expect(isSuccess != breaks)
+    #expect((breaks ? 4000...5100 : 10_000...12_000).contains(network.now - start))
+  }
+
   @Test("a name may take long to look up, and keeps the client from no other node", arguments: [false, true])
   func slowNames(hasAddress: Bool) {
     let names = ["a", "b", "c", "d", "e"]

@@ -49,6 +49,17 @@ def test_a_long_frame_outlasts_the_head_timeout(cluster, slow_host):
         assert connection.put(b"large", b"v" * 900_000).status == 201
 
 
+@pytest.mark.parametrize("direction", ["upload", "download"])
+def test_a_transfer_outlasts_the_timeout_of_the_client_library(cluster, slow_host, programs, direction):
+    """The value takes 4 s, and the timeout is 2 s."""
+    hosts = [slow_host, cluster.network.hosts[0]]
+    server, client = hosts if direction == "upload" else reversed(hosts)
+    cluster.start([server])
+    result = client.run([programs / "client-checks", f"{server.address}:3100", "long-with-timeout", str(MIB)],
+                        seconds=60)
+    assert result.stdout == f"{MIB}\n", result
+
+
 @pytest.mark.extended
 def test_bench_waits_for_a_slow_transfer(cluster, slow_host):
     """The value takes 17 s."""
