@@ -123,7 +123,9 @@ def test_a_rolling_restart_fails_no_request(cluster, tmp_path, proxy):
             cluster.loads.append(clients)
             for host, node in zip(hosts, nodes):
                 until_used(node)
-                node.stop()
+                # An idle connection keeps the node in its grace period.
+                with node.connect():
+                    node.stop()
                 [new] = cluster.start([host], "--expect", "3", is_ready=False)
                 until(new.is_ready, "the new node is ready", 60)
                 until_used(new)
