@@ -152,6 +152,12 @@ package struct Loop: ~Copyable {
     return Glibc.poll(&request, 1, 0) > 0
   }
 
+  /// What the kernel knows of a connection's transfers; nil if it is closed or the kernel doesn't say. A system call.
+  package func progress(of socket: SocketID) -> TransferProgress? {
+    guard let slot = find(socket), !slot.pointee.flags.contains(.closing) else { return nil }
+    return TransferProgress(descriptor: slot.pointee.descriptor)
+  }
+
   /// Reads again.
   package mutating func resume(_ socket: SocketID) {
     if let uring { return uring.pointee.resume(socket) }
@@ -226,6 +232,18 @@ package struct Loop: ~Copyable {
     let descriptor = listener.take()
     if let uring { return uring.pointee.listen(descriptor, tag: tag) }
     epoll!.pointee.listen(descriptor, tag: tag)
+  }
+
+  /// Makes all listeners ignore new connection attempts. Those that the kernel has begun are still accepted. The others
+  /// are refused when their clients retransmit after `stopAccepting`.
+  package mutating func ignoreNewConnections() {
+    let listeners =
+      if let uring {
+        UnsafeBufferPointer(start: uring.pointee.common.listeners, count: uring.pointee.common.listenerCount)
+      } else {
+        UnsafeBufferPointer(start: epoll!.pointee.common.listeners, count: epoll!.pointee.common.listenerCount)
+      }
+    for listener in listeners where !listener.isStopping { kvd_drop_syn(listener.descriptor) }
   }
 
   /// Closes all listeners of this loop. Connections that the kernel has accepted already may still be reported.

@@ -15,6 +15,7 @@ struct CoreThread: ~Copyable {
   private var tls: TLSTransport
   private var isStopping = false
   private var isAccepting = true
+  private var listenerDrain = ListenerDrain()
   private var hasDrained = false
   private var stopRequest = StopRequest()
   /// The node leaves its cluster: it wants to know what this core has at stake.
@@ -37,8 +38,7 @@ struct CoreThread: ~Copyable {
   /// When the pages that only starting needed are unmapped (monotonic nanoseconds); core 0 does that, once.
   private var forgetsAt: UInt64
   private static var startTime: UInt64 { 2_000_000_000 }
-  /// When waiting for what is in flight ends (monotonic nanoseconds).
-  private var stopDeadline = UInt64.max
+  private var stopDeadline = ShutdownDeadline()
   private var timer = TurnTimer()
   private var mailPoll = MailPoll()
   private var monitor = CoreMonitor()
@@ -60,7 +60,9 @@ struct CoreThread: ~Copyable {
 
   /// Has this core run the control plane.
   mutating func take(_ control: ControlPlane, _ datagrams: consuming DatagramSocket) throws {
-    let sockets = try ClusterSockets(datagrams, &loop) { [shared] in shared.log.write(.notice, $0, []) }
+    let sockets = try ClusterSockets(datagrams, shared.settings.cluster.discovery, &loop) { [shared] in
+      shared.log.write(.notice, $0, [])
+    }
     cluster = ClusterNode(control, shared, sockets)
     clusterDeadline = 0
   }
@@ -74,11 +76,11 @@ struct CoreThread: ~Copyable {
   }
 
   private mutating func turn() {
-    var deadline = min(core.deadline, min(stopDeadline, clusterDeadline))
+    var deadline = min(core.deadline, min(stopDeadline.time, clusterDeadline))
     if tls.isEnabled { deadline = min(deadline, tls.deadline) }
     deadline = min(deadline, monitor.deadline)
     if cluster != nil && hasNews { deadline = 0 }
-    if isAccepting && core.closesIdle { deadline = 0 }
+    if isStopping && isAccepting { deadline = core.closesIdle ? 0 : min(deadline, listenerDrain.deadline) }
     let polls = mailPoll.begin() && deadline != 0
     if polls { deadline = 0 }
     if deadline != 0 && post.count > 1 {
@@ -101,6 +103,7 @@ struct CoreThread: ~Copyable {
     }
     if post.count > 1 { readMail() }
     if shared.isStopping.load(ordering: .acquiring) { stop() }
+    if core.connections.isSweepDue(now: now) { creditSendProgress(now) }
     core.endTurn()
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
     if now >= monitor.earliest { checkHealth(now) }
@@ -141,6 +144,13 @@ struct CoreThread: ~Copyable {
   }
 
   @inline(never)
+  private func creditSendProgress(_ now: UInt64) {
+    core.connections.creditSendProgress(now: now / 1_000_000, shared.settings.limits) {
+      loop.progress(of: SocketID($0))?.sendIdleTime
+    }
+  }
+
+  @inline(never)
   private mutating func tellStoredBytes() {
     shared.storedBytes.add(core.storedBytes - storedBytes, ordering: .relaxed)
     storedBytes = core.storedBytes
@@ -176,6 +186,7 @@ struct CoreThread: ~Copyable {
     case .received: core.receive(id, event.pointee.bytes, event.pointee.count)
     case .sent: core.sent(id)
     case .accepted:
+      listenerDrain.noteAccepted()
       let (isPeer, isExcess) = (event.pointee.tag == Self.peerTag, isBeyondLimit())
       if tls.isEnabled, tls.accept(socket, isPeerPort: isPeer, isBeyondLimit: isExcess) { return }
       core.opened(id, isPeer: isPeer, isBeyondLimit: isExcess)
@@ -328,22 +339,37 @@ struct CoreThread: ~Copyable {
     if !isStopping {
       isStopping = true
       core.beginShutdown()
-      stopDeadline = Clock.monotonic() + UInt64(shared.settings.limits.shutdownTimeout) * 1_000_000
+      stopDeadline = ShutdownDeadline(
+        timeout: shared.settings.limits.shutdownTimeout, transferred: transferredBytes(), now: Clock.monotonic())
     }
-    if core.closesIdle && isAccepting {  // and what has connected by now is told to go elsewhere
+    // Other nodes can take the clients of one that has left its cluster, so it refuses connections as soon as it can.
+    if isAccepting, core.closesIdle || isLeaving && listenerDrain.advance(&loop, now: Clock.monotonic()) {
       isAccepting = false
       loop.stopAccepting()
       tls.beginShutdown()
     }
-    if Clock.monotonic() >= stopDeadline || (stopDeadline != .max && shared.isHurried.load(ordering: .acquiring)) {
+    core.connections.isAccepting = isLeaving && (isAccepting || tls.hasUnopenedConnections)
+    var isOver = stopDeadline.time != .max && shared.isHurried.load(ordering: .acquiring)
+    if !isOver, Clock.monotonic() >= stopDeadline.time {
+      let transferred = transferredBytes()
+      isOver = !stopDeadline.extend(transferred: transferred, now: Clock.monotonic())
+    }
+    if isOver {
       core.closeAll()
-      stopDeadline = .max
+      stopDeadline = ShutdownDeadline()
     }
     if !hasDrained && !isAccepting && core.openConnections == 0 && !tls.hasUnopenedConnections {
       hasDrained = true
       shared.drained.add(1, ordering: .acquiringAndReleasing)
       shared.wakeOthers(than: index)
     }
+  }
+
+  /// The bytes that each client connection has transferred so far.
+  private func transferredBytes() -> [ConnectionID: UInt64] {
+    var bytes: [ConnectionID: UInt64] = [:]
+    for id in core.connections.clients { bytes[id] = loop.progress(of: SocketID(id))?.bytes }
+    return bytes
   }
 
   /// All cores leave together: each may have work of the others until all have drained.

@@ -15,6 +15,10 @@ import Logging
       let value = String(repeating: "x", count: Int(arguments[3])!)
       _ = try await connect(address).map("default").update("long", to: value)
       return
+    case "long-with-timeout":
+      let map = try await KVClient(join: [address], timeout: .seconds(2)).map("default", of: String.self)
+      try await map.update("long", to: String(repeating: "x", count: Int(arguments[3])!))
+      return print(try await map["long"]?.utf8.count ?? 0)
     case "copy":
       let copy = try await connect(address).map(arguments[3], of: [UInt8].self).replica()
       return print(copy.dictionary.values.map(\.count).sorted())
@@ -44,6 +48,11 @@ import Logging
       } catch {
         return print(error)
       }
+    case "find-in-group":
+      var configuration = KVClient.Configuration()
+      (configuration.discoveryPort, configuration.multicastGroup) = (4099, arguments[3])
+      _ = try await KVClient(configuration: configuration)
+      return print("found")
     case "memory": try await shared(.inMemory(atomicMaps: ["bank"], checkedMaps: ["checked", "unchecked"]))
     case "node": try await shared(KVClient(join: [address]))
     case "compare": try await compare(KVClient(join: [address]), seed: UInt64(arguments[3])!, count: 3000)

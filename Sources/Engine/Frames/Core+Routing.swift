@@ -19,7 +19,9 @@ extension Core {
     if route.owner == Routes.own { return shard.core(of: partition) }
     if operation.pointee.kind.isWrite {
       // A node without a majority refuses writes at once instead of waiting for an owner that it can't reach either.
-      return shard.cluster.hasLease ? Destination(owner: route.owner).rawValue : shard.core(of: partition)
+      // One that has left its cluster has no lease either, but still relays for its last clients.
+      let relays = shard.cluster.hasLease || shard.isShuttingDown && shard.cluster.isLeaving
+      return relays ? Destination(owner: route.owner).rawValue : shard.core(of: partition)
     }
     if operation.pointee.key.isCached && operation.pointee.kind != .list {
       return cachedPlace(operation, owner: route.owner)
@@ -29,6 +31,10 @@ extension Core {
     // The owner has every revision there is; a copy may not have it yet.
     let ownerAnswers = route.owner >= 0 && canAsk(Int(route.owner))
     if isLocal && route.isReadable && !(isPatient && ownerAnswers) { return shard.core(of: partition) }
+    // Another node has chosen this copy, which serves the read if it has the revision.
+    if isLocal, route.isReadable, operation.pointee.isRelayed, operation.pointee.kind.readsOneKey {
+      return shard.core(of: partition)
+    }
     if ownerAnswers { return Destination(owner: route.owner).rawValue }
     if isLocal { return anyCopy(partition) }
     // A copy may know enough of what a majority has.
@@ -66,6 +72,8 @@ extension Core {
     if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
+    operations.zoneReads.adopt(
+      topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()
     replicator.replicate(by: topology, as: own, changed, hasCaches: keyspace.maps.hasCaches, &shard)
     links.hasChanged = true
