@@ -111,7 +111,7 @@ struct CoreLinkTests {
     cluster.cut(0, 1)
     cluster.advance(60_000)
     let failed = cluster.nodes[0].cores[0].shard.metrics.value(.linksFailed)
-    #expect(failed > 30 && failed < 75, "\(failed)")
+    #expect(failed > 60 && failed < 130, "\(failed)")
     let other = cluster.nodes[1].cores[0].shard.metrics.value(.linksFailed)
     #expect(
       failed != other

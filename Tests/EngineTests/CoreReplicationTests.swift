@@ -394,6 +394,16 @@ struct CoreReplicationTests {
         cluster.advance(200)
       }
     }
+    // The last node confirms writes alone only once both deaths are proven, which makes it the only voter.
+    func factor() -> UInt8 { cluster.topology.partitions[cluster.nodes[2].partition(of: key)].replicationFactor }
+    #expect(factor() == 2)
+    cluster.apply(voters: [NodeID(high: 3, low: 7)])
+    cluster.publish()
+    for _ in 0..<3 {
+      cluster.govern()
+      cluster.advance(200)
+    }
+    #expect(factor() == 1)
     let other = cluster.nodes[2].connect()
     for name in ["d", "b", "a", "c", "e"] { increment(other, name) }
     cluster.settle()

@@ -150,6 +150,8 @@ final class TestCluster {
   /// Makes a change the control plane's; nodes hear of it by `publish`.
   func apply(_ command: TopologyCommand) { topology.apply(command, at: topology.index.next) }
 
+  func apply(voters: [NodeID]) { topology.apply(voters: voters, at: topology.index.next) }
+
   /// The cluster goes on without a member that owns and holds nothing any more.
   func remove(_ node: Int) {
     let id = NodeID(high: UInt64(node + 1), low: 7)

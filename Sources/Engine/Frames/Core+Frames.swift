@@ -81,7 +81,7 @@ extension Core {
     }
     if peer.pointee.keepAliveAt > 0 {
       guard now >= peer.pointee.keepAliveAt else { return }
-      runBatch()
+      if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
       connections.writeSignal(.pong, id: 0, to: connection, &shard)
     }
     peer.pointee.keepAliveAt = now + UInt64(limits.linkPing)

@@ -228,7 +228,7 @@ extension Core {
   mutating func lose(_ index: Int, _ loss: LinkLoss, executed: UInt64? = nil) {
     let link = links[index]
     let id = link.pointee.connection
-    if !link.pointee.isAnswered && executed == nil { logLost(link, loss) }
+    if !link.pointee.isAnswered && executed == nil { link.pointee.logLoss(reason: "\(loss)", &shard) }
     link.pointee.health.lost(
       wasUp: link.pointee.state == .up, isRefused: link.pointee.state == .dialing && loss == .failed,
       heard: link.pointee.heard)
@@ -279,18 +279,6 @@ extension Core {
       }
     }
     drop(frame)
-  }
-
-  /// Some that wait will be told that the outcome of what they asked is unknown: the log says why.
-  @inline(never)
-  private mutating func logLost(_ link: UnsafeMutablePointer<Link>, _ loss: LinkLoss) {
-    let silence = monotonicMilliseconds - min(link.pointee.heard, monotonicMilliseconds)
-    shard.log(.notice, "link lost with operations in flight", type: "LINK") {
-      $0.add("node", "\(link.pointee.node)")
-      $0.add("reason", "\(loss)")
-      $0.add("operations", link.pointee.operations)
-      $0.add("silent", silence)
-    }
   }
 
   /// One that holds a frame doesn't any more.

@@ -78,6 +78,18 @@ struct Link {
     return most / 2 + chance.below(most / 2 + 1)
   }
 
+  /// Some that wait will be told that the outcome of what they asked is unknown: the log says why.
+  @inline(never)
+  func logLoss(reason: String, _ shard: inout Shard) {
+    let silence = shard.monotonicMilliseconds - min(heard, shard.monotonicMilliseconds)
+    shard.log(.notice, "link lost with operations in flight", type: "LINK") {
+      $0.add("node", "\(node)")
+      $0.add("reason", reason)
+      $0.add("operations", operations)
+      $0.add("silent", silence)
+    }
+  }
+
   /// The frame of this id that still waits for results.
   func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {
     guard id >= flightStart, id - flightStart < UInt64(flight.count) else { return nil }

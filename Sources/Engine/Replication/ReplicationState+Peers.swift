@@ -13,6 +13,12 @@ extension ReplicationState {
     activeSlots.append(slot)
   }
 
+  /// Has a member's frame sent in this turn, if there is one, instead of being deferred.
+  @inline(__always) mutating func expectFrame(to slot: Int) {
+    peers[slot]?.pointee.isAwaited = true
+    activate(slot)
+  }
+
   /// Removes the members from `activeSlots` that have nothing to send any more.
   mutating func pruneActiveSlots() {
     var kept = 0

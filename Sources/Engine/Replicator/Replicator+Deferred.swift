@@ -28,7 +28,7 @@ extension Replicator {
   mutating func expectRecord(of operation: UnsafePointer<Operation>, _ shard: inout Shard) {
     let source = Int(operation.pointee.source)
     guard operation.pointee.isRelayed, source < state.peers.count else { return }
-    state.peers[source]?.pointee.isAwaited = true
+    state.expectFrame(to: source)
   }
 
   // MARK: Frames

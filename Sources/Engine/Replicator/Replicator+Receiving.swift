@@ -100,7 +100,7 @@ extension Replicator {
     case .open, .truncate, .start, .position, .refuse, .confirm, .confirmed, .grant: state.touch(part)
     }
     if kind == .start || kind == .append && section.flags & SectionLayout.isUnawaited == 0 {
-      state.peers[Int(slot)]?.pointee.isAwaited = true
+      state.expectFrame(to: Int(slot))
     }
     switch kind {
     case .open:
@@ -162,7 +162,7 @@ extension Replicator {
   mutating func applyLong(_ section: SectionView, _ staged: StagedValue, from slot: MemberSlot, _ shard: inout Shard) {
     let part = shard.part(section.partition)
     state.touch(part)
-    state.peers[Int(slot)]?.pointee.isAwaited = true
+    state.expectFrame(to: Int(slot))
     let message = ReplicationMessage.append(first: section.offset, end: section.end, committed: section.committed)
     guard receive(message, section.epoch, section.stream, slot, part, &shard) == .append else {
       return shard.discard(staged)

@@ -48,7 +48,7 @@ extension Replicator {
   /// Notifies the owners of all partitions replicated here that memory pressure has started or ended. This is not
   /// deferred, because they keep sending in the meantime.
   private mutating func announceShortage(_ shard: inout Shard) {
-    for peer in state.peers { peer?.pointee.isAwaited = true }
+    for slot in state.peers.indices { state.expectFrame(to: slot) }
     for part in 0..<shard.partitions.count where !state[part].leads {
       state[part].replica.acknowledgeAgain()
       state.touch(part)

@@ -50,9 +50,11 @@ struct Replicator: ~Copyable {
   @inline(__always) var activeCount: Int { state.activeSlots.count }
   @inline(__always) func activeSlot(_ position: Int) -> Int { state.activeSlots[position] }
 
-  /// Moves the member whose frame should be sent first to position 0.
+  /// Sorts them by slot, starting with the member whose frame should be sent first.
   @inline(__always) mutating func orderActiveSlots() {
-    if let position = state.activeSlots.firstIndex(of: state.foremost) { state.activeSlots.swapAt(0, position) }
+    guard activeCount > 1 else { return }
+    let first = state.foremost
+    state.activeSlots.sort { UInt(bitPattern: $0 &- first) < UInt(bitPattern: $1 &- first) }
   }
 
   /// Ends a turn's sending.
