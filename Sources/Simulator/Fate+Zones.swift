@@ -49,6 +49,12 @@ extension SimulationOptions {
 extension World {
   private var running: [Int] { hosts.indices.filter { hosts[$0].isUp } }
 
+  /// Whether a host's zone has crashed. No node can start there until the zone is back.
+  func isInFailedZone(_ number: Int) -> Bool {
+    guard !isHealing, case .outage(let zone, nil, _) = outages.phase else { return false }
+    return options.zones[number] == zone
+  }
+
   /// Called ten times a second until the faults end.
   mutating func advanceOutages() {
     switch outages.phase {

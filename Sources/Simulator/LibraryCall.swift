@@ -120,7 +120,11 @@ extension World {
     // The search for an order of all operations takes long where many are under way.
     let rest = chance.below(20 * options.think * 1_000_000 + 1)
     queue.push(.client, at: now + rest, host: number, from: task + 1)
-    if now / 1_000_000 > call.deadline + 1 { checker.violate(.answersMakeSense, "a result after its deadline", now) }
+    // The timeout restarts while a long value is in transit, which takes less than a second here.
+    let extra = options.longValues > 0 ? call.deadline - call.time / 1_000_000 + 1000 : 0
+    if now / 1_000_000 > call.deadline + extra + 1 {
+      checker.violate(.answersMakeSense, "a result after its deadline", now)
+    }
     let outcome = outcome(call, result, answeredBy: host)
     if case .success = result, workload.isOver { library.hasRead = true }
     if let host { check(call, outcome, host, number) }

@@ -231,6 +231,9 @@ package struct World {
       hosts[number].control!.tick(clock, &chances[number])
       afterStep(number)
     case .start:
+      if isInFailedZone(number) {
+        return queue.push(.start, at: now + World.second, host: number, detail: Int(event.detail))
+      }
       if hosts[number].control == nil, Int(event.detail) == hosts[number].incarnation { start(number) }
     case .fate: strike(event)
     case .stream: arrive(event)
