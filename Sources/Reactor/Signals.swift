@@ -45,6 +45,12 @@ package struct StopRequest: Sendable {
     return try SignalSource.block(kvd_ignores_signal(SIGHUP) != 0 ? [SIGTERM, SIGINT] : [SIGTERM, SIGINT, SIGHUP])
   }
 
+  /// Whether a signal to stop has been sent to the process, and no thread has taken it.
+  package static var isPending: Bool {
+    var pending = sigset_t()
+    return sigpending(&pending) == 0 && [SIGTERM, SIGINT].contains { sigismember(&pending, $0) == 1 }
+  }
+
   /// Takes a signal. SIGHUP hurries nobody: shells and terminals send it twice, and systemd behind SIGTERM.
   package mutating func take(_ signal: Int32, now: UInt64) -> Order {
     guard let since else {

@@ -21,6 +21,8 @@ extension World {
   /// and restarts, which prove a death, end the promise; telling all nodes to stop does not.
   mutating func checkMajority() {
     guard report.faults.leaves + report.faults.restarts == 0, options.settings.copies > 1 else { return }
+    // Those that stop in such a run leave in an orderly way.
+    if options.partialFault == .handOver, partial.stoppedBy != .max { return }
     for number in hosts.indices {
       guard let control = hosts[number].control, control.holdsLease(hosts[number].clock(now)),
         let version = control.topologyVersion, version != hosts[number].checkedVersion, let topology = control.topology
@@ -43,10 +45,10 @@ extension World {
   /// A request has failed that was sent while `mustServe` held.
   mutating func checkFailure(of client: Int, _ word: String) {
     // A further fault may have begun meanwhile.
-    guard clients[client].call >= partial.recoveredBy else { return }
-    let (host, key) = (clients[client].host, workload.keys[clients[client].request!.key].name)
+    let (host, key) = (clients[client].host, workload.keys[clients[client].request!.key])
+    guard clients[client].call >= partial.recoveredBy, !partial.excused.contains(key.partition) else { return }
     let time = Trace.seconds(clients[client].call)
-    checker.violate(.failsOver, "\(key) failed through the ready node \(name(host)), sent at \(time): \(word)", now)
+    checker.violate(.failsOver, "\(key.name) failed through ready \(name(host)), sent at \(time): \(word)", now)
   }
 
   /// Most nodes stay ready, a node that cannot serve is not ready, and only one with a stuck core is to be restarted.

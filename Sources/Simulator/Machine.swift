@@ -38,6 +38,8 @@ final class Machine {
     var turn = UInt64.max
     /// It takes no turn before this time.
     var busyUntil: UInt64 = 0
+    /// What it has at stake while the node leaves.
+    var departure: Departure?
     var monitor = CoreMonitor()
     /// When it last ran its monitor.
     var heartbeat: UInt64 = 0

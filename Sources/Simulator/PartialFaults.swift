@@ -8,6 +8,8 @@ package struct PartialFault: Sendable {
   package enum Kind: String, CaseIterable, Sendable {
     /// One node's TCP connections to the others pass nothing, in one direction or both.
     case blockedTCP = "blocked TCP"
+    /// The same for two of five nodes. Some partitions lose the majority of their copies.
+    case twoBlocked = "blocked TCP at two nodes"
     /// One node's TCP connections pass small segments only.
     case blackHole = "MTU black hole"
     /// Two nodes cannot reach each other, at all or by TCP.
@@ -26,6 +28,8 @@ package struct PartialFault: Sendable {
     case overload = "overload"
     /// All nodes are told to stop, after one has crashed or was cut off.
     case stop = "stop of all nodes"
+    /// A cut between two of three nodes takes one out of service, and then the other two are told to stop.
+    case handOver = "stop of the ready nodes"
   }
 
   enum Phase: Equatable {
@@ -39,6 +43,8 @@ package struct PartialFault: Sendable {
   var culprit: Int?
   /// From when requests through ready nodes must succeed.
   var recoveredBy = UInt64.max
+  /// The partitions that have lost the majority of their copies.
+  var excused: Set<Int> = []
   /// The network partition of a fault that changes, and the time of its next step.
   var cut: Int?
   var nextStep = UInt64.max
@@ -74,14 +80,15 @@ extension SimulationOptions {
     case .zoneCut:
       options.zones = ["abc", "aabbcc", "abcabc"][chance.below(3)].map(String.init)
       options.hosts = options.zones.count
-    case .leaderCut: options.hosts = 5
+    case .leaderCut, .twoBlocked: options.hosts = 5
+    case .handOver: (options.hosts, options.seconds) = (3, 70)
     case .creepingIsolation: (options.hosts, options.seconds) = (3, 55)
     case .blackHole: options.longValues = 200
     case .slowLinks: (options.hosts, options.longValues) = (3, 100)
     case .flapping: options.seconds = 70
     default: break
     }
-    if chance.below(50) == 0, ![.stop, .flapping, .slowLinks, .overload].contains(kind) {
+    if chance.below(50) == 0, ![.stop, .handOver, .flapping, .slowLinks, .overload].contains(kind) {
       (options.seconds, options.think) = (630, 400)
     }
     options.settings.expect = options.hosts
@@ -104,7 +111,7 @@ extension World {
       trace.add(now, "", "\(kind.rawValue) begins" + (partial.culprit.map { " at n\($0)" } ?? ""))
     case .active:
       if now >= partial.nextStep { step(kind) }
-      if kind == .stop { watchStop() } else { checkProbes(kind) }
+      if partial.stoppedBy != .max { watchStop(kind) } else if kind != .stop { checkProbes(kind) }
     case .over: break
     }
   }
@@ -136,10 +143,17 @@ extension World {
       let direction = chance.below(4)
       let blocked = links([victim], all).filter { direction > 1 || ($0.from == victim) == (direction == 0) }
       _ = network.begin(blocked, .streams)
+    case .twoBlocked:
+      let victims = [victim, (victim + 1 + chance.below(all.count - 1)) % all.count]
+      _ = network.begin(links(victims, all), .streams)
+      let topology = hosts[leader].control!.topology!
+      let slots = victims.map { topology.slot(of: hosts[$0].control!.id)! }
+      partial.excused = Set((0..<partitionCount).filter { slots.allSatisfy(topology.partitions[$0].synced.contains) })
     case .blackHole:
       // It is a fault only once a large segment is sent.
       (partial.culprit, partial.recoveredBy) = (victim, .max)
-    case .pairCut:
+    case .pairCut, .handOver:
+      if kind == .handOver { partial.nextStep = now + (6 + chance.below(35)) * World.second }
       let other = (victim + 1 + chance.below(all.count - 1)) % all.count
       _ = network.begin(links([victim], [other]), chance.permille(500) ? .all : .streams)
     case .zoneCut:
@@ -169,7 +183,8 @@ extension World {
 
   private mutating func step(_ kind: PartialFault.Kind) {
     partial.nextStep = .max
-    let (culprit, all) = (partial.culprit!, Array(hosts.indices))
+    let all = Array(hosts.indices)
+    let culprit = partial.culprit ?? all.first { !isReady($0) } ?? 0
     switch kind {
     case .creepingIsolation:
       trace.add(now, "", "n\(culprit) is cut off completely")
@@ -184,26 +199,43 @@ extension World {
         (partial.recoveredBy, partial.nextStep) = (now + PartialFault.failover, now + 4 * World.second)
       }
     default:
-      trace.add(now, "", "all nodes are told to stop")
+      trace.add(now, "", "all nodes but n\(culprit) are told to stop")
+      (partial.culprit, partial.recoveredBy) = (culprit, .max)
       for number in all where hosts[number].isUp && number != culprit {
         partial.watches[number] = LeaveWatch(now: hosts[number].clock(now), delay: 0)
       }
       // A node that is merely silent may still come back and take the data over.
       partial.stoppedBy = now + 10 * World.second + (partial.cut == nil ? 0 : options.settings.evictAfter)
+      if kind == .handOver { partial.stoppedBy += 10 * World.second }
     }
   }
 
-  /// Does what the server does after a signal. The run ends when all nodes but the culprit have stopped.
-  private mutating func watchStop() {
-    guard partial.stoppedBy != .max else { return }
+  /// Does what the server does after a signal, until all nodes but the culprit have stopped. If that one is running, it
+  /// must have all the data by then.
+  private mutating func watchStop(_ kind: PartialFault.Kind) {
     let running = partial.watches.keys.sorted().filter { hosts[$0].isUp }
     guard let first = running.first else {
-      report.convergence = 0
-      return trace.add(now, "", "all nodes have stopped")
+      trace.add(now, "", "the nodes have stopped")
+      guard kind == .handOver else {
+        report.convergence = 0
+        return
+      }
+      let heir = hosts[partial.culprit!].control!
+      let slot = heir.topology?.slot(of: heir.id)
+      if heir.topology?.partitions.allSatisfy({ slot.map($0.synced.contains) == true }) != true {
+        checker.violate(.stops, "\(name(partial.culprit!)) stays, but has not received the data", now)
+      }
+      partial.phase = .over
+      faultsEnd = now
+      return
     }
     if now > partial.stoppedBy { return checker.violate(.stops, "\(name(first)) is still running", now) }
     for number in running where !hosts[number].machine!.isStopping {
       let (control, clock) = (hosts[number].control!, hosts[number].clock(now))
+      let departures = hosts[number].machine!.seats.compactMap(\.departure)
+      if departures.count == options.cores {
+        partial.watches[number]!.note(departures.reduce(Departure(), +), now: clock)
+      }
       if partial.watches[number]!.begins(now: clock) {
         control.leave()
         control.tick(clock, &chances[number])

@@ -395,7 +395,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case noLoneMajority = "silence never lets one node confirm writes alone"
     case failsOver = "ready nodes serve within five seconds of a partial fault, and slowness causes no failover"
     case truthfulProbes = "probes tell whether a node can serve"
-    case stops = "nodes that are all told to stop do so"
+    case stops = "nodes that are told to stop do so, and leave the data with one that stays"
   }
 
   /// Which one.

@@ -71,6 +71,9 @@ extension World {
       machine.seats[core].partitionRequests = partitionRequests
       machine.hasPartitionRequests = true
     }
+    if partial.watches[number] != nil, let departure = machine.cores[core].takeDeparture() {
+      machine.seats[core].departure = departure
+    }
     if clock >= machine.seats[core].monitor.earliest { machine.checkHealth(core, clock) }
     if machine.wantsWrites || machine.hasPartitionRequests || machine.hasNewFaults || !machine.maps.isEmpty {
       press(number, machine, clock)

@@ -164,7 +164,9 @@ struct CoreThread: ~Copyable {
       shared.wakers[0].wake()
     }
     // All cores stop together, so a stalled one would keep the process alive for ever.
-    guard isStopping, let stalled = monitor.faults.stalledCores.first else { return }
+    guard let stalled = monitor.faults.stalledCores.first else { return }
+    // Core 0 takes the signals. If it is the one, the others obey them once the cluster can do without this node.
+    guard isStopping || stalled == 0 && StopRequest.isPending && !core.probes.isLive else { return }
     writeError("kvd: core \(stalled) is not responding: exiting without it\n")
     _exit(1)
   }

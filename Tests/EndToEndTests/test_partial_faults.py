@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import time
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -188,6 +189,63 @@ def test_the_last_of_three_nodes_acknowledges_nothing_if_the_others_fell_silent(
             assert len(writers.acknowledged(began)) == 0
     until_serving(writers, 3, time.monotonic(), 90)
     assert writers.lost(roles.leader) == []
+
+
+def until_out_of_service(roles):
+    return until(lambda: [node for node in roles if node.call("GET", "/health").json()["state"] == "down"],
+                 "a node is out of service", 20)[0]
+
+
+@pytest.mark.extended
+def test_stopping_nodes_hand_over_to_one_that_is_out_of_service(roles):
+    with injected(FAULTS["cut-between-followers"], roles):
+        heir = until_out_of_service(roles)
+        keys = [f"/key{number}" for number in range(20)]
+        assert {roles.leader.call("PUT", key, b"v").status for key in keys} == {201}
+        for node in roles.without(heir):
+            node.send_signal(signal.SIGTERM)
+        assert [node.wait(25) for node in roles.without(heir)] == [0, 0]
+    assert {heir.call("GET", key + "?read=linearizable").status for key in keys} == {200}
+
+
+@pytest.mark.extended
+def test_a_keeper_without_tcp_does_not_hold_up_the_final_snapshot(cluster, tmp_path):
+    def start(number, host):
+        (directory := tmp_path / str(number)).mkdir()
+        return cluster.start([host], "--expect", "3", "--data-dir", str(directory), is_ready=False)[0]
+
+    nodes = [start(number, host) for number, host in enumerate(cluster.network.hosts[:3])]
+    cluster.until_one(nodes)
+    cluster.until_in_step(nodes)
+    roles = Roles.of(nodes, cluster.goose(nodes))
+    assert roles.leader.call("PUT", "/key?w=all", b"v").status == 201
+    with injected(FAULTS["tcp-blocked-at-follower"], roles):
+        until_out_of_service(roles)
+        for node in roles:
+            node.send_signal(signal.SIGTERM)
+        assert [node.wait(20) for node in roles] == [0, 0, 0]
+    assert any("saved the final snapshot" in str(line) for line in roles.leader.lines)
+
+
+@pytest.mark.extended
+def test_a_node_whose_first_core_is_stuck_obeys_sigterm(roles):
+    with injected(FAULTS["stuck-core-0-of-follower"], roles):
+        roles.follower.send_signal(signal.SIGTERM)
+        until(lambda: any("core 0 is not responding" in str(line) for line in roles.follower.lines), "it exits", 20)
+    assert roles.follower.wait() == 1
+
+
+@pytest.mark.extended
+def test_a_large_relayed_value_does_not_shut_out_small_writes(roles, writers):
+    owner_name = roles.leader.call("GET", "/v1/ring?key=large").json()["owner"]
+    relay = next(node for node in roles if name_of(node) != owner_name)
+    with injected(slow_links, roles):
+        began = time.monotonic()
+        with relay.connect(timeout=60) as connection:
+            assert connection.call("PUT", "/large", os.urandom(LARGE_VALUE_BYTES)).status == 201
+        writers.wait_for_results()
+    statuses = [write.status for write in writers.finished(began)]
+    assert 201 in statuses and 503 not in statuses
 
 
 def test_a_silent_member_of_three_remains_a_voter(cluster):

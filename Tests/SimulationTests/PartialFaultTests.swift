@@ -32,6 +32,7 @@ import Testing
       Bug(control: .returnsAtOnce, kind: .flapping, catcher: .failsOver),
       Bug(control: .keepsLeadership, kind: .leaderCut, catcher: .failsOver),
       Bug(control: .waitsForDownMembers, kind: .stop, catcher: .stops),
+      Bug(control: .abandonsRunningMembers, kind: .handOver, catcher: .stops),
       Bug(data: .skipsLinkProbe, kind: .blackHole, catcher: .truthfulProbes),
       Bug(data: .ignoresSlowProgress, kind: .slowLinks, catcher: .failsOver),
     ]

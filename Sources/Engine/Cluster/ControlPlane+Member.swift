@@ -278,8 +278,8 @@ extension ControlPlane {
     guard parts.raft.isSettled, let topology, let member = topology.member(source) else { return }
     switch request {
     case .leave:
-      // One that is out of service can leave once others have its partitions.
-      let mayLeave = member.state != .down || !holdsPartitions(source, topology)
+      // One that is out of service can leave once others have its partitions. It must not become a keeper again.
+      let mayLeave = member.state != .down || !holdsPartitions(source, topology) && !topology.isClosing
       if member.state != .leaving, mayLeave { propose(.setState(source, .leaving), now) }
     case .faults(let bytes):
       guard let report = try? FaultReport(decoding: bytes) else { return ignore(.malformed, address, now) }
@@ -346,7 +346,6 @@ extension ControlPlane {
         hasChanged = true
         tell(command)
         if case .setState(let node, let state) = command { failover.history.note(state, of: node, settings, now) }
-        if case .removeMember(let node) = command { failover.history.forget(node) }
         // Whatever follows, this node has been removed, and others have taken over what it had.
         if command == .removeMember(id) { return begin(anew: isLeaving ? .left : .evicted) }
       }
@@ -397,6 +396,7 @@ extension ControlPlane {
     guard !updated.elementsEqual(parts.news.addresses, by: ==) else { return }
     parts.news.addresses = updated
     successors.keep { node in updated.contains { $0.id == node } }
+    failover.history.keep { node in updated.contains { $0.id == node } }
     parts.news.heard.removeAll { node in members.contains { $0.id == node.id && $0.peer != .none } }
     parts.news.roamers.removeAll { node in home(of: node.id).map { $0 == node.address } ?? true }
     let reachable = updated.map { (id: $0.id, address: address(of: $0.id) ?? .none) }

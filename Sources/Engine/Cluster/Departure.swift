@@ -167,20 +167,21 @@ package struct LeaveWatch: Sendable {
     guard !others.isEmpty else { return true }
     if control.parts.raft.role == .leader {
       guard let index, !isLate else { return isLate }
-      return others.allSatisfy { $0.state == .down || control.parts.raft.hasApplied($0.id, index) }
+      return control.parts.topology.members.compactMap { $0 }.allSatisfy {
+        control.parts.raft.hasApplied($0.id, index) || $0.state == .down && !control.isHeard($0.id, now)
+      }
     }
     let heard = control.parts.raft.heardLeader ?? 0
     return now >= max(since, heard) + 3 * control.settings.heartbeat || now >= since + 2 * control.settings.joinTimeout
   }
 
-  /// Whether a member that is down will not come back to take over: nothing listens at its address and no new process
-  /// has appeared there for a while, or it has been down for as long as it takes to evict a member.
+  /// Whether a member that is down will not come back to take over. One that answers pings may. Otherwise it is given up
+  /// if nothing has listened at its address for a while, or it has been down for as long as it takes to evict a member.
   private func isLost(_ member: Member, _ control: ControlPlane, _ now: UInt64) -> Bool {
-    guard !control.settings.has(.waitsForDownMembers) else { return false }
+    let isRunning = control.health(of: member.id) != .unhealthy && !control.settings.has(.abandonsRunningMembers)
+    guard !isRunning, !control.settings.has(.waitsForDownMembers) else { return false }
     let isRefused = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
-    // One that is running but out of service gets its time from when this node was told to stop.
-    var downSince = control.failover.history.downSince(member.id) ?? since
-    if control.health(of: member.id) == .healthy { downSince = max(downSince, since) }
+    let downSince = control.failover.history.downSince(member.id) ?? since
     return now >= downSince + (isRefused ? control.settings.joinTimeout : control.settings.evictAfter)
   }
 }

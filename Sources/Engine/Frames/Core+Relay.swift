@@ -24,7 +24,9 @@ extension Core {
     }
     let size = operation.pointee.body.count + (operation.pointee.staged?.filled ?? 0)
     // A value beyond the limit goes when little else waits. Questions of watchers and workers always do.
-    guard link.pointee.bytes <= limits.linkBytes / 16 || link.pointee.bytes + size <= limits.linkBytes,
+    // It doesn't shut out small operations: a quarter of the limit is theirs.
+    let isSmall = size <= 4096 && link.pointee.operations * 4096 < limits.linkBytes / 4 - 4096
+    guard isSmall || link.pointee.bytes <= limits.linkBytes / 16 || link.pointee.bytes + size <= limits.linkBytes,
       operations.postponed.count < limits.waitingAnswers
     else {
       shard.metrics.count(.overloaded)

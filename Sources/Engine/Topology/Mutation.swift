@@ -66,4 +66,6 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case keepsLeadership
   /// A stopping node waits for members that are down.
   case waitsForDownMembers
+  /// A stopping node gives up a member that is down although it answers pings.
+  case abandonsRunningMembers
 }

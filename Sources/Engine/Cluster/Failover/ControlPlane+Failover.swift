@@ -72,11 +72,11 @@ extension ControlPlane {
     return now >= since + failover.history.returnDelay(of: node, settings) || plan.isNeeded(slot)
   }
 
-  /// A leader that is down hands over if it has faults or a back-off to serve. Otherwise it is evidently working.
+  /// A leader that is down hands over if it has faults or a back-off to serve, or is leaving. Otherwise it returns.
   func returnOrResign(_ plan: FailoverPlan, _ topology: Topology, _ now: UInt64) {
     let own = Int(topology.slot(of: id)!)
     let mustWait = failover.history.returnDelay(of: id, settings) > settings.minimumReturnDelay && !plan.isNeeded(own)
-    if plan.isFaulty(own) || mustWait, let successor = bestSuccessor(plan, topology, now) {
+    if plan.isFaulty(own) || mustWait || isLeaving, let successor = bestSuccessor(plan, topology, now) {
       parts.raft.transfer(to: successor.id, now)
     } else {
       propose(.setState(id, .active), now)
@@ -84,7 +84,7 @@ extension ControlPlane {
   }
 
   /// Hands the leadership over if this node is the likelier culprit: it cannot hear several members that others hear,
-  /// or one without which partitions would stall. Returns whether it does.
+  /// or one without which partitions would stall or nobody would stay. Returns whether it does.
   func resignIfCutOff(_ plan: FailoverPlan?, _ topology: Topology, _ now: UInt64) -> Bool {
     guard now >= failover.keepsLeadershipUntil, !settings.has(.keepsLeadership) else { return false }
     let members = topology.members
@@ -97,7 +97,7 @@ extension ControlPlane {
     }
     guard isOverdue else { return false }
     let present = members.map { $0?.state == .active || $0?.state == .leaving }
-    guard unheard.count > 1 || !topology.canSpare(MemberSlot(unheard[0]), present: present),
+    guard unheard.count > 1 || topology.needsHeir || !topology.canSpare(MemberSlot(unheard[0]), present: present),
       let successor = bestSuccessor(plan, topology, now), successor.faults < max(2, unheard.count)
     else { return false }
     failover.keepsLeadershipUntil = now + settings.resignInterval
@@ -105,11 +105,12 @@ extension ControlPlane {
     return true
   }
 
-  /// The active voter with the fewest bad links, other than this node.
+  /// The other voter with the fewest bad links. It is active, unless no member is.
   private func bestSuccessor(_ plan: FailoverPlan?, _ topology: Topology, _ now: UInt64) -> (id: NodeID, faults: Int)? {
+    let state: MemberState = topology.members.contains { $0?.state == .active } ? .active : .leaving
     let candidates: [(id: NodeID, faults: Int)] = parts.raft.voters.compactMap { voter in
       guard voter != id, isHeard(voter, now), let slot = topology.slot(of: voter).map(Int.init),
-        topology.members[slot]?.state == .active, plan?.hasStalledCore(slot) != true
+        topology.members[slot]?.state == state, plan?.hasStalledCore(slot) != true
       else { return nil }
       return (voter, max(plan?.linkFaults(of: slot) ?? 0, failover.reports[voter]?.linkCount ?? 0))
     }

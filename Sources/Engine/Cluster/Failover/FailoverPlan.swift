@@ -5,7 +5,7 @@ import Wire
 struct FailoverPlan {
   private let topology: Topology
   private let graph: FaultGraph
-  /// By slot: whether the leader hears the member, and whether it also is active or still hands over partitions.
+  /// By slot: whether the leader hears the member, and whether it also is active or has work to do before it leaves.
   private let isHeard: [Bool]
   private let isServing: [Bool]
 
@@ -14,9 +14,12 @@ struct FailoverPlan {
     self.topology = topology
     self.isHeard = isHeard
     let members = topology.members
+    // A stop waits for every keeper's final snapshot, so one that cannot save it must make way for the others.
+    let keepers = topology.isClosing && topology.keepers.count > 1 ? topology.keepers.map(\.id) : []
     let isServing = members.indices.map { slot in
-      let state = members[slot]?.state
-      return isHeard[slot] && (state == .active || state == .leaving && topology.holdsPartitions(MemberSlot(slot)))
+      guard isHeard[slot], let member = members[slot] else { return false }
+      guard member.state == .leaving else { return member.state == .active }
+      return topology.holdsPartitions(MemberSlot(slot)) || keepers.contains(member.id)
     }
     self.isServing = isServing
     graph = FaultGraph(
@@ -38,17 +41,21 @@ struct FailoverPlan {
   /// - Parameter canResign: whether another voter could lead instead of `leader`.
   func victims(leader: Int, canResign: Bool, _ history: FailureHistory) -> [Int] {
     var isPresent = isServing
+    // If all others leave, a member that is down is the only one that can keep the data. They make way for it.
+    let needsHeir = topology.needsHeir
+    func isHeir(_ slot: Int) -> Bool { needsHeir && topology.members[slot]?.state == .down }
     func canSpare(_ slot: Int) -> Bool {
-      (slot != leader || canResign) && topology.canSpare(MemberSlot(slot), present: isPresent)
+      guard slot != leader || canResign else { return false }
+      return topology.canSpare(MemberSlot(slot), present: isPresent) || isUseless(slot, present: isPresent)
     }
     // Suspected links choose the victim, but only a failed one between serving members is a reason to act.
     func isAtFault(_ slot: Int) -> Bool {
-      isPresent[slot] && (graph.isStalled[slot] || graph.failed[slot].contains { isPresent[$0] })
+      isPresent[slot] && (graph.isStalled[slot] || graph.failed[slot].contains { isPresent[$0] || isHeir($0) })
     }
     guard isServing.indices.contains(where: isAtFault) else { return [] }
     let cover = graph.cover { slot in
       let member = topology.members[slot]!
-      let reasons = [!isServing[slot], canSpare(slot), member.state == .leaving]
+      let reasons = [!isServing[slot] && !isHeir(slot), canSpare(slot), member.state == .leaving]
       let rank = reasons.reduce(0) { 2 * $0 + ($1 ? 1 : 0) }
       return (rank * 256 + min(history.failures(of: member.id), 255)) * 2 + (slot == leader ? 0 : 1)
     }
@@ -62,6 +69,13 @@ struct FailoverPlan {
       isPresent[slot] = false
     }
     return victims
+  }
+
+  /// Whether keeping a member in service helps none of the partitions that would stall without it, while it harms all
+  /// others that it owns: most members cannot reach it, or a core has stalled and it has no partition's only copy.
+  private func isUseless(_ slot: Int, present: [Bool]) -> Bool {
+    if 2 * graph.failed[slot].count(where: { present[$0] }) > present.count(where: { $0 }) - 1 { return true }
+    return graph.isStalled[slot] && !topology.partitions.contains { $0.synced == [MemberSlot(slot)] }
   }
 
   /// Whether a member that is down would disturb those that serve. If partitions are stalled without it, a few bad
@@ -90,6 +104,9 @@ struct FailoverPlan {
 }
 
 extension Topology {
+  /// Whether no member is active, and no snapshot will preserve the data either.
+  var needsHeir: Bool { !members.contains { $0?.state == .active } && !isClosing }
+
   /// Whether a member owns a partition or is in a synced set.
   func holdsPartitions(_ slot: MemberSlot) -> Bool {
     partitions.contains { ($0.isActive && $0.owner == slot) || $0.synced.contains(slot) }

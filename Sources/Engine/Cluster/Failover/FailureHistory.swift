@@ -20,7 +20,8 @@ struct FailureHistory: Sendable {
     entries[node] = Entry(count: earlier + 1, changedAt: now)
   }
 
-  mutating func forget(_ node: NodeID) { entries[node] = nil }
+  /// Forgets former members.
+  mutating func keep(_ isMember: (NodeID) -> Bool) { entries = entries.filter { isMember($0.key) } }
 
   func failures(of node: NodeID) -> Int { entries[node]?.count ?? 0 }
 

@@ -43,8 +43,8 @@ extension NodeReport {
       warnings.append(
         NodeWarning(
           kind: .fault, reason: "links",
-          text: "\(nodeName) has no working link to \(list). Check firewalls, routes and the MTU for TCP connections "
-            + "to the peer port."))
+          text: "\(nodeName) has no working link to \(list). Unless a thread is stuck there, check firewalls, routes "
+            + "and the MTU for TCP connections to the peer port."))
     }
     return warnings
   }
@@ -60,7 +60,7 @@ extension NodeReport {
       Warning(
         name: "down",
         text: "Out of service: \(names.joined(separator: ", ")). The loss of another node would stop writes. Repair "
-          + "the node or start a new one; to shrink the cluster instead, run kvd recover --lost NAME.")
+          + "the node. If it is gone for good, start a new one, or run kvd recover --lost NAME.")
     ]
   }
 
