@@ -248,6 +248,22 @@ struct CoreClusterTests {
     node.checkAtRest()
   }
 
+  @Test("a write that has queued up during a long stall is refused, not applied when the lease returns")
+  func writeAfterStall() {
+    let node = TestNode()
+    node.lease = node.monotonic + 600_000_000
+    node.adopt(view())
+    let client = node.connect()
+    #expect(node.ask("PUT", "/a", body: "1").status == 201)
+    node.setClock(node.monotonic + 630_000_000_000)
+    client.send(request("PUT", "/a", body: "2"))
+    node.advance(10)
+    node.lease = .max
+    node.advance(100)
+    #expect(client.takeAnswers().map(\.status) == [503])
+    #expect(node.ask("GET", "/a").text == "1")
+  }
+
   @Test("a node that has been without a lease for longer than a failover takes refuses writes at once")
   func lease() {
     let node = TestNode()

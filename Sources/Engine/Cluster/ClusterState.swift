@@ -30,6 +30,8 @@ struct ClusterState: ~Copyable {
   var hasLease = true
   /// When it had a lease last, while it has none (monotonic nanoseconds).
   var leaseLost: UInt64 = 0
+  /// When the lease ends, as of this core's previous turn.
+  var leaseEnd = UInt64.max
   /// The node was ready once since it joined.
   var wasReady = false
   /// The cluster was asked to note that it takes writes.

@@ -175,8 +175,8 @@ package struct LeaveWatch: Sendable {
     return now >= max(since, heard) + 3 * control.settings.heartbeat || now >= since + 2 * control.settings.joinTimeout
   }
 
-  /// Whether a member that is down will not come back to take over. One that answers pings may. Otherwise it is given up
-  /// if nothing has listened at its address for a while, or it has been down for as long as it takes to evict a member.
+  /// Whether a member that is down will not come back to take over. One that answers pings may. Others are given up
+  /// if nothing has listened at their address for a while, or they have been down for `evictAfter`.
   private func isLost(_ member: Member, _ control: ControlPlane, _ now: UInt64) -> Bool {
     let isRunning = control.health(of: member.id) != .unhealthy && !control.settings.has(.abandonsRunningMembers)
     guard !isRunning, !control.settings.has(.waitsForDownMembers) else { return false }

@@ -61,6 +61,7 @@ extension Core {
       if shard.configuration.mutation == .ignoresLease { hasLease = true }
     #endif
     if hasLease != shard.cluster.hasLease { changeLease(hasLease) }
+    shard.cluster.leaseEnd = end
     // What the store removes by itself is a write like any other.
     shard.store.isPassive = !hasLease
     shard.cluster.writable = UnsafePointer(hasLease ? shard.cluster.owned : shard.cluster.none)
@@ -70,7 +71,8 @@ extension Core {
   @inline(never)
   private mutating func changeLease(_ hasLease: Bool) {
     shard.cluster.hasLease = hasLease
-    if !hasLease { shard.cluster.leaseLost = monotonic }
+    // After a stall that was long ago. The writes that have queued up since must be refused, not applied minutes late.
+    if !hasLease { shard.cluster.leaseLost = min(monotonic, shard.cluster.leaseEnd) }
     // Those who wait for news would hear none from now on.
     if !hasLease, operations.held.hasReaders {
       for partition in shard.partitions { operations.held.wake(PartitionID(UInt16(partition))) }
