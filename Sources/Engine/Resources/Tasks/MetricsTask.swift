@@ -18,8 +18,11 @@ final class MetricsTask: HTTPTask, RequestTask {
   }
 
   func start(_ context: inout some TaskHost) {
-    missing = context.shard.coreCount
-    for core in 0..<missing {
+    // A stalled core would never respond, and these pages are where operators learn of it.
+    let stalled = context.report.stalledCores
+    let cores = (0..<context.shard.coreCount).filter { !stalled.contains($0) }
+    missing = cores.count
+    for core in cores {
       let sample = context.ask(core, CoreQuery(kind: .metrics(withDigests: page != .metrics))) { target(&$0) }
       if let sample { receive(sample, element: 0, &context) }
     }
