@@ -37,7 +37,7 @@ extension Keyspace {
     if hasOptions, operation.pointee.options.idempotencyKey.count > 0 {
       let name = shard.turn.scratch.copy([UInt8](key.name) + [0] + operation.pointee.options.idempotencyKey)
       resultKey = KeyRef.append(name, to: key)
-      if let known = appended(resultKey!, operation, settings, &shard) { return known }
+      if let known = appended(resultKey!, operation, count: count, settings, &shard) { return known }
     }
     guard shard.store.hasRoomForMessages(count, bytes: body.count, name: key.keyCount, time: shard.wall) else {
       return OperationResult(.logFull)
@@ -46,9 +46,14 @@ extension Keyspace {
       // Written first, so that no message exists without it. If it survives without its messages, a retry detects that.
       if let resultKey {
         let value = AppendResult(operation.pointee.options.fingerprint.value, start, count)
+        let next = Revision(
+          partition: key.partition, epoch: shard.store.epoch(of: key.partition),
+          offset: shard.store.nextOffset(of: key.partition))
+        let receipt = AppendReceipt(position: start - settings.base, revision: next).contentType(&shard.turn.scratch)
         _ = try withUnsafeBytes(of: value) { value throws(StoreError) in
           try shard.store.put(
-            resultKey, value, expiry: shard.wall + UInt64(shard.limits.idempotencyWindow), time: shard.wall)
+            resultKey, value, contentType: receipt, expiry: shard.wall + UInt64(shard.limits.idempotencyWindow),
+            time: shard.wall)
         }
       }
       let contentType = operation.pointee.contentType
@@ -87,7 +92,8 @@ extension Keyspace {
 
   /// Returns the result of an earlier append with the same idempotency key, if any.
   private mutating func appended(
-    _ resultKey: KeyRef, _ operation: UnsafePointer<Operation>, _ settings: LogSettings, _ shard: inout Shard
+    _ resultKey: KeyRef, _ operation: UnsafePointer<Operation>, count: Int, _ settings: LogSettings,
+    _ shard: inout Shard
   ) -> OperationResult? {
     #if DEBUG
       if shard.configuration.mutation == .repeatsMessages { return nil }
@@ -98,7 +104,11 @@ extension Keyspace {
       return nil
     }
     let known = record.value.loadUnaligned(as: AppendResult.self)
-    guard known.fingerprint == operation.pointee.options.fingerprint.value else { return OperationResult(.keyReused) }
+    // The fingerprint doesn't cover `split`.
+    guard known.fingerprint == operation.pointee.options.fingerprint.value, known.count == UInt64(count) else {
+      return OperationResult(.keyReused)
+    }
+    let receipt = AppendReceipt(of: record)
     let log = operation.pointee.key
     let last = known.first + known.count - 1
     var revision = record.revision(in: log.partition)
@@ -108,9 +118,16 @@ extension Keyspace {
       // A failover may have truncated the messages, and messages of a later epoch may now have their positions.
       guard let message = shard.store.message(at: last, of: messages), message.epoch <= record.epoch else { return nil }
       revision = message.revision(in: log.partition)
+    } else if receipt?.revision == revision {
+      // The messages directly followed the result. If the partition lacks those offsets, a failover truncated them.
+      revision = Revision(
+        partition: log.partition, epoch: revision.epoch, offset: Offset(revision.offset.rawValue + known.count))
+      guard revision.offset < shard.store.nextOffset(of: log.partition), shard.stillHas(revision) else { return nil }
     }
+    let position = receipt?.position ?? known.first - min(settings.base, known.first)
+    guard position > 0 else { return OperationResult(.appendPositionUnknown) }
     let isSplit = operation.pointee.options.range?.count == 1
-    return appended(known.first - min(settings.base, known.first), Int(known.count), isSplit, revision, &shard)
+    return appended(position, count, isSplit, revision, &shard)
   }
 
   // MARK: Reading
@@ -272,19 +289,6 @@ extension Keyspace {
 extension KeyRef {
   /// The key's bytes.
   var name: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: key, count: keyCount) }
-}
-
-/// The saved result of an append with an idempotency key.
-struct AppendResult {
-  let fingerprint: UInt64
-  let first: UInt64
-  let count: UInt64
-
-  init(_ fingerprint: UInt64, _ first: UInt64, _ count: Int) {
-    self.fingerprint = fingerprint
-    self.first = first
-    self.count = UInt64(count)
-  }
 }
 
 /// Iterates over the lines of a text, stripping LF or CRLF and a leading byte order mark. Non-empty text after the last

@@ -75,6 +75,11 @@ final class LogWriteTask: HTTPTask, RequestTask {
       var result = OperationResult(status: given.status)
       (result.hasRevision, result.revision, result.value) = (given.hasRevision, given.revision, given.value)
       result.contentType = RecordContentType(code: ContentType.json)
+      result.isReplayed = given.isReplayed
+      // An owner that runs a version before 0.4.0 reports position 0 for a retry after the log was deleted.
+      if result.status == .created, result.value.prefix(8).allSatisfy({ $0 == 0 }) {
+        return finish(OperationResult(.appendPositionUnknown), &context)
+      }
       if result.status == .created { result.describeAppend(to: operation.key.name, &context.shard.turn.scratch) }
       return finish(result, &context)
     }
