@@ -168,7 +168,7 @@ enum KeyRequest {
       return
     }
     if name.equals("ttl") {
-      guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0 else {
+      guard let milliseconds = value.asDuration, milliseconds > 0 else {
         throw .badTimeToLive
       }
       operation.pointee.options.timeToLive = milliseconds
@@ -189,11 +189,11 @@ enum KeyRequest {
         throw Problem(.invalid, "touch requires GET. With POST, use op=touch&ttl=30m.")
       }
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
-      guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0 else { throw .badTimeToLive }
+      guard let milliseconds = value.asDuration, milliseconds > 0 else { throw .badTimeToLive }
       operation.pointee.kind = .touch
       words.touch = milliseconds
     } else if name.equals("by") {
-      guard let delta = Text.parseSigned(value.bytes) else {
+      guard let delta = value.asInteger else {
         throw Problem(.invalid, "by must be a decimal 64-bit integer.")
       }
       operation.pointee.options.delta = delta
@@ -202,7 +202,7 @@ enum KeyRequest {
       try read(bound: name, value, operation, &shard)
     } else if name.equals("wait") {
       guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
-      words.wait = try KeyRequest.readWait(value.bytes)
+      words.wait = try KeyRequest.readWait(value)
     } else {
       try read(clusterWord: name, value, operation, &shard)
     }
@@ -216,18 +216,18 @@ enum KeyRequest {
     guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
     var bounds = operation.pointee.options.bounds ?? FrameBounds()
     if name.equals("renew") {
-      guard value.equals("true") || value.equals("false") else { throw .badRenewal }
-      bounds.keepsExpiry = value.equals("false")
+      guard let flag = value.asBoolean else { throw .badRenewal }
+      bounds.keepsExpiry = !flag
     } else {
-      guard let bound = Text.parseSigned(value.bytes) else { throw .badBound }
+      guard let bound = value.asInteger else { throw .badBound }
       if name.equals("min") { bounds.least = bound } else { bounds.most = bound }
     }
     operation.pointee.options.bounds = bounds
   }
 
   /// Parses a long poll's timeout, in milliseconds.
-  static func readWait(_ value: RawSpan) throws(Problem) -> UInt32 {
-    guard let time = Text.parseDuration(value), time <= 3_600_000 else {
+  static func readWait(_ value: UnsafeRawBufferPointer) throws(Problem) -> UInt32 {
+    guard let time = value.asDuration, time <= 3_600_000 else {
       throw Problem(.invalid, "wait must be a duration such as 500ms, 30s or 5m, at most an hour.")
     }
     return UInt32(time)
@@ -242,7 +242,7 @@ enum KeyRequest {
       guard let concern = WriteConcern(text: value) else { throw .badConcern }
       operation.pointee.options.concern = concern
     } else if name.equals("timeout") {
-      guard let milliseconds = Text.parseDuration(value.bytes), milliseconds > 0, milliseconds <= 86_400_000 else {
+      guard let milliseconds = value.asDuration, milliseconds > 0, milliseconds <= 86_400_000 else {
         throw Problem(
           .invalid, "timeout must be a duration such as 500ms, 2s or 1m, at most a day; a plain number is seconds.")
       }
@@ -259,10 +259,8 @@ enum KeyRequest {
       operation.pointee.options.minRevision = revision
       operation.pointee.options.hasMinRevision = true
     } else if name.equals("redirect") {
-      guard value.equals("true") || value.equals("false") else {
-        throw Problem(.invalid, "redirect must be true or false.")
-      }
-      operation.pointee.options.redirects = value.equals("true")
+      guard let flag = value.asBoolean else { throw Problem(.invalid, "redirect must be true or false.") }
+      operation.pointee.options.redirects = flag
     } else {
       throw shard.unknownParameter(
         name,
@@ -292,7 +290,7 @@ enum KeyRequest {
       operation.pointee.options.timeToLive = touch
     }
     if words.isSend { return try settleSend(words, operation, shard) }
-    if words.answer != nil { throw Problem(.invalid, "answer requires send.") }
+    if (words.answer ?? .reply) != .reply { throw Problem(.invalid, "answer requires send.") }
     if words.hasPointer && words.isIncrement {
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard operation.pointee.kind == .put else { throw Problem(.invalid, "op requires POST.") }
@@ -315,7 +313,9 @@ enum KeyRequest {
       guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
       guard words.hasTimeToLive else { throw .touchNeedsTime }
     }
-    if words.hasDelta && !words.isIncrement { throw Problem(.invalid, "by requires op=incr.") }
+    // Generated clients send by=1 with every op. Without one, op=incr was probably forgotten: keep the counter intact.
+    let ignoresDelta = (words.isAppend || words.isTouch) && operation.pointee.options.delta == 1
+    if words.hasDelta && !words.isIncrement && !ignoresDelta { throw Problem(.invalid, "by requires op=incr.") }
   }
 
   /// Does the same as `settle` for a request that a worker serves.
@@ -323,9 +323,11 @@ enum KeyRequest {
     _ words: KeyWords, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard
   ) throws(Problem) {
     guard shard.cluster.permits(.handlers) else { throw .needs(.handlers) }
+    // renew=true and by=1 are defaults, and have no effect.
+    if operation.pointee.options.bounds == FrameBounds() { operation.pointee.options.bounds = nil }
     let options = operation.pointee.options
     guard operation.pointee.kind == .put, options.bounds == nil, options.range == nil, !options.hasMinRevision,
-      !(words.hasPointer || words.isIncrement || words.isAppend || words.isTouch || words.hasDelta
+      !(words.hasPointer || words.isIncrement || words.isAppend || words.isTouch || options.delta != 1
         || words.hasTimeToLive)
     else { throw .sendNeedsPost }
     operation.pointee.kind = .send
@@ -380,7 +382,7 @@ extension WriteConcern {
     } else if text.equals("all") {
       self = .all
     } else {
-      guard let nodes = Text.parseSigned(text.bytes) else { return nil }
+      guard let nodes = text.asInteger else { return nil }
       self.init(nodes: nodes)
     }
   }
@@ -416,11 +418,6 @@ extension ReadLevel {
 }
 
 extension Text {
-  /// `parseDuration` over a span.
-  static func parseDuration(_ text: RawSpan) -> UInt64? {
-    text.withText { parseDuration($0, $1) }
-  }
-
   /// `parseSigned` over a span.
   static func parseSigned(_ text: RawSpan) -> Int64? {
     text.withText { parseSigned($0, $1) }

@@ -50,7 +50,9 @@ struct LogSettings: Equatable {
     try document.refuseRepeatedSettings()
     var members = document.members()
     while let member = members.next() {
-      guard member.name.isString("keep"), member.value.kind == .object else { throw .badLogSettings }
+      guard member.name.isString("keep"), member.value.kind == .object || member.value.isUnsetObject else {
+        throw .badLogSettings
+      }
       try member.value.refuseRepeatedSettings()
       var limits = member.value.members()
       while let limit = limits.next() { try read(limit) }
@@ -58,21 +60,18 @@ struct LogSettings: Equatable {
   }
 
   private mutating func read(_ limit: JSONMember) throws(Problem) {
-    var text: [UInt8] = []
-    if !limit.value.string(into: &text) { text = [UInt8](limit.value.bytes) }
-    let value: UInt64? = text.withUnsafeBytes { text in
-      if limit.name.isString("messages") { return Text.parseSigned(text.bytes).flatMap { $0 > 0 ? UInt64($0) : nil } }
-      if limit.name.isString("age") { return Text.parseDuration(text.bytes).flatMap { $0 > 0 ? $0 : nil } }
-      guard limit.name.isString("bytes"), let start = text.baseAddress else { return nil }
-      return Text.parseSize(start.assumingMemoryBound(to: UInt8.self), text.count).flatMap { $0 > 0 ? $0 : nil }
+    func positive(_ parser: (UnsafeRawBufferPointer) -> UInt64?) throws(Problem) -> UInt64 {
+      if limit.value.kind == .null { return 0 }
+      guard let value = limit.value.parse(parser), value > 0 else { throw .badLogSettings }
+      return value
     }
-    guard let value else { throw .badLogSettings }
     if limit.name.isString("messages") {
-      messages = value
+      messages = try positive { $0.asInteger.flatMap { UInt64(exactly: $0) } }
     } else if limit.name.isString("age") {
-      age = value
+      age = try positive { $0.asDuration }
     } else {
-      bytes = value
+      guard limit.name.isString("bytes") else { throw .badLogSettings }
+      bytes = try positive { $0.asSize }
     }
   }
 

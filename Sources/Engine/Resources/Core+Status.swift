@@ -97,8 +97,8 @@ extension Endpoint {
     var recovery = RecoveryRequest()
     try core.shard.readQuery(request.head, request.bytes, allowsRepeats: true) { (shard, word, value) throws(Problem) in
       if word.equals("data") {
-        guard value.equals("true") else { throw Problem(.invalid, "data must be true.") }
-        recovery.concernsData = true
+        guard let flag = value.asBoolean else { throw Problem(.invalid, "data must be true or false.") }
+        recovery.concernsData = recovery.concernsData || flag
         return
       }
       guard word.equals("lost") else { throw shard.unknownParameter(word, known: "lost and data") }

@@ -50,10 +50,10 @@ extension MapSettings {
   }
 
   private mutating func read(_ member: JSONMember) throws(Problem) {
+    let names: [StaticString] = ["replicas", "mode", "ttl", "history"]
+    if member.value.kind == .null, names.contains(where: member.name.isString) { return }
     if member.name.isString("replicas") {
-      // What settings are shown with that name none.
-      if member.value.kind == .null { return }
-      guard let count = member.value.integer, count >= 1, count <= 64 else {
+      guard let count = member.value.wholeNumber, count >= 1, count <= 64 else {
         throw Problem(.invalid, "replicas must be an integer from 1 to 64.")
       }
       replicas = UInt16(count)
@@ -71,16 +71,12 @@ extension MapSettings {
         mode = .atomic
       }
     } else if member.name.isString("ttl") {
-      var text: [UInt8] = []
-      if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
-      guard let milliseconds = text.withUnsafeBytes({ Text.parseDuration($0.bytes) }) else {
+      guard let milliseconds = member.value.parse(\.asDuration) else {
         throw Problem(.invalid, "ttl must be a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
       }
       timeToLive = milliseconds
     } else if member.name.isString("history") {
-      var text: [UInt8] = []
-      if !member.value.string(into: &text) { text = [UInt8](member.value.bytes) }
-      guard let bytes = text.withUnsafeBufferPointer({ Text.parseSize($0.baseAddress!, $0.count) }) else {
+      guard let bytes = member.value.parse(\.asSize) else {
         throw Problem(.invalid, "history must be a size such as 64MiB.")
       }
       history = bytes

@@ -1,4 +1,9 @@
 extension Text {
+  /// The longest duration, in milliseconds.
+  package static var maximumDuration: UInt64 { 1_000_000_000_000_000 }
+  /// The largest size, in bytes.
+  package static var maximumSize: UInt64 { 1 << 62 }
+
   /// Reads a duration: a whole number with the unit ms, s, m, h or d; a plain number is seconds ("500ms", "30s", "1h").
   /// The case doesn't matter.
   ///
@@ -21,7 +26,7 @@ extension Text {
     case 2 where unit[0] | 0x20 == UInt8(ascii: "m") && unit[1] | 0x20 == UInt8(ascii: "s"): factor = 1
     default: return nil
     }
-    return scaled(bytes, digits, by: factor, maximum: 1_000_000_000_000_000)
+    return scaled(bytes, digits, by: factor, maximum: maximumDuration)
   }
 
   /// Writes milliseconds as the shortest duration of one unit up to hours that `parseDuration` reads back to the same
@@ -70,7 +75,7 @@ extension Text {
       else { return nil }
     default: return nil
     }
-    return scaled(bytes, digits, by: 1 << shift, maximum: 1 << 62)
+    return scaled(bytes, digits, by: 1 << shift, maximum: maximumSize)
   }
 
   private static func digitCount(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int {

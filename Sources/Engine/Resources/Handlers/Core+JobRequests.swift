@@ -84,8 +84,9 @@ extension Core {
         try shard.checkJobType(value.bytes)
         type = [UInt8](value)
       } else if word.equals("wait") {
-        wait = try KeyRequest.readWait(value.bytes)
-      } else {
+        wait = try KeyRequest.readWait(value)
+      } else if !word.equals("limit") || value.asInteger != 1000 {
+        // Generated clients send the listing's default limit.
         throw Problem(.invalid, "handle can only be combined with wait.")
       }
     }

@@ -39,23 +39,25 @@ extension JobAnswer {
     guard let document = try? JSONValue(validating: text), document.kind == .object else { throw .badDone }
     var (value, reply): (JSONValue?, JSONValue?)
     var (status, timeToLive, isBase64) = (UInt16(200), UInt64(0), false)
+    let options: [StaticString] = ["status", "ttl", "base64"]
     var members = document.members()
     while let member = members.next() {
       if member.name.isString("value") {
         value = member.value
       } else if member.name.isString("reply") {
         reply = member.value
-      } else if member.name.isString("status"), let number = member.value.integer {
+      } else if member.name.isString("status"), let number = member.value.wholeNumber {
         status = UInt16(clamping: number)
-      } else if member.name.isString("ttl"), let time = Text.parseDuration(member.value.unquoted.bytes), time > 0 {
+      } else if member.name.isString("ttl"), let time = member.value.parse(\.asDuration), time > 0 {
         timeToLive = time
       } else if member.name.isString("base64"), let flag = member.value.boolean {
         isBase64 = flag
-      } else {
+      } else if member.value.kind != .null || !options.contains(where: member.name.isString) {
         throw .badDone
       }
     }
     guard status != 0, JobAnswer.isPermitted(status) else { throw .badJobStatus }
+    if status >= 400, value?.kind == .null { value = nil }
     guard status < 400 || value == nil else {
       throw Problem(.invalid, "A job that fails can't change the key. Omit value.")
     }
@@ -68,12 +70,5 @@ extension JobAnswer {
       status: status, reply: parts.0.body, parts.0.contentType,
       change: value == nil ? .none : isRemoval ? .removal : .value, value: parts.1.body, parts.1.contentType,
       timeToLive: timeToLive)
-  }
-}
-
-extension JSONValue {
-  /// Its text, of a string what is between the quotes.
-  fileprivate var unquoted: UnsafeRawBufferPointer {
-    kind == .string ? UnsafeRawBufferPointer(rebasing: bytes[1..<bytes.count - 1]) : bytes
   }
 }

@@ -8,7 +8,7 @@ extension Core {
     guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
     var position: UInt64?
     if let text = request.position {
-      guard let number = Text.parseSigned(text.bytes), number > 0 else { throw .noSuchMessage }
+      guard let number = text.asInteger, number > 0 else { throw .noSuchMessage }
       position = UInt64(number)
     }
     try request.head.pointee.refuseConditions()

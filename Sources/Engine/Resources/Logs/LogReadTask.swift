@@ -29,7 +29,7 @@ final class LogReadTask: HTTPTask, RequestTask {
       if word.equals("from"), position == nil {
         try reader.start(from: value)
       } else if word.equals("limit"), position == nil {
-        guard let number = Text.parseSigned(value.bytes), number > 0 else {
+        guard let number = value.asInteger, number > 0 else {
           throw Problem(.invalid, "limit must be a positive number of messages.")
         }
         reader.range.count = UInt32(min(number, Int64(MessagePage.maximumCount)))
@@ -38,7 +38,7 @@ final class LogReadTask: HTTPTask, RequestTask {
         guard !isStream else {
           throw Problem(.invalid, "wait does not apply to streams, which wait for as long as they are open.")
         }
-        reader.timeout = UInt64(try KeyRequest.readWait(value.bytes))
+        reader.timeout = UInt64(try KeyRequest.readWait(value))
       } else if word.equals("read") {
         isLocal = value.equals("local")
         guard isLocal || value.equals("committed") else {

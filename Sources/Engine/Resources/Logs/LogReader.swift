@@ -78,7 +78,7 @@ struct LogReader {
   mutating func start(from text: UnsafeRawBufferPointer) throws(Problem) {
     if text.equals("now") {
       range.from = .max
-    } else if let position = Text.parseSigned(text.bytes), position >= 0 {
+    } else if let position = text.asInteger, position >= 0 {
       range.from = UInt64(position)
     } else if let cursor = LogCursor(text) {
       (range.from, generation, isProbing) = (cursor.position + 1, cursor.generation, true)

@@ -13,13 +13,13 @@ struct MessageEnvelope {
     var members = document.members()
     while let member = members.next() {
       if member.name.isString("data") { data = member.value }
-      if member.name.isString("concern") { throw .badEnvelope }
-      guard member.name.isString("meta") else { continue }
+      if member.name.isString("concern"), member.value.kind != .null { throw .badEnvelope }
+      guard member.name.isString("meta"), !member.value.isUnsetObject else { continue }
       guard member.value.kind == .object else { throw .badEnvelope }
       var terms = member.value.members()
       while let term = terms.next() {
-        guard term.name.isString("concern") else { continue }
-        guard let count = term.value.integer, let asked = WriteConcern(nodes: count) else { throw .badConcern }
+        guard term.name.isString("concern"), term.value.kind != .null else { continue }
+        guard let count = term.value.wholeNumber, let asked = WriteConcern(nodes: count) else { throw .badConcern }
         concern = asked
       }
     }

@@ -21,17 +21,15 @@ final class RestoreTask: HTTPTask, RequestTask {
     var epoch: Epoch?
     try context.shard.readQuery(request.head, request.bytes) { (shard, word, value) throws(Problem) in
       if word.equals("epoch") {
-        guard let number = Text.parseSigned(value.bytes), 0...Topology.highestRestoredEpoch ~= number else {
+        guard let number = value.asInteger, 0...Topology.highestRestoredEpoch ~= number else {
           throw Problem(.invalid, "epoch must be the middle number of a revision, at most 3221225472.")
         }
         epoch = Epoch(UInt32(number))
         return
       }
       guard word.equals("replace") else { throw shard.unknownParameter(word, known: "replace and epoch") }
-      guard value.equals("true") || value.equals("false") else {
-        throw Problem(.invalid, "replace must be true or false.")
-      }
-      replaces = value.equals("true")
+      guard let flag = value.asBoolean else { throw Problem(.invalid, "replace must be true or false.") }
+      replaces = flag
     }
     let restore: SnapshotRestore
     do { restore = try SnapshotRestore(request.body, replaces: replaces) } catch {

@@ -23,10 +23,8 @@ final class SnapshotTask: HTTPTask, RequestTask {
     var kind = shard.cluster.isClosing ? SnapshotStream.Kind.final : .regular
     try shard.readQuery(request.head, request.bytes) { (shard, name, value) throws(Problem) in
       guard name.equals("partial") else { throw shard.unknownParameter(name, known: "partial") }
-      guard value.equals("true") || value.equals("false") else {
-        throw Problem(.invalid, "partial must be true or false.")
-      }
-      if value.equals("true") { kind = .partial }
+      guard let flag = value.asBoolean else { throw Problem(.invalid, "partial must be true or false.") }
+      if flag { kind = .partial }
     }
     let isCutOff = shard.cluster.isCutOff(now: shard.monotonic, shard.limits)
     guard kind == .partial || !isCutOff && shard.cluster.view?.topology?.stalledCount ?? 0 == 0 else {

@@ -45,6 +45,8 @@ struct BatchOperation {
     var all = element.members()
     while let next = all.next() {
       guard let member = Member.all.first(where: { next.name.isString($0.name) }) else { throw .unknownBatchMember }
+      // Only `value` can be null; for other members it means absent.
+      if next.value.kind == .null, member != .value { continue }
       guard !has(member) else { throw Problem(.invalid, "An operation has a duplicate member.") }
       members |= 1 << member.rawValue
       try read(member, next.value, &scratch)
@@ -59,8 +61,8 @@ struct BatchOperation {
   /// Whether it says `"ttl":0`: the value never expires, whatever its map's settings say.
   var isLasting: Bool { has(.ttl) && options.timeToLive == 0 && kind.takesTimeToLive }
 
-  /// Why a member doesn't go with the op, as far as the `Operation` doesn't show it. Serializers write `null` and
-  /// `false` for what is absent.
+  /// Why a member doesn't go with the op, as far as the `Operation` doesn't show it. Members with their default
+  /// values go with any op.
   var misplacedMember: Problem? {
     // A get returns base64 where the value needs it.
     if kind != .put, isBase64 && kind != .get || value.map({ $0.kind != .null }) == true {
@@ -70,7 +72,7 @@ struct BatchOperation {
     if kind == .put, isBase64, value?.kind != .string {
       return Problem(.invalid, "base64 requires a value that is a string.")
     }
-    return has(.by) && kind != .increment ? Problem(.invalid, "by applies only to incr.") : nil
+    return options.delta != 1 && kind != .increment ? Problem(.invalid, "by applies only to incr.") : nil
   }
 
   /// The operation to execute.
@@ -94,13 +96,13 @@ struct BatchOperation {
     case .key: key = try Self.string(value, else: .badBatchName, &scratch)
     case .value: self.value = value
     case .base64: isBase64 = try Self.require(value.boolean, Problem(.invalid, "base64 must be true or false."))
-    case .by: options.delta = try Self.require(value.integer, Problem(.invalid, "by must be a 64-bit integer."))
-    case .min: bounds.least = try Self.require(value.integer, .badBound)
-    case .max: bounds.most = try Self.require(value.integer, .badBound)
+    case .by: options.delta = try Self.require(value.wholeNumber, Problem(.invalid, "by must be a 64-bit integer."))
+    case .min: bounds.least = try Self.require(value.wholeNumber, .badBound)
+    case .max: bounds.most = try Self.require(value.wholeNumber, .badBound)
     case .renew: bounds.keepsExpiry = try !Self.require(value.boolean, .badRenewal)
     case .ttl:
       let text = value.kind == .string ? try Self.string(value, else: .badBatchDuration, &scratch) : value.bytes
-      options.timeToLive = try Self.require(Text.parseDuration(text.bytes), .badBatchDuration)
+      options.timeToLive = try Self.require(text.asDuration, .badBatchDuration)
     case .ifMatch: options.ifMatch = try Self.entityTags(value, &scratch)
     case .ifNoneMatch: options.ifNoneMatch = try Self.entityTags(value, &scratch)
     case .w:

@@ -55,10 +55,8 @@ struct BatchRequest {
     var operation = Operation(kind: .put, key: KeyRef(UnsafeRawBufferPointer(start: request.bytes, count: 1)))
     try shard.readQuery(head, request.bytes) { (shard, name, value) throws(Problem) in
       if name.equals("atomic") {
-        guard value.equals("true") || value.equals("false") else {
-          throw Problem(.invalid, "atomic must be true or false.")
-        }
-        isAtomic = value.equals("true")
+        guard let flag = value.asBoolean else { throw Problem(.invalid, "atomic must be true or false.") }
+        isAtomic = flag
         return
       }
       guard name.equals("w") || name.equals("timeout") || name.equals("read") else {
@@ -71,7 +69,7 @@ struct BatchRequest {
     common = operation.options
   }
 
-  /// The array of operations: the whole document, or its member beside `atomic`.
+  /// The array of operations: the whole document, or its member beside `atomic`, which is null if it is empty.
   private mutating func operations(of document: JSONValue) throws(Problem) -> JSONValue {
     if document.kind == .array { return document }
     let malformed = Problem(
@@ -81,14 +79,14 @@ struct BatchRequest {
     var stated: Bool? = isAtomic ? true : nil
     var members = document.members()
     while let member = members.next() {
-      if member.name.isString("operations") && member.value.kind == .array && operations == nil {
+      if member.name.isString("operations") && [.array, .null].contains(member.value.kind) && operations == nil {
         operations = member.value
       } else if member.name.isString("atomic"), let flag = member.value.boolean {
         guard stated ?? flag == flag else {
           throw Problem(.invalid, "The query and the body have different values for atomic.")
         }
         (isAtomic, stated) = (flag, flag)
-      } else {
+      } else if !member.name.isString("atomic") || member.value.kind != .null {
         throw malformed
       }
     }

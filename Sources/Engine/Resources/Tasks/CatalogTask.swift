@@ -25,7 +25,7 @@ final class CatalogTask: HTTPTask, RequestTask {
     var prefix: [UInt8] = []
     try shard.readQuery(http.head, http.bytes) { (shard, name, value) throws(Problem) in
       if name.equals("limit") {
-        guard let limit = Text.parseSigned(value.bytes), limit >= 1, limit <= Limits.summaryEntries else {
+        guard let limit = value.asInteger, limit >= 1, limit <= Limits.summaryEntries else {
           throw Problem(.invalid, "limit must be a number from 1 to 1000.")
         }
         request.limit = Int(limit)

@@ -24,17 +24,15 @@ struct ListingQuery {
       }
       prefix = [UInt8](value)
     } else if name.equals("limit") {
-      guard let number = Text.parseSigned(value.bytes), number >= 1, number <= shard.limits.listingKeys else {
+      guard let number = value.asInteger, number >= 1, number <= shard.limits.listingKeys else {
         throw Problem(.invalid, "limit must be a number from 1 to limits.listingKeys (10000 by default).")
       }
       limit = Int(number)
     } else if name.equals("after") {
       after = [UInt8](value)
     } else if name.equals("values") {
-      guard value.equals("true") || value.equals("false") else {
-        throw Problem(.invalid, "values must be true or false.")
-      }
-      showsValues = value.equals("true")
+      guard let flag = value.asBoolean else { throw Problem(.invalid, "values must be true or false.") }
+      showsValues = flag
     } else if name.equals("order") {
       try read(order: value)
     } else if name.equals("wait") {

@@ -15,7 +15,7 @@ final class LostWritesTask: HTTPTask, RequestTask {
     page.limit = 100
     try shard.readQuery(request.head, request.bytes) { (shard, name, value) throws(Problem) in
       if name.equals("limit") {
-        guard let limit = Text.parseSigned(value.bytes), 1...1000 ~= limit else {
+        guard let limit = value.asInteger, 1...1000 ~= limit else {
           throw Problem(.invalid, "limit must be a number from 1 to 1000.")
         }
         page.limit = Int(limit)

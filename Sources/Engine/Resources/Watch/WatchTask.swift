@@ -42,10 +42,8 @@ final class WatchTask: HTTPTask, RequestTask {
       } else if word.equals("from") {
         from = [UInt8](value)
       } else if word.equals("values") {
-        guard value.equals("true") || value.equals("false") else {
-          throw Problem(.invalid, "values must be true or false.")
-        }
-        showsValues = value.equals("true")
+        guard let flag = value.asBoolean else { throw Problem(.invalid, "values must be true or false.") }
+        showsValues = flag
       } else {
         throw shard.unknownParameter(word, known: "map, prefix, from and values")
       }
