@@ -22,9 +22,16 @@ info:
       9457) whose `detail` explains what to do.
     - With `--token-file`, a node returns 401 without a token and 403 if the token doesn't permit the request; only `/`,
       `/livez`, `/readyz` and `/health` are public. A cross-origin write also gets 403, unless `--allow-origin` lists
-      the origin. These two statuses aren't listed below.
+      the origin.
+    - In a JSON body, `null` for an optional field is the same as omitting it, except for `value`, `reply` and `data`.
+      Integers may be written like `1.0` or `1e3`, and booleans in the query in any case.
     - A request that violates HTTP/1.1 or a limit before it is routed gets 400, 408, 413, 414, 417, 431, 501, 503 or
       505, and the connection is closed. These are listed below only where a well-formed request can cause them.
+security:
+  - bearerToken: []
+  - {}
+servers:
+  - url: http://localhost:3000
 tags:
   - name: keys
     description: Operations on keys.
@@ -39,10 +46,11 @@ paths:
     summary: A key of the map `default`.
     parameters:
       - $ref: '#/components/parameters/key'
-    get: &get
+    get:
+      operationId: getKey
       tags: [keys]
       summary: Get the value, or with `at` a part of a JSON value
-      parameters:
+      parameters: &getParameters
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/ifMatch'
         - $ref: '#/components/parameters/ifNoneMatch'
@@ -53,11 +61,10 @@ paths:
           in: query
           description: |
             How long to wait for a change if the key's revision matches If-None-Match or, without that header, if the
-            key doesn't exist. At most an hour. The units `s`, `m` and `h` are also accepted. A node that stops ends
-            the wait with 503.
+            key doesn't exist. For example `30s`; at most an hour. A node that stops ends the wait with 503.
           schema:
             type: string
-            pattern: '^[0-9]{1,3}ms$'
+            pattern: '^[0-9]+([mM][sS]|[smhSMH])?$'
         - $ref: '#/components/parameters/redirect'
         - $ref: '#/components/parameters/touch'
       responses: &getResponses
@@ -70,7 +77,11 @@ paths:
               $ref: '#/components/headers/Kvd-TTL'
             Kvd-Stale:
               $ref: '#/components/headers/Kvd-Stale'
-          content:
+          content: &bytes
+            application/octet-stream: &binary
+              schema:
+                type: string
+                format: binary
             '*/*': {}
         '304':
           description: If-None-Match matches the current revision.
@@ -86,6 +97,10 @@ paths:
                 type: string
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '404':
           $ref: '#/components/responses/NotFound'
         '409':
@@ -107,23 +122,42 @@ paths:
         '507':
           $ref: '#/components/responses/Full'
     head:
+      operationId: headKey
       tags: [keys]
       summary: Same as GET, without the body
-      parameters:
+      parameters: &headParameters
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/ifMatch'
         - $ref: '#/components/parameters/ifNoneMatch'
         - $ref: '#/components/parameters/read'
         - $ref: '#/components/parameters/minRevision'
         - $ref: '#/components/parameters/timeout'
-      responses: *getResponses
-    put: &put
+      responses: &headResponses
+        '200':
+          description: The key exists.
+          headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Kvd-TTL:
+              $ref: '#/components/headers/Kvd-TTL'
+            Kvd-Stale:
+              $ref: '#/components/headers/Kvd-Stale'
+        '304':
+          description: If-None-Match matches the current revision.
+        '404':
+          description: There is no such key, or nothing at the pointer.
+        4XX:
+          description: Any other client error of GET, without a body.
+        5XX:
+          description: Any server error of GET, without a body.
+    put:
+      operationId: putKey
       tags: [keys]
       summary: Store the value, or set a part of a JSON value
-      description: |
+      description: &putDescription |
         Without `at`, the body replaces the value. With `at`, the body is JSON that is set at the pointer; missing
         parent containers are created, and an existing value keeps its Content-Type and time to live.
-      parameters:
+      parameters: &putParameters
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/ttl'
         - $ref: '#/components/parameters/renew'
@@ -136,14 +170,12 @@ paths:
         - $ref: '#/components/parameters/prefer'
         - $ref: '#/components/parameters/idempotencyKey'
       requestBody: &value
-        description: The value, of any type; its Content-Type is stored (at most 255 bytes).
-        content:
-          application/octet-stream: {}
-          text/plain; charset=utf-8:
-            schema:
-              type: string
+        description: The value. Any other media type and any other JSON is accepted too; the Content-Type is stored.
+        content: &anyBody
+          application/octet-stream: *binary
           application/json:
-            schema: {}
+            schema:
+              $ref: '#/components/schemas/JSONObject'
       responses: &written
         '200':
           $ref: '#/components/responses/Replaced'
@@ -151,6 +183,10 @@ paths:
           $ref: '#/components/responses/Created'
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '409':
           $ref: '#/components/responses/Conflict'
         '412':
@@ -171,10 +207,11 @@ paths:
           $ref: '#/components/responses/Unknown'
         '507':
           $ref: '#/components/responses/Full'
-    post: &post
+    post:
+      operationId: postKey
       tags: [keys]
       summary: Increment, append, or send a request to a worker; without `op` or `send`, same as PUT
-      description: |
+      description: &postDescription |
         `op=incr` adds `by` to a decimal 64-bit integer (a missing key counts as 0) and returns the sum. `op=append`
         appends the body (a missing key counts as empty). Both keep an existing value's Content-Type and time to live.
         `op=touch` sets the time to live to `ttl` and changes nothing else, not even the ETag.
@@ -182,7 +219,7 @@ paths:
         or an error. It can be combined with `answer`, `w` and `timeout`.
         Use an Idempotency-Key if the request may be retried. (PUT also accepts `op`, but clients and proxies may retry
         a PUT automatically, which would apply it twice.)
-      parameters:
+      parameters: &postParameters
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/op'
         - name: send
@@ -212,64 +249,21 @@ paths:
         - $ref: '#/components/parameters/ifNoneMatch'
         - $ref: '#/components/parameters/idempotencyKey'
       requestBody: *value
-      responses:
+      responses: &postResponses
         '200':
           $ref: '#/components/responses/Replaced'
         '201':
           $ref: '#/components/responses/Created'
         '202':
           description: The request was accepted for delivery to a worker (see `answer`).
-        '400':
-          $ref: '#/components/responses/BadRequest'
-        '409':
-          $ref: '#/components/responses/Conflict'
-        '412':
-          $ref: '#/components/responses/PreconditionFailed'
-        '413':
-          $ref: '#/components/responses/ContentTooLarge'
-        '414':
-          $ref: '#/components/responses/KeyTooLong'
-        '422':
-          $ref: '#/components/responses/KeyReused'
-        '429':
-          $ref: '#/components/responses/TooManyWaiting'
-        '431':
-          $ref: '#/components/responses/HeadTooLarge'
-        '503':
-          $ref: '#/components/responses/Unavailable'
-        '504':
-          $ref: '#/components/responses/Unknown'
-        '507':
-          $ref: '#/components/responses/Full'
-    delete: &delete
-      tags: [keys]
-      summary: Delete the key, or with `at` a part of a JSON value
-      parameters:
-        - $ref: '#/components/parameters/at'
-        - $ref: '#/components/parameters/w'
-        - $ref: '#/components/parameters/timeout'
-        - $ref: '#/components/parameters/read'
-        - $ref: '#/components/parameters/minRevision'
-        - $ref: '#/components/parameters/ifMatch'
-        - $ref: '#/components/parameters/ifNoneMatch'
-        - $ref: '#/components/parameters/prefer'
-        - $ref: '#/components/parameters/idempotencyKey'
-      responses:
-        '200':
-          description: |
-            With `at`, ETag is the revision of the edited value. With `Prefer`, the body is the previous value.
-          headers:
-            ETag:
-              $ref: '#/components/headers/ETag'
-          content:
-            '*/*': {}
         '204':
-          description: The key was deleted; ETag is the revision of the deletion.
-          headers:
-            ETag:
-              $ref: '#/components/headers/ETag'
+          description: The worker replied with this status.
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '404':
           $ref: '#/components/responses/NotFound'
         '409':
@@ -292,13 +286,69 @@ paths:
           $ref: '#/components/responses/Unknown'
         '507':
           $ref: '#/components/responses/Full'
-    patch: &patch
+    delete:
+      operationId: deleteKey
+      tags: [keys]
+      summary: Delete the key, or with `at` a part of a JSON value
+      parameters: &deleteParameters
+        - $ref: '#/components/parameters/at'
+        - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/timeout'
+        - $ref: '#/components/parameters/read'
+        - $ref: '#/components/parameters/minRevision'
+        - $ref: '#/components/parameters/ifMatch'
+        - $ref: '#/components/parameters/ifNoneMatch'
+        - $ref: '#/components/parameters/prefer'
+        - $ref: '#/components/parameters/idempotencyKey'
+      responses: &deleteResponses
+        '200':
+          description: |
+            With `at`, ETag is the revision of the edited value. With `Prefer`, the body is the previous value.
+          headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
+          content: *bytes
+        '204':
+          description: The key was deleted; ETag is the revision of the deletion.
+          headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '404':
+          $ref: '#/components/responses/NotFound'
+        '409':
+          $ref: '#/components/responses/Conflict'
+        '412':
+          $ref: '#/components/responses/PreconditionFailed'
+        '413':
+          $ref: '#/components/responses/ContentTooLarge'
+        '414':
+          $ref: '#/components/responses/KeyTooLong'
+        '422':
+          $ref: '#/components/responses/KeyReused'
+        '429':
+          $ref: '#/components/responses/TooManyWaiting'
+        '431':
+          $ref: '#/components/responses/HeadTooLarge'
+        '503':
+          $ref: '#/components/responses/Unavailable'
+        '504':
+          $ref: '#/components/responses/Unknown'
+        '507':
+          $ref: '#/components/responses/Full'
+    patch:
+      operationId: patchKey
       tags: [keys]
       summary: Edit the JSON value with a JSON Merge Patch or a JSON Patch
-      description: |
+      description: &patchDescription |
         An edit is atomic and leaves all other bytes unchanged. If the key is missing, a merge patch creates it and a
         JSON Patch gets 404. An operation that can't be applied to the document gets 409, a malformed patch 400.
-      parameters:
+      parameters: &patchParameters
         - $ref: '#/components/parameters/ttl'
         - $ref: '#/components/parameters/w'
         - $ref: '#/components/parameters/timeout'
@@ -307,23 +357,26 @@ paths:
         - $ref: '#/components/parameters/ifMatch'
         - $ref: '#/components/parameters/ifNoneMatch'
         - $ref: '#/components/parameters/idempotencyKey'
-      requestBody:
+      requestBody: &patchBody
+        description: A JSON Merge Patch (RFC 7396), or a JSON Patch (RFC 6902), which is an array of `PatchOperation`.
         required: true
         content:
           application/merge-patch+json:
             schema: {}
+          # An array of PatchOperation. With that as its schema, every PATCH of openapi-python-client 0.29 fails.
           application/json-patch+json:
-            schema:
-              type: array
-              items:
-                $ref: '#/components/schemas/PatchOperation'
-      responses:
+            example: [{op: add, path: /tags/-, value: admin}]
+      responses: &patchResponses
         '200':
           $ref: '#/components/responses/Replaced'
         '201':
           $ref: '#/components/responses/Created'
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '404':
           $ref: '#/components/responses/NotFound'
         '409':
@@ -348,10 +401,11 @@ paths:
           $ref: '#/components/responses/Unknown'
         '507':
           $ref: '#/components/responses/Full'
-    options: &options
+    options:
+      operationId: optionsKey
       tags: [keys]
       summary: List the allowed methods and patch formats
-      responses:
+      responses: &optionsResponses
         '204':
           $ref: '#/components/responses/Methods'
   /v1/maps/{map}/{key}:
@@ -359,14 +413,56 @@ paths:
     parameters:
       - $ref: '#/components/parameters/map'
       - $ref: '#/components/parameters/key'
-    get: *get
-    put: *put
-    post: *post
-    delete: *delete
-    patch: *patch
-    options: *options
+    get:
+      operationId: getMapKey
+      tags: [keys]
+      summary: Get the value, or with `at` a part of a JSON value
+      parameters: *getParameters
+      responses: *getResponses
+    head:
+      operationId: headMapKey
+      tags: [keys]
+      summary: Same as GET, without the body
+      parameters: *headParameters
+      responses: *headResponses
+    put:
+      operationId: putMapKey
+      tags: [keys]
+      summary: Store the value, or set a part of a JSON value
+      description: *putDescription
+      parameters: *putParameters
+      requestBody: *value
+      responses: *written
+    post:
+      operationId: postMapKey
+      tags: [keys]
+      summary: Increment, append, or send a request to a worker; without `op` or `send`, same as PUT
+      description: *postDescription
+      parameters: *postParameters
+      requestBody: *value
+      responses: *postResponses
+    delete:
+      operationId: deleteMapKey
+      tags: [keys]
+      summary: Delete the key, or with `at` a part of a JSON value
+      parameters: *deleteParameters
+      responses: *deleteResponses
+    patch:
+      operationId: patchMapKey
+      tags: [keys]
+      summary: Edit the JSON value with a JSON Merge Patch or a JSON Patch
+      description: *patchDescription
+      parameters: *patchParameters
+      requestBody: *patchBody
+      responses: *patchResponses
+    options:
+      operationId: optionsMapKey
+      tags: [keys]
+      summary: List the allowed methods and patch formats
+      responses: *optionsResponses
   /v1/maps:
     get:
+      operationId: listMaps
       tags: [maps]
       summary: List the cluster's maps, sorted by name, with their sizes and settings
       description: |
@@ -404,12 +500,17 @@ paths:
                       type: string
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '503':
           $ref: '#/components/responses/Unavailable'
   /v1/maps/{map}:
     parameters:
       - $ref: '#/components/parameters/map'
     get:
+      operationId: listKeys
       tags: [maps]
       summary: List one page of the map's keys, with the map's settings
       description: |
@@ -432,8 +533,7 @@ paths:
           in: query
           description: Whether to include each value and ETag. By default, only if `order` is `value` or `-value`.
           schema:
-            type: string
-            enum: ['true', 'false']
+            type: boolean
         - name: order
           in: query
           description: |
@@ -444,12 +544,11 @@ paths:
             enum: [key, '-key', value, '-value', hash]
         - name: limit
           in: query
-          description: The maximum number of keys in the page, up to `limits.listingKeys`.
+          description: The maximum number of keys in the page, up to `limits.listingKeys`; 1000 if omitted.
           schema:
             type: integer
             minimum: 1
             maximum: 10000
-            default: 1000
         - name: handle
           in: query
           description: Poll as a worker for a request of this type, instead of listing keys. Combines only with `wait`.
@@ -457,10 +556,10 @@ paths:
             $ref: '#/components/schemas/JobType'
         - name: wait
           in: query
-          description: How long to wait for a request, at most an hour. The units `s`, `m` and `h` are also accepted.
+          description: How long to wait for a request, such as `30s`; at most an hour.
           schema:
             type: string
-            pattern: '^[0-9]{1,3}ms$'
+            pattern: '^[0-9]+([mM][sS]|[smhSMH])?$'
       responses:
         '204':
           description: With `handle`, no request is available.
@@ -490,7 +589,7 @@ paths:
                                 type: [string, 'null']
                               base64:
                                 description: The value isn't UTF-8 and is base64-encoded.
-                                const: true
+                                type: boolean
                               etag:
                                 type: string
                     next:
@@ -499,6 +598,10 @@ paths:
                       $ref: '#/components/schemas/MapSettingsShown'
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '413':
           $ref: '#/components/responses/ContentTooLarge'
         '414':
@@ -506,6 +609,7 @@ paths:
         '503':
           $ref: '#/components/responses/Unavailable'
     post:
+      operationId: completeJob
       tags: [maps]
       summary: Complete a request as a worker
       description: |
@@ -529,6 +633,10 @@ paths:
           description: The change has met the sender's write concern.
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '409':
           $ref: '#/components/responses/Conflict'
         '413':
@@ -542,6 +650,7 @@ paths:
         '507':
           $ref: '#/components/responses/Full'
     put:
+      operationId: putMapSettings
       tags: [maps]
       summary: Replace the map's settings
       description: |
@@ -573,6 +682,10 @@ paths:
                     $ref: '#/components/schemas/MapSettingsShown'
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '409':
           $ref: '#/components/responses/Conflict'
         '413':
@@ -585,6 +698,7 @@ paths:
           $ref: '#/components/responses/Full'
   /v1/batch:
     post:
+      operationId: batch
       tags: [keys]
       summary: Execute multiple operations in one request
       description: |
@@ -623,7 +737,6 @@ paths:
                   properties:
                     atomic:
                       type: boolean
-                      default: false
                     operations:
                       $ref: '#/components/schemas/BatchOperations'
       responses:
@@ -637,6 +750,10 @@ paths:
                   $ref: '#/components/schemas/BatchResult'
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '404':
           $ref: '#/components/responses/NotFound'
         '409':
@@ -659,6 +776,7 @@ paths:
           $ref: '#/components/responses/Full'
   /v1/logs:
     get:
+      operationId: listLogs
       tags: [logs]
       summary: List the cluster's logs, sorted by name, with their sizes and retention limits
       description: |
@@ -695,12 +813,17 @@ paths:
                       type: string
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '503':
           $ref: '#/components/responses/Unavailable'
   /v1/logs/{log}:
     parameters:
       - $ref: '#/components/parameters/log'
     get:
+      operationId: readLog
       tags: [logs]
       summary: Read, wait for, or follow messages
       description: |
@@ -718,6 +841,7 @@ paths:
           in: query
           description: With `cursor`, pages include a `cursor`, and streamed messages have cursors as their ids.
           schema:
+            type: string
             enum: [position, cursor]
         - name: read
           in: query
@@ -725,24 +849,25 @@ paths:
             `local` reads this node's replica, and `committed` only the owner's. The default reads from the owner, and
             falls back to the local replica if there is no majority.
           schema:
+            type: string
             enum: [local, committed]
         - name: limit
           in: query
-          description: The maximum number of messages; capped at 10000.
+          description: The maximum number of messages. A page has 100 by default, and at most 10000.
           schema:
             type: integer
             format: int64
             minimum: 1
             maximum: 9223372036854775807
-            default: 100
-        - name: wait
+        - &logWait
+          name: wait
           in: query
           description: |
-            How long to wait if there is no message yet, at most an hour. The units `s`, `m` and `h` are also accepted.
+            How long to wait if there is no message yet, such as `30s`; at most an hour.
             A node that stops ends the wait with an empty page or with 503.
           schema:
             type: string
-            pattern: '^[0-9]{1,3}ms$'
+            pattern: '^[0-9]+([mM][sS]|[smhSMH])?$'
       responses:
         '200':
           description: The messages, and the log's first and last positions.
@@ -762,7 +887,7 @@ paths:
                     type: string
                   reset:
                     description: The log has restarted since the cursor; the page begins with its oldest message.
-                    const: true
+                    type: boolean
                   messages:
                     type: array
                     items:
@@ -775,29 +900,34 @@ paths:
                           type: string
                         value: {}
                         base64:
-                          const: true
+                          type: boolean
             text/event-stream:
               schema:
                 type: string
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '503':
           $ref: '#/components/responses/Unavailable'
     post:
+      operationId: appendToLog
       tags: [logs]
       summary: Append a message, or each line of the body
       parameters:
         - name: split
           in: query
           schema:
+            type: string
             enum: [lines]
         - $ref: '#/components/parameters/w'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/idempotencyKey'
       requestBody:
-        content:
-          '*/*':
-            schema: {}
+        description: The message. Any other media type and any other JSON is accepted too.
+        content: *anyBody
       responses:
         '201': &appended
           description: The message's position, or the positions of the first and last lines.
@@ -821,6 +951,12 @@ paths:
                     $ref: '#/components/schemas/Revision'
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '409':
+          $ref: '#/components/responses/PositionUnknown'
         '413':
           $ref: '#/components/responses/ContentTooLarge'
         '422':
@@ -832,6 +968,7 @@ paths:
         '507':
           $ref: '#/components/responses/Full'
     put:
+      operationId: putLogSettings
       tags: [logs]
       summary: Set the log's retention limits
       requestBody:
@@ -866,6 +1003,10 @@ paths:
                 required: [log, keep]
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '503':
           $ref: '#/components/responses/Unavailable'
         '504':
@@ -873,6 +1014,7 @@ paths:
         '507':
           $ref: '#/components/responses/Full'
     delete:
+      operationId: deleteLog
       tags: [logs]
       summary: Delete the log
       responses:
@@ -880,6 +1022,10 @@ paths:
           description: The log was deleted; the next message gets position 1.
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '404':
           $ref: '#/components/responses/NotFound'
         '503':
@@ -898,6 +1044,7 @@ paths:
           minimum: 1
           maximum: 9223372036854775807
     get:
+      operationId: getLogMessage
       tags: [logs]
       summary: Get one message as it was sent
       responses:
@@ -906,17 +1053,20 @@ paths:
           headers:
             ETag:
               $ref: '#/components/headers/ETag'
-          content:
-            '*/*':
-              schema: {}
+          content: *bytes
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '404':
           $ref: '#/components/responses/NotFound'
         '503':
           $ref: '#/components/responses/Unavailable'
   /v1/snapshot:
     get:
+      operationId: getSnapshot
       tags: [node]
       summary: Take a snapshot of the cluster
       description: |
@@ -941,9 +1091,14 @@ paths:
                 format: binary
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '503':
           $ref: '#/components/responses/Unavailable'
     post:
+      operationId: restoreSnapshot
       tags: [node]
       summary: Restore a snapshot
       description: |
@@ -991,12 +1146,17 @@ paths:
                     minimum: 0
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '413':
           $ref: '#/components/responses/ContentTooLarge'
         '503':
           $ref: '#/components/responses/Unavailable'
   /v1/watch:
     get:
+      operationId: watch
       tags: [maps]
       summary: Watch a map
       description: |
@@ -1033,13 +1193,34 @@ paths:
                 type: string
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '503':
           $ref: '#/components/responses/Unavailable'
   /messages:
     get:
+      operationId: readMessages
       tags: [logs]
       summary: Read the log `messages`
-      description: Returns the first 10000 messages at most; `from`, `limit` and `wait` work as for `/v1/logs/{log}`.
+      description: Returns the first 10000 messages at most.
+      parameters:
+        - name: from
+          in: query
+          description: The first position, or `now` for new messages only.
+          schema:
+            type: string
+            pattern: '^([0-9]{1,18}|now)$'
+        - name: limit
+          in: query
+          description: The maximum number of messages.
+          schema:
+            type: integer
+            format: int64
+            minimum: 1
+            maximum: 9223372036854775807
+        - *logWait
       responses:
         '200':
           description: The data of each message, in order.
@@ -1051,11 +1232,17 @@ paths:
                 properties:
                   data:
                     type: array
+                    items: {}
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '503':
           $ref: '#/components/responses/Unavailable'
     post:
+      operationId: appendMessage
       tags: [logs]
       summary: Append to the log `messages`
       parameters:
@@ -1078,11 +1265,17 @@ paths:
                       type: integer
                       description: How many nodes must hold the message before the response. A different `w` is an error.
                       minimum: 1
-                      maximum: 1
+                      maximum: 1024
       responses:
         '201': *appended
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '409':
+          $ref: '#/components/responses/PositionUnknown'
         '413':
           $ref: '#/components/responses/ContentTooLarge'
         '422':
@@ -1095,6 +1288,8 @@ paths:
           $ref: '#/components/responses/Full'
   /:
     get:
+      operationId: getStatus
+      security: []
       tags: [node]
       summary: Get the node's identity and status
       description: Browsers (requests that accept `application/xhtml+xml`) get the dashboard instead, with an ETag.
@@ -1108,6 +1303,7 @@ paths:
                 required: [status, node, leader, cluster, epoch, quorum, version, cores, uptime_seconds]
                 properties:
                   status:
+                    type: string
                     enum: [goose, duck]
                   node: &node
                     allOf:
@@ -1115,6 +1311,7 @@ paths:
                     required: [state]
                     properties:
                       state:
+                        type: string
                         enum: [seeking, joining, active, down, leaving]
                       waiting:
                         type: string
@@ -1149,6 +1346,8 @@ paths:
                     minimum: 0
   /health:
     get:
+      operationId: getHealth
+      security: []
       tags: [node]
       summary: Get the cluster's health as this node sees it
       responses:
@@ -1163,8 +1362,10 @@ paths:
                 required: [status, role, quorum, state, stalled, warnings, nodes]
                 properties:
                   status:
+                    type: string
                     enum: [healthy, degraded, read-only]
                   role:
+                    type: string
                     enum: [goose, duck]
                   quorum: *quorum
                   state:
@@ -1185,11 +1386,13 @@ paths:
                       required: [status, failed_attempts, state, id]
                       properties:
                         status: &healthStatus
+                          type: string
                           enum: [Healthy, Suspected, Unhealthy]
                         failed_attempts:
                           type: integer
                           description: Consecutive failed pings.
                         state:
+                          type: string
                           enum: [joining, active, down, leaving, removed]
                         id:
                           type: string
@@ -1200,6 +1403,8 @@ paths:
           content: *health
   /livez:
     get:
+      operationId: getLiveness
+      security: []
       tags: [node]
       summary: Liveness probe
       responses:
@@ -1217,6 +1422,8 @@ paths:
                 $ref: '#/components/schemas/Problem'
   /readyz:
     get:
+      operationId: getReadiness
+      security: []
       tags: [node]
       summary: Readiness probe
       parameters:
@@ -1246,6 +1453,7 @@ paths:
                 type: string
   /v1/cluster:
     get:
+      operationId: getCluster
       tags: [node]
       summary: Get this node's view of the cluster, and its own statistics
       parameters:
@@ -1324,14 +1532,23 @@ paths:
                           type: string
                         http:
                           type: [string, 'null']
+                          description: Where clients reach it; its `--advertise` address if it has one.
+                        internal_http:
+                          type: [string, 'null']
+                          description: Its own HTTP address. Present only if `http` is an advertised address.
+                        binary:
+                          type: string
+                          description: The advertised address of the binary protocol, if any; otherwise use `peer`.
                         peer:
                           type: [string, 'null']
                         state:
+                          type: string
                           enum: [joining, active, down, leaving]
                         status: *healthStatus
                         failed_attempts:
                           type: integer
                         role:
+                          type: string
                           enum: [goose, duck]
                         voter:
                           type: boolean
@@ -1376,8 +1593,13 @@ paths:
                   stalled_copies:
                     type: integer
                     description: Copies on this node that have made no progress for 10 s.
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
   /v1/usage:
     get:
+      operationId: getUsage
       tags: [node]
       summary: Get the memory use and request counters of every member
       responses:
@@ -1420,8 +1642,13 @@ paths:
                       type: string
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
   /v1/ring:
     get:
+      operationId: getRing
       tags: [node]
       summary: Get the owner and replicas of a key's partition, or of all partitions
       parameters:
@@ -1460,6 +1687,7 @@ paths:
                       epoch:
                         type: integer
                       state:
+                        type: string
                         enum: [active, fenced, stalled]
                       http:
                         type: [string, 'null']
@@ -1470,6 +1698,9 @@ paths:
                         type: integer
                       nodes:
                         type: array
+                        description: The members, with `name`, `id` and their addresses as in `/v1/cluster`.
+                        items:
+                          $ref: '#/components/schemas/Named'
                       partitions:
                         type: array
                         minItems: 1024
@@ -1479,12 +1710,17 @@ paths:
                           required: [owner, replicas, synced, epoch, state]
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '414':
           $ref: '#/components/responses/KeyTooLong'
         '503':
           $ref: '#/components/responses/Unavailable'
   /v1/lost:
     get:
+      operationId: listLostWrites
       tags: [node]
       summary: List acknowledged writes lost in failovers on all nodes, newest first
       description: |
@@ -1534,6 +1770,7 @@ paths:
                           type: string
                           description: Truncated to 512 bytes.
                         operation:
+                          type: string
                           enum: [put, delete]
                         written:
                           type: integer
@@ -1615,8 +1852,13 @@ paths:
                           description: The epoch in which it continued.
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
   /v1/recover:
     post:
+      operationId: recover
       tags: [node]
       summary: Continue without permanently lost members
       description: |
@@ -1636,8 +1878,7 @@ paths:
           in: query
           description: Continue without the snapshot that the node is waiting for (`awaited_data` in `/v1/cluster`).
           schema:
-            type: string
-            enum: ['true']
+            type: boolean
       responses:
         '204':
           description: The node no longer waits for the snapshot.
@@ -1665,6 +1906,10 @@ paths:
                   quorum: *quorum
         '400':
           $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
         '409':
           description: |
             The cluster isn't waiting for lost members, or a listed node is reachable or not a member. Nothing changed.
@@ -1676,6 +1921,7 @@ paths:
           $ref: '#/components/responses/Unavailable'
   /v1/session:
     post:
+      operationId: startSession
       tags: [node]
       summary: Start a session with the token of this request
       description: |
@@ -1683,7 +1929,12 @@ paths:
       responses:
         '204':
           description: The cookie is set. It is hidden from scripts and not sent with cross-site requests.
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
     delete:
+      operationId: endSession
       tags: [node]
       summary: Remove the cookie
       responses:
@@ -1691,6 +1942,7 @@ paths:
           description: The cookie was removed.
   /metrics:
     get:
+      operationId: getMetrics
       tags: [node]
       summary: Get counters and latency histograms in the Prometheus text format 0.0.4
       responses:
@@ -1700,7 +1952,16 @@ paths:
             text/plain; version=0.0.4; charset=utf-8:
               schema:
                 type: string
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
 components:
+  securitySchemes:
+    bearerToken:
+      type: http
+      scheme: bearer
+      description: A token of the node's `--token-file`. A node without that option needs none.
   parameters:
     key:
       name: key
@@ -1738,6 +1999,7 @@ components:
       name: op
       in: query
       schema:
+        type: string
         enum: [incr, append, touch]
     touch:
       name: touch
@@ -1749,13 +2011,12 @@ components:
     by:
       name: by
       in: query
-      description: The amount to add. Valid only with `op=incr`.
+      description: The amount that `op=incr` adds; 1 if omitted.
       schema:
         type: integer
         format: int64
         minimum: -9223372036854775808
         maximum: 9223372036854775807
-        default: 1
     min:
       name: min
       in: query
@@ -1775,7 +2036,7 @@ components:
       in: query
       description: If `false`, an existing key keeps its time to live, and `ttl` applies only to new keys.
       schema:
-        enum: ['true', 'false']
+        type: boolean
     ttl:
       name: ttl
       in: query
@@ -1812,13 +2073,14 @@ components:
         that no other node has acknowledged a newer value. The status is 503 if the level can't be met, and 504 on
         timeout. On a single node all three are equivalent.
       schema:
+        type: string
         enum: [local, committed, linearizable]
     redirect:
       name: redirect
       in: query
       description: If this node has no replica, redirect to the key's owner (307) instead of forwarding the request.
       schema:
-        enum: ['true', 'false']
+        type: boolean
     minRevision:
       name: min-revision
       in: query
@@ -1842,6 +2104,7 @@ components:
       in: header
       description: With `return=representation`, the response is the key's previous value, with its Content-Type.
       schema:
+        type: string
         enum: [return=representation, return=minimal]
     idempotencyKey:
       name: Idempotency-Key
@@ -1881,6 +2144,7 @@ components:
         The response may lack acknowledged writes. `replica`: another node owns the key, and writes in flight are
         missing. `cut-off`: this node can't reach a majority, and the others may have continued without it.
       schema:
+        type: string
         enum: [replica, cut-off]
     ETag:
       description: The revision as a strong entity tag.
@@ -1898,6 +2162,9 @@ components:
         type: string
         pattern: '^[0-9]+ms$'
   schemas:
+    JSONObject:
+      type: object
+      additionalProperties: true
     JobType:
       type: string
       pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$'
@@ -1918,10 +2185,13 @@ components:
             The request body: JSON if its Content-Type is JSON, otherwise a string.
         value:
           description: The key's value, in the same form; null if it has none.
+        removes:
+          description: In a map in mode `checked`, the write to validate is a deletion.
+          type: boolean
         base64:
           description: |
             `body` and `value` are base64-encoded because one of them isn't text.
-          const: true
+          type: boolean
     JobAnswer:
       description: A worker's result for a request.
       type: object
@@ -1933,6 +2203,7 @@ components:
           description: The reply to the sender, in the same form.
         status:
           description: The status for the sender. With an error status the key is unchanged.
+          type: integer
           enum: [200, 201, 202, 204, 400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502]
           default: 200
         ttl:
@@ -1949,9 +2220,8 @@ components:
     EntityTags:
       description: Either `*` or a comma-separated list of quoted entity tags (RFC 9110, section 13.1).
       type: string
-      anyOf:
-        - const: '*'
-        - pattern: '^(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*$'
+      pattern: '^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$'
+      examples: ['*', '"17-1-42"']
     Problem:
       type: object
       required: [type, title, status, detail]
@@ -1992,6 +2262,7 @@ components:
           minimum: 1
           maximum: 64
         mode:
+          type: string
           enum: [replicated, cache, atomic, checked]
         ttl:
           $ref: '#/components/schemas/Duration'
@@ -2008,6 +2279,7 @@ components:
         replicas:
           type: [integer, 'null']
         mode:
+          type: string
           enum: [replicated, cache, atomic, checked]
         ttl:
           type: string
@@ -2067,6 +2339,7 @@ components:
       required: [op, path]
       properties:
         op:
+          type: string
           enum: [add, remove, replace, move, copy, test]
         path:
           $ref: '#/components/schemas/Pointer'
@@ -2087,6 +2360,7 @@ components:
       additionalProperties: false
       properties:
         op:
+          type: string
           enum: [put, get, delete, incr]
         map:
           type: string
@@ -2122,6 +2396,7 @@ components:
           minimum: 1
           maximum: 1024
         read:
+          type: string
           enum: [local, committed, linearizable]
         if-match: &tags
           description: Same as the header; a single ETag may be unquoted.
@@ -2140,6 +2415,7 @@ components:
       properties:
         stale:
           description: Same as the `Kvd-Stale` header.
+          type: string
           enum: [replica, cut-off]
         status:
           type: integer
@@ -2151,7 +2427,7 @@ components:
           type: string
         base64:
           description: The value isn't UTF-8 and is base64-encoded.
-          const: true
+          type: boolean
         detail:
           type: string
       additionalProperties: false
@@ -2175,8 +2451,7 @@ components:
           $ref: '#/components/headers/ETag'
         Idempotency-Replayed:
           $ref: '#/components/headers/Idempotency-Replayed'
-      content:
-        '*/*': {}
+      content: *bytes
     Methods:
       description: The methods that the resource allows.
       headers:
@@ -2220,6 +2495,15 @@ components:
           required: true
           schema:
             type: string
+      content: *problem
+    Unauthorized:
+      description: The node requires a token, and the request has none or an unknown one.
+      content: *problem
+    Forbidden:
+      description: The token doesn't permit the request, or it is a cross-origin write.
+      content: *problem
+    PositionUnknown:
+      description: A node before 0.4.0 applied this append, and the log was deleted before the retry.
       content: *problem
     KeyReused:
       description: The Idempotency-Key was used for a different write.

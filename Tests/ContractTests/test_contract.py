@@ -1,5 +1,6 @@
 """The OpenAPI document and the server agree: generated requests, right and wrong ones, get only documented answers."""
 
+import json
 import random
 import re
 from pathlib import Path
@@ -7,13 +8,18 @@ from pathlib import Path
 import pytest
 import requests
 import schemathesis
+import yaml
 from hypothesis import HealthCheck, Phase, settings
 from schemathesis import checks
 from schemathesis.specs.openapi.checks import (
     content_type_conformance, negative_data_rejection, positive_data_acceptance)
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs/openapi.yaml"
-SCHEMA = schemathesis.openapi.from_path(DOCUMENT)
+SPECIFICATION = yaml.safe_load(DOCUMENT.read_text())
+# The document leaves this schema out for the sake of a client generator.
+SPECIFICATION["paths"]["/{key}"]["patch"]["requestBody"]["content"]["application/json-patch+json"]["schema"] = {
+    "type": "array", "items": {"$ref": "#/components/schemas/PatchOperation"}}
+SCHEMA = schemathesis.openapi.from_dict(json.loads(json.dumps(SPECIFICATION)))
 # Methods that a resource doesn't list get 405 if they are known here; OPTIONS goes everywhere, and TRACE is 501.
 SCHEMA.config.phases.coverage.unexpected_methods = {"put", "post", "delete", "patch"}
 # What may be found before a fault in the request is: that nothing is there, or another revision, or another request.
@@ -25,7 +31,7 @@ TRANSPORT = {400, 408, 413, 414, 417, 431, 501, 503, 505}
 # 501, 503 and 507 are answers of a healthy server: not in this version, not now, no room.
 HEALTHY = {501, 503, 507}
 # Refusals of requests whose parts are right by the document's grammar: because of what is stored, because two parts
-# exclude each other, or because a number is beyond a bound that a pattern can't say or is written like 13.0.
+# exclude each other, or because a number is beyond a bound that a pattern can't say.
 STATEFUL = {412, 413, 414, 422}
 BEYOND_GRAMMAR = (
     "min-revision belongs to a different", "at can't be combined with append", "by requires", "by applies only",
@@ -104,12 +110,46 @@ def excluded(case, response):
     # OPTIONS looks at nothing but the path's first words, and a batch answers its operations one by one.
     if case.method == "OPTIONS" or (case.path == "/v1/batch" and status == 200 and b'"detail"' in response.content):
         left_out.append(negative_data_rejection)
-    # A client's name for an append is any text, and longer units of `wait` aren't documented to keep this test short.
-    if "wait" in (case.query or {}) or (case.path == "/v1/logs/{log}" and "Idempotency-Key" in (case.headers or {})):
+    # A client's name for an append is any text, and `shorten_waits` may have repaired a request.
+    if shorten_waits(case) or (case.path == "/v1/logs/{log}" and "Idempotency-Key" in (case.headers or {})):
         left_out.append(negative_data_rejection)
-    if status in STATEFUL or (status == 400 and beyond_grammar(case, response)):
+    if accepts_more_than_documented(case):
+        left_out.append(negative_data_rejection)
+    if status in STATEFUL or (status == 400 and (beyond_grammar(case, response) or has_invalid_condition(case))):
         left_out.append(positive_data_acceptance)
     return left_out
+
+
+def shorten_waits(case):
+    """Keeps a request from waiting for changes or for more nodes. Returns whether it could have waited."""
+    if "wait" in (case.query or {}):
+        if re.fullmatch(r"[0-9][0-9.e+-]*[smh]?|[0-9]{4,}ms", str(case.query["wait"]), re.IGNORECASE):
+            case.query["wait"] = "10ms"
+        return True
+    if case.path == "/messages" and "concern" in str(case.body):
+        case.query = {**(case.query or {}), "timeout": "10ms"}
+        return True
+    return False
+
+
+def has_lenient_value(value):
+    if isinstance(value, dict | list):
+        return value == [] or any(map(has_lenient_value, value.values() if isinstance(value, dict) else value))
+    return value is None or isinstance(value, float) or bool(re.fullmatch(r"[0-9]+[.e][0-9.e+-]+", str(value)))
+
+
+def accepts_more_than_documented(case):
+    """Values and messages may be any bytes, and the document describes nulls and floats only in prose."""
+    if "JSONObject" in str(case.operation.definition.raw.get("requestBody")) and not isinstance(case.body, dict):
+        return case.media_type == "application/json" or has_lenient_value(case.query or {})
+    return has_lenient_value(case.body) or has_lenient_value(case.query or {})
+
+
+def has_invalid_condition(case):
+    """Schemathesis counts some conditions as valid although they don't match the document's pattern."""
+    pattern = SPECIFICATION["components"]["schemas"]["EntityTags"]["pattern"]
+    conditions = [(case.headers or {}).get(name, "*") for name in ("If-Match", "If-None-Match")]
+    return not all(re.match(pattern, str(condition)) for condition in conditions)
 
 
 def beyond_grammar(case, response):
@@ -123,6 +163,7 @@ def beyond_grammar(case, response):
     phases=[Phase.explicit, Phase.generate, Phase.shrink],
     suppress_health_check=list(HealthCheck))
 def test_answers_are_as_documented(case, shared_node, session):
+    shorten_waits(case)
     response = case.call(base_url=shared_node.url, session=session, timeout=20)
     if response.status_code >= 400:
         expect_problem(response)
