@@ -1,4 +1,5 @@
 import KVClientCore
+import Wire
 
 /// How a client encrypts its connections.
 package struct ClientEncryption: Sendable {
@@ -11,10 +12,11 @@ package struct ClientEncryption: Sendable {
     self.makeSession = makeSession
   }
 
-  /// The name to verify. An address that was learned from the cluster is not trusted as a name, and certificates
-  /// rarely contain it, so such a node must match the first configured host.
+  /// The name to verify. A node that advertises a DNS name must match it. Certificates rarely contain the IP
+  /// addresses that are learned from the cluster, so other nodes must match the first configured host.
   func name(for address: String, configured: [String]) -> String {
-    serverName ?? SocketPlace.split(configured.contains(address) ? address : configured[0]).host
+    let isNamed = configured.contains(address) || JoinTargets.hasHostName(address)
+    return serverName ?? SocketPlace.split(isNamed ? address : configured[0]).host
   }
 }
 

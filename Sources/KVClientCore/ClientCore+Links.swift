@@ -242,9 +242,14 @@ extension ClientCore {
     let node = ring.page.nodes[owner]
     ring.notBefore[owner] = .max  // until a connection begins or ends
     guard links.count < Self.maximumLinks, node.isPresent else { return }
-    let address = "\(node.address)"
-    let candidates = places.indices.filter {
-      places[$0].node == node.id || places[$0].address == address || (places[$0].isGiven && places[$0].node == .none)
+    let addresses = node.clientAddresses
+    var candidates = places.indices.filter {
+      places[$0].node == node.id || addresses.contains(places[$0].address)
+        || (places[$0].isGiven && places[$0].node == .none)
+    }
+    // Of those with the fewest failures the first is chosen, so the advertised address goes to the front.
+    if let index = candidates.firstIndex(where: { places[$0].address == node.advertised }) {
+      candidates.insert(candidates.remove(at: index), at: 0)
     }
     guard !candidates.contains(where: { places[$0].isUsed && places[$0].node == node.id }) else { return }
     let free = candidates.filter { !places[$0].isUsed }
@@ -314,11 +319,12 @@ extension ClientCore {
 
   /// Knows where the nodes are, and forgets where they were.
   private mutating func learnPlaces() {
-    let nodes = ring.page.nodes.filter { $0.address != .none }
-    let addresses = Set(nodes.map { "\($0.address)" })
+    let addresses = Set(ring.page.nodes.flatMap(\.clientAddresses))
     places.removeAll { !$0.isGiven && !$0.isUsed && !addresses.contains($0.address) }
-    for node in nodes where !places.contains(where: { $0.address == "\(node.address)" }) {
-      places.append(ClientPlace(address: "\(node.address)", isGiven: false, node: node.id))
+    for node in ring.page.nodes {
+      for address in node.clientAddresses where !places.contains(where: { $0.address == address }) {
+        places.append(ClientPlace(address: address, isGiven: false, node: node.id))
+      }
     }
     next = next % places.count
   }

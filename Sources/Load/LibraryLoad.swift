@@ -51,7 +51,10 @@ package final class LibraryLoad: Sendable {
     var configuration = KVClient.Configuration(join: [plan.target.name])
     configuration.token = String(decoding: plan.token, as: UTF8.self)
     configuration.encryption = plan.tls.map { tls in
-      ClientEncryption(serverName: tls.serverName) { try TLSSession(connecting: tls.context, serverName: $0) }
+      ClientEncryption(serverName: tls.explicitName) { name in
+        // The target is already resolved, so the library knows only the names that nodes advertise.
+        try TLSSession(connecting: tls.context, serverName: JoinTargets.hasHostName(name) ? name : tls.serverName)
+      }
     }
     for _ in 0..<plan.connections { clients.append(try await KVClient(configuration: configuration)) }
     defer { for client in clients { client.close() } }

@@ -4,12 +4,15 @@ import TLS
 /// How the connections of a load are encrypted.
 package struct LoadTLS: Sendable {
   let context: TLSContext
-  /// The name that every server's certificate must match.
+  /// The name that the user set for all certificates, if any.
+  let explicitName: String?
+  /// The name that certificates must match, unless the client library connects to an advertised name.
   package let serverName: String
 
-  package init(context: TLSContext, serverName: String) {
+  package init(context: TLSContext, serverName: String?, host: String) {
     self.context = context
-    self.serverName = serverName
+    explicitName = serverName
+    self.serverName = serverName ?? host
   }
 }
 

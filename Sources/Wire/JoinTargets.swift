@@ -43,6 +43,12 @@ package struct JoinTargets: Equatable, Sendable {
 
   package init() {}
 
+  /// Whether the host of `host:port` is a name rather than an IP address.
+  package static func hasHostName(_ address: String) -> Bool {
+    guard case .name? = (try? JoinTargets(parsing: address, defaultPort: 1))?.targets.first?.host else { return false }
+    return true
+  }
+
   /// Reads a comma list; an empty text is an empty list. Blanks around a place don't matter.
   ///
   /// - Parameter defaultPort: of a place without one; not 0.

@@ -37,7 +37,7 @@ final class ClusterNode {
   /// A control plane that seeks a cluster.
   ///
   /// - Parameter http: where clients reach this node.
-  static func control(_ shared: SharedState, http: SocketAddress) -> ControlPlane {
+  static func control(_ shared: SharedState, http: SocketAddress, peer: SocketAddress) -> ControlPlane {
     var settings = ClusterSettings()
     settings.expect = shared.settings.cluster.expect
     settings.copies = shared.settings.cluster.replicas
@@ -56,6 +56,7 @@ final class ClusterNode {
     identity.replicas = shared.settings.cluster.setsReplicas ? shared.settings.cluster.replicas : 0
     identity.version = Kvd.version
     identity.zone = shared.settings.cluster.zone
+    identity.advertised = shared.settings.cluster.advertise.addresses(httpPort: http.port, peerPort: peer.port)
     identity.evicts = shared.settings.eviction == .lru
     let keys = shared.settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) }
     return ControlPlane(

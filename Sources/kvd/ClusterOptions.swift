@@ -19,6 +19,10 @@ struct ClusterFlags: ParsableArguments {
   var replicas: String?
   @Option(help: "This node's availability zone or rack. Copies and voters are spread over the zones.")
   var zone: String?
+  @Option(help: "Host or host:port at which clients reach this node's HTTP port. (default: its own address)")
+  var advertise: String?
+  @Option(help: "Host or host:port at which clients reach the binary protocol. (default: the --advertise host)")
+  var advertiseBinary: String?
   @Option(
     name: .customLong("cluster-key-file"),
     help: "File with the key that all nodes share. Repeat it to accept more keys; none accepts nodes without a key.")
@@ -31,7 +35,7 @@ struct ClusterFlags: ParsableArguments {
     [
       ("join", join.isEmpty ? nil : join.joined(separator: ",")), ("expect", expect), ("cluster", cluster),
       ("discovery", discovery), ("discovery-port", discoveryPort), ("multicast-group", multicastGroup),
-      ("replicas", replicas), ("zone", zone),
+      ("replicas", replicas), ("zone", zone), ("advertise", advertise), ("advertise-binary", advertiseBinary),
       ("cluster-key-file", clusterKeyFile.isEmpty ? nil : clusterKeyFile.joined(separator: "\n")),
       ("exit-when-isolated", exitWhenIsolated),
     ]
@@ -53,6 +57,7 @@ struct ClusterOptions {
   let setsReplicas: Bool
   /// The node's failure domain; empty for none.
   let zone: String
+  let advertise: AdvertiseOptions
   /// What every node of the cluster knows and nobody else: the first seals, all are accepted. Nil is no key.
   let keys: [[UInt8]?]
   /// What the operator should know of the keys' files.
@@ -62,6 +67,7 @@ struct ClusterOptions {
 
   static let names =
     ["join", "expect", "cluster", "replicas", "zone", "cluster-key-file", "exit-when-isolated"] + DiscoveryOptions.names
+    + AdvertiseOptions.names
 
   /// The most founders that one founding names.
   private static var maximumExpect: Int { 32 }
@@ -95,6 +101,7 @@ struct ClusterOptions {
     replicas = try ClusterOptions.replicas(values["replicas"])
     setsReplicas = values["replicas"] != nil
     zone = try values["zone"].map(ClusterOptions.zone) ?? ""
+    advertise = try AdvertiseOptions(values)
     keys = try ClusterOptions.keys(values["cluster-key-file"])
     let marks: [[UInt8]] = [[0xEF, 0xBB, 0xBF], [0xFF, 0xFE], [0xFE, 0xFF]]
     if keys.contains(where: { key in marks.contains { key?.starts(with: $0) == true } }) {

@@ -30,7 +30,7 @@ struct Server {
     let peerAddress = peers.listener.address
     let shared = SharedState(settings: settings, log: log, backend: backend.backend, connectionLimit: connections)
     try shared.prepare(plan, base: memory.base)
-    let control = ClusterNode.control(shared, http: address)
+    let control = ClusterNode.control(shared, http: address, peer: peerAddress)
     shared.publish(ClusterView(control))
     for core in 1..<max(1, settings.cores) {
       let another = try Listener.another(like: listener)

@@ -187,6 +187,15 @@ def test_the_zone_comes_from_the_label_unless_it_is_set_otherwise(values, zone):
     assert len(variables_of(objects)) == len(container_of(objects)["env"])
 
 
+def test_advertised_addresses_can_refer_to_the_pod():
+    variables = variables_of(render({"advertise": {"http": "$(POD_NAME).example.com", "binary": "$(HOST_IP):31000"}}))
+    assert variables["KVD_ADVERTISE"] == "$(POD_NAME).example.com"
+    assert variables["KVD_ADVERTISE_BINARY"] == "$(HOST_IP):31000"
+    # Kubernetes expands only variables that are defined earlier.
+    assert max(map(list(variables).index, ["POD_NAME", "HOST_IP"])) < list(variables).index("KVD_ADVERTISE")
+    assert not {"POD_NAME", "KVD_ADVERTISE"} & set(variables_of(render()))
+
+
 @pytest.mark.parametrize("config", [{}, {"cores": 1}])
 def test_each_listed_machine_has_a_configuration_file_with_its_zone(config):
     objects = render({"zone": {"nodes": {"m1.example.com": "east", "m2": 2, "m3": ""}}, "config": config})

@@ -98,6 +98,8 @@ package struct NodeIdentity: Equatable, Sendable {
   package var evicts = false
   /// Its failure domain, at most 255 bytes; empty for none.
   package var zone = ""
+  /// Where clients reach it.
+  package var advertised = AdvertisedAddresses()
 
   package init(
     id: NodeID, name: String, clusterName: String = "kvd", http: PeerAddress = .none, weight: UInt16 = 100

@@ -149,7 +149,7 @@ extension Core {
     }
     let message =
       "Not applied: partition \(partition.rawValue) of this key is owned by \(member.name) at "
-      + "\(member.http). Send the write there."
+      + "\(member.clientHTTP). Send the write there."
     return OperationResult(shard.turn.problem(.unavailable, message))
   }
 }

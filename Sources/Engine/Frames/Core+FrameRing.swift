@@ -53,7 +53,8 @@ extension Core {
       places[slot] = UInt16(page.nodes.count)
       page.nodes.append(
         RingPage.Node(
-          id: member.id, address: member.peer, state: member.state.rawValue, name: Array(member.label.utf8)))
+          id: member.id, address: member.peer, state: member.state.rawValue, name: Array(member.label.utf8),
+          advertised: member.advertised.binary))
     }
     page.owners = shard.cluster.routes.entries.map { entry in
       entry.isActive ? entry.owner.map { places[Int($0)] } ?? RingPage.nobody : RingPage.nobody

@@ -192,7 +192,7 @@ extension Core {
       let member = shard.cluster.view?.topology?.member(links[link].pointee.node), member.http != .none
     else { return nil }
     let scheme = request.pointee.connection.pointee.isEncrypted ? "https" : "http"
-    let location = Array("\(scheme)://\(member.http)".utf8) + request.pointee.path
+    let location = Array("\(scheme)://\(member.clientHTTP)".utf8) + request.pointee.path
     guard location.count <= ResponseHead.maximumLocation else { return nil }
     var result = OperationResult(status: .redirect)
     result.value = shard.turn.scratch.copy(location)

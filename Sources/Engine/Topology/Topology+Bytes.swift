@@ -25,6 +25,8 @@ import Wire
 //    18 restore       1 claim: id 16, source; 2 progress: id 16, percent 1; 3 finish: id 16, complete 1; 4 abandon
 //    19 setStorage    id 16, storage
 //    20 describe      id 16, details, zone 1 + n (not empty)
+//    21 describe      id 16, details, zone 1 + n, advertised (not both empty)
+//   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
 //   storage     directory 8, final snapshot 1
 //   restoration phase 1 and, unless 0: restorer 16, percent 1, complete 1, present 1 and, if 1, source
@@ -37,6 +39,7 @@ import Wire
 //               from version 2 on: level 1, and of each member details
 //               from version 3 on: of each member storage, and restoration
 //               if the version's top bit is set (level 2, and some member has a zone): of each member zone 1 + n
+//               if its bit 0x40 is set (level 3, and some member advertises an address): of each member advertised
 
 extension BeaconWriter {
   fileprivate mutating func member(_ member: Member) {
@@ -139,10 +142,11 @@ extension TopologyCommand {
       writer.id(id)
       writer.storage(storage)
     case .describe(let id, let details):
-      writer.u8(details.zone.isEmpty ? 14 : 20)
+      writer.u8(!details.advertised.isEmpty ? 21 : details.zone.isEmpty ? 14 : 20)
       writer.id(id)
       writer.details(details)
-      if !details.zone.isEmpty { writer.text(details.zone) }
+      if !details.zone.isEmpty || !details.advertised.isEmpty { writer.text(details.zone) }
+      if !details.advertised.isEmpty { writer.advertised(details.advertised) }
     }
     return writer.bytes
   }
@@ -215,11 +219,12 @@ extension TopologyCommand {
       case 17: return .raiseEpochs(Epoch(try reader.u32()))
       case 18: return .restore(try reader.restoreStep())
       case 19: return .setStorage(try reader.id(), try reader.storage())
-      case 20:
+      case let kind where kind == 20 || kind == 21:
         let id = try reader.id()
         var details = try reader.details()
         details.zone = try reader.text()
-        guard !details.zone.isEmpty else { throw .malformed }
+        if kind == 21 { details.advertised = try reader.advertised() }
+        guard kind == 21 ? !details.advertised.isEmpty : !details.zone.isEmpty else { throw .malformed }
         return .describe(id, details)
       case let kind: return try TopologyCommand.list(kind, &reader)
       }
@@ -328,11 +333,14 @@ extension Topology {
   private static let maximumVoters = 16
   /// Set in a snapshot's first byte if it has zones.
   private static let zonesFlag: UInt8 = 0x80
+  /// Set in a snapshot's first byte if it has advertised addresses.
+  private static let advertisedFlag: UInt8 = 0x40
 
   /// The snapshot: the whole topology in some 30 KB for three copies.
   package func encoded() -> [UInt8] {
     var writer = BeaconWriter(capacity: 64 + 128 * members.count + 40 * partitions.count)
-    writer.u8((min(level, 2) + 1) | (hasZones ? Topology.zonesFlag : 0))
+    let flags = (hasZones ? Topology.zonesFlag : 0) | (hasAdvertisedAddresses ? Topology.advertisedFlag : 0)
+    writer.u8((min(level, 2) + 1) | flags)
     writer.id(cluster)
     writer.u8(copies)
     writer.u64(index.rawValue)
@@ -373,6 +381,9 @@ extension Topology {
     if hasZones {
       for case let member? in members { writer.text(member.zone) }
     }
+    if hasAdvertisedAddresses {
+      for case let member? in members { writer.advertised(member.advertised) }
+    }
     return writer.bytes
   }
 
@@ -380,7 +391,8 @@ extension Topology {
   package init(decoding bytes: [UInt8]) throws(BeaconError) {
     self = try decode(bytes) { (reader) throws(BeaconError) in
       let head = try reader.u8()
-      let (format, hasZones) = (head & ~Topology.zonesFlag, head & Topology.zonesFlag != 0)
+      let format = head & ~(Topology.zonesFlag | Topology.advertisedFlag)
+      let (hasZones, advertises) = (head & Topology.zonesFlag != 0, head & Topology.advertisedFlag != 0)
       guard 1...3 ~= format else { throw .version }
       let (cluster, copies) = (try reader.id(), try reader.u8())
       let (index, version) = (LogIndex(try reader.u64()), try reader.u64())
@@ -414,6 +426,12 @@ extension Topology {
         topology.members[slot]!.zone = try reader.text()
       }
       guard topology.hasZones == hasZones, !hasZones || topology.permits(.zones) else { throw .malformed }
+      for slot in members.indices where advertises && members[slot] != nil {
+        topology.members[slot]!.advertised = try reader.advertised()
+      }
+      guard topology.hasAdvertisedAddresses == advertises, !advertises || topology.permits(.advertisedAddresses) else {
+        throw .malformed
+      }
       topology.dissolved = dissolved == .none ? nil : dissolved
       return topology
     }

@@ -36,6 +36,8 @@ package struct Member: Equatable, Sendable {
   package var storage = MemberStorage()
   /// From `Feature.zones` on: its failure domain, at most 255 bytes. Empty if it has none.
   package var zone = ""
+  /// From `Feature.advertisedAddresses` on.
+  package var advertised = AdvertisedAddresses()
 
   package init(
     id: NodeID, name: String = "", peer: PeerAddress, http: PeerAddress = .none, weight: UInt16 = 100,
@@ -51,10 +53,13 @@ package struct Member: Equatable, Sendable {
 
   /// What a JOIN doesn't say.
   var details: TopologyCommand.Details {
-    get { TopologyCommand.Details(memory: memory, replicas: replicas, version: version, evicts: evicts, zone: zone) }
+    get {
+      TopologyCommand.Details(
+        memory: memory, replicas: replicas, version: version, evicts: evicts, zone: zone, advertised: advertised)
+    }
     set {
       (memory, replicas, version, evicts) = (newValue.memory, newValue.replicas, newValue.version, newValue.evicts)
-      zone = newValue.zone
+      (zone, advertised) = (newValue.zone, newValue.advertised)
     }
   }
 

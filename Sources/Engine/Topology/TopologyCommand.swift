@@ -53,8 +53,14 @@ package enum TopologyCommand: Equatable, Sendable {
     package let evicts: Bool
     /// Its zone; empty for none, and before `Feature.zones`.
     package var zone: String
+    /// Empty before `Feature.advertisedAddresses`.
+    package var advertised: AdvertisedAddresses
 
-    package init(memory: UInt32, replicas: UInt8, version: String, evicts: Bool = false, zone: String = "") {
+    package init(
+      memory: UInt32, replicas: UInt8, version: String, evicts: Bool = false, zone: String = "",
+      advertised: AdvertisedAddresses = AdvertisedAddresses()
+    ) {
+      self.advertised = advertised
       self.zone = zone
       self.memory = memory
       self.evicts = evicts

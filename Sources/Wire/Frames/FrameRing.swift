@@ -13,6 +13,7 @@
 ///          34  u8   state: 1 joining, 2 active, 3 down, 4 leaving
 ///          35  u8   bytes of its name, which follows
 ///          owners: u16 each, a place in the list of nodes; 0xFFFF for a partition that has none now
+///          if any node advertises an address: for each node u8 length and `host:port`; older clients ignore these
 /// ```
 package struct RingPage: Equatable, Sendable {
   /// A member of the cluster.
@@ -25,9 +26,16 @@ package struct RingPage: Equatable, Sendable {
     package var state: UInt8
     /// At most 255 bytes.
     package var name: [UInt8]
+    /// The `host:port` that it advertises to clients, at most 255 bytes; empty for none.
+    package var advertised: String
 
-    package init(id: UniqueID, address: PeerAddress, state: UInt8 = 2, name: [UInt8]) {
-      (self.id, self.address, self.state, self.name) = (id, address, state, name)
+    package init(id: UniqueID, address: PeerAddress, state: UInt8 = 2, name: [UInt8], advertised: String = "") {
+      (self.id, self.address, self.state, self.name, self.advertised) = (id, address, state, name, advertised)
+    }
+
+    /// Where a client may reach it, in order of preference.
+    package var clientAddresses: [String] {
+      (advertised.isEmpty ? [] : [advertised]) + (address == .none ? [] : ["\(address)"])
     }
 
     /// Whether it serves clients, as far as the cluster knows.
@@ -73,6 +81,13 @@ package struct RingPage: Equatable, Sendable {
     guard at + 2 * ownerCount <= bytes.count else { return nil }
     owners = (0..<ownerCount).map { short(at + 2 * $0) }
     guard owners.allSatisfy({ $0 == Self.nobody || $0 < nodeCount }) else { return nil }
+    at += 2 * ownerCount
+    for index in nodes.indices where at < bytes.count {
+      let end = at + 1 + Int(bytes[at])
+      guard end <= bytes.count else { return nil }
+      nodes[index].advertised = String(decoding: bytes[at + 1..<end], as: UTF8.self)
+      at = end
+    }
   }
 
   /// As it is sent.
@@ -93,6 +108,8 @@ package struct RingPage: Equatable, Sendable {
       bytes += [UInt8](repeating: 0, count: FrameLayout.padded(bytes.count) - bytes.count)
     }
     for owner in owners { add(owner) }
+    guard nodes.contains(where: { !$0.advertised.isEmpty }) else { return bytes }
+    for node in nodes { bytes += [UInt8(node.advertised.utf8.count)] + node.advertised.utf8 }
     return bytes
   }
 }

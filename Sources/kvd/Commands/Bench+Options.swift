@@ -108,7 +108,8 @@ extension Bench {
     plan.waits = wait
     if target.usesTLS, servers == nil {
       do {
-        plan.tls = LoadTLS(context: try ClientTLS.files.context(), serverName: ClientTLS.serverName ?? target.hostName)
+        let context = try ClientTLS.files.context()
+        plan.tls = LoadTLS(context: context, serverName: ClientTLS.serverName, host: target.hostName)
       } catch {
         throw ReactorError(.badAddress, "TLS cannot be enabled: \(error).")
       }

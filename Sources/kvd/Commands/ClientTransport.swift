@@ -2,6 +2,7 @@ import Glibc
 import Reactor
 import Synchronization
 import TLS
+import Wire
 
 /// The TLS settings of the commands, from the environment.
 enum ClientTLS {
@@ -22,13 +23,13 @@ enum ClientTLS {
   private static let firstHost = Mutex<String?>(nil)
 
   /// The name to verify at `host:port`. A command first connects to the node that the user named, and then perhaps to
-  /// the IP addresses of other members. All must match the first name.
+  /// other members. Those that advertise a DNS name must match it, and the others the first name.
   static func name(for address: String) -> String {
     let host = String(address[..<(address.lastIndex(of: ":") ?? address.endIndex)].filter { $0 != "[" && $0 != "]" })
     return serverName
       ?? firstHost.withLock {
         $0 = $0 ?? host
-        return $0 ?? host
+        return JoinTargets.hasHostName(address) ? host : $0 ?? host
       }
   }
 

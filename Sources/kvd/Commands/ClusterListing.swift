@@ -7,6 +7,8 @@ struct ClusterReport {
     var name = ""
     var id = ""
     var http: String?
+    /// The node's own address, if `http` is an advertised one.
+    var internalHTTP: String?
     var state = ""
     var status = ""
     var role = ""
@@ -109,6 +111,7 @@ extension ClusterReport.Member {
     name = object["name"]?.plainText ?? "?"
     id = object["id"]?.plainText ?? ""
     http = object["http"]?.plainText
+    internalHTTP = object["internal_http"]?.plainText
     state = object["state"]?.plainText ?? ""
     status = object["status"]?.plainText ?? ""
     role = object["role"]?.plainText ?? ""
@@ -144,17 +147,30 @@ struct ClusterTable {
   private let answers: [String: ClusterReport]
   /// By id, why members that are running gave no report: a rejected token or a TLS error, for example.
   private let failures: [String: ClientFailure]
+  /// The addresses at which members answered.
+  private(set) var addresses: [String] = []
 
   /// Asks a node, and then every member that should be there.
   init(asking address: String) throws {
     report = try ClusterReport(asking: address)
     var answers = [report.node: report]
     var failures: [String: ClientFailure] = [:]
+    if report.members.contains(where: { [report] in $0.id == report.node }) {
+      addresses = [try NodeAddress(address).authority]
+    }
     for member in report.members where member.id != report.node && member.status != "Unhealthy" {
-      guard let http = member.http, member.state != "down" else { continue }
-      do { answers[member.id] = try ClusterReport(asking: NodeAddress(address).member(at: http).url) } catch {
-        guard let failure = error as? ClientFailure, failure.isRefused || member.status == "Healthy" else { continue }
-        failures[member.id] = failure
+      guard member.state != "down" else { continue }
+      // An advertised address may be unreachable from inside the cluster's network, or lead to another node.
+      for http in [member.http, member.internalHTTP].compactMap({ $0 }) where answers[member.id] == nil {
+        do {
+          let answer = try ClusterReport(asking: NodeAddress(address).member(at: http).url)
+          guard answer.node == member.id || http == member.internalHTTP ?? http else { continue }
+          (answers[member.id], failures[member.id]) = (answer, nil)
+          addresses.append(http)
+        } catch {
+          guard let failure = error as? ClientFailure, failure.isRefused || member.status == "Healthy" else { continue }
+          failures[member.id] = failures[member.id] ?? failure
+        }
       }
     }
     self.answers = answers
@@ -164,11 +180,10 @@ struct ClusterTable {
   /// Whether all who answered have said what their data is.
   var isComplete: Bool { answers.values.allSatisfy { $0.checksum != nil } }
 
-  /// Members that don't answer, and where those that do are reached.
+  /// Members that don't answer.
   var silent: [ClusterReport.Member] {
     report.members.filter { answers[$0.id] == nil && failures[$0.id] == nil }
   }
-  var addresses: [String] { report.members.filter { answers[$0.id] != nil }.compactMap(\.http) }
 
   /// Of each node that answered, how many partitions' data differ from what others have of the same revision: from what
   /// most have, or, where no more have one than another, from any.
@@ -219,6 +234,13 @@ struct ClusterTable {
     }
     if zones.contains(where: { $0 != nil }) {
       rows = zip(rows, ["ZONE"] + zones.map { $0 ?? "-" }).map { $0 + [$1] }
+    }
+    let advertised = report.members.map { member in
+      let own = answers[member.id]?.members.first { $0.id == member.id } ?? member
+      return own.internalHTTP == nil ? nil : own.http
+    }
+    if advertised.contains(where: { $0 != nil }) {
+      rows = zip(rows, ["ADVERTISED"] + advertised.map { $0 ?? "-" }).map { $0 + [$1] }
     }
     let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max()! }
     for (index, row) in rows.enumerated() {

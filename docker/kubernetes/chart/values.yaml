@@ -32,6 +32,13 @@ zone:
   # For older clusters, instead of the label: the zone of every machine that may run a pod, such as {worker-1: east}.
   nodes: {}
 
+# Where clients outside Kubernetes reach each pod (docs/cluster.md), such as $(POD_NAME).kvd.example.com:443.
+# $(POD_NAME) and $(HOST_IP) are replaced. The chart doesn't create the Services or DNS records for these addresses.
+advertise:
+  http: ""
+  # For the binary protocol; by default the host of `http` with port 3100.
+  binary: ""
+
 # What each node requests of its machine. It may use no more memory than this; about two thirds of it are for data.
 memory: 2Gi
 cpu: "1"

@@ -55,9 +55,10 @@ extension ControlPlane {
   /// What this node says of itself from the level on that permits it; nil where the topology has it, or can't.
   func missingDetails(_ topology: Topology) -> TopologyCommand? {
     guard topology.permits(.memberDetails), let own = topology.member(id) else { return nil }
-    let details = TopologyCommand.Details(
+    var details = TopologyCommand.Details(
       memory: identity.memory, replicas: identity.replicas, version: identity.version, evicts: identity.evicts,
       zone: topology.permits(.zones) ? identity.zone : "")
+    if topology.permits(.advertisedAddresses) { details.advertised = identity.advertised }
     return own.details == details ? nil : .describe(id, details)
   }
 }

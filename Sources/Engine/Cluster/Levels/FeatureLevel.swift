@@ -43,6 +43,8 @@ package enum Feature: CaseIterable, Sendable {
   case confirmedSettings
   /// Members report failed links and stalled cores to the leader: a request of its own.
   case faultReports
+  /// Members' advertised client addresses: a command and a field of the topology.
+  case advertisedAddresses
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -52,7 +54,7 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
-    case .faultReports: 3
+    case .faultReports, .advertisedAddresses: 3
     }
   }
 }
@@ -64,7 +66,7 @@ extension Topology {
 
 extension TopologyCommand.Details {
   /// What all members must understand to read these.
-  var feature: Feature { zone.isEmpty ? .memberDetails : .zones }
+  var feature: Feature { !advertised.isEmpty ? .advertisedAddresses : zone.isEmpty ? .memberDetails : .zones }
 }
 
 extension Epoch {

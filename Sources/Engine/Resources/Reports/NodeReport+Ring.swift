@@ -19,7 +19,7 @@ extension NodeReport {
         $0.array("synced") { for slot in entry.synced { $0.add(nil, label(slot)) } }
         $0.add("epoch", entry.epoch.rawValue)
         $0.add("state", topology.word(for: entry))
-        $0.add("http", owner.map { "\($0.http)" })
+        $0.add("http", owner.map(\.clientHTTP))
       }
     } else {
       json.object {
@@ -29,7 +29,7 @@ extension NodeReport {
             $0.object {
               $0.add("name", member.label)
               $0.add("id", "\(member.id)")
-              $0.add("http", "\(member.http)")
+              appendClientAddresses(of: member, unknown: "none", to: &$0)
               // A node that has never had peers doesn't know its own peer address.
               $0.add("peer", member.peer == .none ? nil : "\(member.peer)")
             }

@@ -112,7 +112,7 @@ extension NodeReport {
         $0.object {
           $0.add("name", member.label)
           $0.add("id", "\(member.id)")
-          $0.add("http", member.http == .none ? nil : "\(member.http)")
+          appendClientAddresses(of: member, to: &$0)
           $0.add("peer", member.peer == .none ? nil : "\(member.peer)")
           let zone = member.id == node ? view.identity.zone : member.zone
           if !zone.isEmpty { $0.add("zone", zone) }

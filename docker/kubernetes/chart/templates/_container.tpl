@@ -31,6 +31,12 @@
 {{- else if .Values.config }}
 {{- $_ := set $settings "KVD_CONFIG" "/etc/kvd-config/kvd.json" }}
 {{- end }}
+{{- with (.Values.advertise).http }}
+{{- $_ := set $settings "KVD_ADVERTISE" . }}
+{{- end }}
+{{- with (.Values.advertise).binary }}
+{{- $_ := set $settings "KVD_ADVERTISE_BINARY" . }}
+{{- end }}
 {{- with (.Values.restore).file }}
 {{- $_ := set $settings "KVD_RESTORE" (printf "/var/lib/kvd-restore/%s" .) }}
 {{- end }}
@@ -107,6 +113,16 @@ env:
     valueFrom:
       fieldRef:
         fieldPath: metadata.labels['topology.kubernetes.io/zone']
+  {{- end }}
+  {{- if or (.Values.advertise).http (.Values.advertise).binary }}
+  - name: POD_NAME
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.name
+  - name: HOST_IP
+    valueFrom:
+      fieldRef:
+        fieldPath: status.hostIP
   {{- end }}
   {{- with .Values.extraEnv }}
   {{- toYaml . | nindent 2 }}

@@ -1,0 +1,35 @@
+"""Features of this version in a cluster that still has released nodes, and with released clients."""
+
+import subprocess
+
+import pytest
+
+from node import Node, own_cluster, until
+
+
+def members(node):
+    return {member["name"]: member for member in node.call("GET", "/v1/cluster").json()["members"]}
+
+
+@pytest.mark.timeout(300)
+def test_advertised_addresses_spread_once_the_released_node_has_left(start, released):
+    common = "--cluster", own_cluster(), "--cores", "1"
+    old = Node(*common, "--name", "old", binary=released)
+    try:
+        first, second = (start(*common, "--name", name, "--advertise", "localhost") for name in ("n1", "n2"))
+        advertised = f"localhost:{second.address[1]}"
+        until(lambda: [one["replicas"] for one in members(old).values()] == [1024] * 3, "all have their copies", 60)
+        assert members(second)["n2"]["http"] == advertised
+        assert members(old)["n2"]["http"] == members(first)["n2"]["http"] == "%s:%d" % second.address
+        assert old.call("PUT", "/k?w=all", b"v").status == 201
+    finally:
+        old.stop()
+    until(lambda: members(first)["n2"]["http"] == advertised, "the cluster has level 3", 60)
+
+    def run(*arguments):
+        return subprocess.run([released, *arguments], capture_output=True, text=True, timeout=60, check=True).stdout
+
+    table = run("ls", "%s:%d" % first.address)
+    assert "n2" in table and "doesn't answer" not in table
+    if "--client" in run("bench", "--help"):
+        run("bench", "--url", "kvd://%s:%d" % first.peer_address, "--client", "swift", "--records", "20000")
