@@ -27,6 +27,8 @@ let threaded: [Target] = [
   .testTarget(name: "ReactorTests", dependencies: ["Reactor"], swiftSettings: settings),
 ]
 
+let argumentParser = Target.Dependency.product(name: "ArgumentParser", package: "swift-argument-parser")
+
 let rest: [Target] = [
   .target(name: "CXXHash"),
   .target(name: "CSodium", linkerSettings: [.linkedLibrary(":libsodium.a")]),
@@ -58,13 +60,22 @@ let rest: [Target] = [
       .product(name: "Histogram", package: "hdrhistogram-swift"),
     ],
     swiftSettings: settings),
-  .executableTarget(
-    name: "kvd",
+  .target(
+    name: "CommandSupport", dependencies: ["KVClientCore", "Reactor", "TLS", "Wire", argumentParser],
+    swiftSettings: settings),
+  .target(
+    name: "Commands",
+    dependencies: ["CommandSupport", "KVClientCore", "Load", "Reactor", "TLS", "Wire", argumentParser],
+    swiftSettings: settings),
+  .target(
+    name: "Server",
     dependencies: [
-      "CDashboard", "CSodium", "Engine", "KVClientCore", "Load", "Reactor", "TLS", "Wire",
-      .product(name: "ArgumentParser", package: "swift-argument-parser"),
+      "CDashboard", "CSodium", "CommandSupport", "Engine", "Reactor", "TLS", "Wire", argumentParser,
       .product(name: "Logging", package: "swift-log"),
     ],
+    swiftSettings: settings),
+  .executableTarget(
+    name: "kvd", dependencies: ["CommandSupport", "Commands", "Reactor", "Server", argumentParser],
     swiftSettings: settings),
   .executableTarget(
     name: "micro", dependencies: ["Engine", "Wire"], path: "Benchmarks/Micro", swiftSettings: settings),
@@ -73,6 +84,9 @@ let rest: [Target] = [
   .executableTarget(name: "counts", dependencies: ["KVClient"], path: "Examples/counts", swiftSettings: settings),
   .testTarget(name: "WireTests", dependencies: ["Wire"], swiftSettings: settings),
   .testTarget(name: "TLSTests", dependencies: ["TLS"], swiftSettings: settings),
+  .testTarget(name: "CommandSupportTests", dependencies: ["CommandSupport"], swiftSettings: settings),
+  .testTarget(name: "CommandsTests", dependencies: ["Commands"], swiftSettings: settings),
+  .testTarget(name: "ServerTests", dependencies: ["Server"], swiftSettings: settings),
   .testTarget(name: "EngineTests", dependencies: ["Engine"], swiftSettings: settings),
   .testTarget(
     name: "SimulationTests", dependencies: ["Engine", "Simulator", "simulate"], exclude: ["Scenarios"],

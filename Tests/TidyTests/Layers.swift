@@ -22,10 +22,13 @@ let permittedImports: [String: Set<String>] = [
   "Load": [
     "KVClient", "KVClientCore", "Reactor", "TLS", "Wire", "Dispatch", "Histogram", "Glibc", "Musl", "Synchronization",
   ],
-  "kvd": [
-    "CDashboard", "CSodium", "Engine", "KVClientCore", "Load", "Reactor", "Wire", "ArgumentParser", "Logging", "Glibc",
-    "Musl", "Synchronization", "TLS",
+  "CommandSupport": ["KVClientCore", "Reactor", "TLS", "Wire", "ArgumentParser", "Glibc", "Synchronization"],
+  "Commands": ["CommandSupport", "KVClientCore", "Load", "Reactor", "TLS", "Wire", "ArgumentParser", "Glibc"],
+  "Server": [
+    "CDashboard", "CSodium", "CommandSupport", "Engine", "Reactor", "Wire", "ArgumentParser", "Logging", "Glibc",
+    "Synchronization", "TLS",
   ],
+  "kvd": ["CommandSupport", "Commands", "Reactor", "Server", "ArgumentParser"],
 ]
 
 /// The folders of the engine, in their order, with the members of `Core` that hold their state. A file names only types

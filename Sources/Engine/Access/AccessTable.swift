@@ -1,18 +1,5 @@
 import Wire
 
-/// What a token permits; each role includes those before it.
-package enum AccessRole: UInt8, Comparable, Sendable {
-  /// To read.
-  case read = 1
-  /// To write keys and messages.
-  case write
-  /// To change what maps and logs keep, and to give up lost nodes.
-  case admin
-
-  /// Whether a permits less than b.
-  package static func < (a: AccessRole, b: AccessRole) -> Bool { a.rawValue < b.rawValue }
-}
-
 /// What the bearer of one token may do.
 package struct AccessGrant: Sendable {
   /// The token's code; the token itself is kept nowhere.

@@ -1,0 +1,33 @@
+import Glibc
+import KVClientCore
+
+/// Asking again where a node can't be reached, or says that it will do shortly.
+package enum Retry {
+  /// Seconds after which retries stop.
+  package static var patience: Int { 30 }
+  /// Explains a pause on a terminal.
+  package static var waitingMessage: String { "the cluster is unavailable; retrying for up to \(patience) s" }
+
+  /// - Parameter wasReached: the address is right, since it has answered before.
+  package static func untilAnswered(
+    wasReached: Bool = false, _ ask: () throws -> HTTPResponse
+  ) throws -> HTTPResponse {
+    // In microseconds. The pauses double up to a second.
+    var (waited, pause) = (0, 20_000)
+    var progress = ProgressLine()
+    defer { progress.clear() }
+    while true {
+      let isLast = waited >= (patience - 1) * 1_000_000
+      if waited >= 1_000_000 { progress.show(waitingMessage) }
+      do {
+        let answer = try ask()
+        if (answer.status != 503 && answer.status != 504) || isLast { return answer }
+      } catch {
+        // At first it is rather a wrong address.
+        if (waited == 0 && !wasReached) || isLast { throw error }
+      }
+      usleep(UInt32(pause))
+      (waited, pause) = (waited + pause, min(2 * pause, 1_000_000))
+    }
+  }
+}

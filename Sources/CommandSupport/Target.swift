@@ -1,0 +1,125 @@
+import ArgumentParser
+import Glibc
+import KVClientCore
+import Reactor
+
+/// The URL of an HTTP request.
+package struct Target {
+  /// `host:port`.
+  package let address: String
+  let path: String
+  let usesTLS: Bool
+
+  package init(_ text: String) throws {
+    usesTLS = text.prefix(8).lowercased() == "https://"
+    guard let rest = usesTLS ? text.dropFirst(8) : Target.withoutScheme(text) else {
+      throw ValidationError("Unsupported URL \"\(text)\": expected http:// or https://.")
+    }
+    let slash = rest.firstIndex(of: "/") ?? rest.endIndex
+    let authority = String(rest[..<slash])
+    address = authority.contains(":") ? authority : authority + (usesTLS ? ":443" : ":80")
+    path = slash == rest.endIndex ? "/" : Target.encode(rest[slash...].utf8) { $0 > 32 && $0 < 127 }
+  }
+
+  /// What follows `http://`, in letters of any case; nil if the text doesn't begin with it.
+  static func withoutScheme(_ text: String) -> Substring? {
+    text.prefix(7).lowercased() == "http://" ? text.dropFirst(7) : nil
+  }
+
+  /// A node's address without what a URL has beside: `http://n1:3000/` is `n1:3000`.
+  package static func address(_ text: String) -> String {
+    guard let rest = withoutScheme(text) else { return text }
+    let authority = String(rest.prefix { $0 != "/" })
+    return authority.contains(":") ? authority : authority + ":80"
+  }
+
+  /// Percent-encodes what a path can't hold, or a word of a query; slashes stay.
+  package static func encode(_ key: String, inQuery: Bool = false) -> String {
+    let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+    let plain = Swift.Set((letters + "0123456789-._~/:@!$'()*," + (inQuery ? "" : "&+;=")).utf8)
+    return encode(key.utf8) { plain.contains($0) }
+  }
+
+  /// Percent-encodes all bytes but the plain ones.
+  package static func encode(_ bytes: some Sequence<UInt8>, isPlain: (UInt8) -> Bool) -> String {
+    let digits = Array("0123456789ABCDEF".utf8)
+    var encoded: [UInt8] = []
+    for byte in bytes {
+      if isPlain(byte) {
+        encoded.append(byte)
+      } else {
+        encoded += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
+      }
+    }
+    return String(decoding: encoded, as: UTF8.self)
+  }
+
+  /// Sends one request over a connection of its own, and reads the response to its end.
+  ///
+  /// - Parameters:
+  ///   - patience: seconds that each step may take; 0 for as long as it takes.
+  ///   - receive: gets the body of a 200 in pieces as they come, which is then not kept.
+  /// - Throws: `ReactorError` or `ClientFailure`, also where the answer breaks off, and what `receive` throws.
+  package func request(
+    _ method: String, body: [UInt8] = [], fields: [String] = [], patience: Int = 0, sendsToken: Bool = true,
+    receive: (([UInt8]) throws -> Void)? = nil
+  ) throws -> HTTPResponse {
+    var request = HTTPRequest(method, path, host: address, token: sendsToken ? try ClientToken.current() : [])
+    request.fields += fields + ["Connection: close"]
+    let connection = try ClientTransport(address: address, usesTLS: usesTLS, timeout: patience)
+    do {
+      let hasBody = ["PUT", "POST"].contains(method)
+      // A long body is not worth a copy.
+      let isLong = hasBody && body.count > 64 << 10
+      try connection.write(isLong ? request.head(bodyCount: body.count) : request.bytes(body: hasBody ? body : nil))
+      if isLong { try connection.write(body) }
+    } catch {
+      // A node that refuses a value says why before it has all of it, and takes no more.
+      if let refusal = try? response(from: connection, receive) { return refusal }
+      throw error
+    }
+    return try response(from: connection, receive)
+  }
+
+  private func response(
+    from connection: ClientTransport, _ receive: (([UInt8]) throws -> Void)?
+  ) throws -> HTTPResponse {
+    var response = HTTPResponse()
+    var bytes: [UInt8] = []
+    while !response.isComplete {
+      bytes.removeAll(keepingCapacity: true)
+      let isOpen = try connection.readSome(into: &bytes)
+      do { try isOpen ? response.receive(bytes) : response.receiveEnd() } catch { throw failure(error) }
+      guard let receive, response.status == 200 else { continue }
+      try receive(response.body)
+      response.body.removeAll(keepingCapacity: true)
+    }
+    return response
+  }
+
+  private func failure(_ error: ResponseError) -> ClientFailure {
+    switch error {
+    case .noHead: ClientFailure(description: "\(address) did not send an HTTP response. Check the port.")
+    case .malformed(let what): ClientFailure(description: "\(address) sent an invalid HTTP response: \(what).")
+    case .truncated(let received, let length?):
+      ClientFailure(description: "the response from \(address) was truncated after \(received) of \(length) bytes.")
+    case .truncated:
+      ClientFailure(description: "the response from \(address) was truncated. Retry, or use another node.")
+    }
+  }
+}
+
+/// An error of a command, with a message for the user.
+package struct ClientFailure: Error, CustomStringConvertible {
+  package let description: String
+  /// Whether the node rejected the token.
+  package var isRefused = false
+  /// The node's error response (RFC 9457), if it sent one.
+  var problem: String?
+
+  package init(description: String, isRefused: Bool = false, problem: String? = nil) {
+    self.description = description
+    self.isRefused = isRefused
+    self.problem = problem
+  }
+}

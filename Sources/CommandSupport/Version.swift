@@ -1,0 +1,2 @@
+/// The version of kvd.
+package let productVersion = "0.4.0"

@@ -1,0 +1,272 @@
+import CommandSupport
+import Reactor
+import Wire
+
+/// What `/v1/cluster` of a node says, as far as a listing shows it.
+struct ClusterReport {
+  struct Member {
+    var name = ""
+    var id = ""
+    var http: String?
+    /// The node's own address, if `http` is an advertised one.
+    var internalHTTP: String?
+    var state = ""
+    var status = ""
+    var role = ""
+    var partitions: Int64 = 0
+    var replicas: Int64 = 0
+    var version: String?
+    var failedAttempts: Int64 = 0
+    var zone: String?
+  }
+
+  var node = ""
+  /// The node's version of kvd, and the feature level of its cluster; nodes of version 0.1.0 don't say them here.
+  var version: String?
+  var level: Int64 = 0
+  var leader: String?
+  var clusterName = ""
+  var clusterID: String?
+  var epoch: Int64 = 0
+  var hasQuorum = false
+  var commits: Int64 = 0
+  var checksum: String?
+  /// Numbers of partitions' data, by the revision that the partition ends with.
+  var data: [String: String] = [:]
+  var members: [Member] = []
+  var warnings: [String] = []
+  /// The warnings that only this node knows, and the number of its copies that make no progress.
+  var nodeWarnings: [String] = []
+  var stalledCopies: Int64 = 0
+  var stalled: Int64 = 0
+  /// Partitions that have no owner now, stalled or not.
+  var ownerless: Int64 = 0
+  /// Describes the snapshot that the node is waiting for, if any.
+  var awaitedData: String?
+
+  /// Whether writes wait for nodes that are away.
+  var isStalled: Bool { stalled > 0 || !hasQuorum }
+
+  /// Asks a node.
+  ///
+  /// - Throws: `ReactorError` or `ClientFailure`, with a sentence for people.
+  init(asking address: String) throws {
+    let answer = try NodeAddress(address).target("/v1/cluster?data").request("GET", patience: 1)
+    guard answer.status != 401 else {
+      throw ClientFailure(
+        description: "\(address) requires a valid token. Set KVD_TOKEN or use --token-file.", isRefused: true
+      )
+    }
+    guard answer.status == 200 else { throw answer.failure(from: address) }
+    try answer.body.withUnsafeBytes { bytes in
+      guard let text = try? JSONValue(validating: bytes) else {
+        throw ClientFailure(description: "the response from \(address) is not JSON. Is it a kvd node?")
+      }
+      read(text)
+    }
+    if version == nil, let answer = try? NodeAddress(address).target("/").request("GET", patience: 1) {
+      version = answer.body.withUnsafeBytes { (try? JSONValue(validating: $0))?["version"]?.plainText }
+    }
+  }
+
+  private mutating func read(_ object: JSONValue) {
+    var members = object.members()
+    while let (name, value) = members.next().map({ ($0.name.plainText, $0.value) }) {
+      switch name {
+      case "node": node = value["id"]?.plainText ?? ""
+      case "cluster":
+        clusterName = value["name"]?.plainText ?? ""
+        clusterID = value["id"]?.plainText
+      case "version": version = value.plainText
+      case "level": level = value.integer ?? 0
+      case "awaited_data": awaitedData = value.plainText
+      case "leader": leader = value.plainText
+      case "epoch": epoch = value.integer ?? 0
+      case "quorum": hasQuorum = value.boolean ?? false
+      case "commits": commits = value.integer ?? 0
+      case "partitions":
+        stalled = value["stalled"]?.integer ?? 0
+        ownerless = (value["total"]?.integer ?? 0) - (value["active"]?.integer ?? 0)
+      case "checksum": checksum = value.plainText
+      case "data":
+        var members = value.members()
+        while let member = members.next() { data[member.name.plainText ?? ""] = member.value.plainText }
+      case "members":
+        var elements = value.elements()
+        while let element = elements.next() { self.members.append(Member(element)) }
+      case "warnings":
+        var elements = value.elements()
+        while let element = elements.next() { warnings.append(element.plainText ?? "") }
+      case "node_warnings":
+        var elements = value.elements()
+        while let element = elements.next() { nodeWarnings.append(element.plainText ?? "") }
+      case "stalled_copies": stalledCopies = value.integer ?? 0
+      default: break
+      }
+    }
+  }
+}
+
+extension ClusterReport.Member {
+  fileprivate init(_ object: JSONValue) {
+    name = object["name"]?.plainText ?? "?"
+    id = object["id"]?.plainText ?? ""
+    http = object["http"]?.plainText
+    internalHTTP = object["internal_http"]?.plainText
+    state = object["state"]?.plainText ?? ""
+    status = object["status"]?.plainText ?? ""
+    role = object["role"]?.plainText ?? ""
+    partitions = object["partitions"]?.integer ?? 0
+    replicas = object["replicas"]?.integer ?? 0
+    version = object["version"]?.plainText
+    failedAttempts = object["failed_attempts"]?.integer ?? 0
+    zone = object["zone"]?.plainText
+  }
+}
+
+extension JSONValue {
+  /// The member of this name.
+  subscript(name: String) -> JSONValue? {
+    var members = members()
+    while let member = members.next() {
+      if member.name.plainText == name { return member.value }
+    }
+    return nil
+  }
+
+  /// A string's text; nil for another kind.
+  var plainText: String? {
+    var bytes: [UInt8] = []
+    return string(into: &bytes) ? String(decoding: bytes, as: UTF8.self) : nil
+  }
+}
+
+/// A table of a cluster's nodes: what one of them knows of all, and what each says of itself.
+struct ClusterTable {
+  let report: ClusterReport
+  /// By id, from those that answered.
+  private let answers: [String: ClusterReport]
+  /// By id, why members that are running gave no report: a rejected token or a TLS error, for example.
+  private let failures: [String: ClientFailure]
+  /// The addresses at which members answered.
+  private(set) var addresses: [String] = []
+
+  /// Asks a node, and then every member that should be there.
+  init(asking address: String) throws {
+    report = try ClusterReport(asking: address)
+    var answers = [report.node: report]
+    var failures: [String: ClientFailure] = [:]
+    if report.members.contains(where: { [report] in $0.id == report.node }) {
+      addresses = [try NodeAddress(address).authority]
+    }
+    for member in report.members where member.id != report.node && member.status != "Unhealthy" {
+      guard member.state != "down" else { continue }
+      // An advertised address may be unreachable from inside the cluster's network, or lead to another node.
+      for http in [member.http, member.internalHTTP].compactMap({ $0 }) where answers[member.id] == nil {
+        do {
+          let answer = try ClusterReport(asking: NodeAddress(address).member(at: http).url)
+          guard answer.node == member.id || http == member.internalHTTP ?? http else { continue }
+          (answers[member.id], failures[member.id]) = (answer, nil)
+          addresses.append(http)
+        } catch {
+          guard let failure = error as? ClientFailure, failure.isRefused || member.status == "Healthy" else { continue }
+          failures[member.id] = failures[member.id] ?? failure
+        }
+      }
+    }
+    self.answers = answers
+    self.failures = failures
+  }
+
+  /// Whether all who answered have said what their data is.
+  var isComplete: Bool { answers.values.allSatisfy { $0.checksum != nil } }
+
+  /// Members that don't answer.
+  var silent: [ClusterReport.Member] {
+    report.members.filter { answers[$0.id] == nil && failures[$0.id] == nil }
+  }
+
+  /// Of each node that answered, how many partitions' data differ from what others have of the same revision: from what
+  /// most have, or, where no more have one than another, from any.
+  private var differences: [String: Int] {
+    var counts: [String: [String: Int]] = [:]
+    for answer in answers.values {
+      for (revision, sum) in answer.data { counts[revision, default: [:]][sum, default: 0] += 1 }
+    }
+    return answers.mapValues { answer in
+      answer.data.count { revision, sum in
+        let others = counts[revision]!
+        return others.count > 1 && others.contains { $0.key != sum && $0.value >= others[sum]! }
+      }
+    }
+  }
+
+  /// The lines of the table.
+  ///
+  /// - Parameter isColoured: agreement is green and disagreement red.
+  func lines(isColoured: Bool) -> [String] {
+    let quorum = report.hasQuorum ? "quorum" : "no quorum"
+    let cluster = report.clusterID.map { " \($0.prefix(8))" } ?? ""
+    let leader = report.leader.map { "goose \($0)" } ?? "no goose"
+    var lines = [
+      "cluster \(report.clusterName)\(cluster), \(leader), epoch \(report.epoch), \(quorum), level \(report.level)", "",
+    ]
+    var rows = [["NAME", "ID", "PARTITIONS", "REPLICAS", "COMMITS", "CHECKSUM", "STATE", "VERSION"]]
+    let differences = differences
+    for member in report.members {
+      let answer = answers[member.id]
+      let stalled = answer?.stalledCopies ?? 0
+      let stalls = stalled == 0 ? "" : ", \(stalled) \(stalled == 1 ? "copy" : "copies") stalled"
+      let absence = failures[member.id]?.isRefused == true ? "refuses the token" : "doesn't answer"
+      rows.append([
+        member.name, String(member.id.prefix(8)), "\(member.partitions)", "\(member.replicas)",
+        answer.map { "\($0.commits)" } ?? "-", answer?.checksum.map { String($0.prefix(12)) } ?? "-",
+        ([member.state] + (member.role == "goose" ? ["goose"] : [])
+          + (member.status == "Healthy" ? [] : [member.status.lowercased()])
+          + (answer == nil ? [absence] : [])
+          + (differences[member.id, default: 0] == 0 ? [] : ["\(differences[member.id]!) partitions differ"]))
+          .joined(separator: ", ") + stalls,
+        answer?.version ?? member.version ?? "-",
+      ])
+    }
+    // Until all nodes support zones, each knows only its own.
+    let zones = report.members.map { member in
+      member.zone ?? answers[member.id]?.members.first { $0.id == member.id }?.zone
+    }
+    if zones.contains(where: { $0 != nil }) {
+      rows = zip(rows, ["ZONE"] + zones.map { $0 ?? "-" }).map { $0 + [$1] }
+    }
+    let advertised = report.members.map { member in
+      let own = answers[member.id]?.members.first { $0.id == member.id } ?? member
+      return own.internalHTTP == nil ? nil : own.http
+    }
+    if advertised.contains(where: { $0 != nil }) {
+      rows = zip(rows, ["ADVERTISED"] + advertised.map { $0 ?? "-" }).map { $0 + [$1] }
+    }
+    let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max()! }
+    for (index, row) in rows.enumerated() {
+      var cells = zip(row, widths).map { $0 + String(repeating: " ", count: $1 - $0.count) }
+      if isColoured, index > 0, answers[report.members[index - 1].id]?.checksum != nil {
+        let isAgreed = differences[report.members[index - 1].id, default: 0] == 0
+        cells[5] = "\u{1B}[\(isAgreed ? 32 : 31)m\(cells[5])\u{1B}[0m"
+      }
+      lines.append(cells.joined(separator: "  ").trimmingTrailingBlanks())
+    }
+    let others = report.members.filter { $0.id != report.node }
+    var warnings = report.warnings + others.flatMap { answers[$0.id]?.nodeWarnings ?? [] }
+    for member in others {
+      if let failure = failures[member.id], !failure.isRefused { warnings.append("\(member.name): \(failure)") }
+    }
+    lines += warnings.isEmpty ? [] : [""] + warnings.map { "warning: \($0)" }
+    return lines
+  }
+}
+
+extension String {
+  /// Without blanks at the end.
+  fileprivate func trimmingTrailingBlanks() -> String {
+    var text = self
+    while text.last == " " { text.removeLast() }
+    return text
+  }
+}

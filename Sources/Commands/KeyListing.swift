@@ -1,0 +1,115 @@
+import ArgumentParser
+import CommandSupport
+import KVClientCore
+import Wire
+
+/// Lists the keys of a map page by page, in no particular order.
+struct KeyListing {
+  private let node: NodeAddress
+  private let path: String
+  private var options: String
+  /// Empty before the first page, nil after the last.
+  private var cursor: String? = ""
+
+  init(_ node: NodeAddress, map: String, prefix: String, pageSize: Int = 10_000) throws {
+    self.node = node
+    path = try mapPath(map) + "?prefix=" + Target.encode(prefix, inQuery: true)
+    options = "&order=hash&limit=\(pageSize)"
+  }
+
+  /// The next page, which may be empty; nil after the last one.
+  mutating func nextPage() throws -> [[UInt8]]? {
+    guard let after = cursor else { return nil }
+    let target = try node.target(
+      path + options + (after.isEmpty ? "" : "&after=" + Target.encode(after, inQuery: true)))
+    let response = try Retry.untilAnswered(wasReached: !after.isEmpty) { try target.request("GET") }
+    if response.status == 400, after.isEmpty, !options.isEmpty {
+      // The node is older than 0.3.0, or its limits.listingKeys is lower.
+      options = ""
+      return try nextPage()
+    }
+    var keys: [[UInt8]] = []
+    cursor = try response.readJSON(from: node.authority) { page in
+      var elements = page["keys"]?.elements()
+      while let element = elements?.next() {
+        var key: [UInt8] = []
+        if element.string(into: &key) { keys.append(key) }
+      }
+      return page["next"]?.plainText
+    }
+    return keys
+  }
+}
+
+/// `kvd keys`: lists the keys of a map.
+struct Keys: ClientCommand {
+  static let configuration = CommandConfiguration(
+    abstract: "List the keys of a map.",
+    discussion: "Keys are sorted by their bytes. A list of more than a million keys is printed unsorted.")
+  @Argument(help: "List only keys that start with this prefix.") var prefix: String?
+  @Option(help: "Map to list.") var map = "default"
+  @Option(help: ArgumentHelp("Print only the first n keys.", valueName: "n")) var limit: Int?
+  @Flag(help: "Print keys as they arrive, without sorting them.") var unsorted = false
+  @Flag(help: "Print only the number of keys.") var count = false
+  @Flag(help: "Print one JSON object per key.") var json = false
+  @OptionGroup var connection: NodeOptions
+
+  /// Bounds on the keys that are kept in memory for sorting.
+  private static var maximumSorted: (keys: Int, bytes: Int) { (1_000_000, 256 << 20) }
+
+  func validate() throws {
+    guard limit ?? 1 > 0 else { throw ValidationError("--limit must be at least 1.") }
+    guard limit == nil || !count else { throw ValidationError("--count cannot be combined with --limit.") }
+  }
+
+  func execute() throws {
+    var listing = try KeyListing(connection.address(), map: map, prefix: prefix ?? "")
+    if count {
+      var total = 0
+      while let page = try listing.nextPage() { total += page.count }
+      return try StandardOutput.write(json ? "{\"count\":\(total)}\n" : "\(total)\n")
+    }
+    var remaining = limit ?? .max
+    var page: [[UInt8]]? = unsorted ? [] : try sortedKeys(&listing)
+    while let keys = page?.prefix(remaining) {
+      try print(keys)
+      remaining -= keys.count
+      page = remaining > 0 ? try listing.nextPage() : nil
+    }
+    if remaining == limit ?? .max, let prefix, prefix.contains("*") {
+      printNotice("no key starts with \"\(prefix)\". The argument is a prefix, not a pattern: omit the *.")
+    }
+  }
+
+  /// Reads and sorts the whole listing. If it is too long, returns the unsorted keys that were read so far.
+  private func sortedKeys(_ listing: inout KeyListing) throws -> [[UInt8]] {
+    var (keys, bytes): ([[UInt8]], Int) = ([], 0)
+    while let page = try listing.nextPage() {
+      keys += page
+      bytes += page.reduce(0) { $0 + $1.count }
+      if let limit, keys.count / 2 > limit {
+        keys = Array(keys.sorted { $0.lexicographicallyPrecedes($1) }.prefix(limit))
+        bytes = keys.reduce(0) { $0 + $1.count }
+      }
+      guard keys.count <= Keys.maximumSorted.keys, bytes <= Keys.maximumSorted.bytes else {
+        printNotice("too many keys to sort; printing them unsorted.")
+        return keys
+      }
+    }
+    return keys.sorted { $0.lexicographicallyPrecedes($1) }
+  }
+
+  private func print(_ keys: ArraySlice<[UInt8]>) throws {
+    var output = JSONObjectWriter()
+    for key in keys {
+      if json {
+        key.withUnsafeBytes { output.add("key", utf8: $0) }
+        output.endLine()
+      } else {
+        output.bytes += key
+        output.bytes.append(UInt8(ascii: "\n"))
+      }
+    }
+    try StandardOutput.show(output.bytes)
+  }
+}

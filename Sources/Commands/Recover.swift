@@ -1,0 +1,131 @@
+import ArgumentParser
+import CommandSupport
+import Glibc
+import Reactor
+import Wire
+
+/// `kvd recover`: goes on without nodes that are gone for good, where nothing proves that they are.
+struct Recover: ClientCommand {
+  static let configuration = CommandConfiguration(
+    abstract: "Continue without nodes that are permanently lost.",
+    discussion: """
+      A cluster without a majority waits for its missing nodes, unless new nodes take over their addresses. This \
+      command shows the remaining nodes and asks whether to continue with their data. Writes that only the lost nodes \
+      had are lost. Make sure that those nodes are no longer running.
+
+      With --lost, it removes a node that a cluster of three keeps as a member although it is down. It also starts a \
+      cluster that is waiting for a node with a newer snapshot.
+      """)
+  @Argument(help: ArgumentHelp("Same as --node.", valueName: "node")) var address: String?
+  @Option(name: .long, help: "Name or ID of a lost node; repeatable. (default: all unreachable nodes)") var lost:
+    [String] = []
+  @Flag(help: "Do not ask for confirmation.") var yes = false
+  @OptionGroup var connection: NodeOptions
+
+  /// Seconds that the cluster has to go on.
+  private static var patience: Int { 60 }
+
+  func execute() throws {
+    let node = try connection.address(or: address)
+    let table = try ClusterTable(asking: node.description)
+    if let awaited = table.report.awaitedData { return try stopWaiting(node, for: awaited, table) }
+    print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
+    guard table.report.isStalled else {
+      guard !lost.isEmpty else { return print("The cluster is not waiting for lost nodes.") }
+      let ids = table.silent.filter { lost.contains($0.name) || lost.contains($0.id) }.map(\.id)
+      try giveUpLostNodes(table, via: node)
+      _ = try poll(node) { report in !report.members.contains { ids.contains($0.id) } }
+      return print("The cluster continues without \(lost.joined(separator: ", ")).")
+    }
+    let report = try giveUpLostNodes(table, via: node)
+    print(
+      report.awaitedData ?? "The cluster accepts writes again. For data that may be missing, see \(node.url)/v1/lost")
+  }
+
+  /// Returns once every partition has an owner that is not one of the lost nodes.
+  @discardableResult
+  private func giveUpLostNodes(_ table: ClusterTable, via node: NodeAddress) throws -> ClusterReport {
+    let silent = table.silent.sorted { $0.name < $1.name }
+    let chosen = lost.isEmpty ? silent : silent.filter { lost.contains($0.name) || lost.contains($0.id) }
+    for name in lost where !chosen.contains(where: { $0.name == name || $0.id == name }) {
+      throw ClientFailure(description: "\(name) is not lost: it is reachable, or not a cluster member.")
+    }
+    guard !chosen.isEmpty else {
+      throw ClientFailure(description: "all members are reachable. Wait for them to reconnect.")
+    }
+    for member in chosen {
+      print("\(member.name) (\(member.http ?? "no address")) has not responded\(Recover.time(member.failedAttempts)).")
+    }
+    let names = chosen.map(\.name).joined(separator: ", ")
+    print(
+      """
+
+      If the cluster continues without \(names):
+      - Writes that only \(names) had are permanently lost. /v1/lost lists the affected partitions as incomplete.
+      - A lost node that is still running is excluded, and the writes it has accepted since are lost. If it is part of
+        a majority, there will be two clusters. Make sure that no lost node is running.
+      """)
+    guard yes || confirm(names) else { throw ClientFailure(description: "nothing was changed.") }
+    try notify(table, of: chosen, via: node)
+    let ids = chosen.map(\.id)
+    return try poll(node) { report in
+      report.hasQuorum && report.ownerless == 0 && !report.members.contains { ids.contains($0.id) && $0.partitions > 0 }
+    }
+  }
+
+  /// Lets a cluster go on that waits for a snapshot, or for the rest of one.
+  private func stopWaiting(_ node: NodeAddress, for awaited: String, _ table: ClusterTable) throws {
+    print("\(awaited)\n\nIf the cluster continues, writes that exist only in the missing data are lost.")
+    guard yes || confirm("that data") else { throw ClientFailure(description: "nothing was changed.") }
+    // A node also lacks a quorum during an election, which needs no help.
+    let lacksMajority = !table.report.hasQuorum && table.silent.count >= max(1, table.addresses.count)
+    if lacksMajority || table.report.stalled > 0 { try giveUpLostNodes(table, via: node) }
+    let answer = try? node.target("/v1/recover?data=true").request("POST", patience: 2)
+    guard answer?.status == 204 else {
+      throw answer?.failure(from: node.authority) ?? ClientFailure(description: "\(node) is not responding.")
+    }
+    _ = try poll(node) { $0.awaitedData != awaited }
+    print("The cluster continues with its remaining data: see \(node.url)/v1/lost")
+  }
+
+  /// How long so many pings without an answer took: ten a second.
+  private static func time(_ attempts: Int64) -> String { attempts < 10 ? "" : " for \(attempts / 10) s" }
+
+  private func confirm(_ names: String) -> Bool {
+    guard isatty(0) == 1 else {
+      writeError("kvd: cannot ask for confirmation without a terminal. Use --yes.\n")
+      return false
+    }
+    print("Continue without \(names)? [y/N] ", terminator: "")
+    fflush(nil)
+    return ["y", "yes"].contains(readLine()?.lowercased() ?? "")
+  }
+
+  /// Tells every node that is left, since any of them may have to lead.
+  private func notify(_ table: ClusterTable, of lost: [ClusterReport.Member], via node: NodeAddress) throws {
+    let ids = lost.map(\.id).joined(separator: ",")
+    var refusal: String?
+    var count = 0
+    for address in table.addresses {
+      let target = try node.member(at: address).target("/v1/recover?lost=\(ids)")
+      guard let answer = try? target.request("POST", patience: 2) else {
+        refusal = refusal ?? "\(address) is not responding."
+        continue
+      }
+      if answer.status == 200 { count += 1 } else { refusal = answer.failure(from: address).description }
+    }
+    if count == 0 { throw ClientFailure(description: refusal ?? "no node could be notified.") }
+    print("Notified \(count) node\(count == 1 ? "" : "s").")
+  }
+
+  /// Returns the node's first report that satisfies the condition.
+  private func poll(_ node: NodeAddress, until isDone: (ClusterReport) -> Bool) throws -> ClusterReport {
+    for _ in 0..<(4 * Recover.patience) {
+      usleep(250_000)
+      if let report = try? ClusterReport(asking: node.description), isDone(report) { return report }
+    }
+    throw ClientFailure(
+      description: "the cluster is still waiting. More nodes may be missing, or the others cannot reach each other."
+    )
+  }
+}

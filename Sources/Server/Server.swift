@@ -1,0 +1,171 @@
+import CommandSupport
+import Engine
+import Glibc
+import Logging
+import Reactor
+import Wire
+
+/// One node: everything that is shared by its cores, made before the first of them starts.
+struct Server {
+  let settings: ServerSettings
+
+  init(_ settings: ServerSettings) { self.settings = settings }
+
+  /// Runs until a signal says stop; returns after what was in flight is finished.
+  func run() throws -> ServerEnding {
+    let log = LogSink(level: settings.logLevel, isJSON: settings.logsJSON)
+    LoggingSystem.bootstrap { _ in LineLogHandler(sink: log) }
+    let logger = Logger(label: "kvd")
+    for warning in settings.warnings { logger.warning("\(warning)", metadata: ["type": "SETTING"]) }
+    SignalSource.ignoreBrokenPipes()
+    let signals = try StopRequest.signals()
+    let backend = try ReactorProbe.choose(settings.io)
+    let descriptors = DescriptorLimit.raise()
+    let connections = connectionLimit(descriptors, logger)
+    warnOfMemory(logger)
+    let plan = MemoryPlan(memory: settings.memory, cores: settings.cores)
+    let memory = try MemoryRegion.reserve(plan.count, hugePages: 0..<(settings.hugePages ? plan.extentsStart : 0))
+    let listener = try Listener.listen(on: settings.http, shared: settings.cores > 1)
+    let peers = try PeerSockets.listen(settings)
+    let address = listener.address
+    let peerAddress = peers.listener.address
+    let shared = SharedState(settings: settings, log: log, backend: backend.backend, connectionLimit: connections)
+    try shared.prepare(plan, base: memory.base)
+    let control = ClusterNode.control(shared, http: address, peer: peerAddress)
+    shared.publish(ClusterView(control))
+    for core in 1..<max(1, settings.cores) {
+      let another = try Listener.another(like: listener)
+      let anotherPeer = try Listener.another(like: peers.listener)
+      try shared.start(core: core, http: another, peer: anotherPeer)
+    }
+    if settings.cores > 1 { peers.listener.steerBySourcePort(cores: settings.cores) }
+    logger.info(
+      "starting",
+      metadata: [
+        "type": "STARTED", "name": "\(settings.name)", "version": "\(productVersion)",
+        "io": "\(backend.backend.rawValue)",
+        "reason": "\(backend.reason)", "cores": "\(settings.cores)", "memory": "\(settings.memory)",
+      ])
+    if settings.access.tokenFile == nil {
+      logger.info(
+        "anyone who can reach this node can read and write: it has no --token-file", metadata: ["type": "ACCESS"])
+    }
+    try TokenWatch.start(shared)
+    try CertificateWatch.start(shared)
+    ClientTLS.ofNode = settings.tls.ownContext
+    try DataThread.start(shared, control, http: address)
+    try ServiceNotifier.start(shared, http: address)
+    logger.info("listening", metadata: ["http": "\(address)", "peer": "\(peerAddress)"])
+    try shared.runFirst(http: listener, peers: peers, control, signals)
+    shared.join()
+    let discarded = shared.keysAtEnd.load(ordering: .acquiring)
+    if shared.endsUnsaved.load(ordering: .acquiring), discarded > 0 {
+      logger.warning(
+        "this is the cluster's last node, so its keys are lost: --data-dir would keep them",
+        metadata: ["type": "DISCARDED", "keys": "\(discarded)"])
+    }
+    logger.info("stopped")
+    if shared.beginsAnew.load(ordering: .acquiring) { return .beginsAnew(http: address, peer: peerAddress) }
+    if shared.hasGivenUp.load(ordering: .acquiring) { return .gaveUp }
+    return shared.isIsolated.load(ordering: .acquiring) ? .isolated : .stopped
+  }
+}
+
+/// Why a node's run ended, in good order.
+enum ServerEnding {
+  /// A signal said so.
+  case stopped
+  /// It was told to end before others had all that it held.
+  case gaveUp
+  /// It was cut off from its cluster for as long as `--exit-when-isolated` says.
+  case isolated
+  /// Its cluster goes on without it: it is to be a new node, on the same addresses.
+  case beginsAnew(http: SocketAddress, peer: SocketAddress)
+}
+
+/// What a node has on its `--peer` address: connections and datagrams.
+struct PeerSockets: ~Copyable {
+  let listener: Listener
+  let datagrams: DatagramSocket
+
+  /// TCP and UDP on the same port; if any port will do, one that is free for both.
+  static func listen(_ settings: ServerSettings) throws -> PeerSockets {
+    var attempts = settings.peer.port == 0 ? 20 : 1
+    while true {
+      let listener = try Listener.listen(on: settings.peer, shared: settings.cores > 1)
+      attempts -= 1
+      do throws(ReactorError) {
+        let datagrams = try DatagramSocket.bind(
+          to: listener.address, patience: settings.peer.port == 0 ? 0 : 500_000_000)
+        return PeerSockets(listener: listener, datagrams: datagrams)
+      } catch {
+        guard error.kind == .addressInUse, attempts > 0 else { throw error }
+      }
+    }
+  }
+}
+
+extension Server {
+  /// Says what will happen if the node may take more memory than the kernel gives it.
+  private func warnOfMemory(_ logger: Logger) {
+    let bound = MemoryBound.current()
+    guard MachineShare.whole(memory: settings.memory) > bound.bytes else { return }
+    logger.warning(
+      """
+      --memory exceeds this process's memory limit: the kernel would kill the node, with its data, before it starts \
+      to reject writes
+      """,
+      metadata: [
+        "type": "MEMORY", "memory": "\(settings.memory)", "limit": "\(bound.bytes)", "by": "\(bound.source)",
+        "fits": "\(MachineShare.memory(available: bound.bytes))",
+      ])
+  }
+
+  /// Connections of the node: the limit, as far as descriptors go.
+  private func connectionLimit(_ descriptors: DescriptorLimit, _ logger: Logger) -> Int {
+    let wanted = settings.limits.connections
+    let possible = max(16, descriptors.count - 32 - 8 * settings.cores)
+    if possible < wanted {
+      logger.notice(
+        "connections are capped below limits.connections by the limit on open files (ulimit -n)",
+        metadata: ["connections": "\(possible)", "files": "\(descriptors.count)"])
+    }
+    return min(wanted, possible)
+  }
+}
+
+/// How the reservation is divided: first every core's zone for tables and small records, then every core's zone for
+/// large values. Address space that isn't used costs nothing.
+struct MemoryPlan {
+  private let cores: Int
+  private let recordBytes: Int
+  private let extentBytes: Int
+
+  init(memory: Int, cores: Int) {
+    let area = MemoryRegion.alignment
+    let share = memory / cores
+    self.cores = cores
+    // Twice what a core may use, since a run of pages takes an aligned hole of up to twice its size. Otherwise values
+    // of an unlucky size would find no room long before the limit. Positions address 512 GiB.
+    let space = (512 << 30) / cores
+    recordBytes = (min(max(2 * share, min(2 * memory, space / 3)), space / 8 * 5) + area) / area * area
+    // A core may receive the large values of all others, and each may take twice its size in address space.
+    let most = (space - recordBytes) / area * area
+    extentBytes = min(most, (2 * (share + memory) + area) / area * area)
+  }
+
+  /// Bytes that one core may use at most.
+  var mostPerCore: Int { recordBytes / 2 }
+
+  /// Where the zones for large values begin, and where all end.
+  var extentsStart: Int { recordBytes * cores }
+  var count: Int { (recordBytes + extentBytes) * cores }
+
+  /// A core's zone for tables and small records.
+  func records(_ core: Int) -> Range<Int> { core * recordBytes..<(core + 1) * recordBytes }
+
+  /// A core's zone for large values.
+  func extents(_ core: Int) -> Range<Int> {
+    extentsStart + core * extentBytes..<extentsStart + (core + 1) * extentBytes
+  }
+}

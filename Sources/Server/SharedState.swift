@@ -1,0 +1,276 @@
+import CommandSupport
+import Engine
+import Glibc
+import Reactor
+import Synchronization
+import TLS
+import Wire
+
+/// What the cores of a node share: settings, wakers, the way down. Everything else belongs to one core.
+final class SharedState: @unchecked Sendable {
+  let settings: ServerSettings
+  let log: LogSink
+  let backend: Backend
+  /// Connections of the node at most, and now.
+  let connectionLimit: Int
+  let populator = Populator()
+  let tls: TLSState
+  let connections = Atomic<Int>(0)
+  let nodeID: (UInt64, UInt64)
+  private(set) var wakers: [Waker] = []
+  /// Set once by the core that gets the signal.
+  let isStopping = Atomic<Bool>(false)
+  /// Cores that have nothing left in flight; all leave together, since each may still serve the others.
+  let drained = Atomic<Int>(0)
+  /// What the control plane knows, and a number that changes with it: what a core compares at the start of a turn.
+  let viewNumber = Atomic<UInt64>(0)
+  private let view = Mutex<ClusterView?>(nil)
+  /// New tokens, and how often there were any.
+  private let access = Mutex<(table: AccessTable, number: Int)?>(nil)
+  /// Until when the node may act as an owner (monotonic nanoseconds).
+  let leaseEnd = Atomic<UInt64>(0)
+  /// What the monotonic clock, in milliseconds, lacks to the cluster's time.
+  let clockOffset = Atomic<Int64>(Int64((Clock.realtime() - Clock.monotonic()) / 1_000_000))
+  /// A core has writes that wait for the cluster to note that it takes some.
+  let wantsWrites = Atomic<Bool>(false)
+  /// Settings of maps that clients asked for, and lost members that operators gave up, encoded, at
+  /// most `ClusterLimits.mapRequests`, and whether there are any.
+  private let mapRequests = Mutex<[[UInt8]]>([])
+  let hasMapRequests = Atomic<Bool>(false)
+  /// What each core's partitions want of the control plane, and whether any of it is news.
+  private let partitionRequests = Mutex<[[PartitionRequest]]>([])
+  let hasPartitionRequests = Atomic<Bool>(false)
+  let health: CoreHealth
+  /// Bytes of memory that the data of all cores takes, to a mebibyte each.
+  let storedBytes = Atomic<Int>(0)
+  /// What each core has at stake while the node leaves.
+  private let departures: Mutex<[Departure?]>
+  /// The node ends at once: what is in flight isn't finished.
+  let isHurried = Atomic<Bool>(false)
+  /// It ended before others had all that it held.
+  let hasGivenUp = Atomic<Bool>(false)
+  /// No member stays, and none has saved a final snapshot; and the keys that the cores had when they ended.
+  let endsUnsaved = Atomic<Bool>(false)
+  let keysAtEnd = Atomic<Int>(0)
+  /// How the node's snapshots fare, if it has a data directory.
+  let saving = Mutex<SavingStatus?>(nil)
+  /// See `ControlPlane.restoreObstacle`.
+  let restoreObstacle = Mutex<String?>(nil)
+  /// Once stopped, the process starts again as a new node.
+  let beginsAnew = Atomic<Bool>(false)
+  /// The node stops since it was cut off for too long.
+  let isIsolated = Atomic<Bool>(false)
+
+  // Written before the first thread starts, taken by the thread that owns them.
+  private var posts: [CorePost] = []
+  private var base: UnsafeMutableRawPointer?
+  private var configurations: [CoreConfiguration] = []
+  private var threads: [Handover<Thread>] = []
+
+  init(settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: Int) {
+    self.settings = settings
+    self.log = log
+    tls = TLSState(settings.tls.certificates?.context)
+    self.backend = backend
+    self.connectionLimit = connectionLimit
+    departures = Mutex([Departure?](repeating: nil, count: settings.cores))
+    health = CoreHealth(cores: settings.cores)
+    var random = SystemRandomNumberGenerator()
+    nodeID = (random.next(), random.next())
+  }
+
+  /// Makes wakers, mailboxes and the cores' configurations.
+  func prepare(_ plan: MemoryPlan, base: UnsafeMutableRawPointer) throws {
+    self.base = base
+    if settings.hugePages { try populator.start(base) }
+    let count = settings.cores
+    for _ in 0..<count { wakers.append(try Waker()) }
+    let posts = (0..<count).map { CorePost(core: $0, count: count) }
+    for from in 0..<count {
+      for to in 0..<count where from != to {
+        Mailbox.make(capacity: settings.limits.mailbox * 2).split { writer, reader in
+          posts[from].add(writer: writer, to: to)
+          posts[to].add(reader: reader, from: from)
+        }
+      }
+    }
+    self.posts = posts
+    var limits = settings.limits
+    limits.connections = connectionLimit
+    let page = BrowserPage.dashboard()
+    let keys = KeyRing(settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) })
+    let budget = AtomicMemoryBudget(bytes: settings.memory)
+    let quota = MemoryQuota(budget, cores: count, share: settings.memory / count, ceiling: plan.mostPerCore)
+    for core in 0..<count {
+      var configuration = CoreConfiguration(
+        index: core, count: count, limits: limits, name: settings.name, version: productVersion,
+        logLevel: settings.logLevel, eviction: settings.eviction, memory: base, memoryCount: plan.count,
+        memoryRange: plan.records(core), extents: plan.extents(core), memoryLimit: settings.memory / count,
+        nodeID: nodeID)
+      configuration.memoryQuota = count > 1 ? quota : nil
+      configuration.keys = keys
+      configuration.page = page
+      configuration.access = settings.access.table
+      if settings.tls.isEnabled { configuration.externalMetrics = { [tls] in tls.metricsText() } }
+      configurations.append(configuration)
+    }
+  }
+
+  /// Gives bytes of the reservation back to the kernel.
+  func discard(_ range: Range<Int>) { MemoryRegion.discard(base!, range) }
+
+  /// Runs a core on a thread of its own.
+  func start(core: Int, http: consuming Listener, peer: consuming Listener) throws {
+    let http = Handover(http)
+    let peer = Handover(peer)
+    let thread = try Thread.start(name: "kvd-core-\(core)") { [self] in
+      do {
+        var thread = try coreThread(core)
+        thread.run(http: http.take(), peer: peer.take())
+      } catch {
+        writeError("kvd: core \(core): \(error)\n")
+        exit(1)
+      }
+    }
+    threads.append(Handover(thread))
+  }
+
+  /// Runs the first core on this thread; it also gets the signals.
+  func runFirst(
+    http: consuming Listener, peers: consuming PeerSockets, _ control: ControlPlane, _ signals: borrowing SignalSource
+  ) throws {
+    var thread = try coreThread(0)
+    thread.add(signals)
+    let peer = peers.listener
+    try thread.take(control, peers.datagrams)
+    thread.run(http: http, peer: peer)
+  }
+
+  /// Waits for the other cores.
+  func join() {
+    for thread in threads { thread.take().join() }
+    threads = []
+  }
+
+  /// Makes a view the one that all cores take.
+  func publish(_ view: ClusterView) {
+    self.view.withLock { $0 = view }
+    viewNumber.add(1, ordering: .acquiringAndReleasing)
+  }
+
+  /// Has all cores take new tokens. They look for them when they look for a view, so that it costs them nothing more.
+  func publish(_ table: AccessTable) {
+    access.withLock { $0 = (table, ($0?.number ?? 0) + 1) }
+    viewNumber.add(1, ordering: .acquiringAndReleasing)
+    for waker in wakers { waker.wake() }
+  }
+
+  /// Has all cores use a new certificate, in the same way.
+  func publish(_ context: TLSContext) {
+    tls.serverContext.withLock { $0 = context }
+    viewNumber.add(1, ordering: .acquiringAndReleasing)
+    for waker in wakers { waker.wake() }
+  }
+
+  /// The newest tokens, if a core has taken fewer than there were, and how many it has then.
+  func newestAccess(after number: inout Int) -> AccessTable? {
+    access.withLock { access in
+      guard let access, access.number > number else { return nil }
+      number = access.number
+      return access.table
+    }
+  }
+
+  /// The newest view and its number; nil before the first.
+  func newestView() -> (view: ClusterView, number: UInt64)? {
+    view.withLock { view in view.map { ($0, viewNumber.load(ordering: .acquiring)) } }
+  }
+
+  /// Takes what a core's partitions want, all of it, for core 0.
+  func setPartitionRequests(_ new: [PartitionRequest], core: Int) {
+    partitionRequests.withLock { partitionRequests in
+      while partitionRequests.count <= core { partitionRequests.append([]) }
+      partitionRequests[core] = new
+    }
+    hasPartitionRequests.store(true, ordering: .releasing)
+    if core != 0 { wakers[0].wake() }
+  }
+
+  /// Has core 0 ask the cluster for a map's settings, a step of a restore, or that it goes on without a member.
+  func ask(for command: [UInt8]) {
+    mapRequests.withLock { if $0.count < ClusterLimits.mapRequests { $0.append(command) } }
+    hasMapRequests.store(true, ordering: .releasing)
+    wakers[0].wake()
+  }
+
+  /// Takes what a core has at stake.
+  func setDeparture(_ departure: Departure, core: Int) { departures.withLock { $0[core] = departure } }
+
+  /// What all cores have at stake; nil until each has said it.
+  var departure: Departure? {
+    departures.withLock { all in
+      var sum = Departure()
+      for departure in all {
+        guard let departure else { return nil }
+        sum = sum + departure
+      }
+      return sum
+    }
+  }
+
+  /// Whether a core has something for the control plane.
+  @inline(__always) var hasClusterWork: Bool {
+    wantsWrites.load(ordering: .relaxed) || hasPartitionRequests.load(ordering: .relaxed)
+      || hasMapRequests.load(ordering: .relaxed)
+  }
+
+  /// What was asked for since the last time.
+  func takeMapRequests() -> [[UInt8]] {
+    guard hasMapRequests.load(ordering: .relaxed), hasMapRequests.exchange(false, ordering: .acquiringAndReleasing)
+    else { return [] }
+    return mapRequests.withLock { requests in
+      defer { requests = [] }
+      return requests
+    }
+  }
+
+  /// What all cores' partitions want; nil if that is no news.
+  func takePartitionRequests() -> [PartitionRequest]? {
+    guard hasPartitionRequests.load(ordering: .relaxed),
+      hasPartitionRequests.exchange(false, ordering: .acquiringAndReleasing)
+    else {
+      return nil
+    }
+    return partitionRequests.withLock { $0.flatMap { $0 } }
+  }
+
+  /// Has all cores finish what is in flight and end; for core 0, in whose turn they are told.
+  func stop(core: Int) {
+    if !isStopping.exchange(true, ordering: .acquiringAndReleasing) { wakeOthers(than: core) }
+  }
+
+  /// Wakes every core but one.
+  func wakeOthers(than core: Int) {
+    for (index, waker) in wakers.enumerated() where index != core { waker.wake() }
+  }
+
+  private func coreThread(_ core: Int) throws -> CoreThread {
+    var options = LoopOptions(backend: backend)
+    options.connections = connectionLimit
+    return try CoreThread(
+      shared: self, post: posts[core], configuration: configurations[core], options: options, waker: wakers[core])
+  }
+}
+
+/// Hands a value that can't be copied to another owner, once.
+final class Handover<Value: ~Copyable & Sendable>: @unchecked Sendable {
+  private var value: Value?
+
+  init(_ value: consuming Value) { self.value = consume value }
+
+  /// The value; asked for once.
+  func take() -> Value {
+    guard let taken = value.take() else { preconditionFailure("handed over twice") }
+    return taken
+  }
+}
