@@ -33,3 +33,28 @@ def test_advertised_addresses_spread_once_the_released_node_has_left(start, rele
     assert "n2" in table and "doesn't answer" not in table
     if "--client" in run("bench", "--help"):
         run("bench", "--url", "kvd://%s:%d" % first.peer_address, "--client", "swift", "--records", "20000")
+
+
+@pytest.mark.timeout(300)
+def test_released_nodes_recognise_the_saved_results_of_appends(start, released):
+    common = "--cluster", own_cluster(), "--cores", "1"
+    logs = [f"/v1/logs/log{number}" for number in range(20)]
+
+    def append(node, log):
+        return node.call("POST", log + "?w=all", b"m", {"Idempotency-Key": "k"})
+
+    old = start(*common, "--name", "old", binary=released)
+    if old.call("GET", "/").json()["version"] == "0.1.0":
+        pytest.skip("0.1.0 has no logs")
+    new = start(*common)
+    until(lambda: [one["partitions"] > 300 for one in members(new).values()] == [True] * 2, "both are owners", 60)
+    assert [append(old, log).json()["position"] for log in logs] == [1] * len(logs)
+    new.stop()
+    assert [append(old, log).json()["position"] for log in logs] == [1] * len(logs)
+    for log in logs:
+        assert old.call("DELETE", log).status == 204
+    # Whichever version saved the result or owns the log, a new node never reports position 0.
+    new = start(*common)
+    until(lambda: [one["partitions"] > 300 for one in members(new).values()] == [True] * 2, "both are owners", 60)
+    assert {(one.status, one.json().get("position")) for one in (append(new, log) for log in logs)} <= {
+        (201, 1), (409, None)}
