@@ -31,6 +31,7 @@ extension ControlPlane {
     case .probeRequest(let probe) where parts.hasMembership:
       parts.membership.receive(request: probe, from: beacon.source, address)
     case .probeReport(let probe) where parts.hasMembership: parts.membership.receive(report: probe)
+    case .request(.drain) where beacon.source == leader: failover.reporter.drain(settings, now)
     case .request(let request): receive(request, beacon.source, address, now)
     default: break
     }
@@ -281,6 +282,7 @@ extension ControlPlane {
       // One that is out of service can leave once others have its partitions. It must not become a keeper again.
       let mayLeave = member.state != .down || !holdsPartitions(source, topology) && !topology.isClosing
       if member.state != .leaving, mayLeave { propose(.setState(source, .leaving), now) }
+    case .drain: break
     case .faults(let bytes):
       guard let report = try? FaultReport(decoding: bytes) else { return ignore(.malformed, address, now) }
       failover.reports.note(report, of: source, settings, now)

@@ -124,6 +124,8 @@ package enum LeaderRequest: Equatable, Sendable {
   case partitionRequests([UInt8])
   /// The sender's failed links and stalled cores, as bytes. From feature level 3 on.
   case faults([UInt8])
+  /// The leader's response to `faults`: it cannot resolve them, so the receiver is to report that it is not ready.
+  case drain
 }
 
 extension BeaconWriter {
@@ -157,7 +159,7 @@ extension BeaconWriter {
   }
 
   /// Appends kind 1, then by kind: 0 leave: nothing; 1 command: count 2, bytes; 2 rival: cluster 16, written 1;
-  /// 3 requests and 4 faults: count 2, bytes.
+  /// 3 requests and 4 faults: count 2, bytes; 5 drain: nothing.
   package mutating func request(_ request: LeaderRequest) {
     switch request {
     case .leave: u8(0)
@@ -174,6 +176,7 @@ extension BeaconWriter {
     case .faults(let bytes):
       u8(4)
       block(bytes)
+    case .drain: u8(5)
     }
   }
 }
@@ -220,6 +223,7 @@ extension BeaconReader {
       return .rival(cluster, isWritten: try flag())
     case 3: return .partitionRequests(try block())
     case 4: return .faults(try block())
+    case 5: return .drain
     default: throw .malformed
     }
   }

@@ -50,11 +50,24 @@ extension ControlPlane {
   func takeOutOfService(by plan: FailoverPlan, _ topology: Topology, _ now: UInt64) {
     guard now >= parts.raft.electedAt + settings.minimumReturnDelay, let own = topology.slot(of: id) else { return }
     let canResign = bestSuccessor(plan, topology, now) != nil
-    for slot in plan.victims(leader: Int(own), canResign: canResign, failover.history) {
+    let victims = plan.victims(leader: Int(own), canResign: canResign, failover.history)
+    if victims.isEmpty { drain(plan.stranded.map { topology.members[$0]!.id }, now) }
+    for slot in victims {
       let member = topology.members[slot]!
       guard markDown(member, now) else { return }
       parts.news.effects.append(
         .event(.outOfService(member.id, hasStalledCore: plan.hasStalledCore(slot), plan.unreachable(from: slot))))
+    }
+  }
+
+  /// Makes members unready. They keep their partitions and their leases.
+  private func drain(_ members: [NodeID], _ now: UInt64) {
+    for member in members {
+      if member == id {
+        failover.reporter.drain(settings, now)
+      } else {
+        send(.request(.drain), cluster: cluster, to: member, at: address(of: member) ?? PeerAddress.none)
+      }
     }
   }
 

@@ -71,6 +71,18 @@ struct FailoverPlan {
     return victims
   }
 
+  /// The members that cannot serve all keys, although both ends of their failed link work and must stay in service, as
+  /// with one copy per partition. None, unless another member remains for their clients.
+  var stranded: [Int] {
+    let serving = isServing.indices.filter { isServing[$0] }
+    func works(_ slot: Int) -> Bool {
+      isServing[slot] && !graph.isStalled[slot] && 2 * graph.neighbours[slot].count { isServing[$0] } < serving.count
+    }
+    let stranded = serving.filter { works($0) && graph.failed[$0].contains(where: works) }
+    let remains = serving.contains { works($0) && topology.members[$0]!.state == .active && !stranded.contains($0) }
+    return remains ? stranded : []
+  }
+
   /// Whether keeping a member in service helps none of the partitions that would stall without it, while it harms all
   /// others that it owns: most members cannot reach it, or a core has stalled and it has no partition's only copy.
   private func isUseless(_ slot: Int, present: [Bool]) -> Bool {

@@ -9,9 +9,13 @@ struct FaultReporter: Sendable {
   /// When each of those members was last seen unhealthy.
   private var unhealthyAt: [NodeID: UInt64] = [:]
   private var nextReport: UInt64 = 0
+  private var drainedUntil: UInt64 = 0
 
   /// Whether there is nothing to report and nothing to withdraw.
   var isIdle: Bool { observed.isEmpty && current.isEmpty }
+
+  /// Takes the leader's request to turn clients away. It is repeated while it holds, and must outlast an election.
+  mutating func drain(_ settings: ClusterSettings, _ now: UInt64) { drainedUntil = now + 10 * settings.faultReport }
 
   /// Updates `current`. Returns whether a report is due: at once after a change, and periodically while faults last.
   mutating func update(_ settings: ClusterSettings, _ now: UInt64, isUnhealthy: (NodeID) -> Bool) -> Bool {
@@ -27,6 +31,7 @@ struct FaultReporter: Sendable {
       next.links.append(link)
     }
     unhealthyAt = recent
+    next.isDrained = now < drainedUntil && !next.links.isEmpty
     guard next != current || !next.isEmpty && now >= nextReport else { return false }
     current = next
     nextReport = now + settings.faultReport

@@ -22,6 +22,8 @@ package struct LocalFaults: Equatable, Sendable {
   package var links: [Link] = []
   /// Cores that have stopped taking turns.
   package var stalledCores: [Int] = []
+  /// Whether the leader keeps this node in service despite a failed link, and has asked it to turn clients away.
+  package var isDrained = false
 
   package init(links: [Link] = [], stalledCores: [Int] = []) {
     self.links = links.sorted { $0.node < $1.node }

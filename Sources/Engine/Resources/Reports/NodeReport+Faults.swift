@@ -12,7 +12,10 @@ extension NodeReport {
     if topology.member(node)?.state == .down, view.leader != nil {
       return Problem(.unavailable, "The cluster has taken this node out of service: see /readyz?verbose.")
     }
-    // The leader stays ready, so that bad links never make all nodes unready.
+    if view.faults.isDrained {
+      return Problem(.unavailable, "The node cannot reach the owner of some keys, and others can: see /readyz?verbose.")
+    }
+    // Otherwise the leader stays ready, so that bad links never make all nodes unready.
     let others = topology.members.count { $0?.state == .active && $0?.id != node }
     guard view.role != .leader, 2 * unreachable.count(where: { $0.state == .active }) > others else { return nil }
     return Problem(.unavailable, "The node has no link to most other nodes: see /readyz?verbose.")
