@@ -62,6 +62,11 @@ package struct Listener: ~Copyable, Sendable {
   /// Makes the group of a `shared` listener follow `CoreSteering` instead.
   package borrowing func steerBySourcePort(cores: Int) { CoreSteering.install(on: descriptor, cores: cores) }
 
+  /// Limits what the kernel buffers for each accepted socket beyond the bytes in flight (TCP_NOTSENT_LOWAT).
+  package borrowing func limitUnsent(to bytes: Int32) {
+    Listener.set(descriptor, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, to: bytes)
+  }
+
   private static func open(
     _ address: SocketAddress, sharedBeforeBind: Bool, sharedAfterBind: Bool, backlog: Int32
   ) throws(ReactorError) -> Listener {

@@ -289,7 +289,7 @@ struct CoreThread: ~Copyable {
 
   /// Bytes to other nodes that the kernel takes beyond those under way. What a write waits for goes behind no more than
   /// these, also while a newcomer on a slow network gets all that there is.
-  private static var unsentOfLink: Int32 { 256 << 10 }
+  static var unsentOfLink: Int32 { 256 << 10 }
 
   private mutating func connect(_ link: Int, _ address: PeerAddress) {
     let steering = CoreSteering(core: index, of: post.count)

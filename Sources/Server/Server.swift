@@ -27,6 +27,7 @@ struct Server {
     let memory = try MemoryRegion.reserve(plan.count, hugePages: 0..<(settings.hugePages ? plan.extentsStart : 0))
     let listener = try Listener.listen(on: settings.http, shared: settings.cores > 1)
     let peers = try PeerSockets.listen(settings)
+    peers.listener.limitUnsent(to: CoreThread.unsentOfLink)
     let address = listener.address
     let peerAddress = peers.listener.address
     let shared = SharedState(settings: settings, log: log, backend: backend.backend, connectionLimit: connections)
@@ -36,6 +37,7 @@ struct Server {
     for core in 1..<max(1, settings.cores) {
       let another = try Listener.another(like: listener)
       let anotherPeer = try Listener.another(like: peers.listener)
+      anotherPeer.limitUnsent(to: CoreThread.unsentOfLink)
       try shared.start(core: core, http: another, peer: anotherPeer)
     }
     if settings.cores > 1 { peers.listener.steerBySourcePort(cores: settings.cores) }

@@ -63,7 +63,8 @@ extension World {
     }
     guard hasFailedOver else { return }
     let ready = hosts.indices.filter(isReady)
-    if 2 * ready.count <= hosts.count { checker.violate(.truthfulProbes, "only \(ready) are ready", now) }
+    let least = kind == .unreplicatedCut ? hosts.count - 2 : hosts.count / 2 + 1
+    if ready.count < least { checker.violate(.truthfulProbes, "only \(ready) are ready", now) }
     if [.blockedTCP, .blackHole, .stuckCore].contains(kind), ready.contains(partial.culprit!) {
       checker.violate(.truthfulProbes, "\(name(partial.culprit!)) is ready", now)
     }

@@ -9,6 +9,9 @@ struct FrameScan {
   private var start: [UInt8] = []
   /// Bytes of a long value that are still to come.
   private var valueLeft = 0
+  /// Those of the CHUNK whose value the next frame announces, and those that an interleaved value has in later chunks.
+  private var firstChunk: Int?
+  private var interleavedLeft = 0
 
   /// Takes the next bytes that are sent.
   mutating func take(_ bytes: [UInt8], _ visit: (OperationView) -> Void) {
@@ -37,7 +40,15 @@ struct FrameScan {
       case .whole: break
       }
       let frame = FrameView(base)
-      if frame.isLong { valueLeft = FrameScan.valueCount(frame) }
+      if frame.kind == .chunk, interleavedLeft == 0 {
+        firstChunk = Int(frame.id)
+      } else if frame.kind == .chunk {
+        valueLeft = Int(frame.id)
+        interleavedLeft -= valueLeft
+      } else if frame.isLong {
+        valueLeft = firstChunk ?? FrameScan.valueCount(frame)
+        if firstChunk.take() != nil { interleavedLeft = FrameScan.valueCount(frame) - valueLeft }
+      }
       if frame.kind == .request, isClients || frame.isForwarded && !frame.isLong {
         var operation = base + FrameLayout.headCount
         for _ in 0..<frame.count {

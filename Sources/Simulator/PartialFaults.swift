@@ -14,6 +14,8 @@ package struct PartialFault: Sendable {
     case blackHole = "MTU black hole"
     /// Two nodes cannot reach each other, at all or by TCP.
     case pairCut = "cut between two nodes"
+    /// The same with one copy per partition, so that neither node can be taken out of service.
+    case unreplicatedCut = "cut between two nodes without replicas"
     case zoneCut = "cut between two zones"
     /// The leader cannot reach two of its four followers, which the others can.
     case leaderCut = "cut between the leader and two followers"
@@ -22,7 +24,7 @@ package struct PartialFault: Sendable {
     case creepingIsolation = "creeping isolation"
     /// TCP is blocked for a few seconds again and again.
     case flapping = "flapping node"
-    /// A long value takes several seconds to cross a link.
+    /// The long values of one key take longer than a request's timeout to cross a link.
     case slowLinks = "slow links"
     /// Every node is late with everything.
     case overload = "overload"
@@ -58,8 +60,9 @@ package struct PartialFault: Sendable {
   static var failover: UInt64 { 5 * World.second }
   /// The largest segment that passes a black hole.
   static var segmentLimit: Int { 1400 }
-  /// Nanoseconds per byte on a slow link: the longest value of the workload takes five seconds.
+  /// Nanoseconds per byte on a slow link, and what its sender's kernel buffers, in proportion to the shorter values.
   static var slowByte: UInt64 { 25_000 }
+  static var slowBuffer: Int { 4 << 10 }
 }
 
 extension SimulationOptions {
@@ -84,7 +87,8 @@ extension SimulationOptions {
     case .handOver: (options.hosts, options.seconds) = (3, 70)
     case .creepingIsolation: (options.hosts, options.seconds) = (3, 55)
     case .blackHole: options.longValues = 200
-    case .slowLinks: (options.hosts, options.longValues) = (3, 100)
+    case .unreplicatedCut: options.settings.copies = 1
+    case .slowLinks: (options.hosts, options.clients, options.longValues, options.limits.linkChunk) = (3, 6, 300, 4096)
     case .flapping: options.seconds = 70
     default: break
     }
@@ -152,7 +156,7 @@ extension World {
     case .blackHole:
       // It is a fault only once a large segment is sent.
       (partial.culprit, partial.recoveredBy) = (victim, .max)
-    case .pairCut, .handOver:
+    case .pairCut, .unreplicatedCut, .handOver:
       if kind == .handOver { partial.nextStep = now + (6 + chance.below(35)) * World.second }
       let other = (victim + 1 + chance.below(all.count - 1)) % all.count
       _ = network.begin(links([victim], [other]), chance.permille(500) ? .all : .streams)
@@ -170,7 +174,7 @@ extension World {
       partial.culprit = leader
       partial.nextStep = now + options.settings.evictAfter + 6 * World.second
     case .flapping: (partial.culprit, partial.nextStep) = (victim, now)
-    case .slowLinks: partial.recoveredBy = .max
+    case .slowLinks: (partial.recoveredBy, partial.excused) = (now, [workload.keys[0].partition])
     case .overload:
       partial.recoveredBy = .max
       for number in all { (hosts[number].slowUntil, hosts[number].slowness) = (faultsEnd, 60_000_000) }
@@ -253,6 +257,9 @@ extension World {
     guard options.partialFault == kind, case .active = partial.phase else { return false }
     return true
   }
+
+  /// Bytes that a sender's kernel takes before the process has to wait.
+  var sendBuffer: Int { suffers(.slowLinks) ? PartialFault.slowBuffer : Pipe.buffer }
 
   /// Whether a black hole swallows a segment between two hosts. The first one starts the clock.
   mutating func swallows(_ count: Int, from: Int, to: Int) -> Bool {

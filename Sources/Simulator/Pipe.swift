@@ -199,7 +199,7 @@ extension World {
 
   /// The sender's kernel has room again.
   private mutating func sentSome(_ place: Int, _ d: Int, _ pipe: Pipe) {
-    guard pipe.directions[d].owesSent, pipe.directions[d].bytes <= Pipe.buffer, pipe.ends[d].isOpen else { return }
+    guard pipe.directions[d].owesSent, pipe.directions[d].bytes <= sendBuffer, pipe.ends[d].isOpen else { return }
     pipe.directions[d].owesSent = false
     guard pipe.ends[d].party >= 0 else { return hasRoom(pipe.ends[d].party) }
     tell(pipe.ends[d].party, pipe.ends[d].core, .sent(pipe.ends[d].id))

@@ -213,6 +213,7 @@ package struct SimulationOptions: Sendable {
     var size = Chance(seed: seed ^ 0x512E)
     if size.permille(500) { options.storeGeometry = .tiny }
     if size.permille(100) { options.addBulkLoad(&size) }
+    if size.permille(700) { options.limits.linkChunk = [1 << 10, 8 << 10][size.below(2)] }
     return options
   }
 

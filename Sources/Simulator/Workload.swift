@@ -220,6 +220,9 @@ struct Workload {
   private mutating func drawRegister(_ request: inout Request, _ chance: inout Chance) {
     let isDelete = chance.permille(150)
     request.kind = isDelete ? .delete : .put(value(&chance))
+    if options.partialFault == .slowLinks, request.key == 0, chance.permille(options.longValues) {
+      request.kind = .put("v\(serial)~\(250_000 + chance.below(100_000))")
+    }
     let tags = keys[request.key].tags
     switch chance.below(10) {
     case 0: request.condition = .absent
@@ -231,7 +234,9 @@ struct Workload {
 
   /// A value that nobody else writes; sometimes a long one, of which the history has the length alone.
   func value(_ chance: inout Chance) -> String {
-    guard options.longValues > 0, chance.permille(options.longValues) else { return "v\(serial)" }
+    guard options.longValues > 0, options.partialFault != .slowLinks, chance.permille(options.longValues) else {
+      return "v\(serial)"
+    }
     return "v\(serial)~\(1 + chance.below(chance.permille(200) ? 200_000 : 9000))"
   }
 

@@ -249,7 +249,7 @@ extension World {
       } else {
         world.push(place, side, .bytes, bytes)
       }
-      if pipe.directions[side].bytes <= Pipe.buffer {
+      if pipe.directions[side].bytes <= world.sendBuffer {
         if isAwaited {
           world.tell(number, core, .sent(id))
         } else {

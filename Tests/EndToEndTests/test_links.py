@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from frames import LIST
+from frames import GET, LIST, PUT, operation
 from node import Node, run_kvd, until
 from timing import within
 
@@ -124,6 +124,30 @@ def test_pipelined_answers_keep_their_order(three):
         for number in range(200):
             connection.send(b"GET /p%d?read=linearizable HTTP/1.1\r\nHost: k\r\n\r\n" % number)
         assert [connection.response("GET").body for _ in range(200)] == [b"%03d" % n for n in range(200)]
+
+
+@pytest.mark.parametrize("together", [True, False])
+def test_a_read_in_frames_sees_the_write_before_it(three, together):
+    with three[0].frames() as connection:
+        for value in (b"old", b"new"):
+            pairs = [(operation(PUT, b"own-%d" % number, value), operation(GET, b"own-%d" % number))
+                     for number in range(90)]
+            if together:
+                reads = connection.ask(*(each for pair in pairs for each in pair))[1::2]
+            else:
+                requests = [connection.post(each) for pair in pairs for each in pair]
+                reads = [connection.results(request, 1)[0] for request in requests][1::2]
+            assert [read.record and read.record.value for read in reads] == [value] * 90
+
+
+def test_a_write_does_not_overtake_a_long_value_of_its_key(three):
+    long = os.urandom(3_000_000)
+    keys = [b"overtaken-%d" % number for number in range(9)]
+    with three[0].frames() as connection:
+        requests = [request for key in keys for request in
+                    (connection.post_long(key, long), connection.post(operation(PUT, key, b"last")))]
+        assert all(connection.results(request, 1)[0].status in (200, 201, 503) for request in requests)
+    assert [three[1].call("GET", f"/{key.decode()}?read=linearizable").body[:9] for key in keys] == [b"last"] * 9
 
 
 def test_counters_and_conditions_have_one_owner(three):

@@ -5,6 +5,7 @@ import re
 import signal
 import time
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,8 +13,8 @@ import pytest
 from http1 import Closed, Connection
 from namespaces import NotPermitted
 from node import BINARY, lasts, until
-from partial_faults import (BEYOND_EVICTION_SECONDS, FAULTS, LARGE_VALUE_BYTES, RECOVERY_SECONDS, Roles, cut_off,
-                            isolated_leader, slow_links)
+from partial_faults import (BEYOND_EVICTION_SECONDS, FAULTS, LARGE_VALUE_BYTES, RECOVERY_SECONDS, Roles, cut_link,
+                            cut_off, isolated_leader, slow_links)
 from timing import within
 from writers import Write, Writers, probe
 
@@ -30,11 +31,13 @@ def client(network):
 
 
 @pytest.fixture
-def roles(cluster):
+def roles(cluster, request):
     cluster.cores = 2
-    nodes = cluster.start(cluster.network.hosts[:3], "--expect", "3", memory="512MiB")
+    copies = getattr(request, "param", 3)
+    options = () if copies == 3 else ("--replicas", str(copies))
+    nodes = cluster.start(cluster.network.hosts[:3], "--expect", "3", *options, memory="512MiB")
     cluster.until_one(nodes)
-    cluster.until_in_step(nodes)
+    cluster.until_in_step(nodes, copies=copies)
     until(lambda: all(member["voter"] for member in cluster.view(nodes[0])["members"]), "all nodes vote", 20)
     yield Roles.of(nodes, cluster.goose(nodes))
     # Shown if the test has failed.
@@ -72,12 +75,12 @@ def until_serving(writers, count, since, seconds=20):
         raise AssertionError(f"{error}: {writers.summary(since)}") from None
 
 
-def check_recovery(writers, began):
-    """Two nodes serve in time, and keep serving. Returns them."""
-    until_serving(writers, 2, began)
+def check_recovery(writers, began, count=2):
+    """So many nodes serve in time, and keep serving. Returns them."""
+    until_serving(writers, count, began)
     # The fault outlasts the bound, so that a node that returns too early is noticed.
     lasts(max(0, began + RECOVERY_SECONDS + 3 - time.monotonic()))
-    serving = until_serving(writers, 2, began)
+    serving = until_serving(writers, count, began)
     writers.wait_for_results()
     outage = writers.outage(began)
     assert within(outage, RECOVERY_SECONDS), f"an outage of {outage:.1f} s: {writers.summary(began)}"
@@ -140,25 +143,45 @@ def bytes_sent(node):
 
 
 @pytest.mark.extended
-def test_a_large_value_crosses_slow_links_once(cluster, roles, writers):
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("rate", ["100mbit", "20mbit"])
+def test_a_large_value_crosses_slow_links_once_and_delays_no_other_write(cluster, roles, writers, rate):
     def links_lost():
         return [cluster.metric(node, "kvd_links_lost_total") for node in roles]
 
-    owner_name = roles.leader.call("GET", "/v1/ring?key=large").json()["owner"]
-    owner, = (node for node in roles if name_of(node) == owner_name)
+    def ring(key):
+        return roles.leader.call("GET", f"/v1/ring?key={key}").json()
+
+    owner, = (node for node in roles if name_of(node) == ring("large")["owner"])
     value = os.urandom(LARGE_VALUE_BYTES)
-    with injected(slow_links, roles):
+    with injected(partial(slow_links, rate=rate), roles):
         began, lost_before, sent_before = time.monotonic(), links_lost(), bytes_sent(owner)
-        with owner.connect(timeout=40) as connection:
-            assert connection.call("PUT", "/large?w=all&timeout=30s", value).status == 201
-        written = time.monotonic()
-        until_serving(writers, 3, written)
-        assert within(writers.outage(written), RECOVERY_SECONDS)
+        with roles.without(owner)[0].connect(timeout=120) as connection:
+            assert connection.call("PUT", "/large?w=all", value).status == 201
+            assert bytes_sent(owner) - sent_before < 2.5 * LARGE_VALUE_BYTES, "each replica is sent the value once"
+            assert connection.call("GET", "/large?read=linearizable").body == value
+        writers.wait_for_results()
         assert links_lost() == lost_before
-        assert bytes_sent(owner) - sent_before < 2.5 * LARGE_VALUE_BYTES, "each replica is sent the value once"
-        assert all(write.was_ready for write in writers.finished(began)), "no node is taken out of service"
+        writes = writers.finished(began)
+        assert all(write.was_ready for write in writes), "no node is taken out of service"
+    # Writes to the same partition follow the value in its log.
+    assert {ring(write.key)["partition"] for write in writes if not write.is_acknowledged} <= {ring("large")["partition"]}
     assert [node.call("GET", "/large").body == value for node in roles] == [True] * 3
     assert writers.lost(owner) == []
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("roles", [1], indirect=True, ids=["one-copy"])
+@pytest.mark.parametrize("role", ["leader", pytest.param("follower", marks=pytest.mark.extended)])
+def test_without_replicas_both_ends_of_a_cut_link_turn_clients_away(client, roles, writers, role):
+    with injected(partial(cut_link, role=role), roles) as ends:
+        third, = check_recovery(writers, time.monotonic(), count=1)
+        assert third not in ends
+        for node in ends:
+            assert probe(client, node, "/readyz") - {None} == {503}
+            assert probe(client, node, "/livez") - {None} == {200}
+    until_serving(writers, 3, time.monotonic())
+    assert writers.lost(third) == []
 
 
 @pytest.mark.extended

@@ -61,7 +61,7 @@ private final class Side {
   /// The steps at the end of a turn. The link always has room, and no frame is kept for later.
   func endTurn() {
     home.advance(1)
-    replicator.setUnsent(0, to: 1 - slot)
+    replicator.setUnsent(0, interleavedRecords: 0, to: 1 - slot)
     replicator.announce(&home.shard, &results)
     replicator.continueCatchUp(&home.shard)
     replicator.endFrame(to: 1 - slot, isLinkBusy: true, &home.shard)

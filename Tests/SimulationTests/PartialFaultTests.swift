@@ -27,6 +27,7 @@ import Testing
       Bug(control: .evictsToOne, kind: .stop, catcher: .noLoneMajority),
       Bug(control: .lowersFactorToOne, kind: .stop, catcher: .noLoneMajority),
       Bug(control: .ignoresFaults, kind: .pairCut, catcher: .failsOver),
+      Bug(control: .ignoresFaults, kind: .unreplicatedCut, catcher: .failsOver),
       Bug(control: .ignoresFaults, kind: .stuckCore, catcher: .truthfulProbes),
       Bug(control: .leasesDownMembers, kind: .stuckCore, catcher: .truthfulProbes),
       Bug(control: .returnsAtOnce, kind: .flapping, catcher: .failsOver),
@@ -35,6 +36,7 @@ import Testing
       Bug(control: .abandonsRunningMembers, kind: .handOver, catcher: .stops),
       Bug(data: .skipsLinkProbe, kind: .blackHole, catcher: .truthfulProbes),
       Bug(data: .ignoresSlowProgress, kind: .slowLinks, catcher: .failsOver),
+      Bug(data: .sendsValuesWhole, kind: .slowLinks, catcher: .failsOver),
     ]
 
     @Test("reverting a fix breaks a promise", arguments: bugs)

@@ -98,11 +98,11 @@ def isolated_leader(roles):
 
 
 @contextmanager
-def slow_links(roles):
-    """Lets each node send 100 Mbit/s. No node is at fault."""
+def slow_links(roles, rate="100mbit"):
+    """Limits the rate at which each node sends. No node is at fault."""
     with ExitStack() as stack:
         for node in roles:
-            node.host.network.throttle(node.host, "100mbit")
+            node.host.network.throttle(node.host, rate)
             stack.callback(node.host.network.throttle, node.host)
         yield []
 

@@ -65,6 +65,8 @@ package struct Limits: Sendable, Equatable {
   /// Bytes of operations that wait for another node, per core and node (503 beyond). Some tens of milliseconds of what
   /// a fast network moves; whoever has to wait longer had better hear so.
   package var linkBytes = 16 << 20
+  /// A value of more than eight times this size is sent to other nodes in chunks of it, between other frames.
+  package var linkChunk = 128 << 10
   /// Answers of one core that may wait for other nodes: writes whose concern isn't met yet, and operations that were
   /// sent to their owner (503 beyond). At a quarter of a KiB each that is 16 MiB.
   package var waitingAnswers = 65_536
@@ -224,6 +226,7 @@ extension Limits {
     Limit("jobTimeout", \.jobTimeout, 100...86_400_000),
     Limit("writeTimeout", \.writeTimeout, 1...86_400_000),
     Limit("linkBytes", \.linkBytes, 1 << 16...1 << 30),
+    Limit("linkChunk", \.linkChunk, 1 << 10...512 << 10),  // at most one send
     Limit("linkGreeting", \.linkGreeting, 10...60_000),
     Limit("linkRetry", \.linkRetry, 1...60_000),
     Limit("linkRetryMost", \.linkRetryMost, 1...600_000),

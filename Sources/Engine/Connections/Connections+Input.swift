@@ -36,11 +36,11 @@ extension Connections {
   private func unfilledPart(_ connection: UnsafeMutablePointer<Connection>, _ shard: borrowing Shard) -> (
     UnsafeMutableRawPointer, Int
   )? {
-    if let long = connection.pointee.peer?.pointee.long {
-      return long.pointee.staged.map { ($0.writePointer, long.pointee.remaining) }
+    if let peer = connection.pointee.peer, let long = peer.pointee.long {
+      return long.pointee.staged.map { ($0.writePointer, peer.pointee.valueBytes(of: long.pointee.remaining)) }
     }
-    if let long = connection.pointee.peer?.pointee.record {
-      return long.pointee.staged.map { ($0.writePointer, long.pointee.remaining) }
+    if let peer = connection.pointee.peer, let long = peer.pointee.record {
+      return long.pointee.staged.map { ($0.writePointer, peer.pointee.valueBytes(of: long.pointee.remaining)) }
     }
     guard let body = connection.pointee.body, !body.pointee.head.chunked else { return nil }
     return body.pointee.staged.map { ($0.writePointer, body.pointee.remaining) }
@@ -64,7 +64,7 @@ extension Connections {
 
   /// Discards a staged value, or defers that until the loan ends if its memory is lent.
   mutating func discard(_ staged: StagedValue, of connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
-    guard connection.pointee.lent != nil else { return shard.discard(staged) }
+    guard connection.pointee.lent == staged.writePointer else { return shard.discard(staged) }
     precondition(connection.pointee.orphan == nil, "a loan is of one value")
     let orphan = UnsafeMutablePointer<StagedValue>.allocate(capacity: 1)
     orphan.initialize(to: staged)

@@ -47,7 +47,8 @@ extension Connections {
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ shard: borrowing Shard
   ) -> Bool {
     if Int(chunk.pointee.count) &+ chunk.pointee.tailCount > Connections.shortSend { return true }
-    if chunk.pointee.pin.kind == .segment || shard.isShuttingDown { return true }
+    if chunk.pointee.pin.kind == .segment || chunk.pointee.pin.kind == .interleaved { return true }
+    if shard.isShuttingDown { return true }
     if let next = connection.pointee.output.first, !next.pointee.isGap { return true }
     if connection.pointee.isResting, connection.pointee.stream != 0 { return false }
     return connection.pointee.isBlocked || connection.pointee.isLast || connection.pointee.hasEnded
@@ -95,7 +96,7 @@ extension Connections {
 
   private mutating func releaseTail(_ chunk: UnsafeMutablePointer<Chunk>, _ shard: inout Shard) {
     switch chunk.pointee.pin.kind {
-    case .none: break
+    case .none, .interleaved: break
     case .segment: shard.unpin(chunk.pointee.pin)
     case .heap: chunk.pointee.tail?.deallocate()
     case .page: shard.pages.give(chunk.pointee.tail)
@@ -119,7 +120,7 @@ extension Connections {
       collectedBytes -= value.count
       value.baseAddress?.deallocate()
     case .shared: release(shared: pin)
-    case .page, .frame, .frameRest: preconditionFailure("pages and frames are never the value of a result")
+    case .page, .frame, .frameRest, .interleaved: preconditionFailure("output is never the value of a result")
     }
   }
 
@@ -128,10 +129,18 @@ extension Connections {
     _ value: UnsafeRawBufferPointer, isInLog: Bool, pin: Pin, to chunk: UnsafeMutablePointer<Chunk>,
     of connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard
   ) {
-    if pin.kind != .none { return setTail(chunk, value, pin, connection) }
-    if isInLog { return setTail(chunk, value, shard.pin(value), connection) }
+    let kept = keep(value, isInLog: isInLog, pin: pin, &shard)
+    setTail(chunk, kept.bytes, kept.pin, connection)
+  }
+
+  /// Keeps a value alive for sending: by its pin, by pinning it in this core's log, or as a copy.
+  mutating func keep(_ value: UnsafeRawBufferPointer, isInLog: Bool, pin: Pin, _ shard: inout Shard)
+    -> (bytes: UnsafeRawBufferPointer, pin: Pin)
+  {
+    if pin.kind != .none { return (value, pin) }
+    if isInLog { return (value, shard.pin(value)) }
     collectedBytes += value.count
-    setTail(chunk, value.heapCopy(), .counted, connection)
+    return (value.heapCopy(), .counted)
   }
 
   /// Ends the sending half, and discards what the client still sends for a while. Closing with unread input would
@@ -181,5 +190,6 @@ extension Connections {
     if let chunk = connection.pointee.output.inFlight { release(chunk, &shard) }
     while connection.pointee.output.first != nil { release(connection.pointee.output.removeFirst(), &shard) }
     connection.pointee.output = Output()
+    releaseInterleaved(connection, &shard)
   }
 }

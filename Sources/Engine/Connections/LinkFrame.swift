@@ -26,6 +26,8 @@ struct LinkFrame {
   var block: UnsafeMutableRawPointer?
   var valueCount = 0
   var isLong = false
+  /// The partition of all its operations, if it has a value to interleave or must stay behind one.
+  var partition: PartitionID?
   /// Of a long operation that wasn't executed and is to be sent again: who waits, and the version of the topology
   /// that is to be known before.
   var again: (token: WaitToken, version: UInt64)?
@@ -39,6 +41,11 @@ struct LinkFrame {
     self.capacity = capacity
     base = .allocate(byteCount: capacity, alignment: 64)
     entries = .allocate(capacity: entryCapacity)
+  }
+
+  /// The value that follows a long frame.
+  var value: UnsafeRawBufferPointer {
+    UnsafeRawBufferPointer(start: staged?.value.baseAddress ?? UnsafeRawPointer(block), count: valueCount)
   }
 
   /// Adds an operation that was written at `end` and takes `room` bytes.

@@ -62,6 +62,12 @@ struct PeerState {
   var long: UnsafeMutablePointer<LongValue>?
   /// The record whose value is being received behind its frame.
   var record: UnsafeMutablePointer<LongRecord>?
+  /// Bytes of a value that the current CHUNK still has; 0 between chunks. Then the interleaved value is paused.
+  var chunkRemaining = 0
+  var pausedLong: UnsafeMutablePointer<LongValue>?
+  var pausedRecord: UnsafeMutablePointer<LongRecord>?
+  var interleaver = Interleaver()
+  var relayedWrites = RelayedWrites()
   /// The chunk whose tail is a page that results are being added to, that page, and how many bytes it has. Only while
   /// the chunk is the output's last and still has that tail.
   var pageChunk: UnsafeMutablePointer<Chunk>?
@@ -72,6 +78,14 @@ struct PeerState {
 
   /// A value is being received behind a frame of the other side's.
   var isInValue: Bool { long != nil || record != nil }
+
+  /// How many of the next `count` bytes may belong to the value that is being received.
+  func valueBytes(of count: Int) -> Int { chunkRemaining > 0 ? min(count, chunkRemaining) : count }
+
+  /// Whether a REQUEST's id is in sequence. An interleaved request is overtaken by later ones.
+  @inline(__always) func isInSequence(_ id: UInt64) -> Bool {
+    id == lastID &+ 1 || isNode && version >= Interleaver.version && (id > lastID || chunkRemaining > 0)
+  }
 
   /// Everything up to this request has been applied, and how many operations that is.
   var applied: (id: UInt64, operations: UInt64) {
@@ -87,6 +101,8 @@ struct PendingRequest {
   var operationsBefore: UInt64
   /// Operations that have not come back.
   var remaining: Int
+  /// How many of them are writes.
+  var writes = 0
   /// Monotonic nanoseconds when the first of them was sent.
   var started: UInt64
 }
@@ -98,29 +114,43 @@ struct PendingRequests {
   private var head = 0
   /// The number of the item at `head`; numbers go up from 1 and name an item in mail.
   private var firstNumber: UInt64 = 1
+  /// No request before the one of this number has unanswered writes.
+  private var firstWriter: UInt64 = 1
 
   var isEmpty: Bool { head == items.count }
   var first: PendingRequest? { head < items.count ? items[head] : nil }
 
   /// Notes one more operation of the request, which is the newest, and returns the request's number.
-  mutating func add(_ id: UInt64, operationsBefore: UInt64, now: UInt64) -> UInt64 {
+  mutating func add(_ id: UInt64, isWrite: Bool, operationsBefore: UInt64, now: UInt64) -> UInt64 {
     if head < items.count, items[items.count - 1].id == id {
       items[items.count - 1].remaining += 1
     } else {
       items.append(
         PendingRequest(id: id, operationsBefore: operationsBefore, remaining: 1, started: now))
     }
+    if isWrite { items[items.count - 1].writes &+= 1 }
     return firstNumber + UInt64(items.count - 1 - head)
+  }
+
+  /// The id of the oldest request with an unanswered write; `.max` if there is none.
+  mutating func oldestWrite() -> UInt64 {
+    guard !isEmpty else { return .max }
+    // The newest request may get more operations, so the cursor does not pass it.
+    let newest = firstNumber + UInt64(items.count - 1 - head)
+    firstWriter = max(firstWriter, firstNumber)
+    while firstWriter < newest, self[firstWriter].writes == 0 { firstWriter += 1 }
+    return self[firstWriter].writes > 0 ? self[firstWriter].id : .max
   }
 
   /// The request of this number, which must wait still.
   subscript(number: UInt64) -> PendingRequest { items[head + Int(number - firstNumber)] }
 
   /// An operation of the request came back; whether the oldest requests are complete by that.
-  mutating func finish(_ number: UInt64) -> Bool {
+  mutating func finish(_ number: UInt64, isWrite: Bool) -> Bool {
     let index = head + Int(number - firstNumber)
     precondition(items[index].remaining > 0, "an answer too many")
     items[index].remaining -= 1
+    if isWrite { items[index].writes &-= 1 }
     guard index == head, items[head].remaining == 0 else { return false }
     while head < items.count, items[head].remaining == 0 {
       head += 1

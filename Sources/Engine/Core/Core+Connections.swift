@@ -158,7 +158,12 @@ extension Core {
   /// The reactor has delivered the connection's send to the kernel.
   package mutating func sent(_ id: ConnectionID) {
     guard let connection = connections.find(id) else { return }
+    let wasChunk = connection.pointee.output.inFlight?.pointee.pin.kind == .interleaved
     let isReady = connections.sent(connection, &shard)
+    if wasChunk {
+      replies.sealReply(&connections, &shard)
+      connections.didSendChunk(connection, &shard)
+    }
     while let frame = connections.releasedFrames.pop() { drop(frame) }
     if isReady, connection.pointee.stream != 0, !connection.pointee.isResting {
       tasks.wake(connection.pointee.stream)

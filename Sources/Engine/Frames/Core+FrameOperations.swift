@@ -33,7 +33,7 @@ extension Core {
   ) {
     // Those that still wait in the batch are executed before the turn ends and thus before any ACK is written.
     peer.pointee.resumeOffset = 0
-    peer.pointee.lastID = id
+    peer.pointee.lastID = max(peer.pointee.lastID, id)
     peer.pointee.operations &+= UInt64(operations)
     // So that it is told, though there may be no answer: see `leave`.
     if isShuttingDown { connections.markDirty(connection) }
@@ -82,7 +82,14 @@ extension Core {
     } catch {
       return refuse(operation: operation, entry.pointee, error)
     }
+    let isWrite = operation.pointee.kind.isWrite
+    if !isWrite, !peer.pointee.relayedWrites.isEmpty, frames.followsWrite(of: operation.pointee.key.hash, peer) {
+      operation.pointee.readBehindWrites()
+    }
     let owner = destination(of: operation)
+    if owner < 0, isWrite, !frame.isForwarded {
+      peer.pointee.relayedWrites.note(operation.pointee.key.hash, request: frame.id)
+    }
     entry.pointee.core = Int32(truncatingIfNeeded: owner)
     let fetch = frames.fetches + frames.count
     if owner == index {
@@ -239,10 +246,10 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ entry: UnsafePointer<FrameEntry>,
     _ connection: UnsafeMutablePointer<Connection>
   ) -> ReplyTarget {
-    let number = connection.pointee.peer!.pointee.pending.add(
-      entry.pointee.id, operationsBefore: entry.pointee.operationsBefore, now: monotonic)
-    connection.pointee.output.gaps += 1
     let kind = operation.pointee.kind
+    let number = connection.pointee.peer!.pointee.pending.add(
+      entry.pointee.id, isWrite: kind.isWrite, operationsBefore: entry.pointee.operationsBefore, now: monotonic)
+    connection.pointee.output.gaps += 1
     let isLongPoll = operation.pointee.mayLongPoll && !kind.isWrite
     return .frame(
       connection.pointee.id, request: number,
@@ -257,7 +264,7 @@ extension Core {
   ) {
     if entry.pointee.answer.wantsResult(result.status.rawValue) {
       replies.write(
-        result, isRecord: operation.pointee.kind == .get, pin: .none, connection, id: entry.pointee.id,
+        result, of: operation.pointee.kind, pin: .none, connection, id: entry.pointee.id,
         index: Int(entry.pointee.index), &connections, &shard)
     }
     if shard.configuration.logLevel <= .debug {
@@ -274,7 +281,8 @@ extension Core {
     shard.metrics.answered(operation.pointee.kind.route, problem.status)
     if entry.answer != .none {
       replies.write(
-        OperationResult(problem), isRecord: false, pin: .none, entry.connection, id: entry.id, index: Int(entry.index),
+        OperationResult(problem), of: operation.pointee.kind, pin: .none, entry.connection, id: entry.id,
+        index: Int(entry.index),
         &connections, &shard)
     }
   }
@@ -311,7 +319,8 @@ extension Core {
     if result.isGrant {
       if connection.pointee.state == .open {
         replies.write(
-          result, isRecord: false, pin: pin, connection, id: request.id, index: Int(element.index), &connections, &shard
+          result, of: element.kind, pin: pin, connection, id: request.id, index: Int(element.index), &connections,
+          &shard
         )
       }
       return
@@ -320,7 +329,7 @@ extension Core {
     shard.metrics.answered(element.kind.route, result.status, nanoseconds: duration)
     if element.answer.wantsResult(result.status.rawValue) && connection.pointee.state == .open {
       replies.write(
-        result, isRecord: element.kind == .get, pin: pin, connection, id: request.id, index: Int(element.index),
+        result, of: element.kind, pin: pin, connection, id: request.id, index: Int(element.index),
         &connections, &shard)
     } else {
       connections.release(pin, of: result.value, &shard)
@@ -329,7 +338,7 @@ extension Core {
       log(element.kind, nil, result, request.id, Int(element.index), connection)
     }
     connection.pointee.output.gaps -= 1
-    if peer.pointee.pending.finish(number) { replies.scheduleAck(connection, peer) }
+    if peer.pointee.pending.finish(number, isWrite: element.kind.isWrite) { replies.scheduleAck(connection, peer) }
     if connection.pointee.output.gaps == 0 {
       replies.sealReply(&connections, &shard)
       if connection.pointee.state == .open { writeFarewell(connection, peer) }

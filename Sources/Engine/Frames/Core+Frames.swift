@@ -14,8 +14,11 @@ extension Core {
   /// The connection is gone.
   mutating func freePeer(_ connection: UnsafeMutablePointer<Connection>) {
     guard let peer = connection.pointee.peer else { return }
-    abandonLongValue(connection, peer)
-    abandonLongRecord(connection, peer)
+    for _ in 0..<2 {
+      abandonLongValue(connection, peer)
+      abandonLongRecord(connection, peer)
+      peer.pointee.switchValues(nil)
+    }
     connections.collectedBytes -= peer.pointee.counted
     if peer.pointee.isNode, let place = frames.fromNodes.firstIndex(of: connection.pointee.id) {
       frames.fromNodes.remove(at: place)
@@ -65,14 +68,12 @@ extension Core {
     defer { peer.pointee.uncountedBytes = 0 }
     guard isTaking(connection) else { return }
     let now = monotonicMilliseconds
-    let link = link(of: connection).map { links[$0] }.flatMap {
-      $0.pointee.connection == connection.pointee.id ? $0 : nil
-    }
+    let link = links.link(using: connection)
     link?.pointee.health.received(peer.pointee.uncountedBytes)
     guard !shard.has(.ignoresSlowProgress) else { return }
     link?.pointee.heard = now
     let value = link?.pointee.value
-    if let value, let waiter = operations.postponed.find(value.token) {
+    if let value = value ?? link?.pointee.pausedValue, let waiter = operations.postponed.find(value.token) {
       operations.postponed.postpone(value.token, to: max(waiter.pointee.deadline, now + UInt64(limits.linkSilence)))
     }
     guard peer.pointee.isInValue || value != nil || !connection.pointee.input.isEmpty else {
@@ -148,18 +149,8 @@ extension Core {
     let peer = connection.pointee.peer!
     var used = 0
     while used < count {
-      if peer.pointee.long != nil {
-        used &+= receiveLongValue(connection, peer, bytes + used, count &- used)
-        if !isTaking(connection) { return count }
-        continue
-      }
-      if peer.pointee.record != nil {
-        used &+= receiveLongRecord(connection, peer, bytes + used, count &- used)
-        if !isTaking(connection) { return count }
-        continue
-      }
-      if peer.pointee.link >= 0, links[peer.pointee.link].pointee.value != nil {
-        used &+= receiveLinkValue(connection, links[peer.pointee.link], bytes + used, count &- used)
+      if peer.pointee.isInValue || peer.pointee.link >= 0 && links[peer.pointee.link].pointee.value != nil {
+        used &+= receiveValue(connection, peer, bytes + used, count &- used)
         if !isTaking(connection) { return count }
         continue
       }
@@ -168,7 +159,7 @@ extension Core {
         return count
       }
       if connections.isBackedUp(connection, shard)
-        || (shard.cluster.gate != .open && mustWaitForCluster(peer, bytes + used, count &- used))
+        || (shard.cluster.gate != .open && shard.mustWaitForCluster(peer, bytes + used, count &- used))
       {
         connections.block(connection, &shard)
         break
@@ -200,14 +191,25 @@ extension Core {
     return used
   }
 
-  /// Whether the frame has requests that wait for the cluster; what nodes say among themselves never does.
-  private mutating func mustWaitForCluster(
-    _ peer: UnsafeMutablePointer<PeerState>, _ bytes: UnsafeRawPointer, _ count: Int
-  ) -> Bool {
-    // A node that relays knows the cluster; it is told what this one can't do yet, and tries once more.
-    guard peer.pointee.isGreeted, !peer.pointee.isNode, count >= 8 else { return false }
-    // The frame hasn't been checked yet: its kind may be any byte.
-    return FrameView(bytes).kindByte == FrameKind.request.rawValue && shard.mustFramesWaitForCluster()
+  /// Takes bytes of the value that is being received, up to its end or that of its chunk. Returns how many.
+  @inline(never)
+  private mutating func receiveValue(
+    _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>,
+    _ bytes: UnsafeRawPointer, _ available: Int
+  ) -> Int {
+    let count = peer.pointee.valueBytes(of: available)
+    let used =
+      if peer.pointee.long != nil {
+        receiveLongValue(connection, peer, bytes, count)
+      } else if peer.pointee.record != nil {
+        receiveLongRecord(connection, peer, bytes, count)
+      } else {
+        receiveLinkValue(connection, links[peer.pointee.link], bytes, count)
+      }
+    guard peer.pointee.chunkRemaining > 0 else { return used }
+    peer.pointee.chunkRemaining -= used
+    if peer.pointee.chunkRemaining == 0 { peer.pointee.switchValues(links.link(using: connection)) }
+    return used
   }
 
   /// Bytes of the longest frame that is taken now.
@@ -237,7 +239,7 @@ extension Core {
       receiveOther(frame, connection, peer)
       return true
     }
-    guard frame.id == peer.pointee.lastID &+ 1 else {
+    guard peer.pointee.isInSequence(frame.id) else {
       refuse(connection, .outOfOrder)
       return true
     }
@@ -290,8 +292,14 @@ extension Core {
       runBatch()
       connection.pointee.isLast = true
       connections.markDirty(connection)
+    case .chunk where peer.pointee.isNode:
+      guard peer.pointee.chunkRemaining == 0, (1...UInt64(FrameLayout.maximumCount)).contains(frame.id) else {
+        return refuse(connection, .malformed)
+      }
+      peer.pointee.chunkRemaining = Int(frame.id)
+      peer.pointee.switchValues(links.link(using: connection))
     case .hello: refuse(connection, .noGreeting)
-    case .request, .welcome, .reply, .ack, .proof, .replicate: refuse(connection, .unknownKind)
+    case .request, .welcome, .reply, .ack, .proof, .replicate, .chunk: refuse(connection, .unknownKind)
     }
   }
 
@@ -399,6 +407,7 @@ extension Core {
     guard let reason = peer.pointee.farewell else { return }
     peer.pointee.farewell = nil
     replies.writeAck(connection, peer, &connections, &shard)
+    connections.writeChunks(connection, limit: .max, &shard)
     let chunk = connections.reserve(connection, CloseFrame.maximumCount)
     let count = CloseFrame.write(reason, lastID: peer.pointee.lastID, to: chunk.end, peer.pointee.outgoing)
     connections.didWriteFrame(connection, chunk, count, &shard)
@@ -426,4 +435,16 @@ extension Core {
 extension CloseReason {
   /// What a connection that ends for an HTTP reason is told.
   init(_ problem: Problem) { self = problem.status == .timedOut ? .timeout : .overloaded }
+}
+
+extension Shard {
+  /// Whether the frame has requests that wait for the cluster; what nodes say among themselves never does.
+  fileprivate mutating func mustWaitForCluster(
+    _ peer: UnsafeMutablePointer<PeerState>, _ bytes: UnsafeRawPointer, _ count: Int
+  ) -> Bool {
+    // A node that relays knows the cluster; it is told what this one can't do yet, and tries once more.
+    guard peer.pointee.isGreeted, !peer.pointee.isNode, count >= 8 else { return false }
+    // The frame hasn't been checked yet: its kind may be any byte.
+    return FrameView(bytes).kindByte == FrameKind.request.rawValue && mustFramesWaitForCluster()
+  }
 }

@@ -246,7 +246,9 @@ extension Core {
     link.pointee.retryAt = monotonicMilliseconds + link.pointee.backoff(shard.configuration.limits, &shard.turn.chance)
     links.nextTick = min(links.nextTick, link.pointee.retryAt)
     let isAnswered = link.pointee.isAnswered
-    if let value = link.pointee.value { abandon(value, link) }
+    let values = [link.pointee.value, link.pointee.pausedValue]
+    (link.pointee.pausedValue, link.pointee.interleaved) = (nil, [])
+    for case let value? in values { abandon(value, link) }
     let flight = link.pointee.flight
     let queue = link.pointee.queue
     link.pointee.flight = []

@@ -132,6 +132,9 @@ extension Core {
     }
     frames.entries.initialize(to: entry)
     frames.entries.pointee.core = Int32(truncatingIfNeeded: destination(of: operation))
+    if frames.entries.pointee.core < 0, !isRelayed {
+      entry.connection.pointee.peer!.pointee.relayedWrites.note(operation.pointee.key.hash, request: entry.id)
+    }
     frames.count = 1
   }
 

@@ -91,10 +91,11 @@ extension Core {
     write(operation, token, to: links[link])
   }
 
-  /// Writes an operation into the frame that is open, or into one of its own.
+  /// Writes an operation into the frame that is open, or into one of its own. Returns that frame.
+  @discardableResult
   private mutating func write(
     _ operation: UnsafePointer<Operation>, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
-  ) {
+  ) -> UnsafeMutablePointer<LinkFrame> {
     if RelayedPoll.mayWait(operation) { operations.postponed.markRelayedPoll(token) }
     if operations.zoneReads.isEnabled, operation.pointee.kind.isWrite {
       operations.zoneReads.noteSentWrite(token, to: operation.pointee.key.partition, operations.postponed)
@@ -102,34 +103,45 @@ extension Core {
     if RelayedPoll.needsRenewal(operation) {
       var poll = operation.pointee
       poll.options.timeout = RelayedPoll.interval
-      withUnsafePointer(to: poll) { write($0, token, to: link) }
-      let frame = link.pointee.queue.last!
+      let frame = withUnsafePointer(to: poll) { write($0, token, to: link) }
       frame.pointee.entries[frame.pointee.count - 1].renewal = monotonicMilliseconds + UInt64(RelayedPoll.interval / 2)
-      return
+      return frame
     }
     let form = RequestForm(operation)
-    if operation.pointee.staged != nil || form.value.count > limits.stagedBody {
-      writeLong(operation, form, token, to: link)
-    } else {
-      let room = form.room
-      let frame = frame(of: link, room: room)
-      form.write(to: frame.pointee.base + frame.pointee.end)
-      frame.pointee.add(token, room: room)
-      link.pointee.bytes += room
-    }
+    let partition = operation.pointee.key.partition
+    let isBehind =
+      link.pointee.hasInterleaved && link.pointee.isBehindInterleaved(partition, queued: link.pointee.queue.count)
     link.pointee.operations += 1
+    if operation.pointee.staged != nil || form.value.count > limits.stagedBody {
+      let frame = writeLong(operation, form, token, to: link)
+      if isBehind || frame.pointee.valueCount > limits.uninterruptedValue {
+        (frame.pointee.partition, link.pointee.hasInterleaved) = (partition, true)
+      }
+      return frame
+    }
+    let room = form.room
+    let frame = frame(of: link, behind: isBehind ? partition : nil, room: room)
+    form.write(to: frame.pointee.base + frame.pointee.end)
+    frame.pointee.add(token, room: room)
+    link.pointee.bytes += room
+    return frame
   }
 
   /// The frame that takes `room` bytes more: the open one while it has room.
-  private mutating func frame(of link: UnsafeMutablePointer<Link>, room: Int) -> UnsafeMutablePointer<LinkFrame> {
+  ///
+  /// - Parameter partition: the operation's, if it must stay behind an interleaved value.
+  private mutating func frame(of link: UnsafeMutablePointer<Link>, behind partition: PartitionID?, room: Int)
+    -> UnsafeMutablePointer<LinkFrame>
+  {
     let most = link.pointee.frameLimit > 0 ? min(LinkFrame.blockCount, link.pointee.frameLimit) : 4096
-    if let open = link.pointee.queue.last, !open.pointee.isLong, open.pointee.end + room <= most,
-      open.pointee.end + room <= open.pointee.capacity, open.pointee.count < Int(UInt16.max)
+    if let open = link.pointee.queue.last(where: { $0.pointee.partition == partition }), !open.pointee.isLong,
+      open.pointee.end + room <= min(most, open.pointee.capacity), open.pointee.count < Int(UInt16.max)
     {
       return open
     }
     let frame = UnsafeMutablePointer<LinkFrame>.allocate(capacity: 1)
     frame.initialize(to: LinkFrame(capacity: max(LinkFrame.blockCount, FrameLayout.headCount + room)))
+    frame.pointee.partition = partition
     link.pointee.queue.append(frame)
     return frame
   }
@@ -137,7 +149,7 @@ extension Core {
   /// An operation whose value follows its frame: a staged value is sent from where it is, another is copied once.
   private mutating func writeLong(
     _ operation: UnsafePointer<Operation>, _ form: RequestForm, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
-  ) {
+  ) -> UnsafeMutablePointer<LinkFrame> {
     let body = operation.pointee.staged?.value ?? form.value
     let hash = operation.pointee.staged?.valueHash ?? xxh3(body.baseAddress, count: body.count, seed: 0)
     let frame = UnsafeMutablePointer<LinkFrame>.allocate(capacity: 1)
@@ -157,6 +169,7 @@ extension Core {
     frame.pointee.add(token, room: count)
     link.pointee.queue.append(frame)
     link.pointee.bytes += frame.pointee.end - FrameLayout.headCount + body.count
+    return frame
   }
 
   // MARK: Handing over
@@ -168,17 +181,22 @@ extension Core {
 
   private mutating func pump(_ link: UnsafeMutablePointer<Link>) {
     guard let connection = connections.find(link.pointee.connection!), connection.pointee.state == .open else { return }
-    var handed = 0
-    while handed < link.pointee.queue.count, connection.pointee.output.unsent < limits.unsentBytes / 4 {
-      let frame = link.pointee.queue[handed]
-      handed += 1
-      guard frame.pointee.end <= link.pointee.frameLimit else {
-        refuseTooLong(frame, link)
+    if link.pointee.hasInterleaved {
+      let unsent = connection.pointee.peer!.pointee.interleaver.requestCount
+      link.pointee.interleaved = link.pointee.interleaved.suffix(unsent)
+      link.pointee.hasInterleaved = unsent > 0 || link.pointee.queue.contains { $0.pointee.partition != nil }
+    }
+    var position = 0
+    while position < link.pointee.queue.count, connection.pointee.output.unsent < limits.unsentBytes / 4 {
+      if let partition = link.pointee.queue[position].pointee.partition,
+        link.pointee.isBehindInterleaved(partition, queued: position)
+      {
+        position += 1
         continue
       }
-      handOver(frame, link, connection)
+      let frame = link.pointee.queue.remove(at: position)
+      frame.pointee.end <= link.pointee.frameLimit ? handOver(frame, link, connection) : refuseTooLong(frame, link)
     }
-    link.pointee.queue.removeFirst(handed)
   }
 
   private mutating func handOver(
@@ -194,6 +212,14 @@ extension Core {
       base, length: length, .request, isLong: frame.pointee.isLong, isForwarded: true, count: frame.pointee.count,
       id: frame.pointee.id, connection.pointee.peer!.pointee.outgoing)
     shard.metrics.count(.framesSent)
+    if let partition = frame.pointee.partition, connections.interleaves(frame.pointee.valueCount, on: connection, shard)
+    {
+      frame.pointee.holds += 1
+      link.pointee.interleaved.append(partition)
+      let head = [UInt8](UnsafeRawBufferPointer(start: base, count: length))
+      return connections.interleave(
+        .init(head: head, bytes: frame.pointee.value, request: frame), on: connection, &shard)
+    }
     // Small frames are copied behind each other; of a larger one only the head is, and the rest is sent from its place.
     let copied = length <= limits.copiedValue ? length : FrameLayout.headCount
     let chunk = connections.reserve(connection, copied)
@@ -203,14 +229,13 @@ extension Core {
       lend(frame, UnsafeRawBufferPointer(start: base + copied, count: length - copied), chunk, connection)
     }
     guard frame.pointee.isLong, frame.pointee.valueCount > 0 else { return }
-    let start = frame.pointee.staged?.value.baseAddress ?? UnsafeRawPointer(frame.pointee.block!)
-    let value = UnsafeRawBufferPointer(start: start, count: frame.pointee.valueCount)
+    let value = frame.pointee.value
     if chunk.pointee.tail == nil { return lend(frame, value, chunk, connection) }
     // A send starts with bytes of a page.
     let next = connections.chunks.take()
     connection.pointee.output.append(next)
     let lead = min(8, value.count)
-    next.end.copyMemory(from: start, byteCount: lead)
+    next.end.copyMemory(from: value.baseAddress!, byteCount: lead)
     connections.advance(connection, next, lead)
     if lead < value.count { lend(frame, UnsafeRawBufferPointer(rebasing: value[lead...]), next, connection) }
   }

@@ -54,7 +54,9 @@ extension Core {
       let slot = checksAll ? position : replicator.activeSlot(position)
       if links.hasChanged { replicator.setLink(slot, session: link(to: slot)?.pointee.session, &shard) }
       assert(replicator.linkSession(slot) == link(to: slot)?.pointee.session, "the replicator missed a link's change")
-      replicator.setUnsent(connection(to: slot)?.pointee.output.unsent, to: slot)
+      let connection = connection(to: slot)
+      let records = connection?.pointee.peer.unsafelyUnwrapped.pointee.interleaver.recordCount
+      replicator.setUnsent(connection?.pointee.output.unsent, interleavedRecords: records ?? 0, to: slot)
       guard checksAll else { continue }
       replicator.setCongested(link(to: slot)?.pointee.isCongested(limits, now: monotonicMilliseconds) == true, slot)
     }
@@ -124,16 +126,18 @@ extension Core {
     let pin = Pin(kind: .segment, core: UInt16(index), segment: long.segment)
     guard let connection = connection(to: Int(slot)) else { return shard.unpin(pin) }
     if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
-    let length = FrameLayout.headCount + SectionLayout.appendCount + long.record.valueStart
+    let length = long.frameLength
+    if connections.interleaves(long.record.value.count, on: connection, shard) {
+      var head = [UInt8](repeating: 0, count: length)
+      head.withUnsafeMutableBytes { long.writeFrame(to: $0.baseAddress!, connection.pointee.peer!.pointee.outgoing) }
+      let value = Interleaver.Value(head: head, bytes: long.record.value, pin: pin, isRecord: true)
+      return connections.interleave(value, on: connection, &shard)
+    }
     // With a long key, what precedes the value doesn't fit a chunk.
     let isShort = length <= Chunk.capacity / 2
     var chunk = connections.reserve(connection, isShort ? length : FrameLayout.headCount)
     let frame = isShort ? chunk.end : .allocate(byteCount: length, alignment: 16)
-    SectionLayout.writeLong(
-      long.record, from: long.first, long.partition, long.epoch, stream: long.stream, committed: long.committed,
-      to: frame)
-    FrameLayout.seal(
-      frame, length: length, .replicate, isLong: true, count: 1, id: 0, connection.pointee.peer!.pointee.outgoing)
+    long.writeFrame(to: frame, connection.pointee.peer!.pointee.outgoing)
     if !isShort { chunk.end.copyMemory(from: frame, byteCount: FrameLayout.headCount) }
     connections.didWriteFrame(connection, chunk, isShort ? length : FrameLayout.headCount, &shard)
     var value = long.record.value

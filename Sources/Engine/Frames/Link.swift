@@ -53,6 +53,12 @@ struct Link {
   var operations = 0
   /// The value of a result that is being received behind its frame.
   var value: LinkValue?
+  /// The one that arrives in chunks, between two of them.
+  var pausedValue: LinkValue?
+  /// The partitions of the requests that the connection's `Interleaver` had when last checked, oldest first.
+  var interleaved: [PartitionID] = []
+  /// Whether there may be such requests, or frames in the queue that have a `partition`.
+  var hasInterleaved = false
 
   init(_ node: NodeID, _ address: PeerAddress, index: Int) {
     self.node = node
@@ -64,7 +70,7 @@ struct Link {
   var isInUse: Bool { isWanted || connection != nil }
 
   /// Whether nothing is waited for.
-  var isAnswered: Bool { operations == 0 && value == nil }
+  var isAnswered: Bool { operations == 0 && value == nil && pausedValue == nil }
 
   /// When a waiting link dials. Of two nodes the lesser is the first, so that both don't at once.
   func dialTime(own: NodeID, _ limits: borrowing Limits) -> UInt64 {
@@ -90,6 +96,12 @@ struct Link {
     }
   }
 
+  /// Whether an operation on this partition must stay behind an interleaved value, or behind one of the first `count`
+  /// frames of the queue that waits for one. Operations on other partitions overtake.
+  func isBehindInterleaved(_ partition: PartitionID, queued count: Int) -> Bool {
+    interleaved.contains(partition) || queue.prefix(count).contains { $0.pointee.partition == partition }
+  }
+
   /// The frame of this id that still waits for results.
   func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {
     guard id >= flightStart, id - flightStart < UInt64(flight.count) else { return nil }
@@ -103,6 +115,7 @@ struct Link {
       frame.deallocate()
     }
     value?.block?.deallocate()
+    pausedValue?.block?.deallocate()
   }
 
   /// Forgets answered frames at the front.
@@ -139,4 +152,14 @@ struct LinkValue {
   var filled = 0
   var count: Int
   let hash = HashStream()
+}
+
+extension PeerState {
+  /// Switches between the value that arrives in chunks and the one that follows its frame directly. There is at most
+  /// one of each.
+  mutating func switchValues(_ link: UnsafeMutablePointer<Link>?) {
+    swap(&long, &pausedLong)
+    swap(&record, &pausedRecord)
+    if let link { swap(&link.pointee.value, &link.pointee.pausedValue) }
+  }
 }

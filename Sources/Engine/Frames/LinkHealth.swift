@@ -87,14 +87,18 @@ extension Shard {
   /// Whether a bug of the links is planted.
   @inline(__always) func has(_ bug: LinkBug) -> Bool {
     #if DEBUG
-      return configuration.mutation == (bug == .skipsLinkProbe ? .skipsLinkProbe : .ignoresSlowProgress)
+      switch bug {
+      case .skipsLinkProbe: return configuration.mutation == .skipsLinkProbe
+      case .ignoresSlowProgress: return configuration.mutation == .ignoresSlowProgress
+      case .sendsValuesWhole: return configuration.mutation == .sendsValuesWhole
+      }
     #else
       return false
     #endif
   }
 
   /// The cases of `ReplicationMutation` that concern links. That type exists in debug builds only.
-  enum LinkBug { case skipsLinkProbe, ignoresSlowProgress }
+  enum LinkBug { case skipsLinkProbe, ignoresSlowProgress, sendsValuesWhole }
 }
 
 extension Connections {

@@ -37,6 +37,12 @@ struct LinkTable: ~Copyable {
 
   @inline(__always) subscript(_ index: Int) -> UnsafeMutablePointer<Link> { all[index] }
 
+  /// The link whose connection this is.
+  func link(using connection: UnsafeMutablePointer<Connection>) -> UnsafeMutablePointer<Link>? {
+    guard let index = connection.pointee.peer?.pointee.link, index >= 0 else { return nil }
+    return all[index].pointee.connection == connection.pointee.id ? all[index] : nil
+  }
+
   /// Makes a link to a member, to be dialed when this turn ends.
   mutating func add(to member: Member, now: UInt64) -> Int {
     let free = all.firstIndex { !$0.pointee.isInUse }

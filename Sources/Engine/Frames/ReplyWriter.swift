@@ -54,8 +54,8 @@ extension ReplyWriter {
   /// - Parameter pin: the value's pin, if another core pinned it for this reply.
   @inline(__always)
   mutating func write(
-    _ result: OperationResult, isRecord: Bool, pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64,
-    index position: Int, _ connections: inout Connections, _ shard: inout Shard
+    _ result: OperationResult, of operation: OperationKind, pin: Pin, _ connection: UnsafeMutablePointer<Connection>,
+    id: UInt64, index position: Int, _ connections: inout Connections, _ shard: inout Shard
   ) {
     if result.isInPlace {
       return writeChange(InPlaceChange(result), pin, connection, id: id, index: position, &connections, &shard)
@@ -65,7 +65,7 @@ extension ReplyWriter {
     if result.status.isError {
       kind = .sentence
       body = result.message
-    } else if result.status == .ok && isRecord || result.form.isRecord {
+    } else if result.status == .ok && operation == .get || result.form.isRecord {
       kind = .record
     } else if body.count > 0 {
       kind = .value
@@ -83,6 +83,12 @@ extension ReplyWriter {
       let large = LargeResult(
         id: id, index: position, status: result.status, kind: kind, revision: revision, body: body,
         isInLog: result.isInLog, pin: pin, staleness: result.staleness.rawValue)
+      let isPage = [.readMessages, .readChanges, .readPartition, .listValues].contains(operation)
+      if kind == .value,
+        body.count > FrameLayout.maximumBody || isPage && connections.interleaves(body.count, on: connection, shard)
+      {
+        return writeWrapped(large, connection, &connections, &shard)
+      }
       return writeLarge(large, connection, &connections, &shard)
     }
     let at = reserveResult(connection, id, size, &connections, &shard)
@@ -106,9 +112,14 @@ extension ReplyWriter {
   ) {
     sealReply(&connections, &shard)
     let peer = connection.pointee.peer!
-    let reply = change.reply(id: id, index: index, peer.pointee.outgoing)
-    connections.write(reply.span.bytes, to: connection)
+    let isInterleaved = connections.interleaves(change.tail.count, on: connection, shard)
+    let reply = change.reply(id: id, index: index, isLong: isInterleaved, peer.pointee.outgoing)
     shard.metrics.count(.framesSent)
+    if isInterleaved {
+      let kept = connections.keep(change.tail, isInLog: true, pin: pin, &shard)
+      return connections.interleave(.init(head: reply, bytes: kept.bytes, pin: kept.pin), on: connection, &shard)
+    }
+    connections.write(reply.span.bytes, to: connection)
     peer.pointee.pageChunk = nil
     connections.attach(
       change.tail, isInLog: true, pin: pin, to: connection.pointee.output.last!, of: connection, &shard)
@@ -266,9 +277,6 @@ extension ReplyWriter {
     _ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections,
     _ shard: inout Shard
   ) {
-    if large.kind == .value, large.body.count > FrameLayout.maximumBody {
-      return writeWrapped(large, connection, &connections, &shard)
-    }
     sealReply(&connections, &shard)
     let body = large.body
     let valueStart = large.kind == .record ? RecordView(body.baseAddress!).valueStart : body.count
@@ -295,30 +303,32 @@ extension ReplyWriter {
       kept.value = body
       return connections.release(large.pin, of: kept.value, &shard)
     }
+    var value = UnsafeRawBufferPointer(rebasing: body[valueStart...])
+    var pin = large.pin
+    if pin.kind != .segment && large.isInLog {
+      pin = shard.pin(value)
+    }
+    if pin.kind != .segment && pin.kind != .shared {
+      // The record is in scratch memory, or in a block that the value does not own.
+      (value, pin) = connections.keep(value, isInLog: false, pin: .none, &shard)
+      connections.release(large.pin, of: body, &shard)
+    }
+    if connections.interleaves(value.count, on: connection, shard) {
+      let head = [UInt8](UnsafeRawBufferPointer(start: frame, count: count))
+      return connections.interleave(.init(head: head, bytes: value, pin: pin), on: connection, &shard)
+    }
     // A send must start with a chunk's own bytes, so the end of the frame goes into the chunk before the value.
     let head = min(count, Chunk.capacity)
     if count > head { send(frame, count - head, connection, &connections, &shard) }
     let chunk = connections.reserve(connection, head)
     chunk.end.copyMemory(from: frame + (count - head), byteCount: head)
     connections.advance(connection, chunk, head)
-    let value = UnsafeRawBufferPointer(rebasing: body[valueStart...])
-    var pin = large.pin
-    if pin.kind != .segment && large.isInLog {
-      pin = shard.pin(value)
-    }
-    if pin.kind == .segment || pin.kind == .shared {
-      return attachTail(connection, chunk, value, pin, &connections, &shard)
-    }
-    // The record is in scratch memory, or in a block that the value does not own.
-    let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: value.count, alignment: 16)
-    copy.copyMemory(from: value)
-    attachTail(connection, chunk, UnsafeRawBufferPointer(copy), .counted, &connections, &shard)
-    var kept = OperationResult(status: large.status)
-    kept.value = body
-    connections.release(pin, of: kept.value, &shard)
+    connection.pointee.peer!.pointee.pageChunk = nil
+    connections.setTail(chunk, value, pin, connection)
   }
 
-  /// Sends a page that is too large for a frame as the long value of a record without a key.
+  /// Sends a page as the long value of a record without a key: it is too large for a frame, or is to be interleaved.
+  @inline(never)
   private mutating func writeWrapped(
     _ large: LargeResult, _ connection: UnsafeMutablePointer<Connection>, _ connections: inout Connections,
     _ shard: inout Shard
@@ -345,22 +355,9 @@ extension ReplyWriter {
     connection.pointee.output.append(chunk)
     chunk.end.copyMemory(from: block, byteCount: 8)
     connections.advance(connection, chunk, 8)
-    let rest = UnsafeMutableRawPointer.allocate(byteCount: count - 8, alignment: 16)
-    rest.copyMemory(from: block + 8, byteCount: count - 8)
-    attachTail(connection, chunk, UnsafeRawBufferPointer(start: rest, count: count - 8), .counted, &connections, &shard)
-  }
-
-  /// Makes bytes the tail of a chunk without copying them.
-  private mutating func attachTail(
-    _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>,
-    _ bytes: UnsafeRawBufferPointer, _ pin: Pin, _ connections: inout Connections, _ shard: inout Shard
-  ) {
     connection.pointee.peer!.pointee.pageChunk = nil
-    chunk.pointee.tail = bytes.baseAddress
-    chunk.pointee.tailCount = bytes.count
-    chunk.pointee.pin = pin
-    if pin.kind == .counted { connections.collectedBytes += bytes.count }
-    connection.pointee.output.unsent += bytes.count
+    let rest = UnsafeRawBufferPointer(start: block + 8, count: count - 8)
+    connections.attach(rest, isInLog: false, pin: .none, to: chunk, of: connection, &shard)
   }
 
   // MARK: ACK

@@ -211,9 +211,9 @@ extension Core {
 
   /// Until when an operation may wait, in monotonic milliseconds.
   func deadline(of operation: UnsafePointer<Operation>) -> UInt64 {
-    // A long value takes time to transfer: the default grows by about a second per MiB.
+    // A long value takes time to transfer: to the owner, and from there to each copy. This suffices at 8 Mbit/s.
     let size = operation.pointee.body.count + (operation.pointee.staged?.filled ?? 0)
-    var patience = UInt64(limits.writeTimeout) + UInt64(size >> 20) * 1000
+    var patience = UInt64(limits.writeTimeout) + UInt64(size >> 20) * 3000
     if operation.pointee.hasOptions && operation.pointee.options.timeout > 0 {
       patience = UInt64(operation.pointee.options.timeout)
     }

@@ -74,8 +74,11 @@ struct InPlaceChange {
   }
 
   /// The REPLY up to the tail.
-  func reply(id: UInt64, index: Int, _ binding: FrameBinding) -> [UInt8] {
-    front.count + tail.count > FrameLayout.maximumBody ? wrapped(id, index, binding) : whole(id, index, binding)
+  ///
+  /// - Parameter isLong: whether the page is to follow its frame even if it would fit into one.
+  func reply(id: UInt64, index: Int, isLong: Bool, _ binding: FrameBinding) -> [UInt8] {
+    let isLong = isLong || front.count + tail.count > FrameLayout.maximumBody
+    return isLong ? wrapped(id, index, binding) : whole(id, index, binding)
   }
 
   private static var headCount: Int { FrameLayout.headCount + ResultLayout.headCount }

@@ -56,5 +56,7 @@
     case skipsLinkProbe
     /// Only complete frames show that a link is alive.
     case ignoresSlowProgress
+    /// A long value delays every later frame on its link.
+    case sendsValuesWhole
   }
 #endif

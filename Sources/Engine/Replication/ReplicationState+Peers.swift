@@ -25,7 +25,8 @@ extension ReplicationState {
     for position in activeSlots.indices {
       let slot = activeSlots[position]
       let peer = peers[slot]!
-      peer.pointee.isActive = !peer.pointee.writer.pointee.isEmpty || peer.pointee.unsent ?? 0 > 0
+      peer.pointee.isActive =
+        !peer.pointee.writer.pointee.isEmpty || peer.pointee.unsent ?? 0 > 0 || !peer.pointee.interleaved.isEmpty
       guard peer.pointee.isActive else { continue }
       activeSlots[kept] = slot
       kept += 1
@@ -64,7 +65,8 @@ extension ReplicationState {
     let owner = owner(part)
     for index in owner.pointee.followers.indices {
       let slot = Int(owner.pointee.followers[index].slot)
-      if slot < peers.count, peers[slot]?.pointee.isCongested == true { owner.pointee.excuse(index, now: now) }
+      guard slot < peers.count, let peer = peers[slot] else { continue }
+      if peer.pointee.isCongested || peer.pointee.interleaved.contains(part) { owner.pointee.excuse(index, now: now) }
     }
   }
 

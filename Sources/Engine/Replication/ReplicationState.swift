@@ -12,6 +12,8 @@ struct ReplicationPeer {
   var unsent: Int?
   /// See `Link.isCongested`.
   var isCongested = false
+  /// The parts whose long records are being interleaved with other frames, oldest first. Their later records wait.
+  var interleaved: [Int] = []
   /// Whether it is in `ReplicationState.activeSlots`.
   var isActive = false
   /// Bytes that followers of this member that are behind may still get, and when that was reckoned (monotonic

@@ -339,6 +339,8 @@ extension Replicator {
   }
 
   private mutating func sendCommit(_ part: Int, upTo last: Offset, isAwaited: Bool, _ shard: inout Shard) {
+    // It would overtake the record. The next tick tries again.
+    guard !state.activeSlots.contains(where: { state.peers[$0]!.pointee.interleaved.contains(part) }) else { return }
     state[part].owner!.told = last
     let id = shard.partition(part)
     let epoch = state[part].owner!.epoch

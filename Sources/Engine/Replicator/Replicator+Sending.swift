@@ -142,7 +142,7 @@ extension Replicator {
 
   private func mayCatchUp(_ slot: Int) -> Bool {
     guard let peer = state.peers[slot], peer.pointee.credit > 0, peer.pointee.pace.hasRoom,
-      let unsent = peer.pointee.unsent
+      peer.pointee.interleaved.isEmpty, let unsent = peer.pointee.unsent
     else { return false }
     return unsent < Replicator.catchUpCongestion
   }
@@ -231,7 +231,7 @@ extension Replicator {
         let isLeft = sendRecords(
           part, id, epoch, stream, index, slot, from: from, last: last, &read, isUrgent: true, isFirst: isFirst, &shard)
         if isLeft {
-          if mayTake(slot) { isBehind = true } else { isStalled = true }
+          if mayTake(slot, part) { isBehind = true } else { isStalled = true }
         }
         continue
       }
@@ -250,7 +250,7 @@ extension Replicator {
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ follower: Int, _ slot: Int, from: Offset,
     last: Offset, _ read: inout ReadRecords?, isUrgent: Bool, isFirst: Bool = true, _ shard: inout Shard
   ) -> Bool {
-    guard mayTake(slot) else { return true }
+    guard mayTake(slot, part) else { return true }
     let owner = state.owner(part)
     let isAwaited = !isUrgent || owner.pointee.isAwaited(from: from)
     let committed = state[part].replica.committed
@@ -274,7 +274,7 @@ extension Replicator {
         if !isUrgent { state.peers[slot]!.pointee.credit -= length }
         covered = record.offset.next
         owner.pointee.didSend(follower, upTo: record.offset, now: shard.monotonic)
-        if record.offset < last, !(isUrgent ? mayTake(slot) : mayCatchUp(slot)) { return true }
+        if record.offset < last, !(isUrgent ? mayTake(slot, part) : mayCatchUp(slot)) { return true }
         continue
       }
       makeRoom(SectionLayout.appendCount + FrameLayout.padded(length), slot, isAwaited: isFirst, &shard)
@@ -420,6 +420,11 @@ extension Replicator {
   /// Whether a member's link has capacity for more.
   private func mayTake(_ slot: Int) -> Bool { state.peers[slot]?.pointee.unsent ?? .max < Replicator.congestion }
 
+  /// The same for records of a partition, which must not overtake one that is being interleaved.
+  @inline(__always) private func mayTake(_ slot: Int, _ part: Int) -> Bool {
+    mayTake(slot) && !state.peers[slot].unsafelyUnwrapped.pointee.interleaved.contains(part)
+  }
+
   /// Finishes the member's current frame, unless it is empty, and hands over its page.
   mutating func sendFrame(to slot: Int, _ shard: inout Shard) {
     guard let peer = state.peers[slot], !peer.pointee.writer.pointee.isEmpty else { return }
@@ -437,7 +442,11 @@ extension Replicator {
     to slot: Int, _ shard: inout Shard
   ) {
     sendFrame(to: slot, &shard)
-    state.peers[slot]!.pointee.unsent? += FrameLayout.headCount + SectionLayout.appendCount + record.length
+    if record.value.count > shard.limits.uninterruptedValue {
+      state.peers[slot]!.pointee.interleaved.append(shard.part(id))
+    } else {
+      state.peers[slot]!.pointee.unsent? += FrameLayout.headCount + SectionLayout.appendCount + record.length
+    }
     state.activate(slot)
     let long = OutgoingRecord(
       record: record, first: first, committed: committed, epoch: epoch, stream: stream,

@@ -77,8 +77,13 @@ struct Replicator: ~Copyable {
   }
 
   /// Sets the number of unsent bytes on a member's link; nil if the link cannot send.
-  @inline(__always) mutating func setUnsent(_ bytes: Int?, to slot: Int) {
-    state.peers[slot]?.pointee.unsent = bytes
+  ///
+  /// - Parameter interleavedRecords: how many records the link still has to send in chunks.
+  @inline(__always) mutating func setUnsent(_ bytes: Int?, interleavedRecords: Int, to slot: Int) {
+    guard let peer = state.peers[slot] else { return }
+    peer.pointee.unsent = bytes
+    let sent = peer.pointee.interleaved.count &- interleavedRecords
+    if sent > 0 { peer.pointee.interleaved.removeFirst(sent) }
     if bytes ?? 0 > 0 { state.activate(slot) }
     assert(!hasFrame(for: slot) || state.peers[slot]!.pointee.isActive, "a section was written without makeRoom")
   }
@@ -145,4 +150,12 @@ struct OutgoingRecord {
   let stream: UInt32
   let segment: UInt32
   let partition: PartitionID
+
+  /// Bytes of its REPLICATE frame, which ends where the value starts.
+  var frameLength: Int { FrameLayout.headCount + SectionLayout.appendCount + record.valueStart }
+
+  func writeFrame(to frame: UnsafeMutableRawPointer, _ binding: FrameBinding) {
+    SectionLayout.writeLong(record, from: first, partition, epoch, stream: stream, committed: committed, to: frame)
+    FrameLayout.seal(frame, length: frameLength, .replicate, isLong: true, count: 1, id: 0, binding)
+  }
 }

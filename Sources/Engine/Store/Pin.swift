@@ -16,6 +16,8 @@ struct Pin {
     case frame
     /// A reference to the buffer number `segment` of the core's `SharedBuffers`.
     case shared
+    /// Part of a value that the connection's `Interleaver` keeps alive.
+    case interleaved
   }
 
   var kind: Kind

@@ -21,6 +21,8 @@ import CXXHash
   case proof = 9
   /// Between nodes: messages about partitions.
   case replicate = 16
+  /// Between nodes: as many bytes of an interleaved value follow as the id says.
+  case chunk = 17
 }
 
 /// The layout of a frame's head. Little-endian.

@@ -45,6 +45,8 @@ package enum Feature: CaseIterable, Sendable {
   case faultReports
   /// Members' advertised client addresses: a command and a field of the topology.
   case advertisedAddresses
+  /// Long values cross links in chunks. Two nodes of this level use it whatever the cluster's level is.
+  case interleavedValues
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -54,7 +56,7 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
-    case .faultReports, .advertisedAddresses: 3
+    case .faultReports, .advertisedAddresses, .interleavedValues: 3
     }
   }
 }
