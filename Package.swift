@@ -18,6 +18,14 @@ let tested: [SwiftSetting] =
     .unsafeFlags(["-O", "-wmo", "-num-threads", "2", "-assert-config", "Debug"], .when(configuration: .debug))
   ]
 
+/// For the small modules that the engine calls per request: other modules may inline and specialize all their code, as
+/// if it were their own. KVClient depends on none of them.
+let inlined =
+  tested + [.unsafeFlags(["-enable-cmo-everything"], isTested ? nil : .when(configuration: .release))]
+
+/// For modules that are not on the path of a request: optimizing for size compiles faster.
+let cold: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+
 /// The part that has threads: what `make sanitize` builds alone under ThreadSanitizer, because of the rest, which has
 /// none, Swift 6.3 makes invalid code under it ("Invalid bitcast").
 let threaded: [Target] = [
@@ -28,6 +36,9 @@ let threaded: [Target] = [
 ]
 
 let argumentParser = Target.Dependency.product(name: "ArgumentParser", package: "swift-argument-parser")
+
+/// What the engine and the control plane are built on.
+let foundation: [Target.Dependency] = ["Basics", "ServerWire", "Topology", "Wire"]
 
 let rest: [Target] = [
   .target(name: "CXXHash"),
@@ -50,9 +61,18 @@ let rest: [Target] = [
       .target(name: "TLS", condition: .when(traits: ["TLSSupport"])),
     ],
     swiftSettings: settings + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
-  .target(name: "Engine", dependencies: ["Wire"], swiftSettings: tested),
-  .target(name: "Simulator", dependencies: ["Engine", "KVClientCore", "Wire"], swiftSettings: tested),
-  .executableTarget(name: "simulate", dependencies: ["Engine", "Reactor", "Simulator"], swiftSettings: settings),
+  .target(name: "ServerWire", dependencies: ["Wire"], swiftSettings: inlined),
+  .target(name: "Basics", dependencies: ["ServerWire", "Wire"], swiftSettings: inlined),
+  .target(name: "Topology", dependencies: ["Basics", "ServerWire", "Wire"], swiftSettings: inlined),
+  .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested + cold),
+  .target(name: "Engine", dependencies: foundation, swiftSettings: tested),
+  .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: tested),
+  .target(
+    name: "Simulator", dependencies: foundation + ["ControlPlane", "Endpoints", "Engine", "KVClientCore"],
+    swiftSettings: tested),
+  .executableTarget(
+    name: "simulate", dependencies: foundation + ["ControlPlane", "Engine", "Reactor", "Simulator"],
+    swiftSettings: settings),
   .target(
     name: "Load",
     dependencies: [
@@ -61,16 +81,17 @@ let rest: [Target] = [
     ],
     swiftSettings: settings),
   .target(
-    name: "CommandSupport", dependencies: ["KVClientCore", "Reactor", "TLS", "Wire", argumentParser],
-    swiftSettings: settings),
+    name: "CommandSupport", dependencies: ["KVClientCore", "Reactor", "ServerWire", "TLS", "Wire", argumentParser],
+    swiftSettings: settings + cold),
   .target(
     name: "Commands",
-    dependencies: ["CommandSupport", "KVClientCore", "Load", "Reactor", "TLS", "Wire", argumentParser],
-    swiftSettings: settings),
+    dependencies: ["CommandSupport", "KVClientCore", "Load", "Reactor", "ServerWire", "TLS", "Wire", argumentParser],
+    swiftSettings: settings + cold),
   .target(
     name: "Server",
-    dependencies: [
-      "CDashboard", "CSodium", "CommandSupport", "Engine", "Reactor", "TLS", "Wire", argumentParser,
+    dependencies: foundation + [
+      "CDashboard", "CSodium", "CommandSupport", "ControlPlane", "Endpoints", "Engine", "Reactor", "TLS",
+      argumentParser,
       .product(name: "Logging", package: "swift-log"),
     ],
     swiftSettings: settings),
@@ -78,16 +99,27 @@ let rest: [Target] = [
     name: "kvd", dependencies: ["CommandSupport", "Commands", "Reactor", "Server", argumentParser],
     swiftSettings: settings),
   .executableTarget(
-    name: "micro", dependencies: ["Engine", "Wire"], path: "Benchmarks/Micro", swiftSettings: settings),
+    name: "micro", dependencies: foundation + ["Endpoints", "Engine"], path: "Benchmarks/Micro", swiftSettings: settings
+  ),
   .executableTarget(name: "replica", dependencies: ["KVClient"], path: "Benchmarks/Replica", swiftSettings: settings),
   .executableTarget(name: "visits", dependencies: ["KVClient"], path: "Examples/visits", swiftSettings: settings),
   .executableTarget(name: "counts", dependencies: ["KVClient"], path: "Examples/counts", swiftSettings: settings),
-  .testTarget(name: "WireTests", dependencies: ["Wire"], swiftSettings: settings),
+  .testTarget(name: "WireTestSupport", dependencies: ["ServerWire", "Wire"], swiftSettings: settings),
+  .testTarget(name: "WireTests", dependencies: ["Wire", "WireTestSupport"], swiftSettings: settings),
+  .testTarget(name: "ServerWireTests", dependencies: ["ServerWire", "WireTestSupport"], swiftSettings: settings),
   .testTarget(name: "TLSTests", dependencies: ["TLS"], swiftSettings: settings),
   .testTarget(name: "CommandSupportTests", dependencies: ["CommandSupport"], swiftSettings: settings),
   .testTarget(name: "CommandsTests", dependencies: ["Commands"], swiftSettings: settings),
   .testTarget(name: "ServerTests", dependencies: ["Server"], swiftSettings: settings),
-  .testTarget(name: "EngineTests", dependencies: ["Engine"], swiftSettings: settings),
+  .testTarget(name: "ClusterTestSupport", dependencies: ["ControlPlane"], swiftSettings: settings),
+  .testTarget(name: "BasicsTests", dependencies: ["Basics"], swiftSettings: settings),
+  .testTarget(name: "TopologyTests", dependencies: ["ClusterTestSupport", "Topology"], swiftSettings: settings),
+  .testTarget(
+    name: "ControlPlaneTests", dependencies: ["ClusterTestSupport", "ControlPlane"], swiftSettings: settings),
+  .testTarget(
+    name: "EngineTestSupport", dependencies: ["ClusterTestSupport", "Endpoints", "Engine"], swiftSettings: settings),
+  .testTarget(name: "EngineTests", dependencies: ["Engine", "EngineTestSupport"], swiftSettings: settings),
+  .testTarget(name: "EndpointsTests", dependencies: ["Endpoints", "EngineTestSupport"], swiftSettings: settings),
   .testTarget(
     name: "SimulationTests", dependencies: ["Engine", "Simulator", "simulate"], exclude: ["Scenarios"],
     swiftSettings: settings),
@@ -104,8 +136,9 @@ let package = Package(
   name: "kvd",
   // Only for KVClient. Wire uses InlineArray, which needs this version.
   platforms: [.macOS(.v26)],
-  products: isThreadedOnly
-    ? [] : [.executable(name: "kvd", targets: ["kvd"]), .library(name: "KVClient", targets: ["KVClient"])],
+  // The executable is not listed: the names of its modules, such as Server, would conflict with the targets of packages
+  // that depend on this one. SwiftPM makes it a product of the root package anyway.
+  products: isThreadedOnly ? [] : [.library(name: "KVClient", targets: ["KVClient"])],
   // What only some users of KVClient want. Nobody else fetches or compiles these packages.
   traits: [
     .trait(name: "ServiceLifecycleSupport", description: "KVClient is a Service of swift-service-lifecycle."),

@@ -1,3 +1,5 @@
+import Basics
+import Endpoints
 import Engine
 import Wire
 

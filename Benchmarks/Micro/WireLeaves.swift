@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// Memory that lives as long as the process, filled with letters.

@@ -1,4 +1,5 @@
 import Glibc
+import ServerWire
 import Wire
 
 /// The file of `--token-file`: a line for each token, with its role, the token, and how the names of its maps begin.

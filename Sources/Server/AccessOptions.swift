@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandSupport
 import Engine
 import Reactor
+import ServerWire
 import Wire
 
 /// The command line's words about who may do what.

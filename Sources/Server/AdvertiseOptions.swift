@@ -1,5 +1,6 @@
 import CommandSupport
 import Engine
+import Topology
 import Wire
 
 /// The settings `--advertise` and `--advertise-binary`.

@@ -1,5 +1,8 @@
-import Engine
+import Basics
+import ControlPlane
 import Reactor
+import ServerWire
+import Topology
 import Wire
 
 /// Log lines about the cluster: one for each event, with a `type`, the node it is `from`, and what it is about.

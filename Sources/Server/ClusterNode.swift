@@ -1,7 +1,10 @@
+import Basics
 import CommandSupport
+import ControlPlane
 import Engine
 import Glibc
 import Reactor
+import Topology
 import Wire
 
 /// The control plane at work on core 0: datagrams and time go in, and what it asks for is carried out.

@@ -1,8 +1,8 @@
 import ArgumentParser
 import CommandSupport
-import Engine
 import Glibc
 import Reactor
+import Topology
 import Wire
 
 /// The command line's words about the cluster.

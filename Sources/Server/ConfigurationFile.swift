@@ -1,5 +1,5 @@
+import Basics
 import CommandSupport
-import Engine
 import Reactor
 import Wire
 

@@ -1,5 +1,5 @@
-import Engine
 import Synchronization
+import Topology
 
 /// The heartbeats of a node's cores, and what each has observed of its links and of the other cores.
 final class CoreHealth: Sendable {

@@ -1,7 +1,11 @@
+import Basics
+import ControlPlane
+import Endpoints
 import Engine
 import Glibc
 import Reactor
 import Synchronization
+import Topology
 import Wire
 
 /// One core at work: its loop and its engine, and nothing between them but translation. Events become calls of the

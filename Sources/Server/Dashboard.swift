@@ -1,6 +1,6 @@
+import Basics
 import CDashboard
 import CSodium
-import Engine
 import Wire
 
 extension BrowserPage {

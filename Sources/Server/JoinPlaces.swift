@@ -1,5 +1,6 @@
-import Engine
+import ControlPlane
 import Reactor
+import Topology
 import Wire
 
 /// The places of `--join` as addresses: names are looked up again and again, since what they stand for changes.
@@ -102,7 +103,7 @@ struct JoinPlaces {
       places,
       unresolved: unresolved.map { name in
         let reason = found[name] == nil ? failed[name] : "none is reachable from \(own)"
-        return JoinList.Unresolved(name: name, reason: reason)
+        return UnresolvedName(name: name, reason: reason)
       })
   }
 }

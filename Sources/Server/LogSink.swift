@@ -1,4 +1,4 @@
-import Engine
+import Basics
 import Glibc
 import Logging
 import Reactor

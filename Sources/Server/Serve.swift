@@ -1,9 +1,8 @@
 import ArgumentParser
+import Basics
 import CommandSupport
-import Engine
 import Glibc
 import Reactor
-import Wire
 
 /// `kvd serve`: runs a node until it is told to stop.
 struct Serve: ParsableCommand {

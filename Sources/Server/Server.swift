@@ -1,9 +1,10 @@
+import Basics
 import CommandSupport
-import Engine
+import ControlPlane
 import Glibc
 import Logging
 import Reactor
-import Wire
+import Topology
 
 /// One node: everything that is shared by its cores, made before the first of them starts.
 struct Server {

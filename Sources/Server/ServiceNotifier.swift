@@ -1,7 +1,8 @@
+import Basics
 import CommandSupport
-import Engine
 import Glibc
 import Reactor
+import Topology
 
 /// Tells systemd when the node has started (sd_notify(3)), so that `systemctl start` returns when the data is there.
 enum ServiceNotifier {

@@ -1,9 +1,12 @@
+import Basics
 import CommandSupport
+import ControlPlane
 import Engine
 import Glibc
 import Reactor
 import Synchronization
 import TLS
+import Topology
 import Wire
 
 /// What the cores of a node share: settings, wakers, the way down. Everything else belongs to one core.

@@ -1,4 +1,4 @@
-import Engine
+import Basics
 
 /// When a core that shuts down closes the connections that are left: after `limits.shutdownTimeout`, which restarts a
 /// few times while a client is in the middle of a large transfer.

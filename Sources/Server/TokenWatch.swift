@@ -1,5 +1,5 @@
+import Basics
 import CommandSupport
-import Engine
 import Glibc
 import Reactor
 import Wire

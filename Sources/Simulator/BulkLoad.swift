@@ -1,5 +1,7 @@
+import Basics
 import Engine
 import KVClientCore
+import Topology
 import Wire
 
 /// A client that fills one partition with thousands of keys, as a restore does, and a model of what they must hold.

@@ -1,4 +1,7 @@
+import ControlPlane
 import Engine
+import ServerWire
+import Topology
 import Wire
 
 // The data plane's invariants.

@@ -1,4 +1,7 @@
+import ControlPlane
 import Engine
+import ServerWire
+import Topology
 import Wire
 
 // The second phase: whether a cluster without faults is whole again.

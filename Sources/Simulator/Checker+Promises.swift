@@ -1,5 +1,7 @@
+import ControlPlane
+import Endpoints
 import Engine
-import Wire
+import Topology
 
 // What users were promised about partial faults. These checks count hosts and read responses. They do not ask the
 // cluster how large it thinks it is, or which nodes it thinks are working.

@@ -1,4 +1,6 @@
+import ControlPlane
 import Engine
+import Topology
 import Wire
 
 // Nodes drop their copies of partitions that they no longer hold.

@@ -1,5 +1,5 @@
-import Engine
-import Wire
+import ControlPlane
+import ServerWire
 
 extension Checker {
   /// What a node may send in a second, whatever the size of its cluster: pings by their number and reason; and in all,

@@ -1,4 +1,4 @@
-import Engine
+import Topology
 import Wire
 
 // What zones promise. These checks go by the zones' names, and share no code with the engine's placement.

@@ -1,4 +1,6 @@
-import Engine
+import ControlPlane
+import ServerWire
+import Topology
 import Wire
 
 /// Sees everything and believes nothing: holds every step of every node against the invariants.

@@ -1,5 +1,6 @@
-import Engine
+import ControlPlane
 import KVClientCore
+import Topology
 import Wire
 
 /// A client: one connection at a time to one node, one request at a time.

@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// The fields of a datagram's head that a checker asks for, read where `Beacon` has them and without believing them:

@@ -1,4 +1,6 @@
-import Engine
+import ControlPlane
+import ServerWire
+import Topology
 import Wire
 
 // Faults at the moments at which the rules of replication matter most: each lies in wait for what a partition does.

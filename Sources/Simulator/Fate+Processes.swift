@@ -1,4 +1,6 @@
-import Engine
+import ControlPlane
+import ServerWire
+import Topology
 import Wire
 
 // What fate does to processes and their hosts.

@@ -1,4 +1,6 @@
-import Engine
+import Basics
+import ControlPlane
+import Topology
 import Wire
 
 /// The state of a run in which whole zones fail. It repeats three phases: the cluster settles; nodes join and leave;

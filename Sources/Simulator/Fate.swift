@@ -1,4 +1,5 @@
-import Engine
+import ControlPlane
+import Topology
 import Wire
 
 /// What fate does, as an event's detail.

@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// Follows the frames in one direction of a connection, for the operations in them: those that one node sends on to

@@ -1,5 +1,7 @@
-import Engine
+import Basics
+import ControlPlane
 import KVClientCore
+import Topology
 import Wire
 
 /// An operation that a task of a library client waits for.

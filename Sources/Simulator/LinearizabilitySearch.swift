@@ -1,4 +1,4 @@
-import Engine
+import Basics
 
 /// Looks for an order of one key's operations that explains all responses.
 ///

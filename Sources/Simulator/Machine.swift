@@ -1,4 +1,9 @@
+import Basics
+import ControlPlane
+import Endpoints
 import Engine
+import ServerWire
+import Topology
 import Wire
 
 /// What the cores of one simulated process are, beside its control plane: what `CoreThread`, `SharedState` and
@@ -85,7 +90,7 @@ final class Machine {
     private let cluster: ClusterID
     private let version: UInt64?
     private let term: Term
-    private let role: Raft.Role
+    private let role: RaftRole
     private let leader: NodeID?
     private let isLeaving: Bool
 

@@ -1,4 +1,4 @@
-import Engine
+import ServerWire
 import Wire
 
 /// Which directed links are cut, and by how many partitions each: they come and end in any order.

@@ -1,4 +1,6 @@
-import Engine
+import Basics
+import ControlPlane
+import Topology
 import Wire
 
 /// The state of a run with one partial fault. The cluster settles, the fault lasts for longer than `evictAfter`, and

@@ -1,4 +1,4 @@
-import Engine
+import Basics
 import Wire
 
 /// A connection between two processes, or a client and one: two ends and what is under way in both directions, in order

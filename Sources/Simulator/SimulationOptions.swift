@@ -1,5 +1,9 @@
+import Basics
+import ControlPlane
 import Engine
 import KVClientCore
+import ServerWire
+import Topology
 import Wire
 
 /// What one run of the simulator does. Every option can be drawn from a seed: swarm testing (Groce et al., "Swarm

@@ -1,4 +1,6 @@
-import Engine
+import ControlPlane
+import ServerWire
+import Topology
 import Wire
 
 /// What happened, one line each: time, host and incarnation, event.

@@ -1,3 +1,5 @@
+import Basics
+import ControlPlane
 import Engine
 import KVClientCore
 import Wire

@@ -1,4 +1,7 @@
+import Basics
+import ControlPlane
 import Engine
+import Topology
 import Wire
 
 // Whole nodes: turns of cores, and what they ask of the world.

@@ -1,4 +1,7 @@
+import Basics
+import ControlPlane
 import Engine
+import Topology
 import Wire
 
 /// A place where nodes run one after the other, each with the same address and a new id.
@@ -286,7 +289,7 @@ package struct World {
 
   /// Starts a node with a list of names that have no addresses yet: name servers fail while nodes are replaced, too.
   private mutating func hideNames(_ number: Int) {
-    let names = [JoinList.Unresolved(name: "kvd", reason: nil)]
+    let names = [UnresolvedName(name: "kvd", reason: nil)]
     hosts[number].control!.setJoin(JoinList([], unresolved: names), now: hosts[number].clock(now))
     let time = chances[number].permille(500) ? 0 : chances[number].below(4 * World.second)
     queue.push(.fate, at: now + time, host: number, detail: Stroke.name.rawValue)

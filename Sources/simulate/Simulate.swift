@@ -1,7 +1,9 @@
+import ControlPlane
 import Engine
 import Glibc
 import Reactor
 import Simulator
+import Topology
 
 /// Runs seeds of the simulator and says what came of them; see `usage`.
 @main struct Simulate {

@@ -35,7 +35,8 @@ let package = Package(
 )
 """
 # What only the server needs. KVD_OWN_XXH3 hides the only header of another package that the client would use.
-SERVER = ("CDashboard", "CIOUring", "CSodium", "Engine", "Reactor", "kvd")
+SERVER = ("Basics", "CDashboard", "CIOUring", "CSodium", "CommandSupport", "Commands", "ControlPlane", "Endpoints",
+          "Engine", "Reactor", "Server", "ServerWire", "Topology", "kvd")
 # What needs OpenSSL.
 TLS = {"COpenSSL.build", "TLS.build"}
 # What comes only with the traits that ask for it, and the dependencies of that.

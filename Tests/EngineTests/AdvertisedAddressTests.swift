@@ -1,7 +1,12 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
+@testable import ControlPlane
 @testable import Engine
+@testable import EngineTestSupport
+@testable import ServerWire
+@testable import Topology
 
 @Suite("Advertised addresses")
 struct AdvertisedAddressTests {

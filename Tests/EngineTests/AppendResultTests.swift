@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 @Suite("Saved results of appends")

@@ -2,6 +2,8 @@ import Testing
 import Wire
 
 @testable import Engine
+@testable import ServerWire
+@testable import Topology
 
 /// What becomes of a node's log when a partition begins anew (Slot.tla: `Forget`).
 @Suite("Beginning anew")

@@ -1,7 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
-@testable import Wire
+@testable import EngineTestSupport
 
 /// A table with one open HTTP connection.
 private final class Bench {

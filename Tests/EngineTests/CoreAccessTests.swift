@@ -1,6 +1,8 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
+@testable import ServerWire
 @testable import Wire
 
 /// Tokens at the engine's own door: what the tests of the real binary can't see or bring about.

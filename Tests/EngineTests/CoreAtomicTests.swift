@@ -1,6 +1,7 @@
 import Testing
 
-@testable import Engine
+@testable import Basics
+@testable import EngineTestSupport
 @testable import Wire
 
 @Suite("Atomic batches")

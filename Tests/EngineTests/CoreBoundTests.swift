@@ -1,6 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite("Bounds")
 struct CoreBoundTests {
@@ -220,23 +222,5 @@ struct CoreBoundTests {
       #expect(node.ask("GET", path).body == largest)
     }
     node.checkAtRest()
-  }
-}
-
-extension String {
-  /// How often a text occurs.
-  func components(of text: String) -> Int {
-    let (bytes, wanted) = (Array(utf8), Array(text.utf8))
-    var found = 0
-    var at = 0
-    while at + wanted.count <= bytes.count {
-      if bytes[at] == wanted[0] && bytes[at..<at + wanted.count].elementsEqual(wanted) {
-        found += 1
-        at += wanted.count
-      } else {
-        at += 1
-      }
-    }
-    return found
   }
 }

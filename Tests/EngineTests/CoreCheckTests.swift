@@ -1,7 +1,8 @@
 import Testing
 
 @testable import Engine
-@testable import Wire
+@testable import EngineTestSupport
+@testable import Topology
 
 /// Maps whose writes workers check.
 @Suite("Writes that workers check")

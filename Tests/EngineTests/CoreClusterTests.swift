@@ -1,7 +1,12 @@
 import Testing
 import Wire
 
+@testable import Basics
+@testable import ControlPlane
 @testable import Engine
+@testable import EngineTestSupport
+@testable import ServerWire
+@testable import Topology
 
 @Suite("A core in its cluster")
 struct CoreClusterTests {

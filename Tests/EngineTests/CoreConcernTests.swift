@@ -1,6 +1,9 @@
 import Testing
 
+@testable import Basics
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 @Suite("Write concerns")

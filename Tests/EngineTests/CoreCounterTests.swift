@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 @Suite("Bounds of counters, and times to live that stay")

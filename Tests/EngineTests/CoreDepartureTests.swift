@@ -1,6 +1,10 @@
 import Testing
 
+@testable import Basics
+@testable import ControlPlane
 @testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 /// Nodes that go down on purpose: nobody who asked them, or asked through them, is left without an answer.

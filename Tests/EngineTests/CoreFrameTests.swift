@@ -1,6 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 @Suite("The binary protocol")

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite("Header fields that change what a request means")
 struct CoreHeaderTests {

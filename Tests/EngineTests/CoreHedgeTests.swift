@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 @Suite("Records that one follower gets at once, and the others a moment later")

@@ -1,6 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite("Idempotency, conditions, counters and edits over HTTP")
 struct CoreIdempotencyTests {

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite("One key over HTTP")
 struct CoreKeyTests {

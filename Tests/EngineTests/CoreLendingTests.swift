@@ -1,6 +1,7 @@
 import Testing
 
-@testable import Engine
+@testable import Basics
+@testable import EngineTestSupport
 
 /// Values whose bytes come straight to where they stay.
 @Suite("Lent memory")

@@ -1,6 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 /// Links that break, stay silent, lead to the wrong node or to one that can't keep up.

@@ -1,6 +1,10 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
+@testable import ServerWire
+@testable import Topology
 @testable import Wire
 
 @Suite("Settings of maps in a cluster")
@@ -360,21 +364,4 @@ struct CoreMapTests {
     bytes = table.bytes
     #expect(bytes == record.count)
   }
-}
-
-extension TestCluster {
-  /// Changes a map's settings in the topology, and tells all nodes.
-  func set(_ map: String, _ body: (inout MapSettings) -> Void) {
-    var settings = topology.settings(of: Array(map.utf8))
-    body(&settings)
-    apply(.setMap(MapEntry(name: Array(map.utf8), settings: settings)))
-    publish()
-    settle()
-    advance(100)
-  }
-}
-
-extension TestNode {
-  /// Operations that were sent on to another node so far, over all cores.
-  var relayed: UInt64 { (0..<count).reduce(0) { $0 + cores[$1].shard.metrics.value(.relayed) } }
 }

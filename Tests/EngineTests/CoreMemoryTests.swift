@@ -1,6 +1,8 @@
 import Testing
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 /// Values that are too large to be copied: where their pages come from and where they go.
 @Suite("Large values")

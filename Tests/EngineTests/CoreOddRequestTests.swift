@@ -1,7 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
-@testable import Wire
+@testable import EngineTestSupport
 
 /// Requests that hardly anybody makes. What the entry accepts must pass the owner's check of frames, which takes
 /// anything else for a broken node and closes the link: so each is asked of the key's owner and of another node.

@@ -1,6 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
 
 /// What belongs together although it comes in pieces, and stays apart although it comes at once.
 @Suite("Turns, pieces and order")

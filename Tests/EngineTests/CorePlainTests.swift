@@ -1,6 +1,9 @@
 import Testing
 
+@testable import Basics
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite("The short way and the long way")
 struct CorePlainTests {

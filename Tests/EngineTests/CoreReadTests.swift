@@ -1,6 +1,8 @@
 import Testing
 
-@testable import Engine
+@testable import Basics
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("How new reads are")
@@ -205,18 +207,4 @@ struct CoreReadTests {
     let wrong = send(cluster, 1, "POST", "/v1/batch", "[{\"op\":\"get\",\"key\":\"a\",\"read\":\"x\"}]").first
     #expect(wrong?.status == 400)
   }
-}
-
-/// Sends a request to a node of a cluster and lets everything come to rest.
-func send(
-  _ cluster: TestCluster, _ node: Int, _ method: String, _ target: String, _ body: String? = nil
-) -> [Answer] {
-  let client = cluster.nodes[node].connect()
-  client.send(request(method, target, body: body))
-  cluster.settle()
-  defer {
-    client.end()
-    cluster.settle()
-  }
-  return client.takeAnswers(isHead: method == "HEAD")
 }

@@ -1,6 +1,9 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("Operations on keys of other nodes")

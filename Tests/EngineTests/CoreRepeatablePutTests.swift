@@ -1,6 +1,8 @@
 import Testing
 
-@testable import Engine
+@testable import Basics
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("Puts of frames that have an idempotency key")

@@ -1,6 +1,9 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("Writes that several nodes hold")
@@ -276,7 +279,7 @@ struct CoreReplicationTests {
         let bytes = UnsafeMutableRawPointer(mutating: record.base)
         bytes.storeBytes(of: record.checksum ^ 1, toByteOffset: 4, as: UInt32.self)
       }
-      cluster.nodes[2].cores[core].reports.digests = DataDigests()
+      cluster.nodes[2].cores[core].samples.digests = DataDigests()
     }
     let third = data(2)
     #expect(third != second && Set(third.keys) == Set(second.keys))

@@ -1,6 +1,10 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
+@testable import ServerWire
+@testable import Topology
 @testable import Wire
 
 /// What nodes keep for those that were away, and what they have to forget when they come back themselves.

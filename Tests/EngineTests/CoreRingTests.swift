@@ -1,6 +1,7 @@
 import Testing
 
-@testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 /// What clients are told of the nodes and of what these own.

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite("Slow clients and the way down")
 struct CoreTimeTests {

@@ -1,6 +1,9 @@
 import Testing
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("Atomic batches in a cluster")

@@ -1,5 +1,7 @@
 import Testing
 
+@testable import Basics
+@testable import ClusterTestSupport
 @testable import Engine
 @testable import Wire
 

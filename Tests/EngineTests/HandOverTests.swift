@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
 
 /// Plain requests for keys of other cores.
 @Suite struct HandOverTests {

@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 /// What a store does with its memory once it is no longer written to.
 @Suite struct IdleCompactionTests {

@@ -1,6 +1,8 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 /// A keyspace that is given operations in the form of frames, on the key "k" of an atomic map.

@@ -2,6 +2,7 @@ import Testing
 import Wire
 
 @testable import Engine
+@testable import Topology
 
 /// What is fetched ahead is counted in cache lines: these hold only while the fields lie where that count has them.
 @Suite struct LayoutTests {

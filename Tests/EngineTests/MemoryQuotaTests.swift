@@ -1,5 +1,6 @@
 import Testing
 
+@testable import ClusterTestSupport
 @testable import Engine
 
 /// A budget that another core may take from between a look and a claim.

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import ClusterTestSupport
 @testable import Engine
 
 @Suite struct MemoryTests {

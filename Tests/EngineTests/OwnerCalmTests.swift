@@ -2,6 +2,7 @@ import Testing
 import Wire
 
 @testable import Engine
+@testable import Topology
 
 /// When an owner is looked at less often, and what ends that.
 @Suite("Calm owners")

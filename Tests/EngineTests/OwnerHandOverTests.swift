@@ -2,6 +2,9 @@ import Testing
 import Wire
 
 @testable import Engine
+@testable import EngineTestSupport
+@testable import ServerWire
+@testable import Topology
 
 /// What an owner that gives its partition away, the one that gets it, and one that lets others answer must not forget
 /// (Slot.tla: `StopRule`, `LateRule`, `GrantRule`).

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Engine
+@testable import Topology
 @testable import Wire
 
 @Suite("Rounds of reads")

@@ -1,7 +1,8 @@
 import Testing
 import Wire
 
-@testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 
 /// Which members of a synced set an owner has removed, and which it keeps.
 @Suite struct OwnerResizeTests {

@@ -2,6 +2,7 @@ import Testing
 import Wire
 
 @testable import Engine
+@testable import Topology
 
 /// Members of the synced set that are connected and take nothing.
 @Suite("Members that don't get on")

@@ -1,6 +1,9 @@
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import ServerWire
+@testable import Topology
 
 /// Several nodes' replication of one partition under a random schedule: every message may be lost, late or overtaken,
 /// nodes crash and lose their memory, the topology reaches nodes late, and fences come at any moment. The control plane

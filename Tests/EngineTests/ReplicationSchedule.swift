@@ -1,6 +1,8 @@
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import Topology
 
 // The random schedule and what is checked after its steps.
 extension ReplicationHarness {

@@ -1,6 +1,7 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
 
 @Suite struct ReplicationTests {

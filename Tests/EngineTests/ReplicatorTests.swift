@@ -1,6 +1,10 @@
 import Testing
 
+@testable import Basics
 @testable import Engine
+@testable import EngineTestSupport
+@testable import ServerWire
+@testable import Topology
 @testable import Wire
 
 /// A replicator of one of two members, and what it has reported.

@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 /// Pointers into the store that outlive a mutation. Freed pages are poisoned in this build, so such a read shows.
 @Suite struct StalePointerTests {

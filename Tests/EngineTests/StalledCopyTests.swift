@@ -1,6 +1,8 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("Copies that make no progress")

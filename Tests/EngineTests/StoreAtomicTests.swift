@@ -1,7 +1,10 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 
 @Suite("Records that a log has all together or not at all")
 struct StoreAtomicTests {

@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite struct StoreExpiryTests {
   @Test("a key is gone from its expiry on, noticed or not")

@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 /// A store most of whose memory is alive, while values are replaced again and again.
 @Suite struct StoreFillTests {

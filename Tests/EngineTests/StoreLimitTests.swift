@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite struct StoreLimitTests {
   @Test("a full store refuses writes, stays readable, and takes removals and rewrites", arguments: [1, 2] as [UInt64])

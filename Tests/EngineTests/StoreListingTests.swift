@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite struct StoreListingTests {
   @Test("a key that exists throughout a listing comes exactly once, whatever is written meanwhile", arguments: [1, 2])

@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 /// A partition's log as replication uses it, against a dumb twin: what the keys had at each offset.
 @Suite struct StoreReplicationTests {

@@ -2,6 +2,7 @@ import Testing
 import Wire
 
 @testable import Engine
+@testable import EngineTestSupport
 
 @Suite struct StoreStagingTests {
   @Test("a value that arrives in parts is the value that was put", arguments: [0, 100, 5000, 40_000, 300_000, 1 << 20])

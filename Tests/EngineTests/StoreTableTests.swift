@@ -1,7 +1,9 @@
 import Testing
 import Wire
 
+@testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 
 /// Tables, indexes and heaps of partitions that are large, or whose keys arrive in an unlucky order.
 @Suite struct StoreTableTests {

@@ -1,6 +1,8 @@
 import Testing
 
 @testable import Engine
+@testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("Copies of partitions that a node no longer holds")

@@ -1,6 +1,8 @@
 import Engine
 import Wire
 
+@testable import ServerWire
+
 /// Datagrams, commands of the log and snapshots of the topology, from bytes of any content.
 ///
 /// What is read must be written again as the same bytes, or at least be read back as the same value; and a topology

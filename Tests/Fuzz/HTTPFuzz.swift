@@ -1,5 +1,7 @@
 import Wire
 
+@testable import ServerWire
+
 /// Feeds libFuzzer's bytes to every decoder that reads HTTP from a network.
 ///
 /// Beyond not crashing it asserts what the parser promises: a prefix is incomplete or has the whole's result, slices

@@ -1,5 +1,7 @@
 import Wire
 
+@testable import ServerWire
+
 /// Snapshots from bytes of any content: as they come, and with right checksums, so that what lies behind is reached.
 /// Whatever is shown lies inside the snapshot, and a piece of a log is written again as the same bytes.
 @_cdecl("LLVMFuzzerTestOneInput")

@@ -202,14 +202,15 @@ def test_what_belongs_to_the_package(packages, tmp_path):
 
 
 def test_another_swift_package_can_depend_on_this_one(tmp_path):
-    """SwiftPM gets what is committed, by a git URL, and finds everything that the manifest names."""
+    """SwiftPM gets what is committed, by a git URL, and finds everything that the manifest names. The other package
+    may name its targets like the modules of the server."""
     (tmp_path / "Package.swift").write_text(f"""// swift-tools-version: 6.2
 import PackageDescription
 let package = Package(
   name: "other",
   dependencies: [.package(url: "file://{published(tmp_path)}", branch: "main")],
-  targets: [.executableTarget(name: "other", dependencies: [.product(name: "kvd", package: "kvd")])])
+  targets: [.executableTarget(name: "Server", dependencies: [.product(name: "KVClient", package: "kvd")])])
 """)
-    (tmp_path / "Sources/other").mkdir(parents=True)
-    (tmp_path / "Sources/other/main.swift").write_text("")
-    assert "swift-argument-parser" in run("swift", "package", "--package-path", tmp_path, "show-dependencies")
+    (tmp_path / "Sources/Server").mkdir(parents=True)
+    (tmp_path / "Sources/Server/main.swift").write_text("")
+    assert "swift-log" in run("swift", "package", "--package-path", tmp_path, "show-dependencies")

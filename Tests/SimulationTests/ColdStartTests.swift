@@ -1,9 +1,12 @@
-import Engine
 import Glibc
 import Testing
 import Wire
 
+@testable import Basics
+@testable import ControlPlane
+@testable import ServerWire
 @testable import Simulator
+@testable import Topology
 
 /// Which file a cluster restores after all of its nodes were down, on a network with faults.
 @Suite struct ColdStartTests {

@@ -1,7 +1,8 @@
-import Engine
 import Testing
 
+@testable import ControlPlane
 @testable import Simulator
+@testable import Topology
 
 /// What a node does that hears a cluster and can't join it.
 @Suite struct FoundingTests {

@@ -1,6 +1,6 @@
-import Engine
 import Testing
 
+@testable import Basics
 @testable import Simulator
 
 /// The checker of histories: right ones pass, and each kind of wrong one is found.

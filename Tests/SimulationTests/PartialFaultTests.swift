@@ -1,7 +1,9 @@
 import Engine
 import Testing
 
+@testable import ControlPlane
 @testable import Simulator
+@testable import Topology
 
 /// Faults that leave a node's heartbeats intact, with default timeouts and for longer than `evictAfter`.
 @Suite struct PartialFaultTests {

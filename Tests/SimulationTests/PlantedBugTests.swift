@@ -1,3 +1,6 @@
+@testable import ControlPlane
+@testable import Topology
+
 #if DEBUG
   import Engine
   import Testing

@@ -1,6 +1,6 @@
-import Engine
 import Testing
 
+@testable import Basics
 @testable import Simulator
 
 /// The shortcuts of the linearizability search change no verdict, and let it decide histories with many pending writes.

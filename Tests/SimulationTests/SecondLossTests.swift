@@ -1,8 +1,10 @@
 import Testing
-import Wire
 
+@testable import ControlPlane
+@testable import Endpoints
 @testable import Engine
 @testable import Simulator
+@testable import Topology
 
 /// Two things that go wrong one after the other.
 @Suite struct SecondLossTests {

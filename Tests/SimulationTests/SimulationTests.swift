@@ -1,6 +1,6 @@
-import Engine
 import Testing
 
+@testable import ControlPlane
 @testable import Simulator
 
 @Suite struct SimulationTests {

@@ -1,8 +1,9 @@
-import Engine
 import Testing
 import Wire
 
+@testable import ControlPlane
 @testable import Simulator
+@testable import Topology
 
 /// What becomes of a partition when all nodes that hold it are away at once.
 @Suite struct StallTests {

@@ -1,7 +1,9 @@
-import Engine
 import Testing
 
+@testable import Basics
+@testable import ControlPlane
 @testable import Simulator
+@testable import Topology
 @testable import simulate
 
 /// Many seeds at once come to the same as one after the other.

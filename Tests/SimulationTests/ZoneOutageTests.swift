@@ -1,7 +1,8 @@
-import Engine
 import Testing
 
+@testable import ControlPlane
 @testable import Simulator
+@testable import Topology
 
 /// Clusters in several zones, of which one fails.
 @Suite struct ZoneOutageTests {

@@ -63,7 +63,8 @@ private func standsBetween(_ line: Substring) -> Bool {
 /// Public and package declarations without a doc comment.
 ///
 /// The comment stands above the declaration and its attributes. Properties on consecutive lines may share the first
-/// one's comment: a run like `x`, `y`, `z` is one idea.
+/// one's comment: a run like `x`, `y`, `z` is one idea. Constants of `Problem` and `Status` are explained by their
+/// messages and codes.
 func documentationFindings(_ path: String, _ text: String) -> [Finding] {
   guard path.hasPrefix("Sources/"), path.hasSuffix(".swift") else { return [] }
   // Where a doc comment stands is read from the text, what is declared from the code.
@@ -80,9 +81,13 @@ func documentationFindings(_ path: String, _ text: String) -> [Finding] {
       above >= 0
       && (lines[above].hasPrefix("///") || lines[above].hasSuffix("*/") || (isProperty && documentedProperty == above))
     if documented, isProperty { documentedProperty = index }
-    if !documented, !witnesses.contains(found.name) {
+    if !documented, !witnesses.contains(found.name), !isSelfExplanatory(line) {
       findings.append(Finding(path, index + 1, "\(found.keyword) \(found.name) has no doc comment"))
     }
   }
   return findings
+}
+
+private func isSelfExplanatory(_ line: Substring) -> Bool {
+  line.contains("static var ") && (line.contains(": Problem {") || line.contains(": Status {"))
 }

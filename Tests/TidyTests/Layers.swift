@@ -9,23 +9,37 @@ let permittedImports: [String: Set<String>] = [
   "CSodium": [],
   "CXXHash": [],
   "Wire": ["CXXHash"],
-  "Engine": ["Wire", "CXXHash"],
+  "ServerWire": ["Wire", "CXXHash"],
+  "Basics": ["ServerWire", "Wire"],
+  "Topology": ["Basics", "ServerWire", "Wire"],
+  "ControlPlane": ["Basics", "ServerWire", "Topology", "Wire"],
+  "Engine": ["Basics", "ServerWire", "Topology", "Wire", "CXXHash"],
+  "Endpoints": ["Basics", "Engine", "ServerWire", "Topology", "Wire"],
   "KVClientCore": ["Wire"],
   "TLS": ["COpenSSL", "KVClientCore", "Wire", "Glibc", "Synchronization"],
   "KVClient": [
     "KVClientCore", "Wire", "Logging", "Metrics", "ServiceLifecycle", "Foundation", "FoundationEssentials", "Glibc",
     "Musl", "Darwin", "Synchronization", "TLS",
   ],
-  "Simulator": ["Wire", "Engine", "KVClientCore"],
-  "simulate": ["Engine", "Reactor", "Simulator", "Glibc", "Musl", "Synchronization"],
+  "Simulator": ["Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "Wire", "Engine", "KVClientCore"],
+  "simulate": [
+    "Basics", "ControlPlane", "ServerWire", "Topology", "Engine", "Reactor", "Simulator", "Glibc", "Musl",
+    "Synchronization",
+  ],
   "Reactor": ["CIOUring", "Glibc", "Musl", "Synchronization"],
   "Load": [
     "KVClient", "KVClientCore", "Reactor", "TLS", "Wire", "Dispatch", "Histogram", "Glibc", "Musl", "Synchronization",
   ],
-  "CommandSupport": ["KVClientCore", "Reactor", "TLS", "Wire", "ArgumentParser", "Glibc", "Synchronization"],
-  "Commands": ["CommandSupport", "KVClientCore", "Load", "Reactor", "TLS", "Wire", "ArgumentParser", "Glibc"],
+  "CommandSupport": [
+    "ServerWire", "KVClientCore", "Reactor", "TLS", "Wire", "ArgumentParser", "Glibc", "Synchronization",
+  ],
+  "Commands": [
+    "ServerWire", "CommandSupport", "KVClientCore", "Load", "Reactor", "TLS", "Wire", "ArgumentParser", "Glibc",
+  ],
   "Server": [
-    "CDashboard", "CSodium", "CommandSupport", "Engine", "Reactor", "Wire", "ArgumentParser", "Logging", "Glibc",
+    "Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "CDashboard", "CSodium", "CommandSupport",
+    "Engine", "Reactor",
+    "Wire", "ArgumentParser", "Logging", "Glibc",
     "Synchronization", "TLS",
   ],
   "kvd": ["CommandSupport", "Commands", "Reactor", "Server", "ArgumentParser"],
@@ -34,10 +48,10 @@ let permittedImports: [String: Set<String>] = [
 /// The folders of the engine, in their order, with the members of `Core` that hold their state. A file names only types
 /// and state of its own folder and of those before it.
 let engineFolders: [(name: String, state: [String])] = [
-  ("Basics", []), ("Access", []), ("Store", []), ("Topology", []), ("Cluster", []), ("Replication", []),
+  ("Access", []), ("Store", []), ("Cluster", []), ("Replication", []),
   ("Shard", ["shard"]), ("Connections", ["connections"]), ("Keyspace", ["keyspace"]), ("Replicator", ["replicator"]),
   ("Operations", ["operations"]), ("HTTP", ["requests", "responses"]), ("Frames", ["frames", "links", "replies"]),
-  ("Resources", ["resources", "tasks"]), ("Core", []),
+  ("Samples", ["samples"]), ("Tasks", ["endpoints", "tasks"]), ("Core", []),
 ]
 
 /// The first folder on the path of requests. From here on, folders may extend `Core` with steps of a turn.
@@ -97,11 +111,12 @@ private func folderFindings(_ path: String, _ code: String, types: [String: Int]
 
 /// Lines of the engine that name the type `Core`, other than in its own files and in the protocol of its endpoints.
 func coreNameFindings(_ path: String, _ text: String) -> [Finding] {
-  guard path.hasPrefix("Sources/Engine/"), path.hasSuffix(".swift"), path != "Sources/Engine/HTTP/Endpoint.swift",
+  guard path.hasPrefix("Sources/Engine/"), path.hasSuffix(".swift"),
+    !["Sources/Engine/HTTP/Endpoint.swift", "Sources/Engine/Tasks/EndpointService.swift"].contains(path),
     let name = path.split(separator: "/").last, name != "Core.swift", !name.hasPrefix("Core+")
   else { return [] }
   return codeOnly(text).textLines.enumerated().filter { holds($0.element, word: "Core") }.map {
-    Finding(path, $0.offset + 1, "only Core.swift, Core+*.swift and HTTP/Endpoint.swift may name Core")
+    Finding(path, $0.offset + 1, "only Core.swift, Core+*.swift, Endpoint and EndpointService may name Core")
   }
 }
 
@@ -115,7 +130,9 @@ func replicatorStateFindings(_ path: String, _ text: String) -> [Finding] {
 }
 
 /// The targets that do no system calls, read no clock, draw no random numbers and start no threads.
-let pureTargets: Set<String> = ["Wire", "Engine", "KVClientCore", "Simulator"]
+let pureTargets: Set<String> = [
+  "Wire", "ServerWire", "Basics", "Topology", "ControlPlane", "Engine", "Endpoints", "KVClientCore", "Simulator",
+]
 
 /// Words of the standard library that would make a pure target impure.
 let impureWords = [

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Wire
+@testable import WireTestSupport
 
 /// The frames of Wire.docc's article, byte by byte. A change here is a change of the protocol.
 @Suite struct FrameGoldenTests {

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Wire
+@testable import WireTestSupport
 
 @Suite struct FrameTests {
   private typealias Sample = FrameSample

@@ -1,34 +1,7 @@
 import Testing
 
 @testable import Wire
-
-/// The outcome of decoding bytes that arrive in pieces of the given counts.
-struct Chunks: Equatable {
-  var data: [UInt8] = []
-  var state = ChunkedDecoder.Step.State.needMore
-  /// Bytes read up to the end of the body.
-  var consumed = 0
-
-  init(_ bytes: [UInt8], pieces: [Int]) {
-    var decoder = ChunkedDecoder()
-    var start = 0
-    for piece in pieces {
-      var rest = Array(bytes[start..<start + piece])
-      start += piece
-      while !rest.isEmpty {
-        let step = withExactBytes(rest) { decoder.next($0, $1) }
-        precondition(step.consumed <= rest.count && step.dataOffset + step.dataCount <= step.consumed)
-        data += rest[step.dataOffset..<step.dataOffset + step.dataCount]
-        consumed += step.consumed
-        rest.removeFirst(step.consumed)
-        state = step.state
-        if state == .needMore { precondition(rest.isEmpty, "more is needed, but not all was read") }
-        guard state == .needMore || state == .data else { return }
-      }
-    }
-    if state == .data { state = .needMore }
-  }
-}
+@testable import WireTestSupport
 
 @Suite("Chunked bodies")
 struct HTTPChunkedTests {

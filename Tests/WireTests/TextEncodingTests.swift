@@ -2,6 +2,7 @@ import CXXHash
 import Testing
 
 @testable import Wire
+@testable import WireTestSupport
 
 @Suite("Percent-encoding, UTF-8, JSON strings, byte scans")
 struct TextEncodingTests {

@@ -1,6 +1,7 @@
 import Glibc
 import KVClientCore
 import Reactor
+import ServerWire
 import Wire
 
 /// Writes a snapshot into a cluster: short snapshots of its own, one request each, and long values by themselves. Every

@@ -1,5 +1,6 @@
 import Glibc
 import Reactor
+import ServerWire
 import Wire
 
 /// A snapshot in a file, which is read where it lies: it may be longer than memory. Nobody writes to the mapping.

@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 extension Target {

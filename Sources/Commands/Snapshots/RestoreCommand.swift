@@ -2,7 +2,7 @@ import ArgumentParser
 import CommandSupport
 import Glibc
 import Reactor
-import Wire
+import ServerWire
 
 /// `kvd restore`: writes what is in a snapshot into a cluster.
 struct RestoreCommand: ClientCommand {

@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandSupport
 import Glibc
 import Reactor
+import ServerWire
 import Wire
 
 /// `kvd snapshot`: all that a cluster has, in one file.

@@ -1,5 +1,6 @@
 import CommandSupport
 import KVClientCore
+import ServerWire
 import Wire
 
 /// Stores entries in batches. Every request can be retried, and of two entries for one key the later one wins.

@@ -1,5 +1,6 @@
 import CommandSupport
 import Reactor
+import ServerWire
 import Wire
 
 /// Decodes the keys of a snapshot while it is downloaded.

@@ -1,8 +1,11 @@
+import Basics
+
 /// Who may do what on a core.
-struct AccessState {
-  let table: AccessTable
+package struct AccessState {
+  /// The tokens and permitted origins.
+  package let table: AccessTable
   /// Whether tokens are asked for.
-  let isGuarded: Bool
+  package let isGuarded: Bool
 
   init(_ table: AccessTable) {
     self.table = table
@@ -11,10 +14,10 @@ struct AccessState {
 }
 
 extension Problem {
-  static var noToken: Problem {
+  package static var noToken: Problem {
     Problem(.unauthenticated, "A token is required. Send it as Authorization: Bearer TOKEN.")
   }
-  static var unknownToken: Problem {
+  package static var unknownToken: Problem {
     Problem(
       .unauthenticated, "The token is invalid or has been revoked: it is not in this node's --token-file.")
   }

@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// What the bearer of one token may do.
@@ -6,9 +7,9 @@ package struct AccessGrant: Sendable {
   let code: BeaconCode
   let role: AccessRole
   /// How the names of its maps and logs begin; none for all maps and logs.
-  let prefixes: [[UInt8]]
+  package let prefixes: [[UInt8]]
   /// See `AccessTable.Token.sessionKey`.
-  let sessionKey: BeaconKey?
+  package let sessionKey: BeaconKey?
 
   /// Whether it is good for a map or log of this name.
   func covers(_ name: UnsafeRawBufferPointer) -> Bool {
@@ -70,7 +71,7 @@ package struct AccessTable: Sendable {
   package var isGuarded: Bool { hash != nil }
 
   /// What the bearer of a token may do; nil if nobody knows it.
-  func grant(for token: UnsafeRawBufferPointer) -> AccessGrant? { hash.flatMap { find($0.code(token)) } }
+  package func grant(for token: UnsafeRawBufferPointer) -> AccessGrant? { hash.flatMap { find($0.code(token)) } }
 
   /// What the token of a session may do; nil if nobody knows it.
   func grant(for session: Session) -> AccessGrant? {

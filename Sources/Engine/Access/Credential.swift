@@ -3,10 +3,11 @@ import Wire
 /// What a connection's client has shown: the header field's value with the token, as it came, and what that permits.
 ///
 /// Clients repeat the field with each request. While its bytes are the same they needn't be looked up again.
-struct Credential {
+package struct Credential {
   /// Empty for the binary protocol, whose clients say it once.
   let text: [UInt8]
-  var grant: AccessGrant
+  /// What the token permits.
+  package var grant: AccessGrant
   /// Whether the text is a cookie's value, and when it expires (milliseconds of the cluster's time).
   var isCookie = false
   var expiry = UInt64.max

@@ -4,7 +4,7 @@ import Wire
 ///
 /// Browsers send a cookie to every port of a host (RFC 6265, section 8.5), so it must not reveal the token. Every node
 /// that has the token can verify it.
-struct Session {
+package struct Session {
   /// In milliseconds of the cluster's time.
   let expiry: UInt64
   private let code: BeaconCode
@@ -12,7 +12,7 @@ struct Session {
   /// Milliseconds for which a session is valid.
   static var lifetime: UInt64 { 12 * 3_600_000 }
 
-  init(key: BeaconKey, now: UInt64) {
+  package init(key: BeaconKey, now: UInt64) {
     expiry = now + Self.lifetime
     code = Self.code(expiry, key)
   }
@@ -25,7 +25,8 @@ struct Session {
     code = BeaconCode(first: first, last: last)
   }
 
-  var text: String { [expiry, code.first, code.last].map { String($0, radix: 16) }.joined(separator: ":") }
+  /// The cookie's value.
+  package var text: String { [expiry, code.first, code.last].map { String($0, radix: 16) }.joined(separator: ":") }
 
   /// Whether it was made with this key.
   func isSigned(by key: BeaconKey) -> Bool { code.isEqual(to: Self.code(expiry, key)) }

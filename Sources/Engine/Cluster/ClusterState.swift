@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// Which requests wait, because the node doesn't know yet whether it may serve them.
@@ -16,37 +19,37 @@ enum ClusterGate: UInt8 {
 ///
 /// Whether a write of a partition may happen here now is one byte per partition: it is set for those that this node
 /// owns, in a cluster that takes writes. While the node's lease has run out, `writable` points to zeros instead.
-struct ClusterState: ~Copyable {
+package struct ClusterState: ~Copyable {
   /// nil in a core that was made without a cluster, which may do everything.
-  var view: ClusterView?
+  package var view: ClusterView?
   /// `permits(.exactFingerprints)`, which each write with an idempotency key asks.
   var hasExactFingerprints = true
   /// Where the operations of each partition go.
-  var routes = Routes()
+  package var routes = Routes()
   var gate = ClusterGate.open
   /// Since when requests wait for the gate, and until when (monotonic nanoseconds); `.max` when none does.
   var waitDeadline = UInt64.max
   /// Whether the node may act as an owner: its lease lasts in this turn.
-  var hasLease = true
+  package var hasLease = true
   /// When it had a lease last, while it has none (monotonic nanoseconds).
   var leaseLost: UInt64 = 0
   /// When the lease ends, as of this core's previous turn.
   var leaseEnd = UInt64.max
   /// The node was ready once since it joined.
-  var wasReady = false
+  package var wasReady = false
   /// The cluster was asked to note that it takes writes.
   var hasAskedForWrites = false
   /// The node leaves its cluster and stops then.
   var isLeaving = false
   /// See `Topology.isRestoring` and `Topology.isClosing`.
-  var isRestoring = false
-  var isClosing = false
+  package var isRestoring = false
+  package var isClosing = false
   /// The cluster that the node belongs to: itself, as long as it is alone.
   var id: UniqueID
   /// What tells data apart whose offsets mean different things: those of another cluster, or of partitions that began
   /// anew since nobody had their records any more.
-  var life: UInt32
-  var node: UniqueID
+  package var life: UInt32
+  package var node: UniqueID
   /// By partition, whether a write may happen here now: `owned`, or `none` without a lease.
   var writable: UnsafePointer<UInt8>
   let owned: UnsafeMutablePointer<UInt8>
@@ -69,7 +72,7 @@ struct ClusterState: ~Copyable {
   }
 
   /// The life of logs whose partitions had no losses. It outlasts an orderly restart, since their positions do.
-  var logLife: UInt32 {
+  package var logLife: UInt32 {
     guard let restoration = view?.topology?.restoration, !restoration.mayHaveLostWrites,
       let life = restoration.source?.logLife, life != 0
     else { return ClusterState.life(of: id) }
@@ -77,7 +80,7 @@ struct ClusterState: ~Copyable {
   }
 
   /// What tells the logs of a partition apart: it changes only with the losses of that one.
-  func life(of partition: PartitionID) -> UInt32 {
+  package func life(of partition: PartitionID) -> UInt32 {
     let losses = routes.entries.isEmpty ? 0 : Int(routes.entries[Int(partition.rawValue)].losses)
     return logLife &+ ClusterState.life(of: id, losses: losses) &- ClusterState.life(of: id)
   }
@@ -98,16 +101,18 @@ struct ClusterState: ~Copyable {
 
   /// Whether all nodes of the cluster understand this. What needs it is refused with `Problem.needs` where they don't.
   @inline(__always)
-  func permits(_ feature: Feature) -> Bool {
+  package func permits(_ feature: Feature) -> Bool {
     guard let view else { return true }
     return view.topology?.permits(feature) ?? false
   }
 
   /// Whether a member runs 0.2.0, which would take a log's cursor for no event id at all, and start from the beginning.
-  var hasNodeWithoutCursors: Bool { routes.members.contains { $0?.version == "0.2.0" } }
+  package var hasNodeWithoutCursors: Bool { routes.members.contains { $0?.version == "0.2.0" } }
 
   /// What the machine's clock shows at a time of the cluster, if the two are far apart; else that time.
-  func machineTime(_ time: UInt64) -> UInt64 { time &+ UInt64(truncatingIfNeeded: (view?.clockError ?? 0) &* 1000) }
+  package func machineTime(_ time: UInt64) -> UInt64 {
+    time &+ UInt64(truncatingIfNeeded: (view?.clockError ?? 0) &* 1000)
+  }
 
   /// Whether clients are kept out although the cluster works.
   var isClosed: Bool { isRestoring || isClosing }
@@ -120,12 +125,12 @@ struct ClusterState: ~Copyable {
   }
 
   /// Whether the node has been without a lease for longer than clients wait for one.
-  func isCutOff(now: UInt64, _ limits: Limits) -> Bool {
+  package func isCutOff(now: UInt64, _ limits: Limits) -> Bool {
     !hasLease && now >= leaseLost + UInt64(limits.clusterWait) * 1_000_000
   }
 
   /// Whether a partition has no owner and waits for nodes that are down.
-  func isStalled(_ partition: PartitionID) -> Bool {
+  package func isStalled(_ partition: PartitionID) -> Bool {
     guard hasLease, let topology = view?.topology else { return false }
     return topology.isStalled(topology.partitions[Int(partition.rawValue)])
   }

@@ -1,45 +1,48 @@
+import Topology
 import Wire
 
 /// Where an operation is executed: on a core of this node, over a link, or nowhere for now. One integer, so that the
 /// batch keeps it where it keeps the core.
-struct Destination: Equatable {
+package struct Destination: Equatable {
   /// A core from 0 on; -1 - n for link n; `nowhere` for a partition that has no owner that takes operations.
-  let rawValue: Int
+  package let rawValue: Int
 
-  init(rawValue: Int) { self.rawValue = rawValue }
+  package init(rawValue: Int) { self.rawValue = rawValue }
   init(owner: Int16) { self = owner == Routes.nobody ? .nowhere : .link(Int(owner)) }
 
   static func link(_ link: Int) -> Destination { Destination(rawValue: -1 - link) }
   static var nowhere: Destination { Destination(rawValue: Int(Int32.min)) }
 
   /// The link, if it is one.
-  var link: Int? { rawValue < 0 && self != .nowhere ? -1 - rawValue : nil }
+  package var link: Int? { rawValue < 0 && self != .nowhere ? -1 - rawValue : nil }
 }
 
 /// For each partition, where its operations go: what a core keeps of the topology.
 ///
 /// The same for all kinds of operations as long as this node owns everything, as a lone one does: then `isRouted` is
 /// false and nobody looks here.
-struct Routes: ~Copyable {
-  struct Route {
+package struct Routes: ~Copyable {
+  /// Where the operations of one partition go.
+  package struct Route {
     /// The owner: a link, or `own`, or `nobody`.
-    var owner: Int16 = Routes.own
+    package var owner: Int16 = Routes.own
     /// Whether this node's copy may answer reads that are content with any.
-    var isReadable = true
+    package var isReadable = true
   }
 
-  static var own: Int16 { -1 }
-  static var nobody: Int16 { -2 }
+  /// The `owner` of a partition that this node owns.
+  package static var own: Int16 { -1 }
+  package static var nobody: Int16 { -2 }
 
   /// Whether some partition has another owner than this node.
-  private(set) var isRouted = false
-  let table: UnsafeMutablePointer<Route>
+  package private(set) var isRouted = false
+  package let table: UnsafeMutablePointer<Route>
   /// The topology they were made of: its version, its members and partitions' entries, and which link leads to which
   /// member.
-  var version: UInt64 = 0
-  var members: [Member?] = []
-  var entries: [PartitionEntry] = []
-  var linkOfSlot: [Int] = []
+  package var version: UInt64 = 0
+  package var members: [Member?] = []
+  package var entries: [PartitionEntry] = []
+  package var linkOfSlot: [Int] = []
 
   init() {
     table = .allocate(capacity: partitionCount)

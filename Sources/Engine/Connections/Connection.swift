@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 /// Which protocol a connection speaks.
@@ -12,21 +14,23 @@ enum ClientProtocol: Equatable {
 /// Input is parsed where the reactor received it; only what is incomplete at the end of a turn is copied to `input`.
 /// Output goes to chunks. A connection is `open`, then perhaps `draining` (its last answer is sent, the client may
 /// still be sending, RFC 9112 section 9.6), then `closing` until the reactor has nothing of it in flight.
-struct Connection {
-  enum State: UInt8 { case free, open, draining, closing }
+package struct Connection {
+  /// The phases of a connection.
+  package enum State: UInt8 { case free, open, draining, closing }
 
   /// What the connection waits for from its client; chooses the time-out.
   enum Phase: UInt8 { case idle, head, body }
 
-  var id: ConnectionID
-  var state: State
+  /// Identifies it to the event loop.
+  package var id: ConnectionID
+  package var state: State
   var phase: Phase = .idle
   /// No further request is taken: after `Connection: close` or an error.
-  var isLast = false
+  package var isLast = false
   /// The client sends no more; what it asked for is still answered.
   var hasEnded = false
   /// The client has closed the connection or its sending half, though not all its input may have been read.
-  var hasHungUp = false
+  package var hasHungUp = false
   var isPaused = false
   /// Has output to flush at the end of this turn.
   var isDirty = false
@@ -46,27 +50,28 @@ struct Connection {
   var activity: UInt64
   /// The keys of its writes that other nodes are to execute, a bit for several of them. Cleared when it has no answers
   /// waiting; see `Core.mustFollow`.
-  var relayedKeys: UInt64 = 0
+  package var relayedKeys: UInt64 = 0
   /// The stream that it carries, by the id of its task; 0 for none.
-  var stream: UInt32 = 0
+  package var stream: UInt32 = 0
   /// Its last request is of a page of another origin that may see the answer.
-  var isShared = false
+  package var isShared = false
   /// Its stream has nothing to say: nobody waits for the end of a send.
-  var isResting = false
+  package var isResting = false
   /// Its client uses TLS.
   var isEncrypted = false
   /// Operations of its batches that other cores or nodes are to answer.
-  var elements: UInt32 = 0
+  package var elements: UInt32 = 0
   var phaseStart: UInt64
   /// Monotonic milliseconds: when the send in flight was handed over.
   var sendStart: UInt64 = 0
   /// Whether its end is reported as soon as it comes; see `Effect.send`.
   var isSendAwaited = false
-  var output = Output()
+  /// What is queued for sending.
+  package var output = Output()
   var input = ByteQueue()
   var client = ClientProtocol.http
   /// What its client may do, once it has shown a token; owned.
-  var credential: UnsafeMutablePointer<Credential>?
+  package var credential: UnsafeMutablePointer<Credential>?
   /// The request whose body is being received.
   var body: UnsafeMutablePointer<BodyState>?
   /// Where the reactor was asked to put the next bytes: memory of a staged value, lent until bytes came.
@@ -90,8 +95,9 @@ struct Connection {
   }
 
   /// Notes that a write of a key goes to another node.
-  @inline(__always) mutating func noteRelayed(_ hash: UInt64) { relayedKeys |= 1 &<< (hash &>> 16 & 63) }
-  @inline(__always) func mayHaveRelayed(_ hash: UInt64) -> Bool { relayedKeys &>> (hash &>> 16 & 63) & 1 == 1 }
+  @inline(__always) package mutating func noteRelayed(_ hash: UInt64) { relayedKeys |= 1 &<< (hash &>> 16 & 63) }
+  /// Whether a write to a key may have been forwarded. False positives are possible.
+  @inline(__always) package func mayHaveRelayed(_ hash: UInt64) -> Bool { relayedKeys &>> (hash &>> 16 & 63) & 1 == 1 }
 
   /// What its client has shown is good no more.
   mutating func forgetCredential() {

@@ -1,4 +1,5 @@
-import Wire
+import Basics
+import ServerWire
 
 // Zero-copy receive for large values. The unfilled part of a staged value is lent to the reactor (`Effect.receive`), so
 // only the kernel copies the bytes. A loan ends when the next bytes arrive; if they were already in flight, they arrive

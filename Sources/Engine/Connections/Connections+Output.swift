@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Sends output chunks.

@@ -1,3 +1,5 @@
+import Basics
+
 // Slow transfers. The engine sees only whole sends, so its owner adds what the kernel knows.
 extension Connections {
   /// Whether the turn at this time (monotonic nanoseconds) checks connections for timeouts.

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // What the TLS transport needs from the engine, which itself sees only plaintext.

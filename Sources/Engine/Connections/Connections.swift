@@ -1,3 +1,5 @@
+import Basics
+
 /// A core's sockets: their state, ordered output, back-pressure and timeouts. Independent of any protocol.
 package struct Connections: ~Copyable {
   private let anchor = Anchor()

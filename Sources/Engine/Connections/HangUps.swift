@@ -1,3 +1,5 @@
+import Basics
+
 /// Connections whose clients have closed them, or their sending half, while requests were pending.
 ///
 /// TCP doesn't tell the two apart, so the requests aren't dropped. Their timeouts are cut to
@@ -24,5 +26,5 @@ struct HangUps {
 extension Limits {
   /// Milliseconds that a request waits in all once its client has hung up. Never less than the default timeout, so
   /// that ordinary requests of a client that half-closes are unaffected.
-  var waitAfterHangUp: UInt64 { UInt64(max(halfCloseTimeout, writeTimeout)) }
+  package var waitAfterHangUp: UInt64 { UInt64(max(halfCloseTimeout, writeTimeout)) }
 }

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 /// The long values that a connection to another node sends in CHUNK frames, so that other frames can pass between them.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// A REQUEST on its way to another node: the frame's memory, and who waits for each of its operations.

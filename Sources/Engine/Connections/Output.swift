@@ -5,7 +5,7 @@ import Wire
 ///
 /// A *gap* is a chunk whose answer is still being made (by another core, or by several): everything behind it waits, so
 /// that pipelined answers leave in the order of their requests (RFC 9112 section 9.3.2).
-struct Chunk {
+package struct Chunk {
   var next: UnsafeMutablePointer<Chunk>?
   var isGap: Bool
   /// For a gap: see `Output.imminent`.
@@ -26,7 +26,8 @@ struct Chunk {
   /// Bytes of a tail that go into one send: small enough that the loop isn't held up while the kernel copies them and
   /// that a client's progress shows, large enough that the send's own cost doesn't.
   static var maximumSend: Int { 512 << 10 }
-  static var capacity: Int { pageCount - headerCount }
+  /// Bytes that a chunk can hold.
+  package static var capacity: Int { pageCount - headerCount }
 }
 
 extension UnsafeMutablePointer where Pointee == Chunk {
@@ -100,22 +101,23 @@ struct ChunkPool: ~Copyable {
 }
 
 /// What a connection has yet to send, in order; the first chunk that isn't a gap may be in flight.
-struct Output {
+package struct Output {
   var first: UnsafeMutablePointer<Chunk>?
   var last: UnsafeMutablePointer<Chunk>?
   /// The chunk the reactor is sending, already taken off the list.
   var inFlight: UnsafeMutablePointer<Chunk>?
   /// Answers that are still being made.
-  var gaps: Int32 = 0
+  package var gaps: Int32 = 0
   /// Those of them that other cores fill in their next turn, and the turn that asked for them (monotonic nanoseconds).
   /// A send costs as much as ten requests, so the answers before them wait. They don't for those of later turns, or a
   /// client that never pauses would get nothing.
   private var imminent: Int32 = 0
   private var imminentSince: UInt64 = 0
   /// Bytes that wait, without those in flight.
-  var unsent: Int = 0
+  package var unsent: Int = 0
 
-  var isEmpty: Bool { first == nil && inFlight == nil }
+  /// Whether everything has been sent.
+  package var isEmpty: Bool { first == nil && inFlight == nil }
 
   /// Whether it is better to send nothing yet.
   @inline(__always) var awaitsImminent: Bool { imminent > 0 && unsent < PagePool.pageBytes }

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// What a connection of the `--peer` port has beside what every connection has.

@@ -1,18 +1,31 @@
+import Basics
 import Wire
 
 /// Reference-counted heap buffers, so that all clients of a core that are sent the same large bytes share one copy.
 /// Each buffer counts once in `Connections.collectedBytes`.
-struct SharedBuffers: ~Copyable {
+package struct SharedBuffers: ~Copyable {
   /// Identifies the contents of a buffer: the record that it was made from, and whatever else its bytes depend on.
-  struct Key: Hashable {
-    let revision: Revision
-    let variant: [UInt64]
+  package struct Key: Hashable {
+    /// The record that the content was made from.
+    package let revision: Revision
+    package let variant: [UInt64]
+
+    package init(revision: Revision, variant: [UInt64]) {
+      self.revision = revision
+      self.variant = variant
+    }
   }
 
   /// One reference to a buffer. Releasing the pin ends it.
-  struct Reference {
-    let bytes: UnsafeRawBufferPointer
-    let pin: Pin
+  package struct Reference {
+    /// The content, valid until the pin is released.
+    package let bytes: UnsafeRawBufferPointer
+    package let pin: Pin
+
+    package init(bytes: UnsafeRawBufferPointer, pin: Pin) {
+      self.bytes = bytes
+      self.pin = pin
+    }
   }
 
   private struct Entry {
@@ -75,7 +88,7 @@ extension Connections {
 
 extension UnsafeRawBufferPointer {
   /// A copy on the heap, which the caller deallocates.
-  func heapCopy() -> UnsafeRawBufferPointer {
+  package func heapCopy() -> UnsafeRawBufferPointer {
     let block = UnsafeMutableRawBufferPointer.allocate(byteCount: count, alignment: 16)
     block.copyMemory(from: self)
     return UnsafeRawBufferPointer(block)

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // A core's place in the cluster.
@@ -6,7 +9,7 @@ extension Core {
   package mutating func adopt(_ view: ClusterView) {
     runBatch()
     let wasForming = shard.cluster.view?.isForming ?? true
-    reports.removedMembers.update(from: shard.cluster.view, to: view, now: monotonic)
+    endpoints.viewChanged(from: shard.cluster.view, to: view, now: monotonic)
     shard.cluster.view = view
     shard.cluster.hasExactFingerprints = shard.cluster.permits(.exactFingerprints)
     shard.store.isEvictionVetoed = !view.withoutEviction.isEmpty
@@ -110,7 +113,7 @@ extension Core {
   mutating func mustWaitForCluster(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
     guard shard.cluster.gate == .holdsAll || shard.cluster.gate == .holdsWrites else { return false }
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
-    guard Resource.route(path).concernsKeys else { return false }
+    guard Resource.route(path, endpointTable).concernsKeys else { return false }
     if shard.cluster.gate == .holdsAll { return !shard.cluster.isOwnRequest(head, bytes) }
     switch head.pointee.method {
     case .get, .head, .options: return false

@@ -1,3 +1,5 @@
+import Basics
+
 // What happens to connections, as the reactor tells it, and what is asked of it.
 extension Core {
   /// A connection was accepted, on the `--peer` port or on that for HTTP. One beyond the node's limit is told so and

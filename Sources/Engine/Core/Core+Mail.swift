@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Operations whose key belongs to another core, and the answers.
@@ -84,7 +85,7 @@ extension Core {
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)
       operations.shortenWaits(of: hungUp, on: core, limits)
-    case .stalledCopies: reports.stalledCopies.note(payload.loadUnaligned(as: StallCounts.self))
+    case .stalledCopies: _ = endpoints.noteStalls(payload.loadUnaligned(as: StallCounts.self))
     case .copyFailed:
       let failure = payload.load(as: CopyFailure.self)
       replicator.noteFailure(failure.reason, shard.part(PartitionID(failure.partition)))
@@ -164,7 +165,7 @@ extension Core {
   }
 
   /// Gives a result to whoever waits for it on this core.
-  mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin) {
+  package mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin) {
     switch target {
     case .nobody: connections.release(pin, of: result.value, &shard)
     case .http(let id, let gap): responses.fill(gap, of: id, with: result, pin: pin, &connections, &shard)

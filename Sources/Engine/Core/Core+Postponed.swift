@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // The one place in a turn where postponed operations go on.
@@ -7,7 +8,7 @@ extension Core {
   mutating func turnOperations() {
     if operations.feed.isUsed { turnFeed() }
     if !operations.jobs.isEmpty { turnJobs() }
-    if !tasks.pools.isEmpty { WorkerPools.turn(&self) }
+    if tasks.areInUse { endpoints.serveWorkers(&self) }
     // Whoever waits still has nothing to hear of: its time may be over.
     if operations.held.hasWoken { retryHeld() }
     if operations.postponed.count > 0 { expirePostponed() }

@@ -1,4 +1,5 @@
-import Wire
+import Basics
+import Topology
 
 // The way down. A client that keeps its connection can't know that the node goes down before an answer tells it
 // (`Connection: close`): what it has sent by then is answered. Other nodes and clients of the binary protocol are told
@@ -42,7 +43,7 @@ extension Core {
     request.pointee.keepAlive = false
     connection.pointee.isLast = true
     guard isWindingDown else { return }
-    if case .endpoint(let place) = Resource.route(path), !Endpoint.all[place].concernsKeys { return }
+    if case .endpoint(let endpoint) = Resource.route(path, endpointTable), !endpoint.pointee.concernsKeys { return }
     shutdown.askedAt = monotonic
   }
 

@@ -1,3 +1,5 @@
+import Basics
+
 extension Core {
   /// What the store does once per turn: a slice of maintenance.
   mutating func turnStore() {

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// One core's whole server, pure: received bytes, mail and time go in, effects come out.
@@ -23,14 +26,19 @@ package struct Core: ~Copyable {
   var frames: FrameBatch
   var replies = ReplyWriter()
   /// Connections to other nodes.
-  var links = LinkTable()
-  var tasks = Tasks()
-  var reports = ReportState()
+  package var links = LinkTable()
+  package var tasks = Tasks()
+  /// Serves the HTTP API beyond keys.
+  package let endpoints: any EndpointService
+  let endpointTable: EndpointTable
+  var samples = CoreSamples()
   /// How the node goes down; see `Core+Shutdown`.
   var shutdown = Shutdown()
 
   /// Makes a core; `wall` is the time of its first turn, as that of `beginTurn`.
-  package init(_ configuration: CoreConfiguration, wall: UInt64) {
+  package init(_ configuration: CoreConfiguration, endpoints: any EndpointService, wall: UInt64) {
+    self.endpoints = endpoints
+    endpointTable = endpoints.table
     shard = Shard(configuration)
     connections = Connections(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
@@ -38,13 +46,13 @@ package struct Core: ~Copyable {
   }
 
   /// This core's number, and how many share the node.
-  @inline(__always) var index: Int { shard.configuration.index }
-  @inline(__always) var limits: Limits { shard.configuration.limits }
+  @inline(__always) package var index: Int { shard.configuration.index }
+  @inline(__always) package var limits: Limits { shard.configuration.limits }
   /// As of this turn: the time by which values expire, in milliseconds since 1970 (see `ClusterClock`), and the
   /// monotonic clock in nanoseconds and milliseconds.
-  @inline(__always) var wall: UInt64 { shard.turn.wall }
-  @inline(__always) var monotonic: UInt64 { shard.turn.monotonic }
-  @inline(__always) var monotonicMilliseconds: UInt64 { shard.turn.monotonic / 1_000_000 }
+  @inline(__always) package var wall: UInt64 { shard.turn.wall }
+  @inline(__always) package var monotonic: UInt64 { shard.turn.monotonic }
+  @inline(__always) package var monotonicMilliseconds: UInt64 { shard.turn.monotonic / 1_000_000 }
 
   /// Whether each answer tells its client to go on elsewhere, so that no request is under way to a node that stops.
   @inline(__always) var isWindingDown: Bool { isShuttingDown || shard.cluster.isLeaving }
@@ -52,8 +60,8 @@ package struct Core: ~Copyable {
   package var openConnections: Int { connections.open }
   /// What the control plane sent and received, on the core that runs it.
   package var datagrams: DatagramCounts {
-    get { reports.datagrams }
-    set { reports.datagrams = newValue }
+    get { samples.datagrams }
+    set { samples.datagrams = newValue }
   }
 
   /// What is wrong with the state of any module; nil if nothing is.
@@ -61,7 +69,7 @@ package struct Core: ~Copyable {
     shard.store.checkInvariants() ?? shard.cluster.checkInvariants()
       ?? replicator.checkInvariants(shard)
       ?? operations.checkInvariants() ?? connections.checkInvariants() ?? links.checkInvariants()
-      ?? keyspace.checkInvariants() ?? tasks.checkInvariants()
+      ?? keyspace.checkInvariants() ?? tasks.checkInvariants() ?? endpoints.checkInvariants(self)
   }
 
   /// Whether this core has a log, keys or saved results of one of its partitions.
@@ -94,7 +102,7 @@ package struct Core: ~Copyable {
       responses.plainHead.setDate(shard.turn.date)
     }
     shard.turn.messages.reset()
-    shard.turn.streamBudget = StreamBuffer.turnBytes
+    shard.turn.streamBudget = Turn.streamBytes
     shard.metrics.count(.turns)
     shard.metrics.longestTurn = longestTurn
     shard.store.updateQuota()
@@ -139,8 +147,9 @@ package struct Core: ~Copyable {
 
   /// When the core wants a turn even if nothing happens: monotonic nanoseconds, `.max` for never.
   package var deadline: UInt64 {
-    if shard.turn.hasMaintenance || reports.digests.part != nil { return 0 }
+    if shard.turn.hasMaintenance || samples.digests.part != nil { return 0 }
     var next = min(connections.deadline, tasks.deadline, operations.deadline(now: monotonic))
+    if tasks.areInUse { next = min(next, endpoints.deadline) }
     next = min(
       next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.waitDeadline, shutdown.deadline)
     let expiry = min(shard.store.nextExpiry, shard.store.nextIdleLook)

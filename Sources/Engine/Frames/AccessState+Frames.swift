@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 // Access in the binary protocol: a client shows its token in HELLO, once, and each operation is compared with what
@@ -54,7 +56,7 @@ extension AccessState {
 
 extension OperationKind {
   /// What doing it takes.
-  var role: AccessRole {
+  package var role: AccessRole {
     switch self {
     case .setLog, .restoreLog, .setMapSettings: .admin
     default: isWrite || concernsJobs ? .write : .read

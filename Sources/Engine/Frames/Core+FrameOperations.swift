@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // From the operations of a REQUEST to the store.

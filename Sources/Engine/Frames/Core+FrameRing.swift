@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // Who the nodes are and what they own, for clients that send their operations to owners. Each core answers by itself.

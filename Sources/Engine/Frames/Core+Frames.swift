@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // From received bytes to frames, and what is done with each.

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // What comes back over a link: WELCOME, results, and the other side's CLOSE.

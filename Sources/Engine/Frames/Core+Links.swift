@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // The life of links: dialing, greeting, staying alive, losing, dialing again.

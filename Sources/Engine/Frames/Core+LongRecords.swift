@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// The front of a long record's mail; its section follows.

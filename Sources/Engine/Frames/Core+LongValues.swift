@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 // Values that follow their frame: received straight into an extent of a log, committed when their record's checksum

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Sending operations on to the node that owns their partition ("relaying", to tell it from the mail between cores).
@@ -6,7 +7,7 @@ import Wire
 // else: a node never relays what another one relayed to it.
 extension Core {
   /// Why an operation can't be relayed now, as its result; nil if it can. It is surely not executed then.
-  mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult? {
+  package mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult? {
     if operation.pointee.isRelayed, !relaysOn { return shard.wrongOwner(operation.pointee.key.partition) }
     let isCutOff = operation.pointee.kind.isWrite && !shard.cluster.hasLease
     let isRead = !operation.pointee.kind.isWrite
@@ -54,7 +55,7 @@ extension Core {
   }
 
   /// Sends an operation over a link; `refusal` has let it through.
-  mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, _ target: ReplyTarget) {
+  package mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, _ target: ReplyTarget) {
     relay(operation, over: link, for: Requester(reply: target, core: index))
   }
 
@@ -272,7 +273,7 @@ extension Core {
   }
 
   /// Gives an answer that waits for another node, if anybody still waits for it.
-  mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin = .none) {
+  package mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin = .none) {
     guard let answer = operations.postponed.remove(token) else {
       return connections.release(pin, of: result.value, &shard)
     }

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Puts that have an idempotency key and no other terms, as the client library sends them. As plain ones they are run in

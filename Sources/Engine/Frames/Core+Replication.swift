@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // Connects the replicator to links and to pending operations.

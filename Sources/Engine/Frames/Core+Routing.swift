@@ -1,9 +1,10 @@
+import Topology
 import Wire
 
 extension Core {
   /// Where an operation is executed, as `Destination.rawValue`.
   @inline(__always)
-  func destination(of operation: UnsafePointer<Operation>) -> Int {
+  package func destination(of operation: UnsafePointer<Operation>) -> Int {
     shard.cluster.routes.isRouted ? routedPlace(operation) : shard.core(of: operation.pointee.key.partition)
   }
 

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// An operation of a frame in the batch: who asked, and how to answer. The operation lies beside it.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// One core's way to another node: a connection that this core or the other node has opened, over which it sends
@@ -15,8 +16,9 @@ import Wire
 /// Operations go to the `open` frame, which is sealed and handed over at the end of the turn, or later while the
 /// connection has much to send: then it fills further, so that a slow node gets fewer and larger frames. A frame stays
 /// until all its operations are answered, so that one that wasn't executed can be sent elsewhere.
-struct Link {
-  enum State: UInt8 { case waiting, dialing, greeting, up }
+package struct Link {
+  /// The phases of a link.
+  package enum State: UInt8 { case waiting, dialing, greeting, up }
 
   let node: NodeID
   /// Where it is dialed; `.none` while the topology doesn't know that.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// Whether a link carries data, as opposed to being connected. Times are monotonic milliseconds.

@@ -1,7 +1,8 @@
+import Topology
 import Wire
 
 /// A core's links to other nodes.
-struct LinkTable: ~Copyable {
+package struct LinkTable: ~Copyable {
   /// By their numbers; a slot may be free.
   var all: [UnsafeMutablePointer<Link>] = []
   /// Connections that are links, or are becoming some.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// A long poll that is relayed to another node.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// Turns results into REPLY and ACK frames. Consecutive results of one request share a frame.

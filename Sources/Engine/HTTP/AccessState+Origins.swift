@@ -1,4 +1,5 @@
-import Wire
+import Basics
+import ServerWire
 
 // Pages in browsers. A browser lets any page send simple requests to any server, and says in `Origin` which page it is
 // (RFC 6454, section 7; https://fetch.spec.whatwg.org). Those of other origins may write only if the operator says so.

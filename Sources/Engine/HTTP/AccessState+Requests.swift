@@ -1,4 +1,5 @@
-import Wire
+import Basics
+import ServerWire
 
 // Who may do what. Requests are checked once, where their client is; other cores and nodes trust what is sent on.
 //
@@ -19,14 +20,14 @@ extension AccessState {
   @inline(never)
   func refusal(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
-    _ path: UnsafeRawBufferPointer, now: UInt64, isBatchEmpty: Bool
+    _ path: UnsafeRawBufferPointer, _ endpointTable: EndpointTable, now: UInt64, isBatchEmpty: Bool
   ) -> Problem? {
     do throws(Problem) {
       try checkOrigin(connection, head, bytes)
       // Browsers ask with OPTIONS whether they may send a token.
       guard isGuarded, head.pointee.method != .options else { return nil }
-      let resource = Resource.route(path)
-      if case .endpoint(let place) = resource, Endpoint.all[place].isForEverybody { return nil }
+      let resource = Resource.route(path, endpointTable)
+      if case .endpoint(let endpoint) = resource, endpoint.pointee.isForEverybody { return nil }
       try authenticate(connection, head, bytes, now: now)
       if isBatchEmpty, connection.pointee.output.gaps == 0 { connection.pointee.credential?.pointee.forgetEarlier() }
       let isWrite = head.pointee.method.isWrite
@@ -35,7 +36,7 @@ extension AccessState {
       case .map(let name), .log(let name, _, _):
         // A POST finishes a job or appends a message. The other writes change settings.
         try check(connection, head.pointee.method == .post ? .write : isWrite ? .admin : .read, name)
-      case .endpoint(let place): if let role = Endpoint.all[place].role { try checkAllMaps(connection, role) }
+      case .endpoint(let endpoint): if let role = endpoint.pointee.role { try checkAllMaps(connection, role) }
       case .server, .unknown: break
       }
       return nil
@@ -75,7 +76,9 @@ extension AccessState {
   /// Whether a connection's client, which has shown a token if there are any, may do this to a map or log.
   ///
   /// - Parameter name: empty for the map `default`.
-  func check(
+  /// Throws unless the connection's token has a role for a map or log.
+  /// Throws unless the connection's token has a role for a map or log.
+  package func check(
     _ connection: UnsafeMutablePointer<Connection>, _ role: AccessRole, _ name: UnsafeRawBufferPointer
   ) throws(Problem) {
     guard isGuarded else { return }
@@ -99,7 +102,8 @@ extension AccessState {
     if mayBeForeign(head, bytes) { throw .foreignOrigin }
   }
 
-  func check(
+  /// Throws unless the connection's token has a role for a map or log.
+  package func check(
     _ connection: UnsafeMutablePointer<Connection>, _ role: AccessRole, _ name: [UInt8]
   ) throws(Problem) {
     let problem = name.withUnsafeBytes { name -> Problem? in
@@ -114,7 +118,7 @@ extension AccessState {
     (0x64, 0x65, 0x66, 0x61, 0x75, 0x6C, 0x74)
 
   /// The same for what concerns all maps.
-  func checkAllMaps(_ connection: UnsafeMutablePointer<Connection>, _ role: AccessRole) throws(Problem) {
+  package func checkAllMaps(_ connection: UnsafeMutablePointer<Connection>, _ role: AccessRole) throws(Problem) {
     guard isGuarded else { return }
     guard let credential = connection.pointee.credential else { throw .noToken }
     guard credential.pointee.grant.role >= role else { throw role == .admin ? .needsAdmin : .needsWrite }
@@ -164,7 +168,7 @@ extension AccessState {
   }
 
   /// The token of `Authorization: Bearer TOKEN` (RFC 6750, section 2.1).
-  static func bearerToken(_ field: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+  package static func bearerToken(_ field: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
     let scheme: StaticString = "bearer "
     guard field.count > scheme.utf8CodeUnitCount,
       (0..<scheme.utf8CodeUnitCount).allSatisfy({ field[$0] | 0x20 == scheme.utf8Start[$0] })
@@ -174,7 +178,7 @@ extension AccessState {
   }
 
   /// What the cookie with a token is called.
-  static let cookie: StaticString = "kvd-token="
+  package static let cookie: StaticString = "kvd-token="
 
   /// That cookie's value; nil if the request has none. Proxies for HTTP/2 may pass on a line for each cookie.
   private static func cookieValue(
@@ -191,5 +195,5 @@ extension AccessState {
 
 extension RequestHead {
   /// Whether a browser asks for what it is to show as a page.
-  func isNavigation(_ bytes: UnsafePointer<UInt8>) -> Bool { accepts("application/xhtml+xml", in: bytes) }
+  package func isNavigation(_ bytes: UnsafePointer<UInt8>) -> Bool { accepts("application/xhtml+xml", in: bytes) }
 }

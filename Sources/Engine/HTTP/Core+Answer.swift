@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 // From results to response bytes.
@@ -12,25 +14,25 @@ extension Core {
   }
 
   /// The same for a request that isn't in the batch any more.
-  mutating func respond(
+  package mutating func respond(
     _ connection: UnsafeMutablePointer<Connection>, _ request: BatchEntry, _ result: OperationResult
   ) {
     withUnsafePointer(to: request) { respond(connection, $0, result) }
   }
 
   /// Answers with a JSON text.
-  mutating func respond(_ request: BatchEntry, json text: [UInt8]) {
+  package mutating func respond(_ request: BatchEntry, json text: [UInt8]) {
     respond(request, text, ContentType.json)
   }
 
   /// Answers with a plain text.
-  mutating func respond(_ request: BatchEntry, text: StaticString) {
+  package mutating func respond(_ request: BatchEntry, text: StaticString) {
     let bytes = Array(UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     respond(request, bytes, ContentType.plainText)
   }
 
   /// Answers with a text that shows a state, whatever the status.
-  mutating func respond(_ request: BatchEntry, status: Status = .ok, _ text: [UInt8], _ contentType: UInt8) {
+  package mutating func respond(_ request: BatchEntry, status: Status = .ok, _ text: [UInt8], _ contentType: UInt8) {
     if request.method == .options, status == .ok {
       // A probe that passes responds to OPTIONS as every other resource does.
       var result = OperationResult(status: .noContent)
@@ -59,5 +61,63 @@ extension Core {
       connection: connection, route: route, isHead: isHead, keepAlive: false, isHTTP10: false, method: .get, core: 0,
       started: monotonic, path: UnsafeRawBufferPointer(start: nil, count: 0))
     respond(connection, request, OperationResult(problem))
+  }
+
+  /// Responds to `GET /`, which needs header fields that no other response has. Copies the body unless `isLasting`.
+  package mutating func respond(
+    _ request: Endpoint.Request, _ status: HTTPStatus, _ contentType: UInt8, _ body: UnsafeRawBufferPointer,
+    isLasting: Bool = false, fields: String = ""
+  ) {
+    let entry = request.entry
+    var head = ResponseHead(status)
+    head.contentType = contentType
+    head.contentLength = status == .notModified ? -1 : body.count
+    head.keepAlive = entry.keepAlive
+    head.http10 = entry.isHTTP10
+    head.extra = "Vary: Accept\r\n"
+    head.isShared = entry.connection.pointee.isShared
+    let chunk = connections.reserve(
+      entry.connection, ResponseHead.maximumCount + ResponseHead.sharedCount + fields.utf8.count)
+    let start = chunk.end
+    var count = head.write(into: start, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
+    // Insert the other fields before the final empty line.
+    count -= 2
+    for byte in (fields + "\r\n").utf8 {
+      start.storeBytes(of: byte, toByteOffset: count, as: UInt8.self)
+      count += 1
+    }
+    if !entry.isHead, !body.isEmpty {
+      var tail = body.baseAddress!
+      if !isLasting {
+        let copy = UnsafeMutableRawPointer.allocate(byteCount: body.count, alignment: 16)
+        copy.copyMemory(from: tail, byteCount: body.count)
+        tail = UnsafeRawPointer(copy)
+      }
+      chunk.pointee.tail = tail
+      chunk.pointee.tailCount = body.count
+      chunk.pointee.pin = isLasting ? .none : .heap
+      entry.connection.pointee.output.unsent += body.count
+    }
+    connections.advance(entry.connection, chunk, count)
+    shard.metrics.answered(entry.route, Status(rawValue: status.rawValue))
+    if shard.logsRequests {
+      LoggedRequest(entry).log(
+        OperationResult(status: Status(rawValue: status.rawValue)), on: entry.connection.pointee.id, &shard)
+    }
+  }
+
+  /// Responds with 204 and the given header lines.
+  package mutating func respond(_ entry: BatchEntry, fields: [UInt8]) {
+    var head = ResponseHead(.noContent)
+    head.keepAlive = entry.keepAlive
+    head.http10 = entry.isHTTP10
+    let chunk = connections.reserve(entry.connection, ResponseHead.maximumCount + fields.count)
+    let count = head.write(into: chunk.end, date: UnsafePointer(shard.turn.date.assumingMemoryBound(to: UInt8.self)))
+    // Insert the fields before the final empty line.
+    let end = chunk.end + (count - 2)
+    fields.withUnsafeBytes { end.copyMemory(from: $0.baseAddress!, byteCount: fields.count) }
+    (end + fields.count).storeBytes(of: UInt16(0x0A0D).littleEndian, as: UInt16.self)
+    shard.metrics.answered(entry.route, .noContent)
+    connections.advance(entry.connection, chunk, count + fields.count)
   }
 }

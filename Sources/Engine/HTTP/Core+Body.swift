@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 // Bodies that aren't all there when their head is.
@@ -188,11 +190,12 @@ extension Core {
   ) throws(Problem) -> BodyPlan {
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
     if connections.access.mustCheck(connection, head),
-      let problem = connections.access.refusal(connection, head, bytes, path, now: wall, isBatchEmpty: true)
+      let problem = connections.access.refusal(
+        connection, head, bytes, path, endpointTable, now: wall, isBatchEmpty: true)
     {
       throw problem
     }
-    switch Resource.route(path) {
+    switch Resource.route(path, endpointTable) {
     case .key(let map, let key):
       let operation = requests.operations  // the batch is empty, so its first slot is free to try the request out
       try KeyRequest.prepare(head, bytes, map: map, key: key, maps: keyspace.maps, into: operation, &shard)
@@ -214,7 +217,7 @@ extension Core {
     case let resource:
       let limit =
         switch resource {
-        case .endpoint(let place): bodyLimit(Endpoint.all[place])
+        case .endpoint(let endpoint): bodyLimit(endpoint.pointee)
         case .log where limits.batchBody > limits.editedValue:
           BodyLimit(bytes: limits.batchBody, name: "limits.batchBody")
         case .log: bodyLimit(OperationKind.append)

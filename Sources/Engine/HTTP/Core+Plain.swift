@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 // The short way of the plain GET and PUT, which nearly all requests are: from the received bytes to the operation

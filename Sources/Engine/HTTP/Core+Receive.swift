@@ -1,23 +1,26 @@
-import Wire
+import Basics
+import ServerWire
 
 /// A parsed request in the batch: who asked, and how to write the answer. The operation lies beside it.
-struct BatchEntry {
-  var connection: UnsafeMutablePointer<Connection>
-  var route: Route
-  var isHead: Bool
+package struct BatchEntry {
+  /// The connection that the request arrived on.
+  package var connection: UnsafeMutablePointer<Connection>
+  package var route: Route
+  package var isHead: Bool
   var keepAlive: Bool
-  var isHTTP10: Bool
+  /// Whether the client speaks HTTP/1.0.
+  package var isHTTP10: Bool
   /// A GET or PUT of this core's with nothing unusual asked of operation or answer: see `Core.runPlain`.
   var isPlain = false
   /// The same of another core's: see `PlainRequest`.
   var isPlainElsewhere = false
   /// The client asked to wait for news, so the wait isn't counted as latency.
-  var isLongPoll = false
-  var method: HTTPMethod
+  package var isLongPoll = false
+  package var method: HTTPMethod
   /// The core that owns the key's partition.
   var core: Int32
   /// Monotonic nanoseconds when the request's head came.
-  var started: UInt64
+  package var started: UInt64
   /// The path as the client wrote it; good as long as the request's bytes.
   var path: UnsafeRawBufferPointer
 }

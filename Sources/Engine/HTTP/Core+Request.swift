@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // From a parsed head to an operation in the batch.
@@ -19,12 +22,12 @@ extension Core {
     if !head.pointee.keepAlive || isWindingDown { endBehind(request, connection, path) }
     if connections.access.mustCheck(connection, head),
       let problem = connections.access.refusal(
-        connection, head, bytes, path, now: wall, isBatchEmpty: requests.count == 0)
+        connection, head, bytes, path, endpointTable, now: wall, isBatchEmpty: requests.count == 0)
     {
       if let staged { shard.discard(staged.pointee) }
       return dispatchFailed(problem, head.pointee.method)
     }
-    guard case .key(let map, let key) = Resource.route(path), head.pointee.method != .options else {
+    guard case .key(let map, let key) = Resource.route(path, endpointTable), head.pointee.method != .options else {
       return dispatchOther(connection, head, bytes, body, path)
     }
     if shard.cluster.gate == .refusesAll, !shard.cluster.isOwnRequest(head, bytes) {
@@ -213,7 +216,7 @@ extension Core {
 extension UnsafeRawBufferPointer {
   /// The bytes of a slice of some buffer.
   @inline(__always)
-  init(start: UnsafePointer<UInt8>, slice: Slice) {
+  package init(start: UnsafePointer<UInt8>, slice: Slice) {
     self.init(start: start + Int(slice.offset), count: Int(slice.count))
   }
 }

@@ -1,41 +1,66 @@
-import Wire
+import Basics
+import ServerWire
 
-/// A resource of the API that is neither a key nor a map: where it is, how it is asked for, and who answers. The file
-/// that serves it makes one, and `Endpoint.all` has it.
-struct Endpoint: Sendable {
+/// A resource of the API that is neither a key nor a map: where it is, how it is asked for, and who answers. The
+/// `EndpointTable` lists them.
+package struct Endpoint: Sendable {
   /// What a request for it brings.
-  struct Request {
-    let head: UnsafePointer<RequestHead>
-    let bytes: UnsafePointer<UInt8>
-    let body: UnsafeRawBufferPointer
+  package struct Request {
+    /// The parsed head, the bytes that it refers to, and the body.
+    package let head: UnsafePointer<RequestHead>
+    package let bytes: UnsafePointer<UInt8>
+    package let body: UnsafeRawBufferPointer
     /// Whom to answer.
-    let entry: BatchEntry
+    package let entry: BatchEntry
   }
 
   /// The path without its first slash.
-  let path: StaticString
+  package let path: StaticString
   /// What it is counted under.
-  let route: Route
+  package let route: Route
   /// Whether it is asked for with POST, and not with GET or HEAD.
-  var takesPost = false
+  package var takesPost = false
   /// Whether it may also be asked for with DELETE.
-  var takesDelete = false
+  package var takesDelete = false
   /// Whether it is asked for with GET, HEAD and POST.
-  var takesBoth = false
+  package var takesBoth = false
   /// The role that it takes, of a token for all maps; without one it checks maps itself, and any token will do.
-  var role: AccessRole?
+  package var role: AccessRole?
   /// Whether it answers without a token.
-  var isOpen = false
+  package var isOpen = false
   /// Whether it reads or writes keys: then it waits for the cluster as they do.
-  var concernsKeys = false
+  package var concernsKeys = false
   /// Whether it answers with server-sent events.
-  var isEventStream = false
+  package var isEventStream = false
+  /// Whether it can be read while the cluster saves its final snapshot.
+  var servesWhileClosing = false
   /// The longest body that it takes.
-  var bodyLimit: @Sendable (Limits) -> Int = { _ in 64 << 10 }
+  package var bodyLimit: @Sendable (Limits) -> Int = { _ in 64 << 10 }
   /// What to do with a longer one: a sentence behind a space.
-  var advice: StaticString = ""
+  package var advice: StaticString = ""
   /// Answers a request, at once or later.
-  let serve: @Sendable (inout Core, Request) throws(Problem) -> Void
+  package let serve: @Sendable (inout Core, Request) throws(Problem) -> Void
+
+  package init(
+    path: StaticString, route: Route, takesPost: Bool = false, takesDelete: Bool = false, takesBoth: Bool = false,
+    role: AccessRole? = nil, isOpen: Bool = false, concernsKeys: Bool = false, isEventStream: Bool = false,
+    servesWhileClosing: Bool = false, bodyLimit: @escaping @Sendable (Limits) -> Int = { _ in 64 << 10 },
+    advice: StaticString = "", serve: @escaping @Sendable (inout Core, Request) throws(Problem) -> Void
+  ) {
+    self.path = path
+    self.route = route
+    self.takesPost = takesPost
+    self.takesDelete = takesDelete
+    self.takesBoth = takesBoth
+    self.role = role
+    self.isOpen = isOpen
+    self.concernsKeys = concernsKeys
+    self.isEventStream = isEventStream
+    self.servesWhileClosing = servesWhileClosing
+    self.bodyLimit = bodyLimit
+    self.advice = advice
+    self.serve = serve
+  }
 
   /// The methods it takes, for `Allow`.
   var allow: StaticString {
@@ -53,4 +78,25 @@ struct Endpoint: Sendable {
   }
   /// Whether everybody may ask for it: who the node is, how it is, and what checks tokens itself.
   var isForEverybody: Bool { isOpen || route == .probe || path.utf8CodeUnitCount == 0 }
+}
+
+/// The endpoints that requests are routed to. Its memory is immutable and never freed: make one per process.
+package struct EndpointTable: @unchecked Sendable {
+  private let entries: UnsafeBufferPointer<Endpoint>
+
+  /// An empty table.
+  init() { entries = UnsafeBufferPointer(start: nil, count: 0) }
+
+  /// - Parameter endpoints: each path must be empty or begin with a letter that `Resource.isWordOfAPI` accepts.
+  package init(_ endpoints: [Endpoint]) {
+    precondition(endpoints.allSatisfy { $0.path.utf8CodeUnitCount == 0 || Resource.isWordOfAPI($0.path.utf8Start[0]) })
+    let storage = UnsafeMutableBufferPointer<Endpoint>.allocate(capacity: endpoints.count)
+    _ = storage.initialize(from: endpoints)
+    entries = UnsafeBufferPointer(storage)
+  }
+
+  /// - Parameter path: without its first slash.
+  func find(_ path: UnsafeRawBufferPointer) -> UnsafePointer<Endpoint>? {
+    entries.indices.first { path.equals(entries[$0].path) }.map { entries.baseAddress! + $0 }
+  }
 }

@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// What follows the path in the head of a plain GET or PUT, byte for byte, and what it means.

@@ -1,7 +1,10 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// Parses an HTTP request for a key into an operation.
-enum KeyRequest {
+package enum KeyRequest {
   /// Fills in everything but the operation's body: method, key, content type and options.
   @inline(__always)
   static func prepare(
@@ -106,7 +109,7 @@ enum KeyRequest {
       operation.pointee.options.ifNoneMatch = try head.pointee.entityTags(
         "if-none-match", first: head.pointee.ifNoneMatch, bytes, &shard.turn.scratch)
     }
-    try readIdempotencyKey(head, bytes, operation, shard)
+    try readIdempotencyKey(head, bytes, operation, limit: shard.limits.idempotencyKey)
     if head.pointee.hasQuery {
       var words = KeyWords()
       try shard.readQuery(head, bytes) { (shard, name, value) throws(Problem) in
@@ -126,15 +129,16 @@ enum KeyRequest {
     try operation.pointee.validate()
   }
 
-  static func readIdempotencyKey(
+  /// Reads the Idempotency-Key field, of at most `limit` bytes.
+  package static func readIdempotencyKey(
     _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>,
-    _ shard: borrowing Shard
+    limit: Int
   ) throws(Problem) {
     guard RequestHead.isPresent(head.pointee.idempotencyKey) else { return }
     guard !head.pointee.idempotencyKey.isEmpty else {
       throw Problem(.invalid, "Idempotency-Key must not be empty.")
     }
-    guard Int(head.pointee.idempotencyKey.count) <= shard.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
+    guard Int(head.pointee.idempotencyKey.count) <= limit else { throw .idempotencyKeyTooLong }
     operation.pointee.options.idempotencyKey = UnsafeRawBufferPointer(start: bytes, slice: head.pointee.idempotencyKey)
   }
 
@@ -204,7 +208,7 @@ enum KeyRequest {
       guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
       words.wait = try KeyRequest.readWait(value)
     } else {
-      try read(clusterWord: name, value, operation, &shard)
+      try read(clusterWord: name, value, operation, &shard.turn)
     }
   }
 
@@ -226,7 +230,7 @@ enum KeyRequest {
   }
 
   /// Parses a long poll's timeout, in milliseconds.
-  static func readWait(_ value: UnsafeRawBufferPointer) throws(Problem) -> UInt32 {
+  package static func readWait(_ value: UnsafeRawBufferPointer) throws(Problem) -> UInt32 {
     guard let time = value.asDuration, time <= 3_600_000 else {
       throw Problem(.invalid, "wait must be a duration such as 500ms, 30s or 5m, at most an hour.")
     }
@@ -234,9 +238,9 @@ enum KeyRequest {
   }
 
   /// Parses the cluster parameters, such as write concern and read level.
-  static func read(
+  package static func read(
     clusterWord name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer,
-    _ operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
+    _ operation: UnsafeMutablePointer<Operation>, _ turn: inout Turn
   ) throws(Problem) {
     if name.equals("w") {
       guard let concern = WriteConcern(text: value) else { throw .badConcern }
@@ -262,7 +266,7 @@ enum KeyRequest {
       guard let flag = value.asBoolean else { throw Problem(.invalid, "redirect must be true or false.") }
       operation.pointee.options.redirects = flag
     } else {
-      throw shard.unknownParameter(
+      throw turn.unknownParameter(
         name,
         known:
           "at, op, by, min, max, ttl, touch, renew, w, timeout, wait, read, min-revision, redirect, send and answer")
@@ -370,13 +374,13 @@ extension Problem {
   static var sendNeedsPost: Problem {
     Problem(.invalid, "send requires POST, and can only be combined with answer, w and timeout.")
   }
-  static var badBound: Problem { Problem(.invalid, "min and max must be decimal 64-bit integers.") }
-  static var badRenewal: Problem { Problem(.invalid, "renew must be true or false.") }
+  package static var badBound: Problem { Problem(.invalid, "min and max must be decimal 64-bit integers.") }
+  package static var badRenewal: Problem { Problem(.invalid, "renew must be true or false.") }
 }
 
 extension WriteConcern {
   /// Parses the `w` parameter. Returns nil if it is invalid.
-  init?(text: UnsafeRawBufferPointer) {
+  package init?(text: UnsafeRawBufferPointer) {
     if text.equals("majority") {
       self = .majority
     } else if text.equals("all") {
@@ -405,7 +409,7 @@ extension AnswerLevel {
 
 extension ReadLevel {
   /// Parses the `read` parameter. Returns nil if it is invalid.
-  init?(text: UnsafeRawBufferPointer) {
+  package init?(text: UnsafeRawBufferPointer) {
     if text.equals("local") {
       self = .local
     } else if text.equals("committed") {
@@ -419,7 +423,7 @@ extension ReadLevel {
 
 extension Text {
   /// `parseSigned` over a span.
-  static func parseSigned(_ text: RawSpan) -> Int64? {
+  package static func parseSigned(_ text: RawSpan) -> Int64? {
     text.withText { parseSigned($0, $1) }
   }
 

@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 /// The fields of a log line, kept because the bytes of the request are gone when it is answered.
@@ -30,7 +32,7 @@ struct LoggedRequest {
 
   private func addKey(to json: inout JSONWriter) {
     path.withUnsafeBytes { path in
-      guard case .key(let map, let key) = Resource.route(path) else { return }
+      guard case .key(let map, let key) = Resource.route(path, EndpointTable()) else { return }
       if !map.isEmpty { json.add("map", utf8: map.bytes) }
       let decoded = [UInt8](unsafeUninitializedCapacity: key.count) { buffer, count in
         guard let encoded = key.baseAddress?.assumingMemoryBound(to: UInt8.self), !key.isEmpty else { return }

@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 /// The query parameters seen so far. Detects repeats with different values, which would make the order significant.
@@ -26,37 +28,57 @@ struct QueryNames {
   }
 }
 
-extension Shard {
-  /// Visits the decoded pairs of the query.
-  ///
+/// Decodes the parameters of a query into scratch memory.
+struct QueryReader {
+  private let bytes: UnsafePointer<UInt8>
+  private let buffer: UnsafeMutablePointer<UInt8>
+  private let allowsRepeats: Bool
+  private var query: QueryIterator
+  private var names: QueryNames
+
   /// - Parameter allowsRepeats: whether a parameter may come again with another value.
-  mutating func readQuery(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, allowsRepeats: Bool = false,
-    _ body: (inout Shard, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
-  ) throws(Problem) {
-    guard head.pointee.hasQuery else { return }
-    let buffer = turn.scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
-    var query = QueryIterator(head.pointee.query)
-    var names = QueryNames(scratch: &turn.scratch)
-    while true {
-      switch query.next(bytes, into: buffer) {
-      case .pair(let pair):
-        let name = UnsafeRawBufferPointer(start: buffer, slice: pair.name)
-        let value = UnsafeRawBufferPointer(start: buffer, slice: pair.value)
-        guard allowsRepeats || names.add(name, value) else {
-          let shown = String(decoding: name.prefix(64), as: UTF8.self)
-          throw turn.problem(.invalid, "The query parameter \"\(shown)\" is given twice, with different values.")
-        }
-        try body(&self, name, value)
-      case .end: return
-      case .malformed: throw .badEscape
-      }
-    }
+  init(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, allowsRepeats: Bool, _ scratch: inout Scratch)
+  {
+    self.bytes = bytes
+    self.allowsRepeats = allowsRepeats
+    buffer = scratch.take(Int(head.pointee.query.count) + 1).assumingMemoryBound(to: UInt8.self)
+    query = QueryIterator(head.pointee.query)
+    names = QueryNames(scratch: &scratch)
   }
 
+  @inline(__always)
+  mutating func next(_ turn: inout Turn) throws(Problem) -> (UnsafeRawBufferPointer, UnsafeRawBufferPointer)? {
+    switch query.next(bytes, into: buffer) {
+    case .pair(let pair):
+      let name = UnsafeRawBufferPointer(start: buffer, slice: pair.name)
+      let value = UnsafeRawBufferPointer(start: buffer, slice: pair.value)
+      guard allowsRepeats || names.add(name, value) else {
+        let shown = String(decoding: name.prefix(64), as: UTF8.self)
+        throw turn.problem(.invalid, "The query parameter \"\(shown)\" is given twice, with different values.")
+      }
+      return (name, value)
+    case .end: return nil
+    case .malformed: throw .badEscape
+    }
+  }
+}
+
+extension Turn {
   /// The error for an unknown query parameter. It names the parameter and lists the known ones.
   mutating func unknownParameter(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
     let shown = String(decoding: name.prefix(64), as: UTF8.self)
-    return turn.problem(.invalid, "The query parameter \"\(shown)\" is not supported here. Supported: \(known).")
+    return problem(.invalid, "The query parameter \"\(shown)\" is not supported here. Supported: \(known).")
+  }
+}
+
+extension Shard {
+  /// Visits the decoded pairs of the query.
+  mutating func readQuery(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
+    _ body: (inout Shard, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
+  ) throws(Problem) {
+    guard head.pointee.hasQuery else { return }
+    var query = QueryReader(head, bytes, allowsRepeats: false, &turn.scratch)
+    while let (name, value) = try query.next(&turn) { try body(&self, name, value) }
   }
 }

@@ -1,4 +1,4 @@
-import Wire
+import ServerWire
 
 /// The requests that are parsed and not yet answered: they are gathered so that what each needs from memory is fetched
 /// while others are parsed.

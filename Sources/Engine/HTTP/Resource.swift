@@ -1,4 +1,4 @@
-import Wire
+import Basics
 
 /// Where a request's path leads.
 enum Resource {
@@ -8,8 +8,8 @@ enum Resource {
   case map(UnsafeRawBufferPointer)
   /// An ordered log, or a message of it: `/v1/logs/{log}/{position}`, or `/messages` for the log of that name.
   case log(UnsafeRawBufferPointer, position: UnsafeRawBufferPointer?, isEnveloped: Bool)
-  /// One of `Endpoint.all`, by its place there.
-  case endpoint(Int)
+  /// An entry of the `EndpointTable`.
+  case endpoint(UnsafePointer<Endpoint>)
   /// `OPTIONS *`.
   case server
   /// Anything else below `/v1/`.
@@ -19,7 +19,7 @@ enum Resource {
   var concernsKeys: Bool {
     switch self {
     case .key, .map, .log: true
-    case .endpoint(let place): Endpoint.all[place].concernsKeys
+    case .endpoint(let endpoint): endpoint.pointee.concernsKeys
     case .server, .unknown: false
     }
   }
@@ -33,7 +33,7 @@ enum Resource {
       position != nil
         ? "GET, HEAD, OPTIONS"
         : isEnveloped ? "GET, HEAD, POST, DELETE, OPTIONS" : "GET, HEAD, POST, PUT, DELETE, OPTIONS"
-    case .endpoint(let place): Endpoint.all[place].allow
+    case .endpoint(let endpoint): endpoint.pointee.allow
     case .server: "GET, HEAD, PUT, POST, DELETE, PATCH, OPTIONS"
     default: "GET, HEAD, OPTIONS"
     }
@@ -45,9 +45,9 @@ extension Resource {
   ///
   /// The first byte behind the slash decides almost always: only five letters begin a word of the API.
   @inline(__always)
-  static func route(_ path: UnsafeRawBufferPointer) -> Resource {
-    if path.count < 2 { return path[0] == UInt8(ascii: "*") ? .server : routeWord(path) }
-    return isWordOfAPI(path[1]) ? routeWord(path) : plainKey(path)
+  static func route(_ path: UnsafeRawBufferPointer, _ endpoints: EndpointTable) -> Resource {
+    if path.count < 2 { return path[0] == UInt8(ascii: "*") ? .server : routeWord(path, endpoints) }
+    return isWordOfAPI(path[1]) ? routeWord(path, endpoints) : plainKey(path)
   }
 
   /// Whether a path that goes on with this byte behind the slash may be anything but a key's.
@@ -65,10 +65,10 @@ extension Resource {
   }
 
   @inline(never)
-  private static func routeWord(_ path: UnsafeRawBufferPointer) -> Resource {
+  private static func routeWord(_ path: UnsafeRawBufferPointer, _ endpoints: EndpointTable) -> Resource {
     let word = UnsafeRawBufferPointer(rebasing: path[1...])
     if word.starts("v1/logs/") { return routeLog(UnsafeRawBufferPointer(rebasing: word[8...])) }
-    if let place = Endpoint.all.firstIndex(where: { word.equals($0.path) }) { return .endpoint(place) }
+    if let endpoint = endpoints.find(word) { return .endpoint(endpoint) }
     if word.equals("messages") { return .log(word, position: nil, isEnveloped: true) }
     guard word.starts("v1/") else { return word.equals("v1") ? .unknown : plainKey(path) }
     let rest = UnsafeRawBufferPointer(rebasing: word[3...])

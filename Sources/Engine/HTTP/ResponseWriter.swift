@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 /// Turns results into HTTP responses, at the end of a connection's output or in a gap.
@@ -181,8 +183,8 @@ extension ResponseWriter {
     let isFixed = !result.problem.message.isEmpty
     let count = isFixed ? given.count : min(given.count, 300)
     // The message is short enough to fit in a page after the head, even when escaped.
-    withUnsafeTemporaryAllocation(byteCount: Wire.Problem.maximumCount(detail: count), alignment: 8) { buffer in
-      let bodyCount = Wire.Problem.write(status, detail: text, count, into: buffer.baseAddress!)
+    withUnsafeTemporaryAllocation(byteCount: ProblemDetails.maximumCount(detail: count), alignment: 8) { buffer in
+      let bodyCount = ProblemDetails.write(status, detail: text, count, into: buffer.baseAddress!)
       var head = ResponseHead(status)
       head.contentLength = bodyCount
       head.contentType = ContentType.problem
@@ -220,7 +222,7 @@ extension PendingResponse {
 
 extension OperationResult {
   /// Converts an append's result to its HTTP form: the message's location, then JSON.
-  mutating func describeAppend(to name: UnsafeRawBufferPointer, _ scratch: inout Scratch) {
+  package mutating func describeAppend(to name: UnsafeRawBufferPointer, _ scratch: inout Scratch) {
     func number(_ offset: Int) -> UInt64 {
       UInt64(littleEndian: value.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
     }

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// The saved result of an append with an idempotency key: the value of a record that precedes the messages.
@@ -51,7 +52,7 @@ struct AppendReceipt {
 }
 
 extension Problem {
-  static var appendPositionUnknown: Problem {
+  package static var appendPositionUnknown: Problem {
     Problem(.conflict, "This append was already applied, and the log was deleted afterwards. Its position is unknown.")
   }
 }

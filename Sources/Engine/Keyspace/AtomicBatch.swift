@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 /// The state that an atomic batch's dry run builds up.

@@ -1,8 +1,8 @@
-import Wire
+import Basics
 
 extension OperationResult {
   /// The JSON that stands for it in the response to a batch.
-  var batchElement: [UInt8] {
+  package var batchElement: [UInt8] {
     var json = JSONWriter()
     json.object {
       $0.add("status", status.rawValue)
@@ -15,11 +15,11 @@ extension OperationResult {
   }
 }
 
-extension Shard {
+extension CoreConfiguration {
   /// The response to a batch, given the JSON of each result.
-  func batchResponse(_ elements: [[UInt8]]) -> [UInt8] {
+  package func batchResponse(_ elements: [[UInt8]]) -> [UInt8] {
     #if DEBUG
-      let elements = configuration.mutation == .answersBackwards ? elements.reversed() : elements
+      let elements = mutation == .answersBackwards ? elements.reversed() : elements
     #endif
     var json = JSONWriter()
     json.array { for element in elements { $0.add(json: element) } }

@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 /// Why the conditions of an operation are not met.

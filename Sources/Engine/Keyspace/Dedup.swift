@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// The results of writes that carried an Idempotency-Key, so that a retry is answered with the first result

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // Atomic batches, executed at the owner of the map's partition. A dry run evaluates each operation as if the earlier
@@ -145,7 +147,7 @@ extension Keyspace {
       parts.append(result.batchElement)
       left -= parts.last!.count + 1
     }
-    return left < 3 ? nil : shard.batchResponse(parts)
+    return left < 3 ? nil : shard.configuration.batchResponse(parts)
   }
 
   /// Writes the final state of the keys: values first, then removals, which cannot fail once space is reserved.
@@ -201,7 +203,7 @@ extension OperationOptions {
 
 extension KeyRef {
   /// Whether the key belongs to an atomic map, whose keys all share one partition.
-  var isAtomic: Bool { mapCount > 0 && map.load(as: UInt8.self) == KeyRef.atomicMark }
+  package var isAtomic: Bool { mapCount > 0 && map.load(as: UInt8.self) == KeyRef.atomicMark }
 
   /// Whether two keys of one map are the same.
   func isSame(as other: KeyRef) -> Bool {
@@ -212,7 +214,7 @@ extension KeyRef {
 }
 
 extension Problem {
-  static var notAtomic: Problem {
+  package static var notAtomic: Problem {
     Problem(
       .conflict,
       """
@@ -226,7 +228,7 @@ extension Problem {
       .invalid,
       "An atomic batch supports only get, put, delete and incr on one map, with if-match, if-none-match and bounds.")
   }
-  static var tooManyOperations: Problem {
+  package static var tooManyOperations: Problem {
     Problem(.tooLarge, "The batch has too many operations (limits.batchOperations).")
   }
   static var batchTooLarge: Problem {

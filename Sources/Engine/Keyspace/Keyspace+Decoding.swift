@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // Decodes operations in frame encoding: those from clients and nodes, and those stored for a retry.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Edits of JSON values. An edit builds a new value and then stores it whole, so a failed edit changes nothing.
@@ -108,7 +109,7 @@ extension Keyspace {
 
 extension Scratch {
   /// JSON as UTF-8 without a byte order mark. It is copied only if it has to be decoded.
-  mutating func plainJSON(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+  package mutating func plainJSON(_ text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
     let encoding = JSONEncoding(of: text)
     return encoding.part(of: text) ?? copy(encoding.decode(text))
   }

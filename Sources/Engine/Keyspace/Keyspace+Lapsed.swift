@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Detects retries whose saved result must not be replayed, because it would claim a key (such as a lock) that another

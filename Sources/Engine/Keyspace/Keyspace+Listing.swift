@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 /// One core's part of a listing: the cursor to continue from and the number of keys returned.
@@ -26,10 +28,10 @@ struct ListingPage {
 // One core's part of a listing.
 extension Keyspace {
   /// Maximum bytes of keys that one core adds to a page; keeps the message well within a mailbox.
-  static var pageBytes: Int { 128 << 10 }
+  package static var pageBytes: Int { 128 << 10 }
 
   /// Slots that one core scans before yielding; takes tens of microseconds.
-  static var sliceSlots: Int { 4_096 }
+  package static var sliceSlots: Int { 4_096 }
 
   /// Maximum size in bytes of a value included in a listing.
   private static var longestValue: Int { 64 << 10 }
@@ -262,4 +264,8 @@ struct FirstRecords {
   private func isBefore(_ a: Item, _ b: Item) -> Bool {
     options.isBefore(a.number, a.record.key, b.number, b.record.key)
   }
+}
+
+extension Problem {
+  static var badListing: Problem { Problem(.invalid, "Malformed request for a listing with values or an order.") }
 }

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // Ordered logs, executed at the partition's owner. All messages of a log are stored in order in one partition. The
@@ -288,7 +290,7 @@ extension Keyspace {
 
 extension KeyRef {
   /// The key's bytes.
-  var name: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: key, count: keyCount) }
+  package var name: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: key, count: keyCount) }
 }
 
 /// Iterates over the lines of a text, stripping LF or CRLF and a leading byte order mark. Non-empty text after the last
@@ -320,6 +322,6 @@ struct Lines {
 
 extension MessagePage {
   /// Maximum messages and bytes per page.
-  static var maximumCount: Int { 10_000 }
-  static var maximumBytes: Int { 4 << 20 }
+  package static var maximumCount: Int { 10_000 }
+  package static var maximumBytes: Int { 4 << 20 }
 }

@@ -1,29 +1,32 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// The header of a partition read's result: 24 bytes, little-endian.
-struct PartitionPage {
+package struct PartitionPage {
   /// The cursor to continue from (the next partition if this one is complete) and the number of entries.
-  var listing: FrameListing
+  package var listing: FrameListing
   /// The offset of the last log record that this page reflects.
-  var last: UInt64 = 0
+  package var last: UInt64 = 0
 
   /// Replaces `Keyspace.keysMark` to read keys only from an owner that refuses writes because the cluster is closing.
-  static var finalKeysMark: UInt8 { UInt8(ascii: "!") }
+  package static var finalKeysMark: UInt8 { UInt8(ascii: "!") }
 
   /// Replaces `Keyspace.keysMark` to read saved results of idempotent writes, starting at the number that follows.
-  static var resultsMark: UInt8 { UInt8(ascii: "#") }
+  package static var resultsMark: UInt8 { UInt8(ascii: "#") }
 
   /// The encoded size in bytes.
-  static var count: Int { FrameListing.count + 8 }
+  package static var count: Int { FrameListing.count + 8 }
 
   /// Whether the reader must request changes after the last page of keys, because keys that change atomically were not
   /// all read at the same point in time.
-  var needsChanges: Bool {
+  package var needsChanges: Bool {
     get { listing.end & 1 != 0 }
     set { listing.end = listing.end & ~1 | (newValue ? 1 : 0) }
   }
   /// Whether changes are unavailable because tombstones were discarded. The reader must read the keys again.
-  var isForgotten: Bool {
+  package var isForgotten: Bool {
     get { listing.end & 2 != 0 }
     set { listing.end = listing.end & ~2 | (newValue ? 2 : 0) }
   }
@@ -31,7 +34,7 @@ struct PartitionPage {
   init(_ partition: UInt16) { listing = FrameListing(partition: partition, end: 0) }
 
   /// Decodes the header. Returns nil if `bytes` is too short.
-  init?(_ bytes: UnsafeRawBufferPointer) {
+  package init?(_ bytes: UnsafeRawBufferPointer) {
     guard bytes.count >= PartitionPage.count else { return nil }
     listing = FrameListing(bytes.baseAddress!)
     last = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: FrameListing.count, as: UInt64.self))
@@ -48,14 +51,14 @@ struct PartitionPage {
 // previous one stopped.
 extension Keyspace {
   /// Soft limit on the bytes of records per page; takes tens of microseconds.
-  static var snapshotPage: Int { 32 << 10 }
+  package static var snapshotPage: Int { 32 << 10 }
   /// Soft limit on the bytes of log scanned per page of changes.
   private static var changedLog: Int { 64 << 10 }
   /// The first byte of the request's key selects keys, changes after the offset that follows, or the next log after the
   /// name that follows.
-  static var keysMark: UInt8 { UInt8(ascii: "/") }
-  static var changesMark: UInt8 { UInt8(ascii: "*") }
-  static var logsMark: UInt8 { UInt8(ascii: "+") }
+  package static var keysMark: UInt8 { UInt8(ascii: "/") }
+  package static var changesMark: UInt8 { UInt8(ascii: "*") }
+  package static var logsMark: UInt8 { UInt8(ascii: "+") }
 
   /// Returns a `PartitionPage` followed by either records (long values omitted) or a `LogPiece` that has the log's
   /// first position and no messages.

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // Restores messages from a snapshot with their original positions and times, at the owner of the log's partition.

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // One core's part of `/v1/maps`, `/v1/logs` and `/v1/usage`. None of it reads the keys of a map.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Operations that save a round trip: extending a value's time to live while reading it, and returning the old value
@@ -49,7 +50,7 @@ extension OperationResult.Form {
   /// The flags that encode this form in a replicated result.
   var flags: UInt8 { isRecord ? rawValue : 0 }
   /// Whether the value is a whole record.
-  @inline(__always) var isRecord: Bool {
+  @inline(__always) package var isRecord: Bool {
     switch self {
     case .value, .touchedValue: false
     case .oldRecord, .currentRecord: true

@@ -1,9 +1,11 @@
+import Basics
+import Topology
 import Wire
 
 /// Executes operations on a core's keys, maps and logs, independently of connections, links and protocols.
 ///
 /// It does not decide where or when an operation runs, and never waits. Follow-up work is reported in `events`.
-struct Keyspace: ~Copyable {
+package struct Keyspace: ~Copyable {
   enum Event: Equatable {
     /// The result with this number (see `Dedup.remember`) should be replicated.
     case savedResult(Int, PartitionID)
@@ -112,7 +114,8 @@ extension Shard {
 
 extension KeyRef {
   /// The key of an operation on a whole partition. Its bytes are a mark and a prefix, and its hash is the partition's.
-  static func listing(_ map: UnsafeRawBufferPointer, _ key: UnsafeRawBufferPointer, _ partition: PartitionID) -> KeyRef
+  package static func listing(_ map: UnsafeRawBufferPointer, _ key: UnsafeRawBufferPointer, _ partition: PartitionID)
+    -> KeyRef
   {
     let start = key.baseAddress!
     let isDefault = map.isEmpty || map.equals("default")

@@ -1,8 +1,9 @@
+import Basics
 import Wire
 
 /// What is known of an ordered log beside its messages: a record under the log's name, so it is replicated like any
 /// other and outlives the messages.
-struct LogSettings: Equatable {
+package struct LogSettings: Equatable {
   /// Messages before this position are gone. Positions in records go on for ever; those that clients see begin anew
   /// with 1 when a log was removed, which `base` takes off.
   var first: UInt64 = 1
@@ -86,7 +87,7 @@ struct LogSettings: Equatable {
   }
 
   /// The limits that are set, as a JSON object.
-  var limitsJSON: [UInt8] {
+  package var limitsJSON: [UInt8] {
     let duration = [UInt8](unsafeUninitializedCapacity: 32) { $1 = Text.writeDuration(age, to: $0.baseAddress!) }
     var json = JSONWriter()
     json.object {
@@ -100,7 +101,7 @@ struct LogSettings: Equatable {
 
 extension KeyRef {
   /// What is known of a log is under this key, and its messages are in this key's partition.
-  static func log(_ name: UnsafeRawBufferPointer) -> KeyRef {
+  package static func log(_ name: UnsafeRawBufferPointer) -> KeyRef {
     KeyRef(map: UnsafeRawBufferPointer(start: logMark.utf8Start, count: 1), key: name)
   }
 
@@ -133,5 +134,18 @@ extension Problem {
       raise --memory.
       """,
       isFull: true)
+  }
+}
+
+extension JSONValue {
+  /// Refuses an object that has a member twice, since their order would decide which one counts.
+  package func refuseRepeatedSettings() throws(Problem) {
+    var names: Set<[UInt8]> = []
+    var all = members()
+    while let member = all.next() {
+      var name: [UInt8] = []
+      _ = member.name.string(into: &name)
+      guard names.insert(name).inserted else { throw Problem(.invalid, "The settings have a duplicate member.") }
+    }
   }
 }

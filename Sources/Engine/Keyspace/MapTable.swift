@@ -1,13 +1,16 @@
+import Basics
+import Topology
 import Wire
 
 /// The settings of the maps that have any; a short list, looked through from the front. Every core has the same, from
 /// the topology.
-struct MapTable: ~Copyable {
-  private(set) var entries: [MapEntry] = []
+package struct MapTable: ~Copyable {
+  /// The maps that have settings.
+  package private(set) var entries: [MapEntry] = []
   /// Whether any of them is a cache.
   private(set) var hasCaches = false
   /// Whether any has a mode of its own.
-  private(set) var hasModes = false
+  package private(set) var hasModes = false
   /// The names of all entries behind the mark, in their order: memory that stays where it is while the entries do.
   private var marked: [UnsafeMutableRawBufferPointer] = []
   /// Those of them under which keys are stored.
@@ -21,7 +24,7 @@ struct MapTable: ~Copyable {
 
   /// The settings of a map, defaults when it has none. The map "default" has the empty name; others may have the mark
   /// of their mode.
-  func settings(of name: UnsafeRawBufferPointer) -> MapSettings {
+  package func settings(of name: UnsafeRawBufferPointer) -> MapSettings {
     let name = KeyRef.unmarked(name)
     for entry in entries where entry.name.count == name.count && entry.name.elementsEqual(name) {
       return entry.settings
@@ -66,7 +69,7 @@ struct MapTable: ~Copyable {
   }
 
   /// The name under which a map's keys are: with the mark of its mode, if that has one. Good until the entries change.
-  func marked(_ name: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+  package func marked(_ name: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
     for (index, entry) in entries.enumerated()
     where (entry.settings.mode == .cache || entry.settings.mode == .atomic) && entry.name.count == name.count
       && entry.name.elementsEqual(name)
@@ -80,7 +83,7 @@ struct MapTable: ~Copyable {
   func checks(_ name: UnsafeRawBufferPointer) -> Bool { hasModes && settings(of: name).mode == .checked }
 
   /// Whether settings for this map find room.
-  func hasRoom(for name: UnsafeRawBufferPointer) -> Bool {
+  package func hasRoom(for name: UnsafeRawBufferPointer) -> Bool {
     entries.count < Topology.maximumMaps || entries.contains { $0.name.elementsEqual(name) }
   }
 
@@ -98,7 +101,7 @@ struct MapTable: ~Copyable {
 
   /// The version of settings that core `core` sets now, where there is no cluster: a Lamport clock (1978) with the
   /// core, so that of two settings that cross between cores the higher one wins on all of them.
-  func nextVersion(on core: Int) -> UInt64 {
+  package func nextVersion(on core: Int) -> UInt64 {
     let highest = entries.reduce(0) { max($0, $1.settings.version) }
     return (highest >> 16 &+ 1) << 16 | UInt64(core)
   }
@@ -111,10 +114,17 @@ extension KeyRef {
 
 extension MapTable {
   /// Marks a write as one that a worker must check, if its map is in mode `checked`.
-  func noteCheck(_ map: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>) {
+  package func noteCheck(_ map: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>) {
     guard operation.pointee.kind.isCheckable, checks(map) else { return }
     if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
     operation.pointee.hasOptions = true
     operation.pointee.options.isChecked = true
+  }
+}
+
+extension Problem {
+  /// A value that comes in parts lies under its key from the first one on, and a cache's keys are apart.
+  static var mapChanged: Problem {
+    Problem(.unavailable, "Not applied: the map's mode was changed while the value was being received. Send it again.")
   }
 }

@@ -3,7 +3,7 @@ import Wire
 extension Fingerprint {
   /// What makes two requests the same, for idempotency keys: everything that decides their effect. Not how long and for
   /// which nodes the answer waits, which a retry may say anew.
-  static func assign(to operation: UnsafeMutablePointer<Operation>) {
+  package static func assign(to operation: UnsafeMutablePointer<Operation>) {
     guard operation.pointee.options.idempotencyKey.count > 0 else { return }
     // The same for a body that came whole and for one that was staged as it came. The body of an increment is its delta
     // where it comes from another node, and nothing otherwise.

@@ -1,9 +1,10 @@
+import Basics
 import Wire
 
 extension Operation {
   /// Refuses options that would have no effect on this kind of operation. HTTP requests, the operations of batches and
   /// frames all pass through here, so they agree.
-  func validate() throws(Problem) {
+  package func validate() throws(Problem) {
     guard hasOptions else { return }
     if kind == .restoreRecords { throw .badRecordRun }
     if kind == .summarize { throw .badSummary }
@@ -34,7 +35,7 @@ extension Operation {
 
 extension OperationKind {
   /// Whether it stores the value of a key.
-  var takesTimeToLive: Bool {
+  package var takesTimeToLive: Bool {
     switch self {
     case .put, .increment, .append, .pointerSet, .mergePatch, .jsonPatch, .touch, .finishJob: true
     default: false

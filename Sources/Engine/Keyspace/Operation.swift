@@ -1,8 +1,10 @@
+import Basics
+import Topology
 import Wire
 
 /// What a client asks of one key. The numbers are those of `FrameOperation`; it is a type of its own because comparing
 /// an enum of another module isn't inlined, and each request compares it several times.
-enum OperationKind: UInt8, CaseIterable {
+package enum OperationKind: UInt8, CaseIterable {
   case get = 1
   case put, delete, increment, append
   case pointerGet, pointerSet, pointerRemove, mergePatch, jsonPatch
@@ -83,7 +85,7 @@ enum OperationKind: UInt8, CaseIterable {
   }
 
   /// Whether it may change the key.
-  @inline(__always) var isWrite: Bool {
+  @inline(__always) package var isWrite: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
       .pullJob, .summarize, .readMapSettings:
@@ -95,12 +97,14 @@ enum OperationKind: UInt8, CaseIterable {
 
 /// The rarer options of an operation; present only when `Operation.hasOptions`, so that a plain GET or PUT doesn't pay
 /// for them. Empty buffers mean absent.
-struct OperationOptions {
-  var ifMatch = UnsafeRawBufferPointer(start: nil, count: 0)
-  var ifNoneMatch = UnsafeRawBufferPointer(start: nil, count: 0)
+package struct OperationOptions {
+  /// The conditions, as ETag text; empty if absent.
+  package var ifMatch = UnsafeRawBufferPointer(start: nil, count: 0)
+  package var ifNoneMatch = UnsafeRawBufferPointer(start: nil, count: 0)
   /// The JSON Pointer of `at`, unescaped from the query but not from RFC 6901's own escapes.
   var pointer = UnsafeRawBufferPointer(start: nil, count: 0)
-  var idempotencyKey = UnsafeRawBufferPointer(start: nil, count: 0)
+  /// Empty if absent.
+  package var idempotencyKey = UnsafeRawBufferPointer(start: nil, count: 0)
   /// Of everything that makes two requests the same, when there is an idempotency key.
   var fingerprint = Fingerprint()
   /// It is a put of a frame whose only term is its idempotency key. The fingerprint is made when it is run: see
@@ -108,28 +112,31 @@ struct OperationOptions {
   var isRepeatablePut = false
   /// Of such a one: the hash of its idempotency key.
   var idempotencyHash: UInt64 = 0
-  var delta: Int64 = 1
+  /// What an increment adds.
+  package var delta: Int64 = 1
   /// Milliseconds to live from now; 0 when the request names none.
-  var timeToLive: UInt64 = 0
+  package var timeToLive: UInt64 = 0
   /// How many nodes must hold a write, and the milliseconds that its response may wait for that; 0 when the request
   /// names none.
-  var concern = WriteConcern.majority
-  var timeout: UInt32 = 0
-  var readLevel = ReadLevel.local
+  package var concern = WriteConcern.majority
+  package var timeout: UInt32 = 0
+  package var readLevel = ReadLevel.local
   /// Of a `list`: where to continue.
-  var listing = FrameListing()
+  package var listing = FrameListing()
   /// Which messages of a log, or how they are appended.
-  var range: FrameRange?
+  package var range: FrameRange?
   /// What a counter may come to, and whether a key keeps its time to live.
-  var bounds: FrameBounds?
+  package var bounds: FrameBounds?
   /// Whether a worker checks this write before it is done.
   var isChecked = false
   /// Whether whoever asks reads the result at once, on this core: then messages needn't be copied.
-  var staysHere = false
+  package var staysHere = false
   /// Redirect to the owner instead of relaying the read.
   var redirects = false
   var hasMinRevision = false
   var minRevision = Revision(partition: PartitionID(0), epoch: Epoch(0), offset: Offset(0))
+
+  package init() {}
 }
 
 /// One request to one key, as pointers into memory that the current turn keeps still. Trivial: it is copied into a
@@ -137,18 +144,20 @@ struct OperationOptions {
 ///
 /// A plain GET or PUT is its first 88 bytes; what is rarer follows and is only written, or looked at, when a flag in
 /// front says that it is there.
-struct Operation {
-  var kind: OperationKind
-  var hasOptions: Bool
+package struct Operation {
+  /// What it does.
+  package var kind: OperationKind
+  package var hasOptions: Bool
   /// Another node sent it on for its clients: it isn't sent on again.
-  var isRelayed: Bool
+  package var isRelayed: Bool
   private(set) var isStaged: Bool
   /// Of an operation on a cached key that was sent on: the node that did so; `.max` if it isn't known any more.
   var source: MemberSlot
-  var contentType: RecordContentType
-  var key: KeyRef
-  var body: UnsafeRawBufferPointer
-  var options: OperationOptions
+  /// The content type of the value that it stores.
+  package var contentType: RecordContentType
+  package var key: KeyRef
+  package var body: UnsafeRawBufferPointer
+  package var options: OperationOptions
   private var stagedValue: StagedValue?
 
   /// Whether it waits for what it reads: for a message, or a change of its map or its key; or for a worker.
@@ -157,7 +166,7 @@ struct Operation {
       && (kind.concernsJobs || options.isChecked || (options.range != nil ? !kind.isWrite : kind == .readChanges))
   }
 
-  init(kind: OperationKind, key: KeyRef) {
+  package init(kind: OperationKind, key: KeyRef) {
     self.kind = kind
     self.key = key
     hasOptions = false
@@ -195,7 +204,7 @@ struct Operation {
   }
 
   /// Makes a read see the writes before it: it goes to the owner behind them, and not to this node's copy.
-  mutating func readBehindWrites() {
+  package mutating func readBehindWrites() {
     if !hasOptions { options = OperationOptions() }
     hasOptions = true
     if options.readLevel == .local { options.readLevel = .committed }
@@ -213,40 +222,41 @@ struct Operation {
 
 /// What became of an operation. `value` points into the log or the core's scratch memory and is valid until the next
 /// operation or maintenance of that core.
-struct OperationResult {
-  var status: Status
-  var hasRevision = false
+package struct OperationResult {
+  /// Whether and how it succeeded.
+  package var status: Status
+  package var hasRevision = false
   /// Whether the value is a slice of the log, which may be pinned and sent without a copy.
-  var isInLog = false
+  package var isInLog = false
   /// Of a write that another node sent on: that may answer as soon as it holds the record; see `Core.grantAnswer`.
   var isGrant = false
   /// Of a write with an idempotency key: whether an earlier attempt had this result.
-  var isReplayed = false
+  package var isReplayed = false
   /// Whether the value is the response even of a failure, instead of a problem document.
   var showsValue = false
   /// Of messages that are read: whether the value has the addresses of their records, not the records. Of a
   /// page of changes: whether it is an `InPlaceChange`.
-  var isInPlace = false
+  package var isInPlace = false
   /// What the value is.
-  var form = Form.value
+  package var form = Form.value
   /// Bytes that the value begins with which say where something was made, for `Location`.
   var locationCount: UInt8 = 0
   /// Of a read: whether something newer may have been acknowledged.
-  var staleness = Staleness.none
-  var contentType = RecordContentType()
-  var revision = Revision(partition: PartitionID(0), epoch: Epoch(0), offset: Offset(0))
-  var value = UnsafeRawBufferPointer(start: nil, count: 0)
+  package var staleness = Staleness.none
+  package var contentType = RecordContentType()
+  package var revision = Revision(partition: PartitionID(0), epoch: Epoch(0), offset: Offset(0))
+  package var value = UnsafeRawBufferPointer(start: nil, count: 0)
   /// Milliseconds the key has left to live; 0 when it has no expiry.
-  var timeToLive: UInt64 = 0
+  package var timeToLive: UInt64 = 0
   /// The methods a resource takes, with 405 and OPTIONS.
   var allow: StaticString?
   /// Why it failed. If its message is empty, the value is the message.
-  var problem = Problem(.internalError)
+  package var problem = Problem(.internalError)
 
-  init(status: Status) { self.status = status }
+  package init(status: Status) { self.status = status }
 
   /// What a result's value is. The numbers are on the wire between nodes.
-  enum Form: UInt8 {
+  package enum Form: UInt8 {
     /// The body of the response.
     case value = 0
     /// A whole record. The response has its value, which the key had before.
@@ -266,20 +276,20 @@ struct OperationResult {
   }
 
   /// A failure. A message that is not a literal becomes the value, which is copied wherever the result goes.
-  init(_ problem: Problem) {
+  package init(_ problem: Problem) {
     status = problem.status
     self.problem = problem.hasLiteralMessage ? problem : Problem(problem.status)
     if !problem.hasLiteralMessage { value = problem.message }
   }
 
   /// A success with a value.
-  init(value: UnsafeRawBufferPointer) {
+  package init(value: UnsafeRawBufferPointer) {
     status = .ok
     self.value = value
   }
 
   /// Why it failed. Empty if another node gave no reason.
-  var message: UnsafeRawBufferPointer { problem.message.isEmpty ? value : problem.message }
+  package var message: UnsafeRawBufferPointer { problem.message.isEmpty ? value : problem.message }
 
   /// Whether it says that a value was stored, with its revision, and nothing else.
   @inline(__always) var isPlainlyStored: Bool {

@@ -1,16 +1,22 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// Records that were written, that were left out because their keys have other values, and that have expired.
-struct RestoreCounts {
-  var written = 0
-  var kept = 0
-  var expired = 0
+package struct RestoreCounts {
+  /// Records by what happened to them.
+  package var written = 0
+  package var kept = 0
+  package var expired = 0
+
+  package init() {}
 
   /// Three u32, little-endian.
   var bytes: [UInt8] { [written, kept, expired].map { UInt32($0).littleEndian }.withUnsafeBytes { [UInt8]($0) } }
 
   /// Adds what `bytes` made; anything else adds nothing.
-  mutating func add(_ bytes: UnsafeRawBufferPointer) {
+  package mutating func add(_ bytes: UnsafeRawBufferPointer) {
     guard bytes.count == 12 else { return }
     func number(_ at: Int) -> Int {
       Int(UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: at, as: UInt32.self)))
@@ -24,12 +30,12 @@ struct RestoreCounts {
 ///
 /// The operation's key is the current time by the snapshot's clock, in decimal. With `If-None-Match`, keys that have a
 /// value keep it. It is not atomic, and may be repeated.
-struct RecordRun {
+package struct RecordRun {
   /// Bytes of a run at most: few enough that it travels inside a mail or a frame.
   private static var maximumBytes: Int { 16_000 }
 
   /// The longest time to live that a query may name, in milliseconds.
-  static var longestLife: UInt64 { 1_000_000_000_000_000 }
+  package static var longestLife: UInt64 { 1_000_000_000_000_000 }
 
   private let records: UnsafeRawBufferPointer
   private let partition: PartitionID
@@ -40,7 +46,7 @@ struct RecordRun {
   private(set) var firstResult: Int?
 
   /// Whether a record may be part of a run. Other nodes may hold copies of a cached value, which a write must revoke.
-  static func takes(_ record: RecordView) -> Bool { record.room <= maximumBytes && !KeyRef.isCache(record.map) }
+  package static func takes(_ record: RecordView) -> Bool { record.room <= maximumBytes && !KeyRef.isCache(record.map) }
 
   /// Nil if the operation is malformed.
   init?(_ operation: UnsafePointer<Operation>) {
@@ -95,17 +101,19 @@ struct RecordRun {
   }
 
   /// Joins records into runs, without copying them.
-  struct Builder {
-    private(set) var operations: [Operation] = []
+  package struct Builder {
+    /// The operations built so far.
+    package private(set) var operations: [Operation] = []
     private let time: UnsafeRawBufferPointer
     private let ifNoneMatch: UnsafeRawBufferPointer
 
-    init(time: UnsafeRawBufferPointer, ifNoneMatch: UnsafeRawBufferPointer) {
+    package init(time: UnsafeRawBufferPointer, ifNoneMatch: UnsafeRawBufferPointer) {
       self.time = time
       self.ifNoneMatch = ifNoneMatch
     }
 
-    mutating func add(_ record: RecordView, of partition: PartitionID) {
+    /// Appends a record to the current run, or starts a new one.
+    package mutating func add(_ record: RecordView, of partition: PartitionID) {
       let last = operations.count - 1
       if last >= 0, operations[last].key.partition == partition, let start = operations[last].body.baseAddress {
         let count = operations[last].body.count
@@ -126,5 +134,5 @@ struct RecordRun {
 }
 
 extension Problem {
-  static var badRecordRun: Problem { Problem(.invalid, "Malformed request to restore snapshot records.") }
+  package static var badRecordRun: Problem { Problem(.invalid, "Malformed request to restore snapshot records.") }
 }

@@ -2,7 +2,7 @@ import Wire
 
 /// An operation in the form that a REQUEST has, to be sent to another node or kept until it can be executed. It points
 /// into the operation, which must stay.
-struct RequestForm {
+package struct RequestForm {
   let kind: FrameOperation
   let map: UnsafeRawBufferPointer
   let key: UnsafeRawBufferPointer
@@ -10,7 +10,7 @@ struct RequestForm {
   let value: UnsafeRawBufferPointer
   let terms: OperationTerms
 
-  init(_ operation: UnsafePointer<Operation>) {
+  package init(_ operation: UnsafePointer<Operation>) {
     kind = operation.pointee.kind.frameOperation
     let names = operation.pointee.key
     map = UnsafeRawBufferPointer(start: names.map, count: kind.concernsLog ? 0 : names.mapCount)
@@ -26,10 +26,10 @@ struct RequestForm {
   }
 
   /// Bytes that it takes.
-  var room: Int { RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms) }
+  package var room: Int { RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms) }
 
   /// Writes as many bytes as `room` says.
-  func write(to target: UnsafeMutableRawPointer) {
+  package func write(to target: UnsafeMutableRawPointer) {
     RequestWriter.write(kind, .reply, map: map, key: key, value: value, terms: terms, to: target)
   }
 

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// The remembered results of one partition, the oldest first, one behind the other in a buffer. A table finds them by

@@ -1,10 +1,12 @@
+import Basics
+import Topology
 import Wire
 
 /// The result of a write with an idempotency key as a record of a final snapshot, so that a client which retries
 /// through a restart of the cluster doesn't write twice. The article "Snapshots" of Wire has the bytes.
 ///
 /// A restored result has no revision: the restore gives all keys new ones.
-enum SavedResult {
+package enum SavedResult {
   /// In place of the map's name. The result of an append has `KeyRef.appendMark` instead, as it has in the store.
   private static var mark: StaticString { "\u{06}" }
   /// Bytes in front of the result's value: u64 fingerprint, u16 status, u16 form.
@@ -13,7 +15,7 @@ enum SavedResult {
   private static var longestValue: Int { 4 << 10 }
 
   /// Whether the record is a result that can be restored.
-  static func isSound(_ record: RecordView) -> Bool {
+  package static func isSound(_ record: RecordView) -> Bool {
     guard record.mapCount == 1, record.hasExpiry, 1...8 << 10 ~= record.keyCount else { return false }
     if record.isAppendResult {
       guard record.value.count == MemoryLayout<AppendResult>.size, !logName(of: record).isEmpty else { return false }

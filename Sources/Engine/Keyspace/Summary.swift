@@ -1,8 +1,12 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// The value of `OperationKind.summarize`: what one core is asked to report. Frames.md specifies the encoding.
-struct SummaryRequest: Equatable {
-  enum Subject: UInt8 {
+package struct SummaryRequest: Equatable {
+  /// What can be summarized.
+  package enum Subject: UInt8 {
     /// One entry per map, with its number of keys.
     case maps
     /// One entry per log, with the values of `LogSummary`.
@@ -11,21 +15,34 @@ struct SummaryRequest: Equatable {
     case usage
   }
 
-  let subject: Subject
+  /// What is summarized.
+  package let subject: Subject
   /// The partitions to report on. The core that has the first of them replies.
-  var partitions = PartitionSet.all
+  package var partitions = PartitionSet.all
   /// The maximum number of entries.
-  var limit = Limits.summaryEntries
+  package var limit = Limits.summaryEntries
   /// Only names that sort after this one.
-  var after: [UInt8] = []
+  package var after: [UInt8] = []
   /// Only names that start with one of these.
-  var prefixes: [[UInt8]] = [[]]
+  package var prefixes: [[UInt8]] = [[]]
+
+  package init(
+    subject: Subject, partitions: PartitionSet = PartitionSet.all, limit: Int = Limits.summaryEntries,
+    after: [UInt8] = [], prefixes: [[UInt8]] = [[]]
+  ) {
+    self.subject = subject
+    self.partitions = partitions
+    self.limit = limit
+    self.after = after
+    self.prefixes = prefixes
+  }
 
   func includes(_ name: some Collection<UInt8>) -> Bool {
     after.lexicographicallyPrecedes(name) && prefixes.contains { name.starts(with: $0) }
   }
 
-  var bytes: [UInt8] {
+  /// The encoding.
+  package var bytes: [UInt8] {
     var writer = BeaconWriter()
     writer.u8(subject.rawValue)
     writer.partitions(partitions)
@@ -49,24 +66,32 @@ extension SummaryRequest {
 }
 
 /// One core's reply to a `SummaryRequest`.
-struct Summary: Equatable {
-  struct Entry: Equatable {
-    let name: [UInt8]
-    let values: [UInt64]
+package struct Summary: Equatable {
+  /// One map or log.
+  package struct Entry: Equatable {
+    /// Its name, and the figures of the subject.
+    package let name: [UInt8]
+    package let values: [UInt64]
+
+    package init(name: [UInt8], values: [UInt64]) {
+      self.name = name
+      self.values = values
+    }
   }
 
-  let node: NodeID
+  /// The node that replied.
+  package let node: NodeID
   /// The first partition that the core didn't examine. The rest need another request.
-  var end: Int
+  package var end: Int
   /// The requested partitions before `end` that the node has a readable copy of. Only these were counted.
-  var covered = PartitionSet()
-  var staleness = Staleness.none
+  package var covered = PartitionSet()
+  package var staleness = Staleness.none
   /// Whether more entries follow the last one.
-  var isTruncated = false
+  package var isTruncated = false
   /// Whether some keys belong to maps that `MapCounts` doesn't track.
-  var hasUntrackedKeys = false
+  package var hasUntrackedKeys = false
   /// Maps and logs are sorted by name.
-  var entries: [Entry] = []
+  package var entries: [Entry] = []
 
   /// Appends entries in order until the reply is full. `values` returns nil for a name that is to be left out.
   mutating func fill<Item>(
@@ -102,7 +127,7 @@ struct Summary: Equatable {
 }
 
 extension Summary {
-  init(decoding bytes: UnsafeRawBufferPointer) throws(BeaconError) {
+  package init(decoding bytes: UnsafeRawBufferPointer) throws(BeaconError) {
     var reader = BeaconReader(bytes)
     let node = try reader.id()
     self.init(node: node, end: try reader.count16(atMost: partitionCount))
@@ -121,19 +146,19 @@ extension Summary {
 }
 
 /// The size and retention limits of a log.
-struct LogSummary {
+package struct LogSummary {
   /// The positions of the oldest and the newest message, as clients see them.
-  let first: UInt64
-  let last: UInt64
-  let bytes: UInt64
+  package let first: UInt64
+  package let last: UInt64
+  package let bytes: UInt64
   /// Only the limits are meaningful.
-  var settings: LogSettings
+  package var settings: LogSettings
 
   var values: [UInt64] { [first, last, bytes, settings.messages, settings.age, settings.bytes] }
 }
 
 extension LogSummary {
-  init?(values: [UInt64]) {
+  package init?(values: [UInt64]) {
     guard values.count >= 6 else { return nil }
     self.init(first: values[0], last: values[1], bytes: values[2], settings: LogSettings())
     (settings.messages, settings.age, settings.bytes) = (values[3], values[4], values[5])
@@ -141,7 +166,7 @@ extension LogSummary {
 }
 
 /// What `/v1/usage` shows of each node. The raw values are the names in summaries and in JSON.
-enum UsageFigure: String, CaseIterable {
+package enum UsageFigure: String, CaseIterable {
   case memoryUsed = "memory_used"
   case memoryLimit = "memory_limit"
   case reads

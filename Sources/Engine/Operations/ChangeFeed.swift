@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// The changes that this core's partitions had lately, for those who watch maps: numbered, in the order in which they

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Maps in mode `cache`: a value is in the log of its owner alone, and nodes that read it keep copies for a while.

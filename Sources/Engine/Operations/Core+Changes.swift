@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // Changes of maps, at the owner of their partitions. A reader says how far it knows each partition's log, and gets what

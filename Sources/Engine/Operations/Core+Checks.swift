@@ -1,4 +1,4 @@
-import Wire
+import Basics
 
 // Maps whose writes workers check (`{"mode":"checked"}`). The owner doesn't execute such a write, but keeps it as a
 // job: see `Core+Jobs`. If a worker agrees, the write is executed as it came, with all its terms.

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // Write concerns (`w`, `timeout`), on the core that owns the partition:
@@ -277,7 +279,7 @@ extension Core {
 
 extension Operation {
   /// How many nodes must hold the write.
-  var concern: WriteConcern { hasOptions ? options.concern : .majority }
+  package var concern: WriteConcern { hasOptions ? options.concern : .majority }
 }
 
 extension Problem {

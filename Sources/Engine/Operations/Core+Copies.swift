@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // A client that writes through this node and then reads here shall see its write: where this node has a copy of the

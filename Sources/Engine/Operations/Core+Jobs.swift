@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // Requests that workers serve ("jobs"), at the owner of their keys. It keeps them until a worker has finished them.

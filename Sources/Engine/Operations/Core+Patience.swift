@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Operations that can't be executed for a moment: their partition is in a failover or is being handed over, the cluster

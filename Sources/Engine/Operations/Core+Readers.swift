@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Whoever reads messages that don't exist yet, or a key that hasn't changed, may wait: the operation is kept beside its

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // How new a read is: `read` and `min-revision`.
@@ -153,7 +155,7 @@ extension Problem {
       "The key's partition has no reachable owner. Try again shortly, or use read=local.",
       isTransient: true)
   }
-  static var ownerUnreachableRead: Problem {
+  package static var ownerUnreachableRead: Problem {
     Problem(
       .unavailable, "No node that holds the key is reachable. Use another node, or try again shortly.",
       isTransient: true)

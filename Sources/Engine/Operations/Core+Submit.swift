@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // The one way in for operations, whoever asks: an HTTP request, an element of a batch, a frame, another core or node,
@@ -13,7 +14,7 @@ extension Core {
   ///   - target: makes the place of an answer that comes later.
   /// - Returns: the result; nil if it comes later.
   @inline(__always)
-  mutating func submit(
+  package mutating func submit(
     _ operation: UnsafePointer<Operation>, at place: Destination, over connection: UnsafeMutablePointer<Connection>?,
     mayQueue: Bool = false, _ target: (inout Core) -> ReplyTarget
   ) -> OperationResult? {

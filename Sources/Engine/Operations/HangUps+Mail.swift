@@ -1,3 +1,5 @@
+import Basics
+
 // How a core tells the others which of its clients have hung up.
 extension HangUps {
   /// Connections in one message to another core: 32 KiB.

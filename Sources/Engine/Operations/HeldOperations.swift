@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// An operation that waits, not executed, for an owner who takes it or for the revision that it must show.

@@ -1,10 +1,11 @@
+import Basics
 import Wire
 
 /// A kind of job: requests of one type, for the keys of one map.
-struct JobTopic: Hashable {
+package struct JobTopic: Hashable {
   /// The map's name without a mark; empty for "default".
-  let map: [UInt8]
-  let type: [UInt8]
+  package let map: [UInt8]
+  package let type: [UInt8]
 }
 
 /// Requests for this core's keys that workers are to serve, and which workers ask for some.
@@ -221,4 +222,9 @@ struct JobTable: ~Copyable {
     }
     return tickets.count == jobs.values.count { $0.ticket != 0 } ? nil : "a ticket is of no job"
   }
+}
+
+extension JobTopic {
+  /// Milliseconds after which a source that had no jobs is polled again.
+  package static var pollInterval: UInt64 { 100 }
 }

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // A page of changes ends with its first large record, which is never copied into it. A node that watches gets a stub
@@ -5,7 +6,7 @@ import Wire
 
 extension RecordView {
   /// Whether its value is larger than `Limits.largeValue`.
-  @inline(__always) var isLarge: Bool { length > Limits.largeValue && length &- valueStart > Limits.largeValue }
+  @inline(__always) package var isLarge: Bool { length > Limits.largeValue && length &- valueStart > Limits.largeValue }
 }
 
 extension ChangePage {
@@ -21,7 +22,7 @@ extension ChangePage {
   }
 
   /// The stub that the records of this page end with; nil if they end with none.
-  func stub(_ records: UnsafeRawBufferPointer) -> RecordView? {
+  package func stub(_ records: UnsafeRawBufferPointer) -> RecordView? {
     guard hasStubs, count > 0 else { return nil }
     var rest = records
     for _ in 1..<count {

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// An operation for the core that owns its key. The operation's pointers are set anew by the reader; the bytes follow

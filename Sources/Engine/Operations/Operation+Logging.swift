@@ -1,3 +1,5 @@
+import Basics
+
 extension Operation {
   /// Logs a change of a key that this node has made as the owner, for the client of another node.
   @inline(never)

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// Operations that are postponed, for whatever reason.

@@ -1,3 +1,5 @@
+import Basics
+import ServerWire
 import Wire
 
 /// A plain GET or PUT of an HTTP client, for the core that owns its key. It has a fifth of the bytes of a

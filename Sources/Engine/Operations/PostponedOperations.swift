@@ -1,9 +1,12 @@
+import Basics
+import Topology
 import Wire
 
 /// Whom an operation's result goes to: a gap, a task or a frame's operation, on this core or on the
 /// one that mailed the operation here.
-struct Requester {
-  var reply: ReplyTarget
+package struct Requester {
+  /// Where the result goes on its core.
+  package var reply: ReplyTarget
   var core: Int
 }
 
@@ -34,8 +37,9 @@ enum WaitReason: UInt8 {
 }
 
 /// An answer that can't be given yet.
-struct PostponedOperation {
-  var target: Requester
+package struct PostponedOperation {
+  /// Who gets the result.
+  package var target: Requester
   var reason: WaitReason
   var kind: OperationKind
   var partition: PartitionID
@@ -44,7 +48,7 @@ struct PostponedOperation {
   /// When it began to wait, in monotonic milliseconds.
   var since: UInt64
   /// What is answered once the concern is met; its value is a copy of its own, freed with it.
-  var result: OperationResult
+  package var result: OperationResult
   /// What keeps the result's value, if that isn't a copy.
   var pin = Pin.none
   /// The member that may have given the answer by itself; `.max` for none. See `Core.grantAnswer`.

@@ -1,7 +1,8 @@
+import Basics
 import Wire
 
 /// Who gets the result of an operation, on the core where it was submitted.
-enum ReplyTarget {
+package enum ReplyTarget {
   case nobody
   /// An HTTP client, in a gap of its connection's output.
   case http(ConnectionID, gap: UnsafeMutablePointer<Chunk>)
@@ -10,7 +11,8 @@ enum ReplyTarget {
   /// A task. `element` is the task's own tag, and `client` the connection that the operation is for, if any.
   case task(UInt32, element: UInt32, client: ConnectionID?)
 
-  var connection: ConnectionID? {
+  /// The client connection, if there is one.
+  package var connection: ConnectionID? {
     switch self {
     case .nobody: nil
     case .http(let id, _), .frame(let id, _, _): id
@@ -28,7 +30,7 @@ enum ReplyTarget {
 }
 
 /// How to reply to an operation of a REQUEST.
-struct FrameTarget {
+package struct FrameTarget {
   var index: UInt16
   var answer: AnswerLevel
   var kind: OperationKind

@@ -1,4 +1,4 @@
-import Wire
+import Basics
 
 /// Ends the waits of a core that shuts down, so that every request gets a response before its connection is closed.
 ///

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 /// Chooses the replica in this node's zone for default reads of partitions that the node has no copy of.

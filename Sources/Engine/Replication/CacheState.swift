@@ -1,4 +1,5 @@
-import Wire
+import Basics
+import Topology
 
 /// What an owner knows of the copies of its cached values.
 struct CacheState {

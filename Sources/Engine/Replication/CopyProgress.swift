@@ -1,7 +1,8 @@
+import Topology
 import Wire
 
 /// Why a copy of a partition makes no progress. The names are label values of a metric.
-enum StallReason: UInt8, CaseIterable, BitwiseCopyable {
+package enum StallReason: UInt8, CaseIterable, BitwiseCopyable {
   /// There is no memory for the next record.
   case memory
   /// The store rejects the next record for another reason.
@@ -23,21 +24,23 @@ struct CopyFailure: BitwiseCopyable {
 }
 
 /// Numbers of stalled copies by reason. Cores exchange these.
-struct StallCounts: Equatable, BitwiseCopyable {
+package struct StallCounts: Equatable, BitwiseCopyable {
   /// The core that counted them.
-  var core: UInt16 = 0
+  package var core: UInt16 = 0
   private var counts = SIMD8<UInt16>()
   /// By reason, the owner of one of the partitions.
   private var owners = SIMD8<UInt16>()
 
-  init(core: Int = 0) { self.core = UInt16(core) }
+  package init(core: Int = 0) { self.core = UInt16(core) }
 
-  subscript(reason: StallReason) -> Int { Int(counts[Int(reason.rawValue)]) }
+  /// The number of copies that are stalled for a reason.
+  package subscript(reason: StallReason) -> Int { Int(counts[Int(reason.rawValue)]) }
 
   /// The owner of one of the partitions that are stalled for this reason.
-  func owner(_ reason: StallReason) -> MemberSlot { owners[Int(reason.rawValue)] }
+  package func owner(_ reason: StallReason) -> MemberSlot { owners[Int(reason.rawValue)] }
 
-  mutating func add(_ count: Int, _ reason: StallReason, owner: MemberSlot) {
+  /// Counts stalled copies, and records an owner of one of them.
+  package mutating func add(_ count: Int, _ reason: StallReason, owner: MemberSlot) {
     guard count > 0 else { return }
     counts[Int(reason.rawValue)] += UInt16(count)
     owners[Int(reason.rawValue)] = owner
@@ -46,7 +49,7 @@ struct StallCounts: Equatable, BitwiseCopyable {
 
 /// Finds the copies on one core that should advance and don't: those that the node should hold and that are not in the
 /// synced set, and those that fail to store a record.
-struct CopyProgress {
+package struct CopyProgress {
   private struct Copy {
     /// The end of its log, and since when it has been there.
     var last: Offset
@@ -65,7 +68,7 @@ struct CopyProgress {
   private var reviewedAt: UInt64?
 
   /// Nanoseconds without progress after which a copy is stalled.
-  static var timeout: UInt64 { 10_000_000_000 }
+  package static var timeout: UInt64 { 10_000_000_000 }
   /// Nanoseconds between two reviews.
   static var interval: UInt64 { 500_000_000 }
 

@@ -1,5 +1,5 @@
 /// What makes two requests with one Idempotency-Key the same: a hash of everything that decides their effect.
-struct Fingerprint: Equatable {
+package struct Fingerprint: Equatable {
   /// Of all fields, each behind its length or its number: different requests have different ones.
   var value: UInt64 = 0
   /// As nodes of feature level 0 make it and tell each other. They add numbers up, so different requests may have the

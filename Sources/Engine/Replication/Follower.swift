@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// What an owner knows of one node that takes its records: a member of the synced set, or a learner.

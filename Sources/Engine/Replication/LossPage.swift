@@ -1,7 +1,9 @@
+import Basics
+import Topology
 import Wire
 
 /// Where an entry stands among those of all ledgers: the newest first, of two of one time the greater revision.
-struct LossPlace: Equatable, Comparable {
+package struct LossPlace: Equatable, Comparable {
   /// When it was dropped, in milliseconds since 1970.
   var dropped: UInt64
   var revision: Revision
@@ -22,7 +24,7 @@ extension LossPlace {
   init(text: UnsafeRawBufferPointer) { self = LossPlace(parsing: text) ?? .newest }
 
   /// The same; nil for anything else.
-  init?(parsing text: UnsafeRawBufferPointer) {
+  package init?(parsing text: UnsafeRawBufferPointer) {
     guard let dash = text.firstIndex(of: UInt8(ascii: "-")),
       let dropped = Text.parseSigned(UnsafeRawBufferPointer(rebasing: text[..<dash]).bytes), dropped >= 0,
       let revision = Text.parseRevision(UnsafeRawBufferPointer(rebasing: text[(dash + 1)...]).bytes)
@@ -40,7 +42,7 @@ extension LossPlace {
   }
 
   /// Whether a is newer than b.
-  static func < (a: LossPlace, b: LossPlace) -> Bool {
+  package static func < (a: LossPlace, b: LossPlace) -> Bool {
     if a.dropped != b.dropped { return a.dropped > b.dropped }
     let (x, y) = (a.revision, b.revision)
     return (x.partition.rawValue, x.epoch, x.offset) > (y.partition.rawValue, y.epoch, y.offset)
@@ -54,25 +56,28 @@ extension LossPlace {
 /// of that node begins, `end` 1 if older entries are left out, `tag` how many there ever were, `keys` those that are
 /// there), and each entry as 8 bytes of time, a `FrameRevision`, 4 bytes of length and the JSON, little-endian. Behind
 /// them may be the remnants that the node knows of (`Remnant.write`).
-struct LostPage {
+package struct LostPage {
   private var items: [(place: LossPlace, json: [UInt8])] = []
   /// The oldest that is shown: some ledger has more that are older.
   private var floor: LossPlace?
   private var total: UInt64 = 0
-  var limit = 0
+  /// The maximum number of writes on the page.
+  package var limit = 0
   /// The nodes whose ledgers are shown, and those that couldn't be asked.
-  var nodes: [String] = []
-  var missing: [String] = []
+  package var nodes: [String] = []
+  package var missing: [String] = []
   /// All partitions' entries, of which those are shown that began anew.
-  var partitions: [PartitionEntry] = []
+  package var partitions: [PartitionEntry] = []
   /// Partitions that went on with what was left of them, as one or another node knows.
   var remnants: [Remnant] = []
   /// The JSON that describes the snapshot with which the cluster was founded, if it was.
-  var restored: [UInt8]?
+  package var restored: [UInt8]?
+
+  package init() {}
 
   /// Adds a ledger's part; nil if it isn't one, else the partition where the node's next core begins.
   @discardableResult
-  mutating func add(_ bytes: UnsafeRawBufferPointer) -> Int? {
+  package mutating func add(_ bytes: UnsafeRawBufferPointer) -> Int? {
     guard bytes.count >= FrameListing.count else { return nil }
     let head = FrameListing(bytes.baseAddress!)
     var rest = UnsafeRawBufferPointer(rebasing: bytes[FrameListing.count...])
@@ -109,7 +114,7 @@ struct LostPage {
   static var entryHead: Int { 28 }
 
   /// The answer.
-  func text() -> [UInt8] {
+  package func text() -> [UInt8] {
     // What several members had of one write is one loss.
     var shown: [(place: LossPlace, json: [UInt8])] = []
     var revisions: Set<Revision> = []

@@ -1,3 +1,5 @@
+import Topology
+
 /// Orders the steps of a partition's move so that no zone becomes a majority of its synced set on the way.
 ///
 /// A step is *safe* if the set survives the loss of any zone afterwards (`ZoneMap.isSafe`), or did not before. Without

@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 // Reads that must see everything that was acknowledged before them. The value is looked up when the request comes; then

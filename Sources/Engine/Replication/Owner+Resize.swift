@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// What an owner needs to know of a partition's surroundings.

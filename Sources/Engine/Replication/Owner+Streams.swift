@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 // How an owner brings its followers in step: it asks where a follower's log ends, has it drop what isn't in its own,

@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// The one that orders a partition's writes, or is about to: the candidate of a fence, until it is activated.

@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// A node's part in the replication of one partition: always a replica, sometimes the owner or a fence's candidate.

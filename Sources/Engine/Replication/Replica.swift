@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// A node's share in one partition's log: how much of it it has, and whom it takes more from.

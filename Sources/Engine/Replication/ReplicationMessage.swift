@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// What two nodes say to each other about one partition. All are of one epoch; those about a stream carry its number,

@@ -1,4 +1,5 @@
-import Wire
+import ServerWire
+import Topology
 
 // The other members, as followers of this core's partitions.
 extension ReplicationState {

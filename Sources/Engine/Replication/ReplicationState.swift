@@ -1,3 +1,5 @@
+import ServerWire
+import Topology
 import Wire
 
 /// What goes from this core to one other member: sections that are being written into a frame, and whole frames.

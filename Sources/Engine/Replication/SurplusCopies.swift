@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// Copies of partitions that the topology no longer assigns to this node, from their discovery until they are dropped.

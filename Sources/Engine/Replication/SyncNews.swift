@@ -1,4 +1,4 @@
-import Wire
+import Topology
 
 /// What a core received from one owner, of partitions whose synced set this node has joined since the last line.
 struct SyncNews {

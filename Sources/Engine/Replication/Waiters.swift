@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// Writes that wait to be held by others, in order of their offsets. Their number is bounded by that of the requests

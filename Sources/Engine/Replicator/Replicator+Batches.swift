@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// Records read from a partition for sending.

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // The owner's side of cache coherence; `Core+Cache` describes the protocol.

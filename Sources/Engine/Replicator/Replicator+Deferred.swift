@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // Messages that another node needs but nobody is waiting for are deferred briefly and piggybacked on other traffic,

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // This core's part of `/v1/lost`.

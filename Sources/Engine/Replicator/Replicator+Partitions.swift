@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // Updates a core's partitions in response to topology changes, timers and local writes.

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // Handles sections from other members, for this core's partitions or another core's.

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 // Sends to other members at the end of a turn: one frame to each, unless it would be too long.

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // SYNC log lines, which report that a node has received its copies.

@@ -1,3 +1,6 @@
+import Basics
+import ServerWire
+import Topology
 import Wire
 
 /// Replicates a core's partitions, as owner or follower, independently of connections and responses.

@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// What a core is told when it is made.

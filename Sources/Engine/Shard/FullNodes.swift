@@ -1,7 +1,9 @@
+import Basics
+import Topology
 import Wire
 
 /// The nodes whose memory is full, as reported by this core's store, by replicas, or by other cores.
-struct FullNodes {
+package struct FullNodes {
   /// When each cluster member was last reported full (monotonic milliseconds).
   private(set) var heard: [NodeID: UInt64] = [:]
 
@@ -10,7 +12,8 @@ struct FullNodes {
   static var lasting: UInt64 { 5_000 }
   static var quiet: UInt64 { 60_000 }
 
-  static var help: String { "Delete keys, or raise --memory." }
+  /// The advice for operators.
+  package static var help: String { "Delete keys, or raise --memory." }
 
   /// Records that a node is full. Returns whether to notify the other cores and whether to warn the operator.
   mutating func note(_ node: NodeID, now: UInt64) -> (isDue: Bool, isNews: Bool) {
@@ -30,7 +33,7 @@ struct FullNodes {
 extension ClusterView {
   /// The members that have eviction disabled, if all members report the setting. If there are any, no node evicts,
   /// because nodes hold copies of each other's data.
-  var withoutEviction: [Member] {
+  package var withoutEviction: [Member] {
     guard let topology, topology.permits(.memberDetails) else { return [] }
     return topology.members.compactMap { $0 }.filter { !$0.evicts && !$0.version.isEmpty }
   }

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 // `SAVE` and `DELETE` lines for changes that came from other nodes. Callers check `logsRequests` first, so these cost

@@ -1,3 +1,5 @@
+import Basics
+
 // Decides whether requests wait until the cluster can serve them.
 extension Shard {
   /// Whether a frame has to wait. It may contain both reads and writes.

@@ -1,7 +1,9 @@
+import Basics
+import Topology
 import Wire
 
 /// Whether a read may miss writes that were acknowledged before it started. The raw values are used in frames.
-enum Staleness: UInt8 {
+package enum Staleness: UInt8, BitwiseCopyable {
   /// This node owned the partition, or the read waited until that was confirmed.
   case none = 0
   /// Another node owns the partition, so records in flight to this node are missing.
@@ -114,10 +116,10 @@ extension Shard {
 }
 
 extension Problem {
-  static var seeking: Problem {
+  package static var seeking: Problem {
     Problem(.unavailable, "This node is still looking for its cluster (see /readyz?verbose). Try again shortly.")
   }
-  static var restoring: Problem {
+  package static var restoring: Problem {
     Problem(.unavailable, "The cluster is restoring a snapshot (see /readyz?verbose). Try again shortly.")
   }
   static var closing: Problem { Problem(.unavailable, "Not applied: the cluster is saving its data before it stops.") }

@@ -1,3 +1,5 @@
+import Basics
+import Topology
 import Wire
 
 /// The state that all parts of a core share: its partitions' data, its view of the cluster, and the current turn.
@@ -142,6 +144,13 @@ package struct Shard: ~Copyable {
     fields(&json)
     let line = turn.messages.copy(json.bytes)
     effects.append(.log(level, line.baseAddress!, count: line.count))
+  }
+
+  /// Logs a line, given the members of its JSON object.
+  mutating func log(_ level: LogLevel, _ fields: [UInt8]) {
+    guard configuration.logLevel <= level else { return }
+    let text = turn.messages.copy(fields)
+    effects.append(.log(level, text.baseAddress!, count: text.count))
   }
 
   /// Proposes a change of the topology to the cluster.

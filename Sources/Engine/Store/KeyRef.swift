@@ -63,7 +63,7 @@ package struct KeyRef {
 extension KeyRef {
   /// In front of a cache's name in keys and records: its values are apart from what the same map has, or had, as one
   /// that is replicated. No name that a client writes begins with it.
-  static var cacheMark: UInt8 { RecordLayout.cacheMark }
+  package static var cacheMark: UInt8 { RecordLayout.cacheMark }
 
   /// Names in records that no client can write, as `cacheMark`: of the settings of logs, and of the results of appends
   /// with an idempotency key.
@@ -76,7 +76,7 @@ extension KeyRef {
   }
 
   /// In front of the name of a map whose keys are all in one partition, which the hash of such a key heeds.
-  static var atomicMark: UInt8 { RecordLayout.atomicMark }
+  package static var atomicMark: UInt8 { RecordLayout.atomicMark }
 
   /// Whether a name in a key has the mark of its map's mode in front.
   static func isMarked(_ name: UnsafeRawBufferPointer) -> Bool {
@@ -84,7 +84,7 @@ extension KeyRef {
   }
 
   /// A map's name without the mark of its mode.
-  static func unmarked(_ name: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+  package static func unmarked(_ name: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
     isMarked(name) ? UnsafeRawBufferPointer(rebasing: name[1...]) : name
   }
 

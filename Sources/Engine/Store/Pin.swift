@@ -1,6 +1,7 @@
 /// What keeps a chunk's tail alive until it is sent.
-struct Pin {
-  enum Kind: UInt8 {
+package struct Pin {
+  /// What keeps the value alive.
+  package enum Kind: UInt8 {
     case none
     /// A segment of the log of `core`, pinned there.
     case segment
@@ -20,12 +21,15 @@ struct Pin {
     case interleaved
   }
 
-  var kind: Kind
+  /// How it must be released.
+  package var kind: Kind
   var core: UInt16
   var segment: UInt32
 
-  static var none: Pin { Pin(kind: .none, core: 0, segment: 0) }
+  /// Nothing has to be released.
+  package static var none: Pin { Pin(kind: .none, core: 0, segment: 0) }
   static var page: Pin { Pin(kind: .page, core: 0, segment: 0) }
-  static var counted: Pin { Pin(kind: .counted, core: 0, segment: 0) }
+  /// The value counts in `collectedBytes` until it is released.
+  package static var counted: Pin { Pin(kind: .counted, core: 0, segment: 0) }
   static var heap: Pin { Pin(kind: .heap, core: 0, segment: 0) }
 }

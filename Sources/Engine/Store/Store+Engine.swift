@@ -1,14 +1,15 @@
+import Basics
 import Wire
 
 // What the core asks of keys and records beyond the store's own words.
 extension KeyRef {
   /// The partition that holds the key.
-  @inline(__always) var partition: PartitionID { PartitionID(hash: hash) }
+  @inline(__always) package var partition: PartitionID { PartitionID(hash: hash) }
 }
 
 extension RecordView {
   /// The content type as a writer takes it; its literal points into the record.
-  @inline(__always) var contentType: RecordContentType {
+  @inline(__always) package var contentType: RecordContentType {
     let code = contentTypeCode
     return code != RecordLayout.literalContentType ? RecordContentType(code: code) : writtenContentType
   }

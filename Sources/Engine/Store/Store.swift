@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// Why a write was refused; nothing changed.

@@ -1,7 +1,8 @@
 import CommandSupport
-import Engine
 import Glibc
 import Reactor
+import ServerWire
+import Topology
 import Wire
 
 /// The files of `--data-dir`: the two newest snapshots, whose names tell their ranks, and the file `state`. A file that

@@ -1,7 +1,10 @@
+import Basics
 import CommandSupport
-import Engine
+import ControlPlane
 import Glibc
 import Reactor
+import ServerWire
+import Topology
 import Wire
 
 /// The thread that does a node's file work, as a client of its own node: it restores a new cluster, and then saves

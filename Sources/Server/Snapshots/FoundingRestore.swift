@@ -1,7 +1,9 @@
+import Basics
 import CommandSupport
-import Engine
 import Glibc
 import Reactor
+import ServerWire
+import Topology
 import Wire
 
 /// Gives a cluster that was just founded what is in a snapshot, or stands by to take over from the node that does.

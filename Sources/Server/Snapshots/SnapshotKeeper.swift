@@ -1,6 +1,8 @@
+import Basics
 import CommandSupport
-import Engine
 import Reactor
+import ServerWire
+import Topology
 import Wire
 
 /// Keeps a node's data directory up to date: it records who the keepers are and, while the node is one, saves the

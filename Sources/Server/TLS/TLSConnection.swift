@@ -1,4 +1,4 @@
-import Engine
+import Basics
 import Reactor
 import TLS
 

@@ -1,6 +1,8 @@
+import Basics
 import Engine
 import Reactor
 import TLS
+import Topology
 
 // Encrypts links to other nodes.
 //

@@ -17,19 +17,20 @@ package struct HelloGlimpse: Equatable, Sendable {
 
   /// Reads a datagram; nil if it is no HELLO of this version.
   package init?(_ datagram: UnsafeRawBufferPointer) {
-    guard datagram.count > Beacon.headCount + HelloGlimpse.seenPlace, datagram.count <= Beacon.maximumCount else {
+    guard datagram.count > BeaconLayout.headCount + HelloGlimpse.seenPlace, datagram.count <= BeaconLayout.maximumCount
+    else {
       return nil
     }
     let head = UInt64(littleEndian: datagram.loadUnaligned(as: UInt64.self))
-    let expected = 0x0064_766B | UInt64(Beacon.version) << 24 | UInt64(BeaconKind.hello.rawValue) << 32
+    let expected = 0x0064_766B | UInt64(BeaconLayout.version) << 24 | UInt64(BeaconLayout.helloKind) << 32
     guard head & 0xFF_FFFF_FFFF == expected, Int(head >> 48) == datagram.count else { return nil }
     source = NodeID(
       high: UInt64(bigEndian: datagram.loadUnaligned(fromByteOffset: 24, as: UInt64.self)),
       low: UInt64(bigEndian: datagram.loadUnaligned(fromByteOffset: 32, as: UInt64.self)))
-    nameHash = UInt64(littleEndian: datagram.loadUnaligned(fromByteOffset: Beacon.headCount, as: UInt64.self))
-    isMember = datagram[Beacon.headCount + 8] & 1 != 0
+    nameHash = UInt64(littleEndian: datagram.loadUnaligned(fromByteOffset: BeaconLayout.headCount, as: UInt64.self))
+    isMember = datagram[BeaconLayout.headCount + 8] & 1 != 0
     // What isn't an id but a note begins with "kvdn".
-    let seen = Beacon.headCount + HelloGlimpse.seenPlace
+    let seen = BeaconLayout.headCount + HelloGlimpse.seenPlace
     seenCount = (0..<Int(datagram[seen])).count { index in
       let place = seen + 1 + 16 * index
       guard place + 16 <= datagram.count else { return false }

@@ -224,6 +224,7 @@ package enum JSONScanner {
     return i
   }
 
+  /// Whether a byte is an ASCII digit.
   @inline(__always)
-  static func isDigit(_ byte: UInt8) -> Bool { byte &- 0x30 < 10 }
+  package static func isDigit(_ byte: UInt8) -> Bool { byte &- 0x30 < 10 }
 }

@@ -5,7 +5,7 @@ import CXXHash
 /// A pair of surrogate escapes is one character. A lone one has no UTF-8, so it gives the three bytes that UTF-8's
 /// scheme would give it (the "WTF-8" encoding, https://simonsapin.github.io/wtf-8/). Those three bytes are no valid
 /// UTF-8, so a lone surrogate equals only itself.
-struct JSONStringBytes {
+package struct JSONStringBytes {
   private let text: UnsafePointer<UInt8>
   private var i: Int
   private let end: Int
@@ -86,7 +86,7 @@ struct JSONStringBytes {
 
   /// The worth of a hexadecimal digit, or -1.
   @inline(__always)
-  static func hexDigit(_ byte: UInt8) -> Int {
+  package static func hexDigit(_ byte: UInt8) -> Int {
     switch byte {
     case 0x30...0x39: Int(byte) &- 0x30
     case 0x41...0x46: Int(byte) &- 0x41 &+ 10

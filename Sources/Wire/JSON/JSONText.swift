@@ -3,7 +3,7 @@ import CXXHash
 /// Functions that skip over bytes: plain characters, white space, and the parts of a valid JSON text.
 ///
 /// All take the first byte of the text, an offset and the end of the text, and never read beyond that end.
-enum JSONText {
+package enum JSONText {
   static var ones: UInt64 { 0x0101_0101_0101_0101 }
   static var highs: UInt64 { 0x8080_8080_8080_8080 }
 
@@ -15,7 +15,7 @@ enum JSONText {
 
   /// The offset of the first byte from `i` that is a quote, a backslash, a control byte or not ASCII, or `end`.
   @inline(__always)
-  static func plainEnd(_ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int) -> Int {
+  package static func plainEnd(_ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int) -> Int {
     kvd_find_json_mark(text, start, end)
   }
 

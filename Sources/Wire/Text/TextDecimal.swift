@@ -1,6 +1,6 @@
 extension Text {
   /// The most bytes `writeDecimal` writes.
-  package static var maximumDecimal: Int { 20 }
+  @inlinable package static var maximumDecimal: Int { 20 }
 
   /// All numbers below 100, two digits each.
   @inlinable @inline(always)
@@ -14,7 +14,7 @@ extension Text {
 
   /// Writes the two digits of a number below 100.
   @inlinable @inline(always)
-  static func writePair(_ value: UInt32, to bytes: UnsafeMutablePointer<UInt8>) {
+  package static func writePair(_ value: UInt32, to bytes: UnsafeMutablePointer<UInt8>) {
     let pair = UnsafeRawPointer(digitPairs + Int(value &* 2)).loadUnaligned(as: UInt16.self)
     UnsafeMutableRawPointer(bytes).storeBytes(of: pair, as: UInt16.self)
   }
@@ -48,7 +48,7 @@ extension Text {
 
   /// Writes a number in decimal where there is room for eight bytes in any case, and answers how many it took.
   @inlinable @inline(always)
-  static func writeRoomyDecimal(_ value: UInt64, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
+  package static func writeRoomyDecimal(_ value: UInt64, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
     value < 100_000_000
       ? writeShortDecimal(UInt32(truncatingIfNeeded: value), to: bytes) : writeLongDecimal(value, to: bytes)
   }
@@ -70,7 +70,7 @@ extension Text {
 
   /// Writes a number below 10^8 in decimal and answers how many bytes that took; eight bytes are written in any case.
   @inlinable @inline(always)
-  static func writeShortDecimal(_ value: UInt32, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
+  package static func writeShortDecimal(_ value: UInt32, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
     let digits = digits(value)
     // Zeros in front of the first digit go, but not the last one.
     let zeros = min(digits.trailingZeroBitCount & ~7, 56)
@@ -103,7 +103,7 @@ extension Text {
 
   /// Numbers from 10^8: the head, then eight digits at a time with their zeros.
   @usableFromInline
-  static func writeLongDecimal(_ value: UInt64, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
+  package static func writeLongDecimal(_ value: UInt64, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
     let head = value / 100_000_000
     let count = writeRoomyDecimal(head, to: bytes)
     let tail = digits(UInt32(truncatingIfNeeded: value &- head &* 100_000_000)) | 0x3030_3030_3030_3030

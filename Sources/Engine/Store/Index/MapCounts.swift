@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 /// The number of keys that each named map has in each of a store's partitions, so that maps are listed without reading

@@ -1,3 +1,5 @@
+import Basics
+
 /// The pages of one core: one zone for tables and segments that many records share, and optionally one for extents of
 /// large values.
 ///

@@ -252,5 +252,5 @@ extension Store {
 
 extension RecordView {
   /// Of a message: its position in its log.
-  var messagePosition: UInt64 { UInt64(littleEndian: key.baseAddress!.loadUnaligned(as: UInt64.self)) }
+  package var messagePosition: UInt64 { UInt64(littleEndian: key.baseAddress!.loadUnaligned(as: UInt64.self)) }
 }

@@ -1,0 +1,15 @@
+import Basics
+import ServerWire
+import Topology
+import Wire
+
+extension ControlPlane {
+  /// Treats a member as dead until it is heard from again, so that whatever waits for it can continue.
+  package func giveUp(_ node: NodeID, now: UInt64) {
+    guard node != id, parts.hasTopology, parts.topology.slot(of: node) != nil else { return }
+    successors.giveUp(node)
+    strangers.giveUp()
+    mayWantRequest = true
+    nextRequest = min(nextRequest, now)
+  }
+}

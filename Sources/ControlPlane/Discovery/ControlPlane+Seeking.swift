@@ -1,0 +1,46 @@
+import ServerWire
+import Topology
+import Wire
+
+// What the process tells a node that seeks a cluster, what that node tells people, and what passes between nodes that
+// can't verify each other.
+extension ControlPlane {
+  /// Tells what the places of `--join` stand for now: before the first `tick`, and whenever that changes.
+  package func setJoin(_ list: JoinList, now: UInt64) {
+    if !hasCluster { discovery.update(list, now) }
+  }
+
+  /// Tells what this node has on its disk, before the first `tick`.
+  package func offer(_ saved: SavedState, now: UInt64) { discovery.snapshots = SnapshotChoice(saved, now: now) }
+
+  /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.
+  package func stopWaitingForData(now: UInt64) {
+    guard hasCluster else { return discovery.snapshots.force() }
+    abandonsRestore = topology?.awaitsRestorer == true
+    mayWantRequest = true
+    nextRequest = min(nextRequest, now)
+  }
+
+  /// What keeps this node from having a cluster, where that is for people to know.
+  package var waiting: Waiting? { hasCluster ? nil : discovery.waiting }
+
+  /// Where a node of this cluster's name was heard lately that has another key, or only one of both has any.
+  package var outsider: PeerAddress? { hasCluster ? discovery.outsiders.address : nil }
+
+  /// Says what the node waits for, once it has for a while; once for each reason.
+  func tellWaiting(_ now: UInt64) {
+    guard let waiting = discovery.takeNews(now) else { return }
+    parts.news.effects.append(.event(.waiting(waiting)))
+  }
+
+  /// Takes a datagram that can't be verified. Nodes of this cluster's name that seek one hear by the answer that there
+  /// is one, and wait until their operator has given them its key.
+  func glimpse(_ datagram: UnsafeRawBufferPointer, _ address: PeerAddress, _ now: UInt64) {
+    guard let glimpse = HelloGlimpse(datagram), glimpse.nameHash == discovery.nameHash, glimpse.source != id else {
+      return
+    }
+    discovery.outsiders.note(glimpse, address, own: id, now)
+    guard hasCluster, !glimpse.isMember, discovery.outsiders.mayAnswer(now), let own = ownHello(now) else { return }
+    send(.hello(own), cluster: cluster, to: glimpse.source, at: address)
+  }
+}

@@ -1,0 +1,492 @@
+import Basics
+import ServerWire
+import Topology
+import Wire
+
+/// How a node without a cluster gets one: it seeks, and then joins a cluster that it hears of, or founds one together
+/// with the other seekers.
+///
+/// One name, one cluster: a node founds none beside one that it hears and that is led, has data, or has another key,
+/// and with `--join` only where more than half of all listed nodes take part. Otherwise it waits, and `waiting` says
+/// for what.
+///
+/// Founding must not split nodes that started together, so it is a vote that has to be unanimous. The lowest of a set
+/// of seekers that all see each other, unchanged for a while, proposes exactly that set. Each of them promises to one
+/// proposal at a time; when all have promised, the cluster is founded. A proposer gives up after `foundingRound`; a
+/// promise binds for `promise`, which is so much longer that a promiser can't outlive its proposer's chance (the clocks
+/// would have to differ fivefold). So no node is a founder of two clusters knowingly. Whoever isn't in the set joins
+/// later. A new attempt has a higher ballot, so that late answers to the earlier one don't count.
+///
+/// Nodes that can't hear each other may found two clusters; that those notice each other is the business of `Rivals`.
+package struct Discovery: Sendable {
+  /// A message to a node, or to all (`to` is nil): by broadcast, multicast and to every address an operator named.
+  struct Message {
+    let to: (id: NodeID, address: PeerAddress)?
+    let cluster: ClusterID
+    let body: BeaconBody
+  }
+
+  /// Another seeker that was heard lately.
+  private struct Seeker: Sendable {
+    let id: NodeID
+    var address: PeerAddress
+    var heard: UInt64
+    var expect: UInt8
+    var seen: [NodeID]
+    /// The feature level that it understands.
+    var level: UInt8
+    var stand: Stand
+  }
+
+  /// What a seeker says of itself in the field where a member says how many they are. Released nodes say and read 0.
+  private enum Stand: UInt16, Sendable {
+    case free
+    /// It waits for what its operator named, and proposes nothing: others needn't wait for it.
+    case heldUp
+    /// It hears a cluster: whoever hears it shouldn't found another one.
+    case hasNeighbour
+  }
+
+  private struct Proposal: Sendable {
+    let founding: Founding
+    let started: UInt64
+    var promised: [NodeID]
+    var nextSend: UInt64
+  }
+
+  /// A cluster that this node asks to be a member of.
+  struct Target: Sendable {
+    let cluster: ClusterID
+    var leader: NodeID
+    var address: PeerAddress
+    /// Somebody said who leads it.
+    var isLed: Bool
+    let since: UInt64
+    var nextSend: UInt64
+    /// The highest feature level that its members have announced for it.
+    var level: UInt8 = 0
+  }
+
+  /// A cluster that was heard and must not get another one beside it.
+  private struct Neighbour: Sendable {
+    let cluster: ClusterID
+    /// One of its members, told until it falls silent, and when it was heard last.
+    var member: PeerAddress
+    var memberHeard: UInt64
+    /// Until when it counts as being there, and as led, if nobody says so again.
+    var until: UInt64
+    var ledUntil: UInt64 = 0
+  }
+
+  let id: NodeID
+  let nameHash: UInt64
+  private let settings: ClusterSettings
+  /// In the order of their ids, at most `ClusterLimits.seekers`.
+  private var seekers: [Seeker] = []
+  private var set: [NodeID] = []
+  private var stableSince: UInt64
+  private var ballot: UInt64 = 0
+  private var proposal: Proposal?
+  /// What this node has promised, and until when.
+  private(set) var promise: (founding: Founding, until: UInt64)?
+  private(set) var target: Target?
+  private var shunned: (cluster: ClusterID, until: UInt64)?
+  private var neighbour: Neighbour?
+  /// Until when no cluster is founded, for the sake of any that was heard: `neighbour` is only one of them.
+  private var heldUntil: UInt64 = 0
+  private var watch = JoinWatch()
+  /// Nodes of this name that can't be verified.
+  var outsiders = Outsiders()
+  /// Which snapshot a new cluster would start with.
+  package internal(set) var snapshots = SnapshotChoice()
+  private var nextHello: UInt64
+  /// The feature level of a cluster that this node is too old for, and when it was heard last.
+  private(set) var outdatedBy: (level: UInt8, heard: UInt64)?
+  /// Milliseconds since 1970 when the clock of `now` began.
+  private let epoch: UInt64
+  /// What this node waits for; nil while it finds its cluster in the usual time.
+  private(set) var waiting: Waiting? { didSet { if waiting != oldValue { waitingSince = nil } } }
+  /// Since when, and what was told of it last.
+  private var waitingSince: UInt64?
+  private var told: Waiting?
+
+  var output: [Message] = []
+  /// A cluster was founded of which this node is a founder; the owner takes it and ends discovery.
+  var founded: (founding: Founding, isProposer: Bool)?
+  /// Foundings promised lately, the last one last: one of them may have come to be although its promise has run out.
+  private var promised: [Founding] = []
+
+  init(_ id: NodeID, nameHash: UInt64, settings: ClusterSettings, now: UInt64, wall: UInt64 = 0) {
+    self.id = id
+    self.nameHash = nameHash
+    self.settings = settings
+    stableSince = now
+    nextHello = now
+    epoch = wall &- now / ClusterSettings.millisecond
+    set = [id]
+  }
+
+  /// See `ControlPlane.queues`.
+  var queues: [QueueLevel] {
+    [
+      QueueLevel("seekers", seekers.count, ClusterLimits.seekers),
+      QueueLevel("promises", promised.count, ClusterLimits.promises),
+    ]
+  }
+
+  // MARK: Time
+
+  /// When `tick` wants to be called next.
+  var deadline: UInt64 {
+    var deadline = nextHello
+    if let proposal { deadline = min(deadline, proposal.nextSend) }
+    if let target { deadline = min(deadline, target.nextSend) }
+    return deadline
+  }
+
+  /// Sends the beacons and proposals that are due, and gives up what takes too long.
+  mutating func tick(_ now: UInt64, join: Join, _ chance: inout Chance) {
+    if now >= nextHello {
+      // Many seekers, or one that has found a cluster, needn't speak so often.
+      let interval = settings.seekerHello * (target == nil ? 1 + UInt64(seekers.count / 32) : 4)
+      nextHello = now + interval - chance.below(settings.seekerHello / 8)
+      output.append(Message(to: nil, cluster: .none, body: .hello(hello(now))))
+    }
+    seekers.removeAll { $0.heard + settings.seekerSilence < now }
+    snapshots.tick(now)
+    if let outdatedBy, outdatedBy.heard + settings.joinTimeout < now { self.outdatedBy = nil }
+    if let promise, promise.until <= now { self.promise = nil }
+    if let current = target {
+      waiting = neighbour.flatMap { wait(for: $0, current, now) }
+      if now >= current.since + settings.joinTimeout, !hasNeighbour(now) {
+        // A node that was asleep for so long listens before it founds one.
+        stableSince = now
+        target = nil
+        shunned = (current.cluster, now + settings.joinTimeout)
+      } else if now >= current.nextSend {
+        target?.nextSend = now + 2 * settings.seekerHello
+        // The leader may not hear what is sent to everybody, and lets nobody in that is too old for its cluster.
+        output.append(Message(to: (current.leader, current.address), cluster: .none, body: .hello(hello(now))))
+        output.append(Message(to: (current.leader, current.address), cluster: current.cluster, body: .join(join)))
+      }
+      return
+    }
+    if hasNeighbour(now) { stableSince = now } else { pursueFounding(now, &chance) }
+  }
+
+  private func hello(_ now: UInt64) -> Hello {
+    let stand: Stand = hasNeighbour(now) ? .hasNeighbour : waiting == nil ? .free : .heldUp
+    return Hello(
+      nameHash: nameHash, isMember: false, isWritten: false, expect: UInt8(clamping: settings.expect),
+      size: stand.rawValue, index: LogIndex(0), leader: .none, leaderAddress: .none,
+      seen: seekers.prefix(Founder.maximumCount).map(\.id),
+      notes: HelloNotes(level: settings.level, offer: snapshots.offer(now)))
+  }
+
+  /// What the node waits for, if it has for a while and that wasn't told last.
+  mutating func takeNews(_ now: UInt64) -> Waiting? {
+    guard let waiting, waiting != told else { return nil }
+    guard let waitingSince else {
+      self.waitingSince = now
+      return nil
+    }
+    guard now >= waitingSince + ClusterLimits.waitingNews else { return nil }
+    told = waiting
+    return waiting
+  }
+
+  // MARK: Neighbours
+
+  /// Whether a cluster is there that is led or has data: whoever founded another one beside it would take writes that
+  /// it never gets. So one that can't be joined, since its leader is out of reach or gone, is asked again and again.
+  private func hasNeighbour(_ now: UInt64) -> Bool { now < heldUntil }
+
+  /// Takes a member's word of its cluster. One without a leader and without data has nothing to lose: its members give
+  /// it up when others found one. But one that wouldn't let this node in binds it all the same.
+  private mutating func noteNeighbour(
+    _ hello: Hello, _ cluster: ClusterID, _ address: PeerAddress, isBinding: Bool = false, _ now: UInt64
+  ) {
+    let (isLed, hasData) = claims(hello)
+    guard isLed || hasData || isBinding else { return }
+    let until = now + (hasData ? settings.dataSilence : settings.joinTimeout)
+    heldUntil = max(heldUntil, until)
+    var noted = Neighbour(cluster: cluster, member: address, memberHeard: now, until: now)
+    if let neighbour, now < neighbour.until {
+      // One that is led can be joined.
+      if neighbour.cluster != cluster, !isLed || now < neighbour.ledUntil { return }
+      if neighbour.cluster == cluster { noted = neighbour }
+    }
+    if noted.member == address {
+      noted.memberHeard = now
+    } else if noted.memberHeard + settings.joinTimeout < now {
+      (noted.member, noted.memberHeard) = (address, now)
+    }
+    noted.until = max(noted.until, until)
+    if isLed { noted.ledUntil = now + settings.joinTimeout }
+    neighbour = noted
+  }
+
+  /// What forbids to found a cluster beside a member's: that it is led, and that it has data.
+  private func claims(_ hello: Hello) -> (isLed: Bool, hasData: Bool) {
+    (
+      hello.leader != .none && !settings.has(.foundsBesides),
+      hello.isWritten && !settings.has(.foundsBesides) && !settings.has(.foundsBesideData)
+    )
+  }
+
+  /// What a node waits for that asks a cluster to let it in; nil while that takes no longer than usual.
+  private func wait(for neighbour: Neighbour, _ target: Target, _ now: UInt64) -> Waiting? {
+    guard now < neighbour.until else { return nil }
+    if now >= neighbour.ledUntil { return .leader(neighbour.cluster, neighbour.member) }
+    return now >= target.since + settings.joinTimeout ? .admission(target.cluster, target.address) : nil
+  }
+
+  /// Takes what `--join` stands for now. Where others may be is asked first, so a founding waits for their answers.
+  mutating func update(_ list: JoinList, _ now: UInt64) {
+    if watch.update(list) { stableSince = max(stableSince, now) }
+  }
+
+  /// Takes the node's own beacon, which came back to it.
+  mutating func heardItself(at address: PeerAddress) { watch.noteOwn(address) }
+
+  // MARK: Founding
+
+  /// Seekers that all see each other and this node, lowest first; greedily, since a largest such set isn't needed.
+  private func mutual() -> [NodeID] {
+    var set = [id]
+    for seeker in seekers where set.count < Founder.maximumCount {
+      let isMutual = set.allSatisfy { other in
+        seeker.seen.contains(other)
+          && (other == id || seekers.contains { $0.id == other && $0.seen.contains(seeker.id) })
+      }
+      if isMutual { set.append(seeker.id) }
+    }
+    return set.sorted()
+  }
+
+  private mutating func pursueFounding(_ now: UInt64, _ chance: inout Chance) {
+    let mutual = mutual()
+    if mutual != set {
+      set = mutual
+      stableSince = now
+    }
+    if let proposal { return pursue(proposal, now, &chance) }
+    waiting = obstacle(now)
+    guard waiting == nil, promise == nil, now >= stableSince + patience(now) else { return }
+    // Nodes of lower ids go first, but for those that wait for something which this one needn't: they join later.
+    let members = set.filter { $0 >= id }
+    let isFirst = !seekers.contains { $0.id < id && $0.stand == .free && set.contains($0.id) }
+    guard isFirst, members.count == set.count || hasMajority(members, now) else {
+      if now >= stableSince + settings.joinTimeout {
+        waiting = seekers.first { $0.id == set[0] }.map { .turn($0.address) }
+      }
+      return
+    }
+    ballot += 1
+    let cluster = foundingID(members, now, &chance)
+    let founders = members.map { member in
+      Founder(id: member, address: seekers.first { $0.id == member }?.address ?? .none)
+    }
+    let founding = Founding(
+      ballot: ballot, cluster: cluster, copies: settings.copies, founders: founders)
+    promise = (founding, now + settings.promise)
+    proposal = Proposal(founding: founding, started: now, promised: [id], nextSend: now)
+    pursue(proposal!, now, &chance)
+  }
+
+  /// An id for a cluster of these founders, which begins with their lowest feature level.
+  private func foundingID(_ founders: [NodeID], _ now: UInt64, _ chance: inout Chance) -> ClusterID {
+    let drawn = chance.drawID()
+    let level = seekers.reduce(settings.level) { founders.contains($1.id) ? min($0, $1.level) : $0 }
+    guard level > 0 else { return ClusterID(high: drawn.high, low: drawn.low) }
+    let restores = snapshots.best > .none && level >= Feature.restarts.level
+    return ClusterID(level: level, wall: epoch &+ now / ClusterSettings.millisecond, random: drawn, restores: restores)
+  }
+
+  /// What must change before this node founds a cluster, if anything.
+  private mutating func obstacle(_ now: UInt64) -> Waiting? {
+    if seekers.isEmpty, let address = outsiders.member(now), !settings.has(.foundsBesides) {
+      stableSince = now
+      return .key(address)
+    }
+    if let other = seekers.first(where: { $0.stand == .hasNeighbour && set.contains($0.id) }) {
+      return .hearsay(other.address)
+    }
+    if let obstacle = snapshots.obstacle(now) { return obstacle }
+    if !watch.list.unresolved.isEmpty { return .names(watch.list.unresolved) }
+    if !hasMajority(set, now) {
+      let since = now - min(now, settings.seekerSilence)
+      return .addresses(
+        heard: watch.count(since: since, where: isCounted(set)), of: watch.count,
+        silent: watch.silent(since: since, where: isCounted(set)))
+    }
+    let expect = seekers.reduce(UInt8(clamping: settings.expect)) { max($0, set.contains($1.id) ? $1.expect : 0) }
+    return set.count < expect ? .nodes(heard: set.count, of: Int(expect)) : nil
+  }
+
+  /// Whether these founders are at more than half of the addresses that `--join` lists and this node's own. Two
+  /// foundings with the same list have a founder in common then, who promises to one of them.
+  private func hasMajority(_ founders: [NodeID], _ now: UInt64) -> Bool {
+    if watch.list.isEmpty || settings.has(.foundsInMinority) { return true }
+    let since = now - min(now, settings.seekerSilence)
+    return 2 * watch.count(since: since, where: isCounted(founders)) > watch.count
+  }
+
+  /// Whether a node that is heard counts: one of the founders, or anyone where there is no room for more founders.
+  private func isCounted(_ founders: [NodeID]) -> (NodeID) -> Bool {
+    let isFull = founders.count == Founder.maximumCount
+    return { isFull || founders.contains($0) }
+  }
+
+  /// How long the set must not have changed. While others are heard that don't hear this node, all may still be
+  /// settling, and those of lower ids go first; but they may never hear it.
+  private func patience(_ now: UInt64) -> UInt64 {
+    if seekers.isEmpty { return settings.settle * (outsiders.precede(now) ? 2 : 1) }
+    let isLowest = id < seekers[0].id
+    let isWhole = set.count == seekers.count + 1 || (isLowest && set.count == Founder.maximumCount)
+    return settings.settle * (isWhole ? 1 : isLowest ? 3 : 6)
+  }
+
+  private mutating func pursue(_ current: Proposal, _ now: UInt64, _ chance: inout Chance) {
+    if current.promised.count == current.founding.founders.count {
+      proposal = nil
+      founded = (current.founding, true)
+      tell(current.founding, .founded(current.founding))
+    } else if now >= current.started + settings.foundingRound {
+      abandon(now, &chance)
+    } else if now >= current.nextSend {
+      proposal?.nextSend = now + settings.seekerHello
+      tell(current.founding, .propose(current.founding), except: current.promised)
+    }
+  }
+
+  /// Gives the proposal up for good, and waits for a time left to chance.
+  private mutating func abandon(_ now: UInt64, _ chance: inout Chance) {
+    guard let given = proposal?.founding else { return }
+    proposal = nil
+    promise = nil
+    stableSince = now + chance.below(settings.settle)
+    tell(given, .abandon(FoundingReply(ballot: given.ballot, cluster: given.cluster)))
+  }
+
+  private mutating func tell(_ founding: Founding, _ body: BeaconBody, except: [NodeID] = []) {
+    for founder in founding.founders where founder.id != id && !except.contains(founder.id) {
+      output.append(Message(to: (founder.id, founder.address), cluster: .none, body: body))
+    }
+  }
+
+  /// Takes a proposal: promises if it is free to.
+  mutating func receive(
+    propose founding: Founding, from: NodeID, _ address: PeerAddress, _ now: UInt64, _ chance: inout Chance
+  ) {
+    guard founding.founders.first?.id == from, founding.founders.contains(where: { $0.id == id }) else { return }
+    // Of two that propose to each other, the lower goes on.
+    if proposal != nil, from < id { abandon(now, &chance) }
+    let reply = FoundingReply(ballot: founding.ballot, cluster: founding.cluster)
+    let isRepeated = promise?.founding == founding
+    let isNext =
+      promise.map { $0.until <= now || ($0.founding.founders[0].id == from && $0.founding.ballot < founding.ballot) }
+      ?? true
+    guard target == nil, proposal == nil, isRepeated || isNext || settings.has(.promisesTwice) else {
+      return output.append(Message(to: (from, address), cluster: .none, body: .decline(reply)))
+    }
+    if !isRepeated {
+      if promised.count == ClusterLimits.promises { promised.removeFirst() }
+      promised.append(founding)
+    }
+    promise = (founding, now + settings.promise)
+    output.append(Message(to: (from, address), cluster: .none, body: .promise(reply)))
+  }
+
+  /// Takes a promise; the last one founds the cluster, if it isn't too late.
+  mutating func receive(promise reply: FoundingReply, from: NodeID, _ now: UInt64, _ chance: inout Chance) {
+    guard let current = proposal, current.founding.cluster == reply.cluster, current.founding.ballot == reply.ballot,
+      current.founding.founders.contains(where: { $0.id == from }), !current.promised.contains(from)
+    else { return }
+    guard now < current.started + settings.foundingRound else { return abandon(now, &chance) }
+    proposal!.promised.append(from)
+    pursue(proposal!, now, &chance)
+  }
+
+  /// Takes a refusal: a later attempt may do better.
+  mutating func receive(decline reply: FoundingReply, _ now: UInt64, _ chance: inout Chance) {
+    if proposal?.founding.cluster == reply.cluster { abandon(now, &chance) }
+  }
+
+  /// Takes the proposer's word that it has given up.
+  mutating func receive(abandon reply: FoundingReply, from: NodeID) {
+    if let promise, promise.founding.cluster == reply.cluster, promise.founding.founders[0].id == from {
+      self.promise = nil
+    }
+  }
+
+  /// Takes the news of a founded cluster. Only its proposer says so, and only to its founders.
+  mutating func receive(founded founding: Founding, from: NodeID) {
+    guard founding.founders[0].id == from, founding.founders.contains(where: { $0.id == id }), target == nil else {
+      return
+    }
+    if let promise, promise.founding.cluster != founding.cluster { return }
+    founded = (founding, false)
+  }
+
+  /// A datagram of the cluster that this node has promised to found: it is founded.
+  mutating func heard(cluster: ClusterID) {
+    guard proposal == nil, promise == nil || promise!.founding.cluster == cluster else { return }
+    if let founding = promised.last(where: { $0.cluster == cluster }) { founded = (founding, false) }
+  }
+
+  // MARK: Hearing others
+
+  /// Takes a beacon: another seeker's, or a member's, whose cluster is then to be joined and none founded.
+  mutating func receive(
+    hello: Hello, from: NodeID, _ address: PeerAddress, cluster: ClusterID, _ now: UInt64, _ chance: inout Chance
+  ) {
+    watch.note(from, address, now)
+    guard hello.isMember else { return note(hello, from, address, now) }
+    guard cluster != .none else { return }
+    if hello.notes.clusterLevel > settings.level {
+      // It would not be let in.
+      noteNeighbour(hello, cluster, address, isBinding: true, now)
+      outdatedBy = (hello.notes.clusterLevel, now)
+      return
+    }
+    noteNeighbour(hello, cluster, address, now)
+    seekers.removeAll { $0.id == from }
+    heard(cluster: cluster)
+    // A promise to another cluster is waited for.
+    if founded != nil || (promise != nil && proposal == nil) { return }
+    let isLed = hello.leader != .none
+    if let shunned, shunned.cluster == cluster, now < shunned.until, claims(hello) == (false, false) { return }
+    if proposal != nil { abandon(now, &chance) }
+    let leader = isLed ? hello.leader : from
+    let leaderAddress = leader == from ? address : hello.leaderAddress
+    // One that can't let this node in, or hasn't for long, gives way to another.
+    if let target, target.cluster != cluster, isLed, !target.isLed || now >= target.since + settings.joinTimeout {
+      self.target = nil
+    }
+    if target == nil {
+      target = Target(
+        cluster: cluster, leader: leader, address: leaderAddress, isLed: isLed, since: now, nextSend: now)
+    } else if target?.cluster == cluster, isLed {
+      if target?.leader != leader { target?.nextSend = now }
+      target?.leader = leader
+      target?.address = leaderAddress
+      target?.isLed = true
+    }
+    if let known = target, known.cluster == cluster { target?.level = max(known.level, hello.notes.clusterLevel) }
+  }
+
+  private mutating func note(_ hello: Hello, _ from: NodeID, _ address: PeerAddress, _ now: UInt64) {
+    snapshots.note(hello.notes.offer, from: from, address, now)
+    let seeker = Seeker(
+      id: from, address: address, heard: now, expect: hello.expect, seen: hello.seen, level: hello.notes.level,
+      stand: Stand(rawValue: hello.size) ?? .free)
+    if let place = seekers.firstIndex(where: { $0.id >= from }) {
+      if seekers[place].id == from { seekers[place] = seeker } else { seekers.insert(seeker, at: place) }
+    } else {
+      seekers.append(seeker)
+    }
+    // A new seeker may be one that will be heard by all: let it settle, and tell it soon that it was heard.
+    if seekers.count > ClusterLimits.seekers { seekers.removeLast() }
+  }
+}

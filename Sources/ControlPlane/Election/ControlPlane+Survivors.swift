@@ -1,0 +1,75 @@
+import ServerWire
+import Topology
+import Wire
+
+// What is left of a cluster of which most voters are dead for good: no majority will ever elect a leader again. So all
+// members that may be alive do it together (Survivors.tla). One that is merely silent keeps them from it.
+extension ControlPlane {
+  /// Takes a beacon as news of those that should be at its address ★ (`ProofRule`), and of members that this node
+  /// doesn't know ★ (`HearRule`).
+  func witness(_ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64) {
+    for member in parts.news.addresses where member.address == address && member.id != beacon.source {
+      successors.note(member.id, now)
+    }
+    strangers.note(sender: beacon.source, at: address, now)
+    guard hello.isMember else { return successors.note(seeker: beacon.source, now) }
+    guard beacon.cluster == cluster, parts.hasTopology else { return }
+    if parts.topology.slot(of: beacon.source) != nil {
+      successors.note(participant: beacon.source)
+    } else if hello.index > parts.raft.lastIndex {
+      strangers.note(beacon.source, at: address, index: hello.index, now)
+    }
+  }
+
+  /// Whether another process has a member's address, or an operator gave it up.
+  func isDead(_ member: Member, _ topology: Topology) -> Bool {
+    if settings.has(.buriesTheSilent), member.id != id, !isHeard(member.id) { return true }
+    return successors.prove(member.id) || member.state == .down && isReplaced(member, topology)
+  }
+
+  private func isHeard(_ node: NodeID) -> Bool {
+    parts.hasMembership && parts.membership.health(node)?.state == .healthy
+  }
+
+  /// Tells the log who is left, as long as nobody leads and most voters are dead.
+  func rally(_ now: UInt64) {
+    guard restart == nil, parts.raft.leader == nil, parts.hasTopology, let since = leaderlessSince,
+      now >= since + settings.electionTimeout, !successors.isEmpty || settings.has(.buriesTheSilent)
+    else { return parts.raft.survivors.isEmpty ? () : parts.raft.rely(on: []) }
+    let survivors = survivors(now)
+    if survivors != parts.raft.survivors { parts.raft.rely(on: survivors, opening: skippedEpochs(now)?.encoded()) }
+  }
+
+  /// The dead may have gone on without the survivors, and given values revisions that clients still have. Those must
+  /// not come again, nor lower ones.
+  private func skippedEpochs(_ now: UInt64) -> TopologyCommand? {
+    guard parts.topology.permits(.skippedEpochs), !settings.has(.skipsNoEpochs) else { return nil }
+    let unseen = (now - leaseHeld + settings.lease) / ClusterSettings.millisecond
+    return .skipEpochs(UInt32(clamping: unseen / Epoch.milliseconds))
+  }
+
+  /// All members that aren't dead, learners too, since any of them may know most; none where they needn't or mustn't go
+  /// on by themselves.
+  private func survivors(_ now: UInt64) -> [NodeID] {
+    var members = parts.topology.members.compactMap { $0 }
+    guard members.contains(where: { $0.id == id }) else { return [] }
+    // What the log has beyond the topology may have been committed.
+    var index = parts.raft.applied.next
+    while index <= parts.raft.lastIndex {
+      if let entry = parts.raft.entry(at: index), entry.kind == .command,
+        case .addMember(let member)? = try? TopologyCommand(decoding: entry.payload),
+        !members.contains(where: { $0.id == member.id })
+      {
+        members.append(member)
+      }
+      index = index.next
+    }
+    // A member that this node doesn't know knows more: it has to lead, or the one that let it in.
+    if strangers.mayKnowMore(than: parts.raft.lastIndex, members: members, now) { return [] }
+    let dead = members.filter { $0.id != id && (isDead($0, parts.topology) || successors.isBlank($0.id, now)) }
+      .map(\.id)
+    let voters = parts.raft.voters
+    guard !voters.isEmpty, 2 * voters.count(where: { !dead.contains($0) }) <= voters.count else { return [] }
+    return members.map(\.id).filter { !dead.contains($0) }
+  }
+}

@@ -1,0 +1,117 @@
+import Topology
+import Wire
+
+/// The leader's decisions about members that it hears, but whose links or cores do not work: which to take out of
+/// service, and which may return.
+struct FailoverPlan {
+  private let topology: Topology
+  private let graph: FaultGraph
+  /// By slot: whether the leader hears the member, and whether it also is active or has work to do before it leaves.
+  private let isHeard: [Bool]
+  private let isServing: [Bool]
+
+  /// - Parameter isHeard: by slot; true for the leader itself.
+  init(_ topology: Topology, _ reports: FaultReports, isHeard: [Bool]) {
+    self.topology = topology
+    self.isHeard = isHeard
+    let members = topology.members
+    // A stop waits for every keeper's final snapshot, so one that cannot save it must make way for the others.
+    let keepers = topology.isClosing && topology.keepers.count > 1 ? topology.keepers.map(\.id) : []
+    let isServing = members.indices.map { slot in
+      guard isHeard[slot], let member = members[slot] else { return false }
+      guard member.state == .leaving else { return member.state == .active }
+      return topology.holdsPartitions(MemberSlot(slot)) || keepers.contains(member.id)
+    }
+    self.isServing = isServing
+    graph = FaultGraph(
+      members.map { $0.flatMap { reports[$0.id] } },
+      includes: members.indices.map { isServing[$0] || isHeard[$0] && members[$0]?.state == .down })
+  }
+
+  /// The number of a member's links that are suspected or have failed.
+  func linkFaults(of slot: Int) -> Int { graph.neighbours[slot].count }
+
+  /// Whether one of the member's cores has stopped.
+  func hasStalledCore(_ slot: Int) -> Bool { graph.isStalled[slot] }
+
+  /// The members to which a member's links have failed.
+  func unreachable(from slot: Int) -> [NodeID] { graph.failed[slot].map { topology.members[$0]!.id } }
+
+  /// The members to take out of service now. None, unless a majority that reaches each other remains.
+  ///
+  /// - Parameter canResign: whether another voter could lead instead of `leader`.
+  func victims(leader: Int, canResign: Bool, _ history: FailureHistory) -> [Int] {
+    var isPresent = isServing
+    // If all others leave, a member that is down is the only one that can keep the data. They make way for it.
+    let needsHeir = topology.needsHeir
+    func isHeir(_ slot: Int) -> Bool { needsHeir && topology.members[slot]?.state == .down }
+    func canSpare(_ slot: Int) -> Bool {
+      guard slot != leader || canResign else { return false }
+      return topology.canSpare(MemberSlot(slot), present: isPresent) || isUseless(slot, present: isPresent)
+    }
+    // Suspected links choose the victim, but only a failed one between serving members is a reason to act.
+    func isAtFault(_ slot: Int) -> Bool {
+      isPresent[slot] && (graph.isStalled[slot] || graph.failed[slot].contains { isPresent[$0] || isHeir($0) })
+    }
+    guard isServing.indices.contains(where: isAtFault) else { return [] }
+    let cover = graph.cover { slot in
+      let member = topology.members[slot]!
+      let reasons = [!isServing[slot] && !isHeir(slot), canSpare(slot), member.state == .leaving]
+      let rank = reasons.reduce(0) { 2 * $0 + ($1 ? 1 : 0) }
+      return (rank * 256 + min(history.failures(of: member.id), 255)) * 2 + (slot == leader ? 0 : 1)
+    }
+    let counted = isServing.indices.filter {
+      isServing[$0] || topology.members[$0]?.state == .active || topology.members[$0]?.state == .down
+    }
+    guard 2 * counted.count(where: { isHeard[$0] && !cover.contains($0) }) > counted.count else { return [] }
+    var victims: [Int] = []
+    for slot in cover where isAtFault(slot) && canSpare(slot) {
+      victims.append(slot)
+      isPresent[slot] = false
+    }
+    return victims
+  }
+
+  /// The members that cannot serve all keys, although both ends of their failed link work and must stay in service, as
+  /// with one copy per partition. None, unless another member remains for their clients.
+  var stranded: [Int] {
+    let serving = isServing.indices.filter { isServing[$0] }
+    func works(_ slot: Int) -> Bool {
+      isServing[slot] && !graph.isStalled[slot] && 2 * graph.neighbours[slot].count { isServing[$0] } < serving.count
+    }
+    let stranded = serving.filter { works($0) && graph.failed[$0].contains(where: works) }
+    let remains = serving.contains { works($0) && topology.members[$0]!.state == .active && !stranded.contains($0) }
+    return remains ? stranded : []
+  }
+
+  /// Whether keeping a member in service helps none of the partitions that would stall without it, while it harms all
+  /// others that it owns: most members cannot reach it, or a core has stalled and it has no partition's only copy.
+  private func isUseless(_ slot: Int, present: [Bool]) -> Bool {
+    if 2 * graph.failed[slot].count(where: { present[$0] }) > present.count(where: { $0 }) - 1 { return true }
+    return graph.isStalled[slot] && !topology.partitions.contains { $0.synced == [MemberSlot(slot)] }
+  }
+
+  /// Whether a member that is down would disturb those that serve. If partitions are stalled without it, a few bad
+  /// links are the lesser evil: it is taken out again once they have an owner.
+  func isFaulty(_ slot: Int) -> Bool {
+    let faults = graph.neighbours[slot].count { isServing[$0] }
+    guard faults > 0, !graph.isStalled[slot] else { return graph.isStalled[slot] }
+    return 2 * faults >= isServing.count { $0 } || !endsStall(slot)
+  }
+
+  /// Whether the cluster cannot wait for a member's back-off to end.
+  func isNeeded(_ slot: Int) -> Bool {
+    let expected = topology.members.count { $0?.state == .active || $0?.state == .down }
+    let active = topology.members.indices.count { isHeard[$0] && topology.members[$0]?.state == .active }
+    return 2 * active <= expected
+      || topology.partitions.contains { topology.isStalled($0) && $0.synced.contains(MemberSlot(slot)) }
+  }
+
+  /// Whether a stalled partition would get an owner if this member returned.
+  private func endsStall(_ slot: Int) -> Bool {
+    topology.partitions.contains { entry in
+      topology.isStalled(entry) && entry.synced.contains(MemberSlot(slot))
+        && entry.synced.count { isServing[Int($0)] } + 1 >= entry.promisesNeeded
+    }
+  }
+}

@@ -1,0 +1,59 @@
+import Topology
+import Wire
+
+/// A member's part of failure detection: which of its cores' observations count, and when to send them to the leader.
+struct FaultReporter: Sendable {
+  /// As the cores reported them.
+  var observed = LocalFaults()
+  /// The same without links to members that answer no datagrams either: leases deal with those.
+  private(set) var current = LocalFaults()
+  /// When each of those members was last seen unhealthy.
+  private var unhealthyAt: [NodeID: UInt64] = [:]
+  private var nextReport: UInt64 = 0
+  private var drainedUntil: UInt64 = 0
+
+  /// Whether there is nothing to report and nothing to withdraw.
+  var isIdle: Bool { observed.isEmpty && current.isEmpty }
+
+  /// Takes the leader's request to turn clients away. It is repeated while it holds, and must outlast an election.
+  mutating func drain(_ settings: ClusterSettings, _ now: UInt64) { drainedUntil = now + 10 * settings.faultReport }
+
+  /// Updates `current`. Returns whether a report is due: at once after a change, and periodically while faults last.
+  mutating func update(_ settings: ClusterSettings, _ now: UInt64, isUnhealthy: (NodeID) -> Bool) -> Bool {
+    var next = LocalFaults(stalledCores: observed.stalledCores)
+    var recent: [NodeID: UInt64] = [:]
+    for var link in observed.links {
+      recent[link.node] = isUnhealthy(link.node) ? now : unhealthyAt[link.node]
+      if let time = recent[link.node] {
+        if time == now { continue }
+        // After a complete outage, datagrams get through before the links have reconnected.
+        if now < time + settings.reconnectGrace { link.isFailed = false }
+      }
+      next.links.append(link)
+    }
+    unhealthyAt = recent
+    next.isDrained = now < drainedUntil && !next.links.isEmpty
+    guard next != current || !next.isEmpty && now >= nextReport else { return false }
+    current = next
+    nextReport = now + settings.faultReport
+    return true
+  }
+}
+
+/// The reports that the leader has received recently.
+struct FaultReports: Sendable {
+  private var reports: [NodeID: (report: FaultReport, expiry: UInt64)] = [:]
+
+  var isEmpty: Bool { reports.isEmpty }
+
+  subscript(node: NodeID) -> FaultReport? { reports[node]?.report }
+
+  /// Replaces a member's report. Several of its repetitions may be lost before it expires.
+  mutating func note(_ report: FaultReport, of node: NodeID, _ settings: ClusterSettings, _ now: UInt64) {
+    reports[node] = report.isEmpty ? nil : (report, now + 5 * settings.faultReport)
+  }
+
+  mutating func expire(_ now: UInt64) {
+    if !reports.isEmpty { reports = reports.filter { now < $0.value.expiry } }
+  }
+}

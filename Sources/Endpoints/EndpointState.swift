@@ -1,0 +1,101 @@
+import Basics
+import Engine
+import ServerWire
+import Topology
+import Wire
+
+/// One core's endpoints, and the state that their tasks share.
+final class EndpointState {
+  var watches = WatchState()
+  var pools = WorkerPools()
+  /// Copies on any core of this node that make no progress.
+  var stalledCopies = StalledCopies()
+  var removedMembers = RemovedMembers()
+  /// Used on core 0 only.
+  private var warningLog = NodeWarningLog()
+}
+
+extension EndpointState: EndpointService {
+  var table: EndpointTable { Endpoint.table }
+
+  func listMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem) {
+    try ListingTask(name, ListingQuery(request.head, request.bytes, &core), request.entry, &core).start(&core)
+  }
+
+  func configureMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem) {
+    let task = try MapSettingsTask(name, MapSettings(core.turn.scratch.plainJSON(request.body)), &core)
+    task.replyTo = core.openGap(request.entry)
+    task.start(&core)
+  }
+
+  func serveSettings(
+    _ operation: UnsafePointer<Operation>, _ core: inout Core, _ target: (inout Core) -> ReplyTarget
+  ) -> OperationResult? {
+    MapSettingsTask.serve(operation, &core, target)
+  }
+
+  func readLog(_ request: LogRequest, position: UInt64?, _ core: inout Core) throws(Problem) {
+    try LogReadTask(request, position: position, &core).start(&core)
+  }
+
+  func writeLog(_ operation: Operation, _ entry: BatchEntry, _ core: inout Core) {
+    LogWriteTask(entry, operation).start(&core)
+  }
+
+  func addWorker(_ token: WaitToken, wantsJSON: Bool, for topic: JobTopic, _ core: inout Core) {
+    WorkerPools.add(WorkerPool.Worker(token: token, wantsJSON: wantsJSON), for: topic, &core)
+  }
+
+  var deadline: UInt64 { min(watches.deadline, pools.deadline) }
+
+  func serveWatchers(_ core: inout Core) { if core.monotonic >= watches.deadline { WatchState.turn(&core) } }
+
+  func serveWorkers(_ core: inout Core) { if !pools.isEmpty { WorkerPools.turn(&core) } }
+
+  func viewChanged(from old: ClusterView?, to new: ClusterView, now: UInt64) {
+    removedMembers.update(from: old, to: new, now: now)
+  }
+
+  func noteStalls(_ counts: StallCounts) -> Bool { stalledCopies.note(counts) }
+
+  func reviewHealth(_ core: inout Core) {
+    // Every core must notice that the node has become ready, not only those that happen to receive a probe.
+    var report = core.report
+    if report.view != nil { report.updateWasReady() }
+    core.setWasReady(report.wasReady)
+    guard core.index == 0 else { return }
+    for line in warningLog.lines(for: report.nodeWarnings, node: report.nodeName, now: core.monotonic) {
+      core.log(line.level, line.text)
+    }
+  }
+
+  func checkInvariants(_ core: borrowing Core) -> String? {
+    for case let reader as WatchReader in core.registeredTasks {
+      if let client = reader.client, !core.isRegistered(client.id) { return "a reader's client is gone" }
+    }
+    for subscription in watches.subscriptions where !core.isRegistered(subscription.reader.id) {
+      return "a subscription isn't registered"
+    }
+    return watches.checkInvariants() ?? pools.checkInvariants()
+  }
+}
+
+extension TaskContext where Self: ~Copyable {
+  /// The state that the tasks of this core share.
+  var state: EndpointState { unsafeDowncast(endpoints, to: EndpointState.self) }
+  /// The current state of the node and its cluster.
+  var report: NodeReport { NodeReport(self) }
+}
+
+extension Core {
+  /// Makes a core that serves the whole API; `wall` is the time of its first turn, as that of `beginTurn`.
+  package init(_ configuration: CoreConfiguration, wall: UInt64) {
+    self.init(configuration, endpoints: EndpointState(), wall: wall)
+  }
+
+  /// What `/readyz` and `/livez` would answer on this core.
+  package var probes: (isReady: Bool, isLive: Bool) {
+    var report = report
+    return (report.checkReadiness() == nil, !report.needsRestart)
+  }
+}

@@ -1,0 +1,59 @@
+import Basics
+import Engine
+import ServerWire
+import Topology
+
+extension Endpoint {
+  /// Every resource of the API beside keys and maps.
+  static let table = EndpointTable([
+    .status, .live, .ready, .health, .metrics, .batch, .cluster, .ring, .lost, .recover, .watch, .session,
+    .snapshot, .maps, .logs, .usage,
+  ])
+}
+
+// Those that tasks serve.
+extension Endpoint {
+  fileprivate static let metrics = Endpoint(path: "metrics", route: .metrics) { (core, request) throws(Problem) in
+    MetricsTask(request.entry, .metrics).start(&core)
+  }
+
+  fileprivate static let lost = Endpoint(path: "v1/lost", route: .status, role: .read) {
+    (core, request) throws(Problem) in
+    try LostWritesTask(request, &core).start(&core)
+  }
+
+  fileprivate static let maps = Endpoint(path: "v1/maps", route: .status, concernsKeys: true) {
+    (core, request) throws(Problem) in
+    try CatalogTask(.maps, request, &core).start(&core)
+  }
+
+  fileprivate static let logs = Endpoint(path: "v1/logs", route: .status, concernsKeys: true) {
+    (core, request) throws(Problem) in
+    try CatalogTask(.logs, request, &core).start(&core)
+  }
+
+  fileprivate static let usage = Endpoint(path: "v1/usage", route: .status) { (core, request) throws(Problem) in
+    try UsageTask(request, &core).start(&core)
+  }
+
+  fileprivate static let batch = Endpoint(
+    path: "v1/batch", route: .batch, takesPost: true, concernsKeys: true, bodyLimit: { $0.batchBody },
+    serve: { (core, request) throws(Problem) in
+      let batch = try BatchRequest(request, &core)
+      BatchTask(request.entry, batch).start(&core)
+    })
+
+  fileprivate static let watch = Endpoint(
+    path: "v1/watch", route: .list, concernsKeys: true, isEventStream: true,
+    serve: { (core, request) throws(Problem) in try WatchTask(request, &core).start(&core) })
+
+  static let snapshot = Endpoint(
+    path: "v1/snapshot", route: .list, takesBoth: true, concernsKeys: true, servesWhileClosing: true,
+    bodyLimit: { (1 << 20) + $0.editedValue }, advice: " Use kvd restore for larger snapshots.",
+    serve: { (core, request) throws(Problem) in
+      guard core.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
+      if request.head.pointee.method == .post { return try RestoreTask(request, &core).start(&core) }
+      try core.access.checkAllMaps(request.entry.connection, .read)
+      try SnapshotTask(request, &core).start(&core)
+    })
+}

@@ -1,0 +1,85 @@
+import Basics
+import Topology
+import Wire
+
+extension Problem {
+  static var tooManyReplicas: Problem {
+    Problem(
+      .invalid,
+      "replicas must not exceed the cluster's --replicas: all maps share the same partitions and copies."
+    )
+  }
+  static var settingsUnknown: Problem {
+    Problem(
+      .unknownResult, "Unknown: the cluster has not confirmed the settings in time. Read them, or set them again.")
+  }
+  static var settingsConflict: Problem {
+    Problem(.conflict, "This map's settings were changed concurrently. Read them, and set them again.")
+  }
+}
+
+extension MapSettings {
+  /// Reads the body of `PUT /v1/maps/{map}`: an object of the four settings, each optional.
+  init(_ body: UnsafeRawBufferPointer) throws(Problem) {
+    self.init()
+    let document: JSONValue
+    do {
+      document = try JSONValue(validating: body)
+    } catch {
+      throw Problem(.invalid, "The body is not valid JSON (RFC 8259).")
+    }
+    guard document.kind == .object else { throw Problem(.invalid, "Map settings must be a JSON object.") }
+    try document.refuseRepeatedSettings()
+    var members = document.members()
+    while let member = members.next() { try read(member) }
+  }
+
+  private mutating func read(_ member: JSONMember) throws(Problem) {
+    let names: [StaticString] = ["replicas", "mode", "ttl", "history"]
+    if member.value.kind == .null, names.contains(where: member.name.isString) { return }
+    if member.name.isString("replicas") {
+      guard let count = member.value.wholeNumber, count >= 1, count <= 64 else {
+        throw Problem(.invalid, "replicas must be an integer from 1 to 64.")
+      }
+      replicas = UInt16(count)
+    } else if member.name.isString("mode") {
+      if member.value.isString("replicated") {
+        mode = .replicated
+      } else if member.value.isString("cache") {
+        mode = .cache
+      } else if member.value.isString("checked") {
+        mode = .checked
+      } else {
+        guard member.value.isString("atomic") else {
+          throw Problem(.invalid, "mode must be replicated, cache, atomic or checked.")
+        }
+        mode = .atomic
+      }
+    } else if member.name.isString("ttl") {
+      guard let milliseconds = member.value.parse(\.asDuration) else {
+        throw Problem(.invalid, "ttl must be a duration such as 500ms, 30s, 5m, 1h or 2d; 0 for none.")
+      }
+      timeToLive = milliseconds
+    } else if member.name.isString("history") {
+      guard let bytes = member.value.parse(\.asSize) else {
+        throw Problem(.invalid, "history must be a size such as 64MiB.")
+      }
+      history = bytes
+    } else {
+      throw Problem(.invalid, "Unsupported setting. The settings are replicas, mode, ttl and history.")
+    }
+  }
+
+  /// The settings as a JSON object.
+  var json: [UInt8] {
+    let duration = [UInt8](unsafeUninitializedCapacity: 32) { $1 = Text.writeDuration(timeToLive, to: $0.baseAddress!) }
+    var json = JSONWriter()
+    json.object {
+      if replicas == 0 { $0.add("replicas", nil) } else { $0.add("replicas", replicas) }
+      $0.add("mode", mode.name.description)
+      $0.add("ttl", utf8: duration.span.bytes)
+      $0.add("history", history)
+    }
+    return json.bytes
+  }
+}

@@ -1,0 +1,69 @@
+import Basics
+import Engine
+import Wire
+
+extension CoreMetrics {
+  /// The body of `/metrics`.
+  func text(_ report: NodeReport) -> [UInt8] {
+    var text = MetricsText()
+    text.describe("kvd_requests_total", "counter", "Requests answered, by route and status class.")
+    for route in Route.allCases {
+      for statusClass in 1...5 {
+        let count = values[Metrics.requestIndex(route, statusClass)]
+        if count > 0 || statusClass == 2 {
+          text.add("kvd_requests_total{route=\"\(route.name)\",code=\"\(statusClass)xx\"} \(count)")
+        }
+      }
+    }
+    appendLatencies(to: &text)
+    for (counter, name, help) in Metrics.described {
+      text.describe(name, "counter", help)
+      text.add("\(name) \(values[Metrics.counterIndex(counter)])")
+    }
+    let described: [(Gauge, String, String, String)] = [
+      (.connections, "kvd_connections", "gauge", "Open connections."),
+      (.keys, "kvd_keys", "gauge", "Keys stored."),
+      (.usedBytes, "kvd_memory_used_bytes", "gauge", "Bytes of memory in use for logs, tables and bodies."),
+      (.limitBytes, "kvd_memory_limit_bytes", "gauge", "Bytes of memory that --memory allows."),
+      (.liveBytes, "kvd_log_live_bytes", "gauge", "Bytes of live records."),
+      (.deadBytes, "kvd_log_dead_bytes", "gauge", "Bytes of records that compaction will reclaim."),
+      (.expired, "kvd_expired_total", "counter", "Keys that expired."),
+      (.evicted, "kvd_evicted_total", "counter", "Keys that were evicted to free memory."),
+      (.linksUp, "kvd_links_up", "gauge", "Links to other nodes that are up, over all cores."),
+      (.linksDown, "kvd_links_down", "gauge", "Links to other nodes that are connecting or waiting to reconnect."),
+      (.relaying, "kvd_relaying", "gauge", "Forwarded operations that are waiting for a result."),
+      (.waiting, "kvd_answers_waiting", "gauge", "Responses that are waiting for other nodes."),
+      (.committed, "kvd_commits_total", "counter", "Writes stored on this node, from clients and from replication."),
+      (.lost, "kvd_lost_writes_total", "counter", "Writes that a failover dropped here; /v1/lost lists them."),
+    ]
+    for (gauge, name, type, help) in described {
+      text.describe(name, type, help)
+      text.add("\(name) \(self[gauge])")
+    }
+    text.describe("kvd_turn_max_cpu_seconds", "gauge", "The most CPU time that one event loop iteration has taken.")
+    text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(self[.longestTurn]))")
+    report.appendClusterMetrics(to: &text)
+    if report.view != nil { text.addDatagrams(values[(Metrics.valueCount + Gauge.allCases.count)...]) }
+    text.describe("kvd_info", "gauge", "Version and name of the node.")
+    text.add("kvd_info{version=\"\(report.version)\",name=\"\(MetricsText.escape(report.nodeName))\"} 1")
+    text.describe("kvd_uptime_seconds", "gauge", "Seconds since the node started.")
+    text.add("kvd_uptime_seconds \(report.uptime)")
+    return text.bytes
+  }
+
+  private func appendLatencies(to text: inout MetricsText) {
+    let name = "kvd_request_duration_seconds"
+    text.describe(name, "histogram", "Time from receiving a request to sending its response, by route.")
+    for route in Route.allCases {
+      var count = UInt64(0)
+      for bucket in 0..<Metrics.bucketCount {
+        count += values[Metrics.bucketIndex(route, bucket)]
+        let bound =
+          bucket < Metrics.bounds.count ? MetricsText.seconds(Metrics.bounds[bucket]) : "+Inf"
+        text.add("\(name)_bucket{route=\"\(route.name)\",le=\"\(bound)\"} \(count)")
+      }
+      text.add("\(name)_sum{route=\"\(route.name)\"} \(MetricsText.seconds(values[Metrics.sumIndex(route)]))")
+      text.add("\(name)_count{route=\"\(route.name)\"} \(count)")
+    }
+  }
+}

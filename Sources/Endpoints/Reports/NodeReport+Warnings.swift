@@ -1,0 +1,176 @@
+import Basics
+import Engine
+import ServerWire
+import Topology
+import Wire
+
+extension NodeReport {
+  /// All warnings for the operator, as shown by `/readyz?verbose`, `/health`, `/v1/cluster` and `kvd ls`.
+  var warnings: [Warning] {
+    let ofNode = memoryWarnings() + nodeWarnings.map(\.warning)
+    guard let view else { return ofNode }
+    let ofMemory = ofNode + evictionWarnings(view)
+    return ofMemory + waitingWarnings(view) + keyWarnings(view) + rivalWarnings(view) + quorumWarnings(view)
+      + stallWarnings(view) + retainedMemberWarnings
+      + copyWarnings(view) + capacityWarnings(view) + replicaWarnings(view) + sizeWarnings(view)
+      + ZoneReport.warnings(view) + departureWarnings(view)
+      + clockWarnings(view) + view.snapshotWarnings
+  }
+
+  /// The warnings that only this node can detect.
+  var nodeWarnings: [NodeWarning] {
+    let unready = wasReady || !hasQuorum ? nil : readiness?.warning(node: nodeName)
+    return faultWarnings + stalledCopies.warnings(node: nodeName, members: members)
+      + (unready.map { [$0] } ?? [])
+  }
+
+  private func memoryWarnings() -> [Warning] {
+    let names = fullNodes.joined(separator: ", ")
+    guard !names.isEmpty else { return [] }
+    let verb = fullNodes.count == 1 ? "has" : "have"
+    return [Warning(name: "memory", text: "Writes are refused: \(names) \(verb) no memory left. \(FullNodes.help)")]
+  }
+
+  /// The end of a warning about missing nodes: their names, and what the operator can do.
+  private static func remedy(_ names: [String]) -> String {
+    let nodes = names.isEmpty ? "their nodes" : names.sorted().joined(separator: ", ")
+    return "waiting for \(nodes). If they won't come back, start new nodes at their addresses, or run kvd recover."
+  }
+
+  private func quorumWarnings(_ view: ClusterView) -> [Warning] {
+    guard let topology = view.topology, !view.isForming, !hasLease, view.leader == nil else { return [] }
+    let missing = view.health.filter { $0.state == .unhealthy }.compactMap { topology.member($0.id) }.map(\.label)
+    guard !missing.isEmpty else { return [] }
+    return [
+      Warning(name: "quorum", text: "Writes require a majority of the cluster: \(Self.remedy(missing))")
+    ]
+  }
+
+  private func stallWarnings(_ view: ClusterView) -> [Warning] {
+    guard let topology = view.topology, topology.stalledCount > 0 else { return [] }
+    var count = 0
+    var missing: [MemberSlot] = []
+    for entry in topology.partitions where topology.isStalled(entry) {
+      count += 1
+      for slot in entry.synced where topology.members[Int(slot)]?.state == .down && !missing.contains(slot) {
+        missing.append(slot)
+      }
+    }
+    let names = missing.sorted().compactMap { topology.members[Int($0)] }.map(\.label)
+    let subject = count == 1 ? "1 partition accepts" : "\(count) partitions accept"
+    return [
+      Warning(
+        name: "stalled",
+        text: "\(subject) no writes, since too few of the nodes that hold them are up: \(Self.remedy(names))")
+    ]
+  }
+
+  private func clockWarnings(_ view: ClusterView) -> [Warning] {
+    guard view.clockError != 0 else { return [] }
+    let side = view.clockError > 0 ? "ahead of" : "behind"
+    return [
+      Warning(
+        name: "clock",
+        text:
+          "The clock of \(nodeName)'s machine is \(view.clockError.magnitude) s \(side) the cluster's time. "
+          + "Values still expire on time. Check the machine's time synchronisation.")
+    ]
+  }
+
+  private func rivalWarnings(_ view: ClusterView) -> [Warning] {
+    let preferred = preferredRival
+    return view.rivals.map {
+      let size = $0.size > 0 ? " of \($0.size) node\($0.size == 1 ? "" : "s")" : ""
+      let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"
+      return Warning(
+        name: "rivals",
+        text:
+          "Another cluster with the same name, \($0.cluster)\(size), is at \($0.address): \(use). Back up what you "
+          + "need from one of them, then restart its nodes so that they join the other.")
+    }
+  }
+}
+
+// MARK: Warnings that depend only on the view
+
+private func waitingWarnings(_ view: ClusterView) -> [Warning] {
+  view.waiting.map { [Warning(name: "waiting", text: "This node is waiting for its cluster. \($0.sentence)")] } ?? []
+}
+
+private func keyWarnings(_ view: ClusterView) -> [Warning] {
+  guard let address = view.outsider else { return [] }
+  return [
+    Warning(
+      name: "key",
+      text: "A node at \(address) has the same cluster name but a different key: give all nodes the same "
+        + "--cluster-key-file, or give that node a different --cluster name.")
+  ]
+}
+
+private func evictionWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, topology.members.contains(where: { $0?.evicts == true }) else { return [] }
+  let others = view.withoutEviction.map(\.label)
+  guard !others.isEmpty else { return [] }
+  let names = others.joined(separator: ", ")
+  return [
+    Warning(
+      name: "evict", text: "Nothing is evicted until all nodes have --evict lru. Without it: \(names).")
+  ]
+}
+
+/// Warns while the loss of one more node could stop writes.
+private func copyWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, topology.isWritten, !view.isForming else { return [] }
+  let thin = topology.thinCount
+  guard thin > 0 || topology.hasBrittleMajority else { return [] }
+  let what =
+    thin > 0 ? "\(thin) of \(partitionCount) partitions are under-replicated" : "The cluster has too few voters"
+  return [Warning(name: "copies", text: what + ": until they are restored, the loss of another node may stop writes.")]
+}
+
+/// Names the members that have too little memory for the configured number of copies.
+private func capacityWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, !view.isForming, topology.reducedCount > 0 else { return [] }
+  let names = topology.smallMembers.map(\.label).joined(separator: ", ")
+  return [
+    Warning(
+      name: "memory",
+      text:
+        "\(topology.reducedCount) of \(partitionCount) partitions have fewer than \(topology.copies) copies, since "
+        + "there is too little memory for more on \(names): raise --memory there, or add a node.")
+  ]
+}
+
+/// Warns if members disagree about `--replicas`, or if the cluster cannot adopt the value yet.
+private func replicaWarnings(_ view: ClusterView) -> [Warning] {
+  guard let topology = view.topology, !view.isForming else { return [] }
+  if let dispute = topology.copyDispute {
+    return [
+      Warning(
+        name: "replicas",
+        text:
+          "Nodes were started with different --replicas, \(dispute): the cluster keeps \(topology.copies) until all "
+          + "of them agree.")
+    ]
+  }
+  let own = min(view.identity.replicas, UInt8(Topology.maximumCopies))
+  guard own > 0, own != topology.copies, !topology.permits(.copies) else { return [] }
+  return [
+    Warning(
+      name: "replicas",
+      text:
+        "This node was started with --replicas \(own), but the cluster uses \(topology.copies): this can change once "
+        + "all nodes run version 0.2 or later.")
+  ]
+}
+
+private func sizeWarnings(_ view: ClusterView) -> [Warning] {
+  guard view.topology?.memberCount == 2 else { return [] }
+  return [Warning(name: "size", text: "A cluster of two nodes can't fail over safely: add a third.")]
+}
+
+/// While the node is leaving, reports the data that other members have yet to receive.
+private func departureWarnings(_ view: ClusterView) -> [Warning] {
+  guard let departure = view.departure, !departure.isEmpty, view.topology?.isClosing != true else { return [] }
+  return [Warning(name: "leaving", text: departure.sentence(hasLeader: view.leader != nil))]
+}

@@ -1,0 +1,76 @@
+import Basics
+import Engine
+import ServerWire
+import Topology
+import Wire
+
+/// `POST /v1/recover`: an operator declares that members are permanently lost, which the cluster cannot prove itself.
+///
+/// The node that receives the request treats them as dead until it hears from them, and notifies the leader. If there
+/// is no leader, every remaining node must receive the request; `kvd recover` does that.
+struct RecoveryRequest {
+  /// The names or ids of the lost members.
+  var names: [String] = []
+  /// Whether to stop waiting for a snapshot instead.
+  var concernsData = false
+
+  /// Validates and applies the request. Returns the response body, or nil if there is none.
+  func apply(to core: inout Core) throws(Problem) -> [UInt8]? {
+    if concernsData {
+      guard names.isEmpty else { throw Problem(.invalid, "data can't be combined with lost.") }
+      guard core.cluster.view?.awaitedData != nil else {
+        throw Problem(.conflict, "No node is waiting for a snapshot.")
+      }
+      core.propose(.restore(.abandon))
+      return nil
+    }
+    guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
+    guard let view = core.cluster.view else { throw .nothingToRecover }
+    guard let topology = view.topology, !view.isForming else { throw core.noCluster }
+    let hasDownMember = topology.members.contains { $0?.state == .down }
+    guard topology.stalledCount > 0 || !core.cluster.hasLease || hasDownMember else { throw .nothingToRecover }
+    let own = core.cluster.node
+    var lost: [Member] = []
+    for name in names {
+      let matches = topology.members.compactMap { $0 }.filter { "\($0.id)" == name || $0.label == name }
+      // Several members may have one name, if a lost node was replaced by another that was lost too.
+      let missing = matches.filter { member in
+        member.id != own && view.health.first { $0.id == member.id }?.state != .healthy
+      }
+      guard !matches.isEmpty else { throw .notAMember }
+      guard !missing.isEmpty else { throw .notLost }
+      lost += missing
+    }
+    for member in lost { core.giveUp(member.id) }
+    var json = JSONWriter()
+    json.object {
+      $0.array("lost") {
+        for member in lost {
+          $0.object {
+            $0.add("name", member.label)
+            $0.add("id", "\(member.id)")
+          }
+        }
+      }
+      $0.add("stalled", topology.stalledCount)
+      $0.add("quorum", core.cluster.hasLease)
+    }
+    return json.finish()
+  }
+}
+
+extension Problem {
+  static var nothingToRecover: Problem {
+    Problem(
+      .conflict, "No partition is waiting for lost nodes: each one with data has an owner. Nothing was changed.")
+  }
+  static var nobodyLost: Problem {
+    Problem(.invalid, "lost must list the permanently lost members by name or id, separated by commas.")
+  }
+  static var notAMember: Problem {
+    Problem(.conflict, "A node listed in lost is not a cluster member (see /v1/cluster). Nothing was changed.")
+  }
+  static var notLost: Problem {
+    Problem(.conflict, "A node listed in lost is still responding. Nothing was changed.")
+  }
+}

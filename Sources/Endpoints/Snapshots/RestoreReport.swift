@@ -1,0 +1,50 @@
+import Basics
+import Engine
+import Topology
+
+// What a node tells operators about restores and about its own snapshots.
+extension ClusterView {
+  var snapshotWarnings: [Warning] {
+    var warnings: [Warning] = []
+    if let topology, let restoration = topology.restoration {
+      if let restorer = topology.restorer {
+        let text = "\(restorer.label) is restoring a snapshot: \(restoration.percent) %. Clients wait or get 503."
+        warnings.append(Warning(name: "restore", text: text))
+      } else if let awaitedData {
+        warnings.append(Warning(name: "restore", text: awaitedData))
+      }
+    }
+    if let failure = saving?.failure {
+      warnings.append(Warning(name: "snapshot", text: "\(identity.name) could not save a snapshot: \(failure)"))
+    }
+    return warnings
+  }
+
+  func appendSnapshotMetrics(to text: inout MetricsText) {
+    func gauge(_ name: String, _ help: String, _ value: UInt64) {
+      text.describe(name, "gauge", help)
+      text.add("\(name) \(value)")
+    }
+    gauge("kvd_restoring", "1 while the cluster restores a snapshot.", topology?.isRestoring == true ? 1 : 0)
+    gauge(
+      "kvd_restored_loss_timestamp_seconds",
+      "Time of the restored snapshot if later writes may have been lost, otherwise 0.",
+      topology?.restoration.flatMap { $0.mayHaveLostWrites ? $0.source?.time : nil }.map { $0 / 1000 } ?? 0)
+    gauge("kvd_snapshot_failed", "1 if this node's last snapshot failed.", saving?.failure == nil ? 0 : 1)
+    guard let saving else { return }
+    gauge("kvd_snapshot_timestamp_seconds", "When this node's newest snapshot began.", (saving.newest ?? 0) / 1000)
+  }
+}
+
+extension Restoration {
+  /// The member `restored` of `/v1/lost`.
+  var json: [UInt8] {
+    var json = JSONWriter()
+    json.object {
+      $0.add("time", source?.time ?? 0)
+      $0.add("final", source?.isLossless == true)
+      $0.add("complete", isComplete)
+    }
+    return json.bytes
+  }
+}

@@ -1,0 +1,154 @@
+import Basics
+import Engine
+import ServerWire
+import Topology
+import Wire
+
+/// `POST /v1/snapshot`: restores a snapshot that fits in memory. All of it is validated first. Then maps get their
+/// settings one by one, and then the owners get the records.
+final class RestoreTask: HTTPTask, RequestTask {
+  private let restore: SnapshotRestore
+  private var pending = 0
+  private var failure: SavedFailure?
+
+  /// The element of a change of settings. That of a write is its number of records.
+  private static var settings: Int { Int(UInt32.max) }
+
+  init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
+    let connection = request.entry.connection
+    try context.access.checkAllMaps(connection, .write)
+    // A node that another one has replaced as the restorer must not bring back what clients have removed since.
+    if request.head.pointee.field("kvd-node", in: request.bytes) != nil, !context.cluster.isRestoring {
+      throw Problem(.conflict, "The cluster is not restoring a snapshot.")
+    }
+    var replaces = false
+    var epoch: Epoch?
+    try context.readQuery(request.head, request.bytes) { (context, word, value) throws(Problem) in
+      if word.equals("epoch") {
+        guard let number = value.asInteger, 0...Topology.highestRestoredEpoch ~= number else {
+          throw Problem(.invalid, "epoch must be the middle number of a revision, at most 3221225472.")
+        }
+        epoch = Epoch(UInt32(number))
+        return
+      }
+      guard word.equals("replace") else { throw context.unknownParameter(word, known: "replace and epoch") }
+      guard let flag = value.asBoolean else { throw Problem(.invalid, "replace must be true or false.") }
+      replaces = flag
+    }
+    let restore: SnapshotRestore
+    do { restore = try SnapshotRestore(request.body, replaces: replaces) } catch {
+      throw context.turn.problem(.invalid, "Nothing was written: \(error.sentence).")
+    }
+    var count = 0
+    for block in restore.blocks { count += try Self.check(block, restore, &context) }
+    guard count <= context.limits.batchOperations else { throw .tooManyOperations }
+    // What takes an admin elsewhere does so here, too.
+    if restore.isForAdmins { try context.access.checkAllMaps(connection, .admin) }
+    if let epoch, let command = context.cluster.view?.topology?.command(toExceed: epoch) {
+      guard context.cluster.permits(.restarts) else {
+        throw Problem(.conflict, "epoch needs version 0.3.0 or later on all nodes.")
+      }
+      context.propose(command)
+      throw Problem(.unavailable, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
+    }
+    guard !(0..<context.coreCount).contains(where: { context.isOverloaded($0) }) else { throw .overloaded }
+    self.restore = restore
+    super.init(request.entry)
+  }
+
+  /// Validates a block, which anybody may have made, and notes map settings that differ. Returns its number of records.
+  private static func check(_ block: SnapshotBlock, _ restore: SnapshotRestore, _ context: inout some TaskHost)
+    throws(Problem) -> Int
+  {
+    switch block {
+    case .map(let name, let text):
+      try context.checkMapName(name.bytes)
+      var settings = try MapSettings(text)
+      let isDefault = name.equals("default")
+      let current = context.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
+      settings.version = current.version
+      // With fewer copies than the map counts, writes wait for as many nodes as they would have.
+      if let copies = context.cluster.view?.topology?.copies {
+        settings.replicas = min(settings.replicas, UInt16(copies))
+      }
+      if settings != current, current.version == 0 || restore.replaces {
+        restore.maps.append(([UInt8](name), settings))
+      }
+      return 0
+    case .records(var records):
+      var count = 0
+      while let record = records.next() {
+        try context.checkMapName(KeyRef.unmarked(record.map).bytes)
+        let key = record.key
+        guard key.count <= context.limits.key else { throw .keyTooLong }
+        guard Text.isUTF8(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count) else { throw .keyNotText }
+        count += 1
+      }
+      return count
+    case .log(let chunk):
+      guard !chunk.name.isEmpty else { throw .badLogName }
+      let name = context.turn.scratch.copy(chunk.name)
+      try context.checkMapName(name.bytes)
+      restore.hasLogs = true
+      return chunk.count
+    case .results(_, let bytes):
+      var (results, count) = (RecordCursor(bytes), 0)
+      while let record = results.next() {
+        guard SavedResult.isSound(record) else { throw .badRecordRun }
+        count += 1
+      }
+      return count
+    }
+  }
+
+  func start(_ context: inout some TaskHost) { advance(&context) }
+
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    if element == Self.settings {
+      if result.status.isError { failure = SavedFailure(result) }
+    } else {
+      didReceiveElement(&context)
+      count(result, records: element)
+    }
+    pending -= 1
+    if pending == 0 { advance(&context) }
+  }
+
+  private func count(_ result: OperationResult, records: Int) {
+    if !restore.note(result, records), failure == nil { failure = SavedFailure(result) }
+  }
+
+  /// Takes the next step, when nothing is pending.
+  private func advance(_ context: inout some TaskHost) {
+    if failure == nil, let next = restore.maps.popLast() { return set(next.name, next.settings, &context) }
+    if failure == nil { submitWrites(&context) }
+    guard pending == 0 else { return }
+    if let failure { finish(failure, &context) } else { finish(restore.text, &context) }
+  }
+
+  private func set(_ map: [UInt8], _ settings: MapSettings, _ context: inout some TaskHost) {
+    let (name, change): (UnsafeRawBufferPointer, MapSettingsTask)
+    name = context.turn.scratch.copy(map)
+    do { change = try MapSettingsTask(name, settings, &context) } catch {
+      return finish(OperationResult(error), &context)
+    }
+    pending += 1
+    change.replyTo = target(element: Self.settings, &context)
+    change.start(&context)
+  }
+
+  /// Does nothing when it is called again.
+  private func submitWrites(_ context: inout some TaskHost) {
+    let time = restore.origin.clusterTime(atMachineTime: context.cluster.machineTime(context.wall))
+    let (inRuns, withResults) = (context.cluster.permits(.restarts), context.cluster.isRestoring)
+    let writes = restore.takeWrites(at: time, maps: context.maps, inRuns: inRuns, withResults: withResults)
+    // One more, so that a result that arrives during the loop doesn't finish the task.
+    pending += 1 + writes.count
+    for write in writes {
+      guard let result = submit(write.operation, element: write.count, &context) else { continue }
+      count(result, records: write.count)
+      pending -= 1
+    }
+    pending -= 1
+  }
+}

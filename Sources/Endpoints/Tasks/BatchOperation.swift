@@ -1,0 +1,173 @@
+import Basics
+import Engine
+import Wire
+
+/// One element of the JSON array of `POST /v1/batch`. Its bytes are in the request's body or in scratch memory.
+struct BatchOperation {
+  private enum Member: UInt8, CaseIterable {
+    case op, key, value, map, base64, by, min, max, ttl, renew, ifMatch, ifNoneMatch, w, read
+
+    var name: StaticString {
+      switch self {
+      case .op: "op"
+      case .key: "key"
+      case .value: "value"
+      case .map: "map"
+      case .base64: "base64"
+      case .by: "by"
+      case .min: "min"
+      case .max: "max"
+      case .ttl: "ttl"
+      case .renew: "renew"
+      case .ifMatch: "if-match"
+      case .ifNoneMatch: "if-none-match"
+      case .w: "w"
+      case .read: "read"
+      }
+    }
+
+    static let all = allCases
+  }
+
+  private(set) var kind = OperationKind.get
+  /// The map's name as the client wrote it; empty if it named none.
+  private(set) var map = UnsafeRawBufferPointer(start: nil, count: 0)
+  private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
+  private var value: JSONValue?
+  private var isBase64 = false
+  private var options: OperationOptions
+  /// A bit for each member that was present.
+  private var members: UInt16 = 0
+
+  /// - Parameter options: what the request says for all its operations.
+  /// - Throws: if the element is malformed, which fails the whole batch.
+  init(_ element: JSONValue, options: OperationOptions, scratch: inout Scratch) throws(Problem) {
+    guard element.kind == .object else { throw Problem(.invalid, "Each operation of a batch must be a JSON object.") }
+    self.options = options
+    var all = element.members()
+    while let next = all.next() {
+      guard let member = Member.all.first(where: { next.name.isString($0.name) }) else { throw .unknownBatchMember }
+      // Only `value` can be null; for other members it means absent.
+      if next.value.kind == .null, member != .value { continue }
+      guard !has(member) else { throw Problem(.invalid, "An operation has a duplicate member.") }
+      members |= 1 << member.rawValue
+      try read(member, next.value, &scratch)
+    }
+    guard has(.op) else { throw .badBatchOperation }
+    guard has(.key) else { throw Problem(.invalid, "An operation needs a key.") }
+    guard kind != .put || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
+  }
+
+  private func has(_ member: Member) -> Bool { members >> member.rawValue & 1 == 1 }
+
+  /// Whether it says `"ttl":0`: the value never expires, whatever its map's settings say.
+  var isLasting: Bool { has(.ttl) && options.timeToLive == 0 && kind.takesTimeToLive }
+
+  /// Why a member doesn't go with the op, as far as the `Operation` doesn't show it. Members with their default
+  /// values go with any op.
+  var misplacedMember: Problem? {
+    // A get returns base64 where the value needs it.
+    if kind != .put, isBase64 && kind != .get || value.map({ $0.kind != .null }) == true {
+      return Problem(
+        .invalid, "value and base64 apply only to put. For incr use by, and for a conditional delete use if-match.")
+    }
+    if kind == .put, isBase64, value?.kind != .string {
+      return Problem(.invalid, "base64 requires a value that is a string.")
+    }
+    return options.delta != 1 && kind != .increment ? Problem(.invalid, "by applies only to incr.") : nil
+  }
+
+  /// The operation to execute.
+  ///
+  /// - Parameter storedMap: the name under which the map's keys are stored.
+  func operation(in storedMap: UnsafeRawBufferPointer, scratch: inout Scratch) throws(Problem) -> Operation {
+    var operation = Operation(kind: kind, key: KeyRef(map: storedMap, key: key))
+    if kind == .put, let value { try operation.setBody(value, isBase64: isBase64, scratch: &scratch) }
+    operation.options = options
+    operation.hasOptions =
+      kind == .increment || options.timeToLive > 0 || options.bounds != nil || options.concern != .majority
+      || options.readLevel != .local || options.timeout > 0 || has(.ifMatch) || has(.ifNoneMatch)
+    return operation
+  }
+
+  private mutating func read(_ member: Member, _ value: JSONValue, _ scratch: inout Scratch) throws(Problem) {
+    var bounds = options.bounds ?? FrameBounds()
+    switch member {
+    case .op: kind = try Self.kind(of: value)
+    case .map: map = try Self.string(value, else: .badBatchName, &scratch)
+    case .key: key = try Self.string(value, else: .badBatchName, &scratch)
+    case .value: self.value = value
+    case .base64: isBase64 = try Self.require(value.boolean, Problem(.invalid, "base64 must be true or false."))
+    case .by: options.delta = try Self.require(value.wholeNumber, Problem(.invalid, "by must be a 64-bit integer."))
+    case .min: bounds.least = try Self.require(value.wholeNumber, .badBound)
+    case .max: bounds.most = try Self.require(value.wholeNumber, .badBound)
+    case .renew: bounds.keepsExpiry = try !Self.require(value.boolean, .badRenewal)
+    case .ttl:
+      let text = value.kind == .string ? try Self.string(value, else: .badBatchDuration, &scratch) : value.bytes
+      options.timeToLive = try Self.require(text.asDuration, .badBatchDuration)
+    case .ifMatch: options.ifMatch = try Self.entityTags(value, &scratch)
+    case .ifNoneMatch: options.ifNoneMatch = try Self.entityTags(value, &scratch)
+    case .w:
+      let text = value.kind == .string ? try Self.string(value, else: .badConcern, &scratch) : value.bytes
+      options.concern = try Self.require(WriteConcern(text: text), .badConcern)
+    case .read:
+      let text = try Self.string(value, else: .badReadLevel, &scratch)
+      options.readLevel = try Self.require(ReadLevel(text: text), .badReadLevel)
+    }
+    if member == .min || member == .max || member == .renew { options.bounds = bounds }
+  }
+
+  private static func require<Value>(_ value: Value?, _ problem: Problem) throws(Problem) -> Value {
+    guard let value else { throw problem }
+    return value
+  }
+
+  private static func kind(of value: JSONValue) throws(Problem) -> OperationKind {
+    if value.isString("put") { return .put }
+    if value.isString("get") { return .get }
+    if value.isString("delete") { return .delete }
+    guard value.isString("incr") else { throw .badBatchOperation }
+    return .increment
+  }
+
+  /// Entity tags as in HTTP, or one as batches return it, without quotes.
+  private static func entityTags(
+    _ value: JSONValue, _ scratch: inout Scratch
+  ) throws(Problem) -> UnsafeRawBufferPointer {
+    let text = try string(value, else: .badEntityTags, &scratch)
+    guard let first = text.first else { throw .badEntityTags }
+    guard text.count + 2 <= OperationTerms.maximumText else { throw .conditionTooLong }
+    let quote = UInt8(ascii: "\"")
+    let isBare = first >= UInt8(ascii: "0") && first <= UInt8(ascii: "9")
+    return isBare ? scratch.copy([quote] + [UInt8](text) + [quote]) : text
+  }
+
+  /// A decoded JSON string, in scratch memory.
+  private static func string(
+    _ value: JSONValue, else problem: Problem, _ scratch: inout Scratch
+  ) throws(Problem) -> UnsafeRawBufferPointer {
+    guard value.kind == .string else { throw problem }
+    let buffer = scratch.take(Swift.max(1, value.count)).assumingMemoryBound(to: UInt8.self)
+    guard let count = value.string(to: buffer) else { throw .keyNotText }
+    return UnsafeRawBufferPointer(start: buffer, count: count)
+  }
+}
+
+extension Problem {
+  fileprivate static var badBatchOperation: Problem {
+    Problem(.invalid, "An operation's op must be put, get, delete or incr.")
+  }
+  fileprivate static var badBatchName: Problem { Problem(.invalid, "map and key must be strings.") }
+  fileprivate static var badBatchDuration: Problem {
+    Problem(.invalid, "ttl must be a duration such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
+  }
+  fileprivate static var unknownBatchMember: Problem {
+    Problem(
+      .invalid,
+      """
+      An operation of a batch supports only op, map, key, value, base64, by, min, max, ttl, renew, if-match, \
+      if-none-match, w and read.
+      """
+    )
+  }
+}

@@ -1,0 +1,181 @@
+import Basics
+import Engine
+import ServerWire
+import Topology
+import Wire
+
+/// The operations of `POST /v1/batch`. The request's `w`, `timeout`, `read` and Idempotency-Key apply to each of them.
+///
+/// They point into the request and into scratch memory, so they are only valid in the turn in which it arrived.
+struct BatchRequest {
+  struct Item {
+    var operation: Operation
+    /// Why it can't be executed, although the batch as a whole is well formed.
+    var problem: Problem?
+  }
+
+  var items: [Item] = []
+  /// Of an atomic batch: the one operation that carries all items.
+  private(set) var atomic: Operation?
+  /// What the request says for all operations.
+  private var common = OperationOptions()
+  private var isAtomic = false
+
+  /// Reads the whole batch, so that a malformed one does nothing.
+  init(_ request: Endpoint.Request, _ context: inout some TaskHost)
+    throws(Problem)
+  {
+    try readHead(request, &context)
+    guard let document = try? JSONValue(validating: context.turn.scratch.plainJSON(request.body)) else {
+      throw Problem(.invalid, "The batch is not valid JSON (RFC 8259).")
+    }
+    var elements = try operations(of: document).elements()
+    var options = OperationOptions()
+    if !isAtomic {
+      (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
+    }
+    while let element = elements.next() {
+      guard items.count < context.limits.batchOperations else { throw .tooManyOperations }
+      do throws(Problem) {
+        let given = try BatchOperation(element, options: options, scratch: &context.turn.scratch)
+        items.append(try Self.item(given, request.entry.connection, &context))
+      } catch {
+        throw context.turn.problem(error, inOperation: items.count)
+      }
+    }
+    if isAtomic && !items.isEmpty {
+      atomic = try combine(&context)
+      return
+    }
+    if !common.idempotencyKey.isEmpty { try nameWrites(&context) }
+  }
+
+  private mutating func readHead(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
+    let head = request.head
+    if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
+      throw Problem(
+        .invalid, "If-Match and If-None-Match apply to one key. Set if-match on an operation of the batch.")
+    }
+    var operation = Operation(kind: .put, key: KeyRef(UnsafeRawBufferPointer(start: request.bytes, count: 1)))
+    try context.readQuery(head, request.bytes) { (context, name, value) throws(Problem) in
+      if name.equals("atomic") {
+        guard let flag = value.asBoolean else { throw Problem(.invalid, "atomic must be true or false.") }
+        isAtomic = flag
+        return
+      }
+      guard name.equals("w") || name.equals("timeout") || name.equals("read") else {
+        throw context.unknownParameter(
+          name, known: "atomic, w, timeout and read; other options are set on each operation")
+      }
+      try KeyRequest.read(clusterWord: name, value, &operation, &context.turn)
+    }
+    try KeyRequest.readIdempotencyKey(head, request.bytes, &operation, limit: context.limits.idempotencyKey)
+    common = operation.options
+  }
+
+  /// The array of operations: the whole document, or its member beside `atomic`, which is null if it is empty.
+  private mutating func operations(of document: JSONValue) throws(Problem) -> JSONValue {
+    if document.kind == .array { return document }
+    let malformed = Problem(
+      .invalid, "A batch must be a JSON array of operations, or {\"atomic\":true,\"operations\":[…]}.")
+    guard document.kind == .object else { throw malformed }
+    var operations: JSONValue?
+    var stated: Bool? = isAtomic ? true : nil
+    var members = document.members()
+    while let member = members.next() {
+      if member.name.isString("operations") && [.array, .null].contains(member.value.kind) && operations == nil {
+        operations = member.value
+      } else if member.name.isString("atomic"), let flag = member.value.boolean {
+        guard stated ?? flag == flag else {
+          throw Problem(.invalid, "The query and the body have different values for atomic.")
+        }
+        (isAtomic, stated) = (flag, flag)
+      } else if !member.name.isString("atomic") || member.value.kind != .null {
+        throw malformed
+      }
+    }
+    guard let operations else { throw malformed }
+    return operations
+  }
+
+  private static func item(
+    _ given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost
+  ) throws(Problem) -> Item {
+    try context.checkMapName(given.map.bytes)
+    let isDefault = given.map.isEmpty || given.map.equals("default")
+    let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : context.maps.marked(given.map)
+    var item = Item(operation: try given.operation(in: map, scratch: &context.turn.scratch))
+    // A put needs the flag only if its map has a time to live, so elsewhere it works at feature level 0.
+    let hasDefaultExpiry = given.isLasting ? context.maps.settings(of: map).timeToLive > 0 : false
+    if given.isLasting, given.kind != .put || hasDefaultExpiry {
+      item.operation.options.bounds = item.operation.options.bounds ?? FrameBounds()
+      item.operation.options.bounds?.isLasting = true
+      item.operation.hasOptions = true
+    }
+    do throws(Problem) {
+      try context.access.check(connection, given.kind.role, given.map)
+      guard !given.key.isEmpty else { throw .keyEmpty }
+      guard given.key.count <= context.limits.key else { throw .keyTooLong }
+      if let problem = given.misplacedMember { throw problem }
+      try item.operation.validate()
+      guard item.operation.options.bounds == nil || context.cluster.permits(.bounds) else { throw .needs(.bounds) }
+    } catch {
+      item.problem = error
+    }
+    if context.maps.hasModes { context.maps.noteCheck(map, &item.operation) }
+    return item
+  }
+
+  /// Gives each write an idempotency key of its own, so that a batch can be repeated after only a part of it was
+  /// executed. The key is the batch's, a character that no header field can have, and the write's index.
+  private mutating func nameWrites(_ context: inout some TaskHost) throws(Problem) {
+    let (key, most) = (common.idempotencyKey, context.limits.idempotencyKeys)
+    guard key.count + 7 <= context.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
+    var counts: [PartitionID: Int] = [:]
+    for index in items.indices where items[index].operation.kind.isWrite && items[index].problem == nil {
+      counts[items[index].operation.key.partition, default: 0] += 1
+      items[index].operation.options.idempotencyKey = context.turn.scratch.copy(
+        [UInt8](key) + [0x1F] + String(index).utf8)
+      items[index].operation.hasOptions = true
+      Fingerprint.assign(to: &items[index].operation)
+    }
+    // Writes beyond what a partition remembers would be applied again.
+    guard counts.values.allSatisfy({ $0 <= most }) else {
+      throw Problem(
+        .tooLarge,
+        "With an Idempotency-Key, a batch is limited to limits.idempotencyKeys writes per partition. Split it.")
+    }
+  }
+
+  /// One operation for the owner of the map's partition. Its body has all items as in a REQUEST, without the map.
+  private func combine(_ context: inout some TaskHost) throws(Problem) -> Operation {
+    guard context.cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
+    let first = items[0].operation.key
+    let map = UnsafeRawBufferPointer(start: first.map, count: first.mapCount)
+    var body: [UInt8] = []
+    for (index, item) in items.enumerated() {
+      if let problem = item.problem { throw context.turn.problem(problem, inOperation: index) }
+      var operation = item.operation
+      let key = operation.key
+      guard key.isAtomic, UnsafeRawBufferPointer(start: key.map, count: key.mapCount).elementsEqual(map) else {
+        throw .notAtomic
+      }
+      guard operation.concern == .majority, operation.options.readLevel == .local else {
+        throw Problem(.invalid, "An atomic batch has one w for all its operations. Set it in the query.")
+      }
+      operation.key = KeyRef(map: key.key, mapCount: 0, key: key.key, keyCount: key.keyCount, hash: 0)
+      withUnsafePointer(to: operation) { operation in
+        let (form, start) = (RequestForm(operation), body.count)
+        body.append(contentsOf: repeatElement(0, count: form.room))
+        body.withUnsafeMutableBytes { form.write(to: $0.baseAddress! + start) }
+      }
+    }
+    var batch = Operation(kind: .batch, key: first)
+    batch.hasOptions = true
+    (batch.options.concern, batch.options.timeout) = (common.concern, common.timeout)
+    batch.options.idempotencyKey = common.idempotencyKey
+    batch.body = context.turn.scratch.copy(body)
+    Fingerprint.assign(to: &batch)
+    return batch
+  }
+}

@@ -1,0 +1,98 @@
+import Basics
+import Engine
+import Wire
+
+/// What all tasks for an HTTP request have. One that finishes in its first turn is never registered and needs no gap.
+class HTTPTask {
+  final var id: UInt32 = 0
+  /// Its pointers are only valid in the turn in which the request arrived.
+  final let entry: BatchEntry
+  final let connection: ConnectionID
+  fileprivate final var gap: ReplyTarget?
+
+  init(_ entry: BatchEntry) {
+    self.entry = entry
+    connection = entry.connection.pointee.id
+  }
+}
+
+extension RequestTask where Self: HTTPTask {
+  /// Registers the task and reserves the position of its response. It must be called in the task's first turn if the
+  /// task outlives that.
+  func suspend(_ context: inout some TaskHost) {
+    guard id == 0 else { return }
+    context.register(self)
+    gap = context.openGap(entry)
+  }
+
+  /// Where a result for this task goes.
+  func target(element: Int = 0, _ context: inout some TaskHost) -> ReplyTarget {
+    suspend(&context)
+    return .task(id, element: UInt32(truncatingIfNeeded: element), client: connection)
+  }
+
+  /// Submits an operation for the client. Returns its result, or nil if `receive` gets that later.
+  func submit(_ operation: Operation, _ context: inout some TaskHost) -> OperationResult? {
+    let client = context.findConnection(connection)
+    return withUnsafePointer(to: operation) { operation in
+      let destination = Destination(rawValue: context.destination(of: operation))
+      return context.submit(operation, at: destination, over: client, mayQueue: false) { target(&$0) }
+    }
+  }
+
+  /// Submits one of many operations, which are queued however busy their cores are. One that is pending counts in the
+  /// connection's `elements` until `didReceiveElement`.
+  func submit(_ operation: Operation, element: Int, _ context: inout some TaskHost) -> OperationResult? {
+    let client = context.findConnection(connection)
+    return withUnsafePointer(to: operation) { operation in
+      let destination = Destination(rawValue: context.destination(of: operation))
+      if destination.rawValue < 0, operation.pointee.kind.isWrite {
+        client?.pointee.noteRelayed(operation.pointee.key.hash)
+      }
+      return context.submit(operation, at: destination, over: client, mayQueue: true) {
+        client?.pointee.elements += 1
+        return target(element: element, &$0)
+      }
+    }
+  }
+
+  func didReceiveElement(_ context: inout some TaskHost) { context.findConnection(connection)?.pointee.elements -= 1 }
+
+  /// Responds, and ends the task.
+  func finish(_ result: OperationResult, pin: Pin = .none, _ context: inout some TaskHost) {
+    guard let gap else { return context.respond(entry, result, pin: pin) }
+    context.unregister(id)
+    context.finish(gap, result, pin: pin)
+  }
+
+  /// Responds with a body.
+  func finish(
+    _ body: [UInt8], contentType: UInt8 = ContentType.json, staleness: Staleness = .none, _ context: inout some TaskHost
+  ) {
+    body.withUnsafeBytes {
+      var result = OperationResult(value: $0)
+      result.contentType = RecordContentType(code: contentType)
+      result.staleness = staleness
+      finish(result, &context)
+    }
+  }
+
+  func finish(_ failure: SavedFailure, _ context: inout some TaskHost) {
+    failure.message.withUnsafeBytes {
+      var result = OperationResult(failure.problem)
+      (result.status, result.value) = (failure.status, $0)
+      finish(result, &context)
+    }
+  }
+}
+
+/// A failed result that can be kept beyond the turn.
+struct SavedFailure {
+  let status: Status
+  fileprivate let problem: Problem
+  fileprivate let message: [UInt8]
+
+  init(_ result: OperationResult) {
+    (status, problem, message) = (result.status, result.problem, [UInt8](result.message))
+  }
+}

@@ -1,0 +1,177 @@
+import Basics
+import Engine
+import Topology
+import Wire
+
+/// Changes a map's settings, for a client or a restore.
+///
+/// It finishes when all cores of all reachable nodes have the settings. Otherwise a client's next write could reach a
+/// node that still stores the map's keys under the previous mode, which would hide them.
+final class MapSettingsTask: RequestTask {
+  private enum Phase {
+    /// Nothing has been proposed yet.
+    case initial
+    /// Waits for the topology to show the result of the proposal.
+    case proposed
+    /// Another node has made the change. Waits for a topology that includes it.
+    case following
+    /// Waits for this many cores and nodes to confirm that they have the settings.
+    case confirming(Int)
+  }
+
+  var id: UInt32 = 0
+  /// Gets the result; set it before `start`.
+  var replyTo = ReplyTarget.nobody
+  /// When it stops waiting for the topology (monotonic nanoseconds).
+  let deadline: UInt64
+  /// While it is proposed, the entry has the version that it replaces.
+  private var entry: MapEntry
+  private var phase: Phase
+
+  init(_ name: UnsafeRawBufferPointer, _ settings: MapSettings, _ context: inout some TaskHost) throws(Problem) {
+    let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
+    guard context.maps.hasRoom(for: map) else {
+      throw Problem(.outOfMemory, "Too many maps have settings. There is no limit on maps without settings.")
+    }
+    guard settings.mode == .replicated || !map.isEmpty else {
+      throw Problem(.invalid, "The default map's mode cannot be changed. Use a named map.")
+    }
+    guard settings.mode != .atomic || context.cluster.permits(.atomicBatches) else {
+      throw .needs(.atomicBatches)
+    }
+    guard settings.mode != .checked || context.cluster.permits(.handlers) else { throw .needs(.handlers) }
+    if let view = context.cluster.view {
+      guard let topology = view.topology, !view.isForming else { throw context.noCluster }
+      guard settings.replicas <= UInt16(topology.copies) else { throw .tooManyReplicas }
+      if let problem = context.leaseProblem { throw problem }
+      guard context.tasksWaitingForView < ClusterLimits.mapRequests else { throw .overloaded }
+    }
+    entry = MapEntry(name: [UInt8](map), settings: settings)
+    entry.settings.version = context.maps.settings(of: map).version
+    phase = .initial
+    deadline = context.monotonic + UInt64(context.limits.writeTimeout) * 1_000_000
+  }
+
+  /// Waits until all cores of this node have at least this version of a map's settings.
+  private init(_ map: UnsafeRawBufferPointer, awaiting version: UInt64, _ context: inout some TaskHost) throws(Problem)
+  {
+    guard context.tasksWaitingForView < ClusterLimits.mapRequests else { throw .overloaded }
+    entry = MapEntry(name: [UInt8](map), settings: MapSettings())
+    entry.settings.version = version
+    phase = .following
+    deadline = context.monotonic + UInt64(context.limits.linkGreeting) * 1_000_000
+  }
+
+  /// Serves `readMapSettings` and `setMapSettings`. Returns the result, or nil if that goes to `target` later.
+  static func serve<Host: TaskHost>(
+    _ operation: UnsafePointer<Operation>, _ context: inout Host, _ target: (inout Host) -> ReplyTarget
+  ) -> OperationResult? {
+    let (key, body) = (operation.pointee.key, operation.pointee.body)
+    let map = KeyRef.unmarked(UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
+    let task: MapSettingsTask
+    do {
+      if operation.pointee.kind == .setMapSettings {
+        task = try MapSettingsTask(map, MapSettings(context.turn.scratch.plainJSON(body)), &context)
+      } else if operation.pointee.isRelayed, body.count == 8 {
+        task = try MapSettingsTask(map, awaiting: UInt64(littleEndian: body.loadUnaligned(as: UInt64.self)), &context)
+      } else {
+        // A node that has no topology yet would report the defaults.
+        if let view = context.cluster.view, view.topology == nil {
+          return OperationResult(context.noCluster)
+        }
+        return result(MapEntry(name: [UInt8](map), settings: context.maps.settings(of: map)), &context)
+      }
+    } catch {
+      return OperationResult(error)
+    }
+    task.replyTo = target(&context)
+    // It continues in the next turn, so that it cannot reply in the middle of a frame batch.
+    context.register(task)
+    context.wake(task.id)
+    return nil
+  }
+
+  func start(_ context: inout some TaskHost) {
+    context.register(self)
+    resume(&context)
+  }
+
+  func resume(_ context: inout some TaskHost) {
+    let current = entry.name.withUnsafeBytes { context.maps.settings(of: $0) }
+    switch phase {
+    case .initial where context.cluster.view == nil:
+      entry.settings.version = context.maps.nextVersion(on: context.index)
+      distribute(toOtherNodes: false, &context)
+    case .initial:
+      phase = .proposed
+      entry.settings.version = current.version
+      context.waitForView(id, until: deadline)
+      context.propose(.setMap(entry))
+    case .proposed where current.version == entry.settings.version,
+      .following where current.version < entry.settings.version:
+      guard context.monotonic >= deadline else { return context.waitForView(id, until: deadline) }
+      finish(OperationResult(.settingsUnknown), &context)
+    case .proposed:
+      // Several instances of a program may set the same settings at once. That is not a conflict.
+      entry.settings.version = current.version
+      guard current == entry.settings else { return finish(OperationResult(.settingsConflict), &context) }
+      distribute(toOtherNodes: context.cluster.permits(.confirmedSettings), &context)
+    case .following:
+      entry.settings = current
+      distribute(toOtherNodes: false, &context)
+    case .confirming: preconditionFailure("only results continue it")
+    }
+  }
+
+  /// Gives the settings to all cores, which may not have adopted that topology yet, and asks other nodes to confirm.
+  private func distribute(toOtherNodes: Bool, _ context: inout some TaskHost) {
+    var links: [Int] = []
+    if toOtherNodes, context.mayPostpone {
+      for link in context.peers where link.state == .up {
+        links.append(link.index)
+      }
+    }
+    phase = .confirming(links.count + context.coreCount)
+    for link in links { requestConfirmation(over: link, &context) }
+    for core in 0..<context.coreCount {
+      let query = CoreQuery(kind: .setMap(entry.settings), map: entry.name)
+      let result = context.ask(core, query) { _ in .task(id, element: 0, client: nil) }
+      if let result { receive(result, element: 0, &context) }
+    }
+  }
+
+  private func requestConfirmation(over link: Int, _ context: inout some TaskHost) {
+    let map = context.turn.scratch.copy(entry.name)
+    // A record's key can't be empty.
+    let key = context.turn.scratch.copy([UInt8(ascii: "-")])
+    var operation = Operation(kind: .readMapSettings, key: .listing(map, key, PartitionID(0)))
+    let version = withUnsafeBytes(of: entry.settings.version.littleEndian) { [UInt8]($0) }
+    operation.body = context.turn.scratch.copy(version)
+    operation.hasOptions = true
+    operation.options.timeout = UInt32(context.limits.linkGreeting)
+    context.relay(&operation, over: link, .task(id, element: 0, client: nil))
+  }
+
+  /// A node that fails to confirm is ignored: the change is committed, and it gets it with the topology.
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    guard case .confirming(let missing) = phase else { preconditionFailure("a result that was not requested") }
+    phase = .confirming(missing - 1)
+    if missing == 1 { finish(Self.result(entry, &context), &context) }
+  }
+
+  private static func result(_ entry: MapEntry, _ context: inout some TaskHost) -> OperationResult {
+    var json = JSONWriter()
+    json.object {
+      $0.add("map", entry.name.isEmpty ? "default" : String(decoding: entry.name, as: UTF8.self))
+      $0.add("settings", json: entry.settings.json)
+    }
+    var result = OperationResult(value: context.turn.scratch.copy(json.finish()))
+    result.contentType = RecordContentType(code: ContentType.json)
+    return result
+  }
+
+  private func finish(_ result: OperationResult, _ context: inout some TaskHost) {
+    context.unregister(id)
+    context.finish(replyTo, result, pin: .none)
+  }
+}

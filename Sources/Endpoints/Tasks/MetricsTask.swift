@@ -1,0 +1,68 @@
+import Engine
+import Wire
+
+/// Samples all cores, then responds with `/metrics` or `/v1/cluster`.
+final class MetricsTask: HTTPTask, RequestTask {
+  enum Page: Equatable {
+    case metrics
+    case cluster(showsData: Bool)
+  }
+
+  private let page: Page
+  private var sum: MetricsSum
+  private var missing = 0
+
+  init(_ entry: BatchEntry, _ page: Page) {
+    self.page = page
+    sum = MetricsSum(withDigests: page != .metrics)
+    super.init(entry)
+  }
+
+  func start(_ context: inout some TaskHost) {
+    // A stalled core would never respond, and these pages are where operators learn of it.
+    let stalled = context.report.stalledCores
+    let cores = (0..<context.coreCount).filter { !stalled.contains($0) }
+    missing = cores.count
+    for core in cores {
+      let sample = context.ask(core, CoreQuery(kind: .metrics(withDigests: page != .metrics))) { target(&$0) }
+      if let sample { receive(sample, element: 0, &context) }
+    }
+  }
+
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    sum.add(result.value.bytes)
+    missing -= 1
+    guard missing == 0 else { return }
+    switch page {
+    case .metrics:
+      let external = context.configuration.externalMetrics?() ?? ""
+      finish(sum.metricsText(context.report) + external.utf8, contentType: ContentType.metrics, &context)
+    case .cluster(let showsData): finish(sum.clusterText(context.report, showsData: showsData), &context)
+    }
+  }
+}
+
+/// The sum of the samples of all cores.
+struct MetricsSum {
+  private var metrics = CoreMetrics()
+  private var digests: DigestTable?
+
+  /// - Parameter withDigests: whether the samples include digests, which `clusterText` requires.
+  init(withDigests: Bool) { digests = withDigests ? DigestTable() : nil }
+
+  /// Adds one core's sample.
+  mutating func add(_ sample: RawSpan) {
+    let end = digests == nil ? sample.byteCount : CoreMetrics.wordCount * 8
+    metrics.add(sample.extracting(first: end))
+    digests?.add(sample.extracting(droppingFirst: end))
+  }
+
+  /// The body of `/metrics`.
+  func metricsText(_ report: NodeReport) -> [UInt8] { metrics.text(report) }
+
+  /// The body of `/v1/cluster`.
+  func clusterText(_ report: NodeReport, showsData: Bool) -> [UInt8] {
+    guard let digests else { preconditionFailure("the samples have no digests") }
+    return report.clusterText(metrics, digests, showsData: showsData)
+  }
+}

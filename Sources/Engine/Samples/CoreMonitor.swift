@@ -1,0 +1,65 @@
+import Basics
+import Topology
+import Wire
+
+/// One core's check of its own links and of the other cores' progress. The core's driver owns it, and shares the time
+/// of each check with the other cores as this core's heartbeat. Times are monotonic nanoseconds.
+///
+/// An observer that was delayed itself blames nobody for that time, as in Lifeguard (Dadgar et al., 2018).
+package struct CoreMonitor: Sendable {
+  /// When the next check is due.
+  package private(set) var deadline: UInt64 = 0
+  /// From when a core that is awake anyway checks, which saves it a wake-up.
+  package private(set) var earliest: UInt64 = 0
+  /// The result of the last check.
+  package private(set) var faults = LocalFaults()
+  /// Since when this core has been running without a long delay.
+  private var runningSince: UInt64?
+
+  package init() {}
+
+  /// Has a core without links or other cores check again, since it may have links now.
+  package mutating func resume() {
+    if deadline == .max { (deadline, earliest) = (0, 0) }
+  }
+
+  /// Checks, and returns whether `faults` has changed.
+  ///
+  /// - Parameter heartbeats: when each core last checked.
+  mutating func check(_ links: borrowing LinkTable, heartbeats: [UInt64], _ shard: borrowing Shard) -> Bool {
+    let (now, own) = (shard.monotonic, shard.index)
+    let ping = UInt64(shard.limits.linkPing) * 1_000_000
+    // A link that stays silent is reconnected first, which repairs a single bad connection.
+    let (suspectAfter, failAfter) = (2 * ping, UInt64(shard.limits.linkSilence) * 1_000_000 + ping)
+    let stallAfter = max(failAfter, CoreMonitor.idlePeriod * 5 / 2)
+    let start = runningSince.flatMap { now < deadline + ping ? $0 : nil } ?? now
+    runningSince = start
+    var next = UInt64.max
+    func hasPassed(_ limit: UInt64, since time: UInt64) -> Bool {
+      let end = max(time, start) + limit
+      if now < end { next = min(next, end) }
+      return now >= end
+    }
+    let stalled = heartbeats.indices.filter { $0 != own && hasPassed(stallAfter, since: heartbeats[$0]) }
+    var bad: [LocalFaults.Link] = []
+    for link in links.all where link.pointee.isWanted && link.pointee.address != .none {
+      let time = link.pointee.lastWorking * 1_000_000
+      guard hasPassed(suspectAfter, since: time) else { continue }
+      let isFailed = hasPassed(failAfter, since: time)
+      bad.append(.init(node: link.pointee.node, isFailed: isFailed, isRefused: link.pointee.health.isRefused))
+    }
+    if links.all.isEmpty, heartbeats.count < 2 {
+      (deadline, earliest, runningSince) = (.max, .max, nil)
+    } else {
+      let period = links.all.isEmpty ? CoreMonitor.idlePeriod : min(ping, CoreMonitor.idlePeriod)
+      deadline = min(next, now + period)
+      earliest = min(deadline, now + period / 2)
+    }
+    let found = LocalFaults(links: bad, stalledCores: stalled)
+    defer { faults = found }
+    return found != faults
+  }
+
+  /// Between the heartbeats of a node without links.
+  private static var idlePeriod: UInt64 { 1_000_000_000 }
+}

@@ -1,0 +1,93 @@
+import Basics
+import Wire
+
+// Queries between cores, and the turns of tasks.
+extension Core {
+  /// Serves a frame's operation on the settings of a map. Returns nil if it is answered later.
+  mutating func serveSettings(
+    _ operation: UnsafePointer<Operation>, _ entry: UnsafePointer<FrameEntry>
+  ) -> OperationResult? {
+    endpoints.serveSettings(operation, &self) { $0.wait(operation, entry, entry.pointee.connection) }
+  }
+
+  /// Queries a core. Returns the result, or nil if that goes to `target` later.
+  package mutating func ask(_ core: Int, _ query: CoreQuery, _ target: (inout Core) -> ReplyTarget) -> OperationResult?
+  {
+    if core == index { return answer(query) }
+    let asker = Requester(reply: target(&self), core: index)
+    query.post(for: asker, to: &shard.outboxes[core])
+    return nil
+  }
+
+  /// Answers the query of a task on another core.
+  mutating func receiveQuery(_ payload: UnsafeRawPointer) {
+    let (query, asker) = CoreQuery.read(payload)
+    deliver(asker, answer(query))
+    shard.turn.scratch.reset()
+  }
+
+  private mutating func answer(_ query: CoreQuery) -> OperationResult {
+    var bytes: [UInt8] = []
+    switch query.kind {
+    case .setMap(let settings): if query.map.withUnsafeBytes({ keyspace.maps.set($0, settings) }) { resetFeed() }
+    case .metrics(let withDigests): bytes = sampleMetrics(withDigests: withDigests)
+    case .lost(let limit):
+      query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
+    case .list(let slice): return list(slice, query)
+    }
+    return OperationResult(value: shard.turn.scratch.copy(bytes))
+  }
+
+  private mutating func list(_ slice: FrameListing, _ query: CoreQuery) -> OperationResult {
+    // An older topology may have routed it to a copy that has been dropped since. An empty page has it routed again.
+    var page = ListingPage(slots: 1, partition: slice.partition, tag: slice.tag)
+    var keys: [UInt8] = []
+    let spansDroppedCopy = shard.partitions.clamped(to: Int(slice.partition)..<Int(max(slice.partition, slice.end)))
+      .contains {
+        replicator.hasDroppedCopy($0 - shard.partitions.lowerBound) && !shard.cluster.routes.table[$0].isReadable
+      }
+    if !spansDroppedCopy {
+      let (map, prefix) = (shard.turn.scratch.copy(query.map), shard.turn.scratch.copy(query.prefix))
+      page = keyspace.listHere(
+        map: map, prefix: prefix, slice, options: shard.turn.scratch.copy(query.options), into: &keys, &shard)
+    }
+    return page.result(keys, &shard.turn.scratch)
+  }
+
+  /// Returns this core's sample for `MetricsSum.add`.
+  private mutating func sampleMetrics(withDigests: Bool) -> [UInt8] {
+    var metrics = CoreMetrics(shard, links, samples.datagrams, commits: &samples.commitCount)
+    metrics.set(.connections, connections.open)
+    metrics.set(.waiting, operations.postponed.count)
+    metrics.set(.lost, replicator.lostWrites)
+    guard withDigests else { return metrics.bytes }
+    return metrics.bytes + samples.digests.sample(&shard, slot: replicator.ownSlot).bytes
+  }
+
+  /// Continues the tasks that are due; once per turn.
+  @inline(__always)
+  mutating func turnTasks() {
+    if tasks.areInUse { resumeTasks() }
+  }
+
+  @inline(never)
+  private mutating func resumeTasks() {
+    if tasks.all.isEmpty, tasks.deadline == .max, endpoints.deadline == .max {
+      tasks.areInUse = false
+      return
+    }
+    defer { endpoints.serveWatchers(&self) }
+    let waiting = tasks.takeWaitingForView()
+    guard !waiting.isEmpty || tasks.hasDue(now: monotonic) else { return }
+    for id in waiting + tasks.takeDue(now: monotonic) {
+      guard let task = tasks[id] else { continue }
+      task.resume(&self)
+      shard.turn.scratch.reset()
+    }
+  }
+
+  /// Ends the stream that a connection carries, if any.
+  mutating func cancelStream(_ connection: UnsafeMutablePointer<Connection>) {
+    if connection.pointee.stream != 0, let task = tasks[connection.pointee.stream] { task.cancel(&self) }
+  }
+}

@@ -1,0 +1,43 @@
+import Basics
+import ServerWire
+import Topology
+import Wire
+
+/// Serves the HTTP API beyond keys, mostly by starting tasks. Each core has its own instance, which the module
+/// `Endpoints` provides.
+package protocol EndpointService: AnyObject {
+  /// The resources with fixed paths.
+  var table: EndpointTable { get }
+
+  /// Serves `GET /v1/maps/{map}`.
+  func listMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
+  /// Serves `PUT /v1/maps/{map}`.
+  func configureMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
+  /// Serves a frame's operation on the settings of a map. Returns the result, or nil if that goes to `target` later.
+  func serveSettings(
+    _ operation: UnsafePointer<Operation>, _ core: inout Core, _ target: (inout Core) -> ReplyTarget
+  ) -> OperationResult?
+  /// Serves a read of a log, or of the message at `position`.
+  func readLog(_ request: LogRequest, position: UInt64?, _ core: inout Core) throws(Problem)
+  /// Submits a write to a log that may need several attempts.
+  func writeLog(_ operation: Operation, _ entry: BatchEntry, _ core: inout Core)
+  /// Completes a pending operation when there is a job for it.
+  func addWorker(_ token: WaitToken, wantsJSON: Bool, for topic: JobTopic, _ core: inout Core)
+
+  /// When it wants a turn (monotonic nanoseconds). It may only become busy through a registered task.
+  var deadline: UInt64 { get }
+  /// Continues watchers; once per turn while it is busy.
+  func serveWatchers(_ core: inout Core)
+  /// Hands jobs to waiting workers; once per turn while it is busy.
+  func serveWorkers(_ core: inout Core)
+
+  /// Notifies it of a new view.
+  func viewChanged(from old: ClusterView?, to new: ClusterView, now: UInt64)
+  /// Records a core's stalled copies. Returns whether they differ from its previous report.
+  func noteStalls(_ counts: StallCounts) -> Bool
+  /// Updates the node's readiness, and logs its warnings; called periodically.
+  func reviewHealth(_ core: inout Core)
+
+  /// Describes a violated invariant; nil if there is none.
+  func checkInvariants(_ core: borrowing Core) -> String?
+}

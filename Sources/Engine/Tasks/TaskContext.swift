@@ -1,0 +1,199 @@
+import Basics
+import ServerWire
+import Topology
+import Wire
+
+/// What a task can see and do. `Core` provides it; tests provide their own.
+package protocol TaskContext: ~Copyable {
+  // MARK: Time and memory
+
+  /// The clocks, random numbers and scratch memory of the current turn.
+  var turn: Turn { get set }
+  /// The cluster time in milliseconds, and the monotonic clock in nanoseconds and milliseconds.
+  var wall: UInt64 { get }
+  var monotonic: UInt64 { get }
+  var monotonicMilliseconds: UInt64 { get }
+
+  // MARK: The node
+
+  /// The settings of this core.
+  var configuration: CoreConfiguration { get }
+  var limits: Limits { get }
+  /// This core's number, and the number of cores.
+  var index: Int { get }
+  var coreCount: Int { get }
+  /// Whether the node is stopping.
+  var isShuttingDown: Bool { get }
+  /// The settings of the maps.
+  var maps: MapTable { get }
+  /// The access rules.
+  var access: AccessState { get }
+  /// Faults that this core knows of.
+  var health: CoreHealthSample { get }
+  /// The state that tasks share.
+  var endpoints: any EndpointService { get }
+  /// The core of this node that has a partition.
+  func core(of partition: PartitionID) -> Int
+  /// Whether too much mail is queued for a core.
+  func isOverloaded(_ core: Int) -> Bool
+  /// Bytes of a partition's live records; nil if another core has it.
+  func liveBytes(of partition: Int) -> Int?
+  /// Throws if a name is not valid for a map.
+  func checkMapName(_ name: RawSpan) throws(Problem)
+  /// Logs a line, given the members of its JSON object.
+  mutating func log(_ level: LogLevel, _ fields: [UInt8])
+
+  // MARK: The cluster
+
+  /// This core's view of the cluster, its routes and its lease.
+  var cluster: ClusterState { get }
+  /// This core's links to the other members.
+  var peers: [PeerLink] { get }
+  /// A link by its index, even if its node is no longer a member.
+  func peer(at link: Int) -> PeerLink
+  /// A node's name, for messages.
+  func label(of node: NodeID) -> String
+  /// The error for a request that needs a cluster while there is none.
+  var noCluster: Problem { get }
+  /// Why the node cannot write; nil if it has a lease or expects one soon.
+  var leaseProblem: Problem? { get }
+  /// Sends a command to the control plane.
+  mutating func propose(_ command: TopologyCommand)
+
+  // MARK: Scheduling
+
+  /// Gives a task an id, by which results find it.
+  mutating func register(_ task: any RequestTask)
+  /// Removes a task. Its outstanding results and wake-ups are dropped.
+  mutating func unregister(_ id: UInt32)
+  /// Whether a task has this id.
+  func isRegistered(_ id: UInt32) -> Bool
+  /// Resumes a task in the next turn.
+  mutating func wake(_ id: UInt32)
+  /// Resumes a task at a time (monotonic nanoseconds).
+  mutating func sleep(_ id: UInt32, until time: UInt64)
+  /// Resumes a task within an interval (nanoseconds), together with all others that use it.
+  mutating func retry(_ id: UInt32, within interval: UInt64, now: UInt64)
+  /// Resumes a task whenever the next turn happens, and at `time` at the latest.
+  mutating func waitForView(_ id: UInt32, until time: UInt64)
+  /// The number of tasks in `waitForView`.
+  var tasksWaitingForView: Int { get }
+
+  // MARK: Output
+
+  /// Nil if the connection was closed.
+  func findConnection(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>?
+  /// Appends bytes to a connection's output.
+  mutating func write(_ bytes: RawSpan, to connection: UnsafeMutablePointer<Connection>)
+  /// Flushes a connection at the end of the turn.
+  mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>)
+  /// Flushes the connection that was written last before all others.
+  mutating func flushFirst(_ id: ConnectionID)
+  /// Counts a response that a task has written itself.
+  mutating func countResponse(_ route: Route, _ status: Status)
+  /// Bytes of responses that tasks of this core hold in memory.
+  var collectedBytes: Int { get set }
+  /// Whether a response of this size may be built now.
+  func hasCapacity(forResponse count: Int) -> Bool
+  /// Takes ownership of a heap block that several connections may send.
+  mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference
+  /// Returns a new reference to a shared block, if it still exists.
+  mutating func retainShared(_ key: SharedBuffers.Key) -> SharedBuffers.Reference?
+  /// Keeps a value of this core's log in place until `release`.
+  mutating func pin(_ value: UnsafeRawBufferPointer) -> Pin
+
+  // MARK: Operations and responses
+
+  /// Where an operation is executed, as `Destination.rawValue`.
+  func destination(of operation: UnsafePointer<Operation>) -> Int
+
+  /// Has an operation executed. Returns its result, or nil if that goes to `target` later.
+  mutating func submit(
+    _ operation: UnsafePointer<Operation>, at destination: Destination,
+    over connection: UnsafeMutablePointer<Connection>?,
+    mayQueue: Bool, _ target: (inout Self) -> ReplyTarget
+  ) -> OperationResult?
+
+  /// Why an operation can't be sent to another node now; nil if `relay` may send it.
+  mutating func refusal(_ destination: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult?
+  mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, _ target: ReplyTarget)
+
+  /// Asks a core of this node. Returns the result, or nil if that goes to `target` later.
+  mutating func ask(_ core: Int, _ query: CoreQuery, _ target: (inout Self) -> ReplyTarget) -> OperationResult?
+
+  /// Responds at the end of the connection's output.
+  mutating func respond(_ request: BatchEntry, _ result: OperationResult, pin: Pin)
+  /// Reserves the position of a response that `finish` gives later.
+  mutating func openGap(_ request: BatchEntry) -> ReplyTarget
+  mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin)
+
+  /// Whether fewer than `Limits.waitingAnswers` operations are pending.
+  var mayPostpone: Bool { get }
+  /// An operation that is pending on this core, and a way to end it.
+  func pending(_ token: WaitToken) -> PostponedOperation?
+  mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin)
+
+  /// Sends a large value behind the last chunk of a connection. It is copied unless it is in this core's log.
+  mutating func attach(_ value: UnsafeRawBufferPointer, isInLog: Bool, to connection: UnsafeMutablePointer<Connection>)
+  mutating func release(_ pin: Pin, of value: UnsafeRawBufferPointer)
+}
+
+/// A context, which need not be copyable.
+package typealias TaskHost = TaskContext & ~Copyable
+
+extension TaskContext where Self: ~Copyable {
+  /// Submits an operation of the node itself, which counts against no client's share.
+  package mutating func submit(_ operation: Operation, replyTo target: ReplyTarget) -> OperationResult? {
+    withUnsafePointer(to: operation) { operation in
+      submit(operation, at: Destination(rawValue: destination(of: operation)), over: nil, mayQueue: false) { _ in target
+      }
+    }
+  }
+
+  /// Visits the decoded parameters of a request's query.
+  ///
+  /// - Parameter allowsRepeats: whether a parameter may come again with another value.
+  package mutating func readQuery(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, allowsRepeats: Bool = false,
+    _ body: (inout Self, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Problem) -> Void
+  ) throws(Problem) {
+    guard head.pointee.hasQuery else { return }
+    var query = QueryReader(head, bytes, allowsRepeats: allowsRepeats, &turn.scratch)
+    while let (name, value) = try query.next(&turn) { try body(&self, name, value) }
+  }
+
+  /// The error for an unknown query parameter. It names the parameter and lists the known ones.
+  package mutating func unknownParameter(_ name: UnsafeRawBufferPointer, known: String) -> Problem {
+    turn.unknownParameter(name, known: known)
+  }
+}
+
+/// The state of a link to another node.
+package struct PeerLink {
+  /// The index that `TaskContext.relay` takes, and the node at the other end.
+  package let index: Int
+  package let node: NodeID
+  package let state: Link.State
+  /// Whether the node is a member, and the link can carry operations.
+  package let isUp: Bool
+
+  init(_ link: UnsafeMutablePointer<Link>) {
+    (index, node, state) = (link.pointee.index, link.pointee.node, link.pointee.state)
+    isUp = link.pointee.isWanted && state == .up
+  }
+}
+
+/// Faults that one core knows of.
+package struct CoreHealthSample {
+  /// The other cores that have stopped taking turns.
+  package let stalledCores: [Int]
+  /// The names of the nodes that are out of memory.
+  package let fullNodes: [String]
+
+  init(_ shard: borrowing Shard, stalledCores: [Int]) {
+    self.stalledCores = stalledCores
+    var names: [String] = []
+    for node in shard.fullNodes.current(now: shard.monotonicMilliseconds) { names.append(shard.label(of: node)) }
+    fullNodes = names
+  }
+}

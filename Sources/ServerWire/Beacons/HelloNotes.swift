@@ -1,0 +1,83 @@
+import Wire
+
+/// What a HELLO says beside its fields. Their layout never changes, so notes stand in its list of seekers.
+///
+/// The first half of a node's id is odd. That of a note is even and begins with `mark`. A node that doesn't know a kind
+/// of note takes it for a seeker that it has never heard, which does no harm.
+package struct HelloNotes: Equatable, Sendable {
+  /// The feature level that the sender understands. 0 if the node doesn't say.
+  package var level: UInt8 = 0
+  /// The feature level that the sender's cluster uses. 0 of a seeker.
+  package var clusterLevel: UInt8 = 0
+
+  /// The time of the sender's cluster, in milliseconds since 1970; nil if it has no time of its own.
+  package var time: UInt64?
+
+  /// The files of a seeker that has any, or has a data directory. Of a member: the one that its cluster awaits.
+  package var offer: SnapshotOffer?
+  /// The sender's cluster has nothing but what it restored from a file.
+  package var hasOnlyRestoredData = false
+
+  package init(level: UInt8 = 0, clusterLevel: UInt8 = 0, time: UInt64? = nil, offer: SnapshotOffer? = nil) {
+    self.offer = offer
+    self.level = level
+    self.clusterLevel = clusterLevel
+    self.time = time
+  }
+
+  /// "kvdn"
+  private static let mark: UInt64 = 0x6B76_646E
+  private static let levels: UInt64 = 1
+  private static let clock: UInt64 = 2
+  private static let offerHead: UInt64 = 3
+  private static let offerTime: UInt64 = 4
+  private static let offerDirectory: UInt64 = 5
+  private static let newestGeneration: UInt64 = 6
+  private static let newestTime: UInt64 = 7
+
+  /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
+  var ids: [NodeID] {
+    guard level > 0 else { return [] }
+    let levels = HelloNotes.id(
+      HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8 | (hasOnlyRestoredData ? 1 << 16 : 0))
+    let common = [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
+    guard let offer else { return common }
+    let flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
+    return common + [
+      HelloNotes.id(HelloNotes.offerHead, UInt64(offer.file.generation) | flags << 32),
+      HelloNotes.id(HelloNotes.offerTime, offer.file.time), HelloNotes.id(HelloNotes.offerDirectory, offer.directory),
+      HelloNotes.id(HelloNotes.newestGeneration, UInt64(offer.newest.generation) | (offer.isConfirmed ? 1 << 32 : 0)),
+      HelloNotes.id(HelloNotes.newestTime, offer.newest.time),
+    ]
+  }
+
+  private static func id(_ kind: UInt64, _ content: UInt64) -> NodeID {
+    NodeID(high: mark << 32 | kind << 8, low: content)
+  }
+
+  /// Takes an entry of the list of seekers, if it is a note; one of an unknown kind says nothing.
+  mutating func take(_ id: NodeID) -> Bool {
+    guard id.high >> 32 == HelloNotes.mark, id.high & 1 == 0 else { return false }
+    switch id.high >> 8 & 0xFF {
+    case HelloNotes.levels:
+      level = UInt8(truncatingIfNeeded: id.low)
+      clusterLevel = UInt8(truncatingIfNeeded: id.low >> 8)
+      hasOnlyRestoredData = id.low >> 16 & 1 != 0
+    case HelloNotes.clock: time = id.low
+    case HelloNotes.offerHead:
+      var head = SnapshotOffer()
+      head.file.generation = UInt32(truncatingIfNeeded: id.low)
+      let flags = id.low >> 32
+      (head.isWaiting, head.isOutdated, head.isForced) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+      offer = head
+    case HelloNotes.offerTime: offer?.file.time = id.low
+    case HelloNotes.offerDirectory: offer?.directory = id.low
+    case HelloNotes.newestGeneration:
+      offer?.newest.generation = UInt32(truncatingIfNeeded: id.low)
+      offer?.isConfirmed = id.low >> 32 & 1 != 0
+    case HelloNotes.newestTime: offer?.newest.time = id.low
+    default: break
+    }
+    return true
+  }
+}

@@ -1,0 +1,42 @@
+import Wire
+
+/// Orders the snapshots of a cluster and of its predecessors. The highest one has the newest data.
+package struct SnapshotRank: Comparable, Sendable {
+  /// Grows each time that a cluster is founded. 0 for a file that an operator named.
+  package var generation: UInt32
+  /// The cluster's time when the snapshot began; `.max` for a final one, after which the cluster took no writes.
+  package var time: UInt64
+
+  package init(generation: UInt32, time: UInt64) {
+    self.generation = generation
+    self.time = time
+  }
+
+  /// Lower than any snapshot.
+  package static var none: SnapshotRank { SnapshotRank(generation: 0, time: 0) }
+
+  /// Whether the snapshot was saved when its cluster stopped.
+  package var isFinal: Bool { time == .max }
+
+  package static func < (a: SnapshotRank, b: SnapshotRank) -> Bool { (a.generation, a.time) < (b.generation, b.time) }
+}
+
+/// What a node that seeks a cluster announces about its files.
+package struct SnapshotOffer: Equatable, Sendable {
+  /// Identifies its data directory; 0 if it has none.
+  package var directory: UInt64 = 0
+  /// Its newest intact snapshot.
+  package var file = SnapshotRank.none
+  /// The newest snapshot that it has heard of, its own included.
+  package var newest = SnapshotRank.none
+  /// A node that has that one has heard all nodes that might have had a newer one.
+  package var isConfirmed = false
+  /// It knows of nodes that may have newer data, and hasn't heard them.
+  package var isWaiting = false
+  /// It knows of a later generation than that of its file.
+  package var isOutdated = false
+  /// An operator has told it to stop waiting.
+  package var isForced = false
+
+  package init() {}
+}

@@ -1,0 +1,53 @@
+import ServerWire
+
+// When a node that has a snapshot begins to restore it.
+extension ClusterView {
+  /// The command with which this node claims the restore; nil if its snapshot is not the one, or if it is too early.
+  package func claim(_ rank: SnapshotRank, _ origin: SnapshotOrigin) -> TopologyCommand? {
+    guard let topology, !isForming, topology.mayRestore(rank), isChosen(rank, topology) else { return nil }
+    // Once the cluster counts as written, a partition with a single copy would wait for that node if it failed.
+    // A new cluster's partitions get an owner before their replicas are placed.
+    let hasAllCopies = topology.partitions.allSatisfy {
+      $0.isActive && !$0.replicas.isEmpty && $0.replicas.allSatisfy($0.synced.contains)
+    }
+    guard topology.isWritten || hasAllCopies else { return nil }
+    let source = Restoration.Source(
+      rank: rank, time: origin.machineTime, isLossless: snapshots.isLossless, logLife: origin.logLife)
+    return .restore(.claim(identity.id, source))
+  }
+
+  /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.
+  package var awaitedData: String? {
+    if let waiting, waiting.concernsSnapshots { return waiting.sentence }
+    guard let topology, topology.awaitsRestorer, !isForming else { return nil }
+    if let restoreObstacle { return restoreObstacle }
+    guard topology.restoration?.source != nil else {
+      return "The restore has not started yet. If the node that has the file is lost, run kvd recover to continue "
+        + "without the data."
+    }
+    return
+      "The restore has stopped at \(topology.restoration?.percent ?? 0) %, and no node can resume it: start a node "
+      + "that has the file, or run kvd recover to continue without the rest."
+  }
+
+  private func isChosen(_ rank: SnapshotRank, _ topology: Topology) -> Bool {
+    guard let restoration = topology.restoration else { return snapshots.prefersOwn }
+    return restoration.source != nil || snapshots.best == rank
+  }
+}
+
+extension Topology {
+  /// A member whose share of a snapshot exceeds its memory, and the bytes of that share; nil if there is none.
+  ///
+  /// - Parameter sizes: the bytes of each partition's records.
+  package func memberTooSmall(for sizes: [Int]) -> (member: Member, share: Int)? {
+    var shares = [Int](repeating: 0, count: members.count)
+    for (entry, size) in zip(partitions, sizes) {
+      for slot in entry.replicas { shares[Int(slot)] += size }
+    }
+    for case (let member?, let share) in zip(members, shares) where !member.evicts && member.memory > 0 {
+      if share > Int(member.memory) << 20 { return (member, share) }
+    }
+    return nil
+  }
+}

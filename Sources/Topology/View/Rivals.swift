@@ -1,0 +1,85 @@
+import Wire
+
+/// Other clusters of this cluster's name that were heard: an alarm, since users can't know which of them they talk to.
+package struct Rivals: Sendable {
+  /// A cluster of the same name.
+  package struct Rival: Equatable, Sendable {
+    /// Which cluster.
+    package let cluster: ClusterID
+    /// As far as its members said, it took a write.
+    package fileprivate(set) var isWritten: Bool
+    /// How many members it has, as one of them said last; 0 where only its id is known, from another node.
+    package fileprivate(set) var size: Int
+    /// Whether one of its members named its leader lately: it serves.
+    package fileprivate(set) var isLed: Bool
+    /// Whether it has nothing but what it restored from a file; nil if none of its members was heard.
+    fileprivate var hasOnlyRestoredData: Bool?
+    fileprivate var ledUntil: UInt64
+    /// Where one of its members was heard last, and when.
+    package fileprivate(set) var address: PeerAddress
+    package fileprivate(set) var heard: UInt64
+  }
+
+  /// Those that were heard within `ClusterLimits.rivalMemory`, at most `ClusterLimits.rivals`.
+  package private(set) var all: [Rival] = []
+
+  package init() {}
+
+  /// Takes news of a rival, and how many members it has if they are one of these; returns whether it is new.
+  package mutating func note(
+    _ cluster: ClusterID, isWritten: Bool, isLed: Bool, size: Int?, hasOnlyRestoredData: Bool? = nil,
+    _ address: PeerAddress, _ now: UInt64
+  ) -> Bool {
+    let known = all.firstIndex { $0.cluster == cluster }
+    guard known != nil || all.count < ClusterLimits.rivals else { return false }
+    if known == nil {
+      all.append(
+        Rival(
+          cluster: cluster, isWritten: false, size: 0, isLed: false, ledUntil: 0, address: address, heard: now))
+    }
+    let place = known ?? all.count - 1
+    if isWritten { all[place].isWritten = true }
+    if let hasOnlyRestoredData { all[place].hasOnlyRestoredData = hasOnlyRestoredData }
+    if let size { all[place].size = size }
+    if isLed {
+      all[place].isLed = true
+      all[place].ledUntil = now + ClusterLimits.rivalLead
+    }
+    all[place].address = address
+    all[place].heard = now
+    return known == nil
+  }
+
+  /// Forgets what wasn't said again for long.
+  package mutating func forget(_ now: UInt64) {
+    all.removeAll { $0.heard + ClusterLimits.rivalMemory < now }
+    for place in all.indices where all[place].ledUntil < now { all[place].isLed = false }
+  }
+
+  /// The rival that a cluster, never written, should dissolve into: one that was written, or else one of a lower id
+  /// that can take its nodes in.
+  package func successor(of cluster: ClusterID) -> ClusterID? {
+    all.first { $0.isWritten }?.cluster ?? all.filter { $0.isLed && $0.cluster < cluster }.map(\.cluster).min()
+  }
+
+  /// The rival that a cluster with nothing but restored data should dissolve into: one that clients have written to, or
+  /// else an older one of its own kind.
+  package func successor(ofRestored cluster: ClusterID) -> ClusterID? {
+    all.first { rival in
+      guard rival.isWritten, let isRestored = rival.hasOnlyRestoredData else { return false }
+      return !isRestored || rival.isLed && (rival.cluster.low, rival.cluster.high) < (cluster.low, cluster.high)
+    }?.cluster
+  }
+
+  /// The rival that clients should use rather than a cluster of `size` members: the one with more, and of two with as
+  /// many the one of the lower id. One that was never written counts for nothing beside one that was: it dissolves.
+  package static func preferred(
+    to cluster: ClusterID, size: Int, isWritten: Bool, among rivals: [Rival]
+  ) -> Rival? {
+    rivals.first { rival in
+      guard rival.isLed, rival.size > 0 else { return false }
+      if rival.isWritten != isWritten { return rival.isWritten }
+      return rival.size == size ? rival.cluster < cluster : rival.size > size
+    }
+  }
+}

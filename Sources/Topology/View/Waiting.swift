@@ -1,0 +1,105 @@
+import Wire
+
+/// What keeps a node that seeks a cluster from having one, where that is for people to know.
+package enum Waiting: Equatable, Sendable {
+  /// Members of a cluster that has data were heard, the first of them there, and none of them knows a leader.
+  case leader(ClusterID, PeerAddress)
+  /// A cluster is led, but its leader there doesn't let this node in.
+  case admission(ClusterID, PeerAddress)
+  /// A member that can't be verified was heard there.
+  case key(PeerAddress)
+  /// Names of `--join` have no addresses.
+  case names([UnresolvedName])
+  /// Too few of the addresses of `--join` and this node's own are heard; nothing comes from these, among others.
+  case addresses(heard: Int, of: Int, silent: [PeerAddress])
+  /// Too few nodes are heard for `--expect`.
+  case nodes(heard: Int, of: Int)
+  /// A node there hears a cluster that this one doesn't hear.
+  case hearsay(PeerAddress)
+  /// A node there comes first, and hasn't founded a cluster yet.
+  case turn(PeerAddress)
+  /// Nodes of these names saved snapshots of the previous cluster, and aren't heard.
+  case keepers([String])
+  /// This node's newest snapshot is damaged, and nobody has one that is as new.
+  case damagedSnapshot
+  /// A node there waits for one of these two reasons.
+  case snapshot(PeerAddress)
+
+  /// Whether `kvd recover` ends it.
+  package var concernsSnapshots: Bool {
+    switch self {
+    case .keepers, .damagedSnapshot, .snapshot: true
+    default: false
+    }
+  }
+
+  /// What is the matter, and what the operator can do about it.
+  package var sentence: String {
+    switch self {
+    case .leader(let cluster, let address):
+      """
+      The cluster \(cluster.short) has data but no leader, according to its member at \(address). This node joins as \
+      soon as a leader is elected, which requires a majority: restart the missing nodes. If they were replaced or are \
+      permanently lost, run kvd recover on that member.
+      """
+    case .admission(let cluster, let address):
+      """
+      The cluster \(cluster.short) exists, but its leader at \(address) has not admitted this node: check that UDP \
+      and TCP are allowed between the two nodes in both directions.
+      """
+    case .key(let address):
+      """
+      A node at \(address) is in a cluster with the same name but a different key: give this node the same \
+      --cluster-key-file, or a different --cluster name.
+      """
+    case .names(let names):
+      Waiting.words(names)
+        + " If the name is new, DNS may have cached a negative response, often for 30 s; this node keeps retrying."
+        + " If this persists, check the name, DNS and, in Kubernetes, the service's publishNotReadyAddresses."
+    case .addresses(let heard, let count, let silent):
+      """
+      \(heard) of \(count) nodes found, counting those in --join and this one; more than half are required. No \
+      response from \(silent.map { "\($0)" }.joined(separator: ", "))\(count - heard > silent.count ? ", …" : ""). \
+      Start them, allow UDP traffic, or remove unused addresses from --join.
+      """
+    case .nodes(let heard, let count):
+      "\(heard) of \(count) nodes found: start the others, or start this one with a lower --expect."
+    case .hearsay(let address):
+      "The node at \(address) sees a cluster that this node can't reach: allow UDP between this node and all others."
+    case .turn(let address):
+      "Waiting for the node at \(address) to found the cluster: see its /readyz?verbose."
+    case .keepers(let names):
+      """
+      A newer snapshot may be on \(names.joined(separator: ", ")): start each with its --data-dir, or run kvd recover \
+      to continue without it.
+      """
+    case .damagedSnapshot:
+      """
+      The newest snapshot in --data-dir is damaged or missing: start the nodes that have another copy, or run kvd \
+      recover to continue with older data.
+      """
+    case .snapshot(let address):
+      "The node at \(address) knows of a newer snapshot, and its /readyz?verbose says where. If that node is down, "
+        + "start it, or run kvd recover to continue without it."
+    }
+  }
+
+  private static func words(_ names: [UnresolvedName]) -> String {
+    let known = names.first { $0.reason != nil } ?? names[0]
+    let more = names.count > 1 ? ", nor do \(names.count - 1) other names in --join" : ""
+    return "\(known.name) has no addresses\(more): \(known.reason ?? "the name server hasn't answered yet")."
+  }
+}
+
+/// A name without an address.
+package struct UnresolvedName: Equatable, Sendable {
+  /// As the operator wrote it.
+  package let name: String
+  /// What the name server said; nil while nothing came back.
+  package let reason: String?
+
+  package init(name: String, reason: String?) {
+    self.name = name
+    self.reason = reason
+  }
+}

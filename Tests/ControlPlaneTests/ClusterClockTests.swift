@@ -1,0 +1,104 @@
+import Testing
+
+@testable import ClusterTestSupport
+@testable import ControlPlane
+@testable import Topology
+
+/// The time by which values expire, on machines whose clocks are wrong.
+@Suite struct ClusterClockTests {
+  /// A cluster of three nodes, the second of which is ten minutes ahead.
+  private func three(level: UInt8 = 1) -> ControlGroup {
+    var group = ControlGroup()
+    for ahead in [0, 600_000, 0] { group.start(level: level, ahead: ahead) }
+    #expect(group.run { $0.active().count == 3 })
+    group.run(milliseconds: 2000)
+    return group
+  }
+
+  /// Whether all nodes that are there agree, but for what a founding takes.
+  private func agree(_ group: ControlGroup) -> Bool {
+    let times = group.nodes.indices.filter { !group.dead.contains($0) }.map { group.time($0) }
+    return times.max()! - times.min()! <= 1000
+  }
+
+  @Test("nodes agree on a time although their clocks don't, and who is far from it is told")
+  func founding() {
+    var group = three()
+    #expect(agree(group))
+    let errors = group.nodes.map { ClusterView($0).clockError }
+    #expect(errors.count { $0 != 0 } == 1 && errors[1] >= 599 || errors.count { $0 <= -599 } == 2)
+    // A newcomer has it before it holds anything, whatever its own clock says.
+    group.start(ahead: 7_200_000)
+    #expect(group.run { $0.active().count == 4 })
+    #expect(agree(group) && ClusterView(group.nodes[3]).clockError != 0)
+  }
+
+  @Test("nothing happens to the cluster's time when clocks are set, nor when another node leads")
+  func steps() {
+    var group = three()
+    let (before, began) = (group.time(0), group.now)
+    group.ahead = [3_600_000, 0, 50]
+    group.run(milliseconds: 3000)
+    group.dead = [group.nodes.firstIndex { $0.leader == $0.id }!]
+    let rest = group.nodes.indices.filter { !group.dead.contains($0) }
+    #expect(group.run { group in rest.contains { group.nodes[$0].leader == group.nodes[$0].id } })
+    group.run(milliseconds: 20_000)
+    #expect(agree(group))
+    let passed = (group.now - began) / ClusterSettings.millisecond
+    for node in rest { #expect(abs(Int(group.time(node) - before) - Int(passed)) <= 1000) }
+  }
+
+  @Test("a time that came seconds late is put right; later on, no member leaps", arguments: [0, 12_000])
+  func delayed(after milliseconds: Int) {
+    var group = three()
+    group.run(milliseconds: milliseconds)
+    let node = group.nodes.firstIndex { $0.leader != $0.id }!
+    group.nodes[node].clock.follow(group.time(node) - 3000, now: group.now, atOnce: true)
+    #expect(!agree(group))
+    group.run(milliseconds: 2500)
+    #expect(agree(group) == (milliseconds == 0))
+  }
+
+  @Test("a newcomer that reads a backlog of HELLOs ends with the cluster's time", arguments: [0, 7_200_000])
+  func backlog(ahead: UInt64) {
+    let (time, now): (UInt64, UInt64) = (1_800_000_000_000, 5_000_000_000)
+    var clock = ClusterClock(wall: time + ahead, now: now)
+    for age in [2711, 1642, 1711, 636, 3, 40] as [UInt64] { clock.follow(time - age, now: now, atOnce: true) }
+    // A correct clock of its own is better than any message. The time may also have been slewed by a millisecond.
+    #expect(time - clock.time(now) <= (ahead == 0 ? 1 : 4))
+  }
+
+  @Test("a member whose time came less than the tolerance late is corrected, too")
+  func slightlyDelayed() {
+    var group = three()
+    let leader = group.nodes.firstIndex { $0.leader == $0.id }!
+    let node = (leader + 1) % 3
+    for age in [3000, 700] as [UInt64] {
+      group.nodes[node].clock.follow(group.time(leader) - age, now: group.now, atOnce: true)
+    }
+    group.run(milliseconds: 2500)
+    #expect(abs(Int(group.time(node)) - Int(group.time(leader))) <= 2)
+  }
+
+  @Test("beside nodes that don't know of it each goes by its own clock, as they do")
+  func released() {
+    var group = three(level: 0)
+    #expect(group.time(1) - group.time(0) == 600_000)
+    group.ahead[1] = 5
+    group.run(milliseconds: 100)
+    #expect(group.time(1) - group.time(0) == 5 && ClusterView(group.nodes[1]).clockError == 0)
+  }
+
+  @Test("a member's time follows its leader's slowly, and any number does no harm")
+  func slewing() {
+    var clock = ClusterClock(wall: 1_800_000_000_000, now: 0)
+    for second in 1...100 as ClosedRange<UInt64> {
+      clock.follow(1_800_000_000_000 + 1000 * second + 500, now: second * 1_000_000_000, atOnce: false)
+    }
+    #expect(clock.time(100_000_000_000) == 1_800_000_100_050)
+    for time in [0, 1, .max, .max / 2, .max / 2 + 1, 5] as [UInt64] {
+      for atOnce in [true, false] { clock.follow(time, now: 200_000_000_000, atOnce: atOnce) }
+    }
+    clock.note(wall: 1_800_000_000_000, now: .max, isOwn: true)
+  }
+}

@@ -1,0 +1,81 @@
+import Testing
+import Wire
+
+@testable import ControlPlane
+@testable import ServerWire
+@testable import Topology
+
+@Suite struct FailoverTests {
+  private let settings = ClusterSettings()
+  private let second = 1000 * ClusterSettings.millisecond
+  private let a = NodeID(high: 1, low: 1)
+  private let b = NodeID(high: 2, low: 2)
+
+  private func cover(_ count: Int, _ edges: [(Int, Int)], stalled: Int? = nil) -> Set<Int> {
+    var reports = [FaultReport?](repeating: FaultReport(), count: count)
+    for (from, to) in edges { reports[from]!.failed.append(MemberSlot(to)) }
+    if let stalled { reports[stalled]!.hasStalledCore = true }
+    return Set(FaultGraph(reports, includes: [Bool](repeating: true, count: count)).cover { -$0 })
+  }
+
+  @Test("the fewest members are blamed")
+  func covers() {
+    #expect(cover(3, []) == [])
+    #expect(cover(3, [(1, 2)]) == [1])
+    #expect(cover(3, [(1, 2)], stalled: 2) == [2])
+    #expect(cover(4, [(0, 3), (3, 1), (2, 3)]) == [3])
+    // In this path the middle member has the highest blame, and taking it first would cost three members.
+    #expect(cover(5, [(1, 2), (2, 0), (0, 3), (3, 4)]) == [2, 3])
+    #expect(cover(7, [0, 1, 2].flatMap { [($0, 3), ($0, 4)] }) == [3, 4])
+  }
+
+  @Test("links to the reporter itself and to unknown slots are ignored")
+  func strayEdges() { #expect(cover(3, [(1, 1), (1, 700)]) == []) }
+
+  @Test("a report survives encoding, and fits a datagram with its failed links first")
+  func encoding() throws {
+    let report = FaultReport(hasStalledCore: true, suspected: [7], failed: [1, 258])
+    #expect(report.encoded() == [1, 2, 0, 1, 0, 2, 1, 1, 0, 7, 0])
+    #expect(try FaultReport(decoding: report.encoded()) == report)
+    #expect(throws: BeaconError.self) { try FaultReport(decoding: report.encoded().dropLast()) }
+    let large = FaultReport(suspected: Array(0..<600), failed: Array(600..<1000)).encoded()
+    let decoded = try FaultReport(decoding: large)
+    #expect(large.count < 1024 && decoded.failed.count == 400 && decoded.suspected.count == 100)
+  }
+
+  @Test("the back-off doubles up to a minute, and ten minutes of service reset it")
+  func backoff() {
+    var history = FailureHistory()
+    var delays: [UInt64] = []
+    for round in 0..<8 as Range<UInt64> {
+      history.note(.down, of: a, settings, round * 100 * second)
+      delays.append(history.returnDelay(of: a, settings) / ClusterSettings.millisecond)
+      history.note(.active, of: a, settings, (round * 100 + 70) * second)
+    }
+    #expect(delays == [300, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000])
+    history.note(.down, of: a, settings, 1371 * second)
+    #expect(history.failures(of: a) == 1 && history.failures(of: b) == 0)
+  }
+
+  @Test("links to a member that was unreachable altogether get time to reconnect")
+  func reconnectGrace() {
+    var reporter = FaultReporter()
+    reporter.observed = LocalFaults(links: [.init(node: a, isFailed: true)])
+    let isDueInOutage = reporter.update(settings, second) { _ in true }
+    #expect(!isDueInOutage && reporter.current.isEmpty)
+    _ = reporter.update(settings, 2 * second) { _ in false }
+    #expect(reporter.current.links == [.init(node: a, isFailed: false)])
+    _ = reporter.update(settings, 4 * second) { _ in false }
+    #expect(reporter.current.unreachable == [a])
+  }
+
+  @Test("a link has failed if it has on any core that still runs")
+  func merging() {
+    let merged = LocalFaults(merging: [
+      LocalFaults(links: [.init(node: a, isFailed: false)], stalledCores: [2]),
+      LocalFaults(links: [.init(node: a, isFailed: true)]),
+      LocalFaults(links: [.init(node: b, isFailed: true)], stalledCores: [0]),
+    ])
+    #expect(merged == LocalFaults(links: [.init(node: a, isFailed: true)], stalledCores: [2]))
+  }
+}

@@ -1,0 +1,109 @@
+import Testing
+import Wire
+
+@testable import ClusterTestSupport
+@testable import ControlPlane
+@testable import ServerWire
+@testable import Topology
+
+/// Which file a cluster starts with, among real control planes.
+@Suite struct SnapshotChoiceTests {
+  private func state(_ number: Int, _ file: SnapshotRank, known: SnapshotRank, keepers: [Int]) -> SavedState {
+    var state = SavedState()
+    (state.directory, state.file, state.known) = (UInt64(number + 1), file, known)
+    state.keepers = keepers.map { SavedState.Keeper(directory: UInt64($0 + 1), name: "n\($0)") }
+    return state
+  }
+
+  private func start(_ state: SavedState, in group: inout ControlGroup) {
+    group.start()
+    group.nodes.last!.offer(state, now: group.now)
+  }
+
+  @Test("an operator's word at one node ends the wait of all")
+  func forced() {
+    var group = ControlGroup()
+    for number in 0..<2 { start(state(number, rank, known: rank, keepers: [0, 1, 2]), in: &group) }
+    group.run(milliseconds: 10_000)
+    #expect(group.nodes.map(\.waiting) == [.keepers(["n2"]), .keepers(["n2"])])
+    group.nodes[1].stopWaitingForData(now: group.now)
+    #expect(group.run { $0.nodes.allSatisfy { $0.topology?.memberCount == 2 } })
+  }
+
+  private let rank = SnapshotRank(generation: 7, time: 9)
+
+  /// Three nodes with the same file, in a cluster that none of them has started to restore.
+  private func foundedToRestore() -> ControlGroup {
+    var group = ControlGroup()
+    for number in 0..<3 { start(state(number, rank, known: rank, keepers: [0, 1, 2]), in: &group) }
+    group.run(milliseconds: 10_000)
+    return group
+  }
+
+  private func claim(by node: ControlPlane) -> TopologyCommand? {
+    ClusterView(node).claim(rank, SnapshotOrigin(time: 0))
+  }
+
+  @Test("a restore does not start while a partition has only its owner", arguments: [true, false])
+  func singleCopy(isPlaced: Bool) {
+    let node = foundedToRestore().nodes[0]
+    #expect(claim(by: node) != nil)
+    let owner = node.topology!.partitions[5].owner!
+    node.topology!.partitions[5].synced = [owner]
+    if !isPlaced { node.topology!.partitions[5].replicas = [] }
+    #expect(claim(by: node) == nil)
+    #expect(ClusterView(node).awaitedData?.hasPrefix("The restore has not started yet.") == true)
+  }
+
+  @Test("abandoning a restore survives other requests and the loss of the leader")
+  func abandoning() {
+    var group = foundedToRestore()
+    let leader = group.nodes.firstIndex { $0.leader == $0.id }!
+    let node = group.nodes[(leader + 1) % 3]
+    group.dead = [leader]
+    node.stopWaitingForData(now: group.now)
+    node.request(.setStorage(node.id, MemberStorage(directory: 9)), now: group.now)
+    #expect(group.run { _ in node.topology?.isRestoring == false })
+  }
+
+  @Test("a request to abandon a restore expires when a node starts to restore")
+  func overtaken() throws {
+    var group = foundedToRestore()
+    let leader = group.nodes.firstIndex { $0.leader == $0.id }!
+    let node = group.nodes[(leader + 1) % 3]
+    group.nodes[leader].propose(try #require(claim(by: group.nodes[leader])), group.now)
+    node.stopWaitingForData(now: group.now)
+    #expect(group.run { _ in node.topology?.restorer != nil })
+    group.dead = [leader]
+    group.run(milliseconds: 10_000)
+    #expect(node.topology?.awaitsRestorer == true)
+  }
+
+  @Test("a restore is claimed once, taken over only with the same file, and survives the topology's bytes")
+  func claims() throws {
+    let members = (0..<2).map { Member(id: ControlGroup.id($0), peer: ControlGroup.address($0)) }
+    let id = ClusterID(level: 2, wall: 1_800_000_000_000, random: (1 << 20, 2), restores: true)
+    var topology = Topology(founding: id, copies: 3, members: members, voters: [members[0].id], index: LogIndex(1))
+    func apply(_ command: TopologyCommand) throws -> Bool {
+      #expect(try TopologyCommand(decoding: command.encoded()) == command)
+      let changed = topology.apply(command, at: topology.index.next)
+      #expect(try Topology(decoding: topology.encoded()).agreesBesidesEntries(with: topology))
+      return changed
+    }
+    func claim(_ node: Int, time: UInt64) -> TopologyCommand {
+      let rank = SnapshotRank(generation: .max - 1, time: time)
+      return .restore(.claim(members[node].id, Restoration.Source(rank: rank, time: 5, isLossless: true)))
+    }
+    let steps: [(TopologyCommand, Bool)] = [
+      (.markWritten, false), (claim(0, time: 1), true), (claim(1, time: 1), false), (.restore(.abandon), false),
+      (.restore(.progress(members[0].id, percent: 40)), true), (.setState(members[0].id, .down), true),
+      (.restore(.finish(members[0].id, isComplete: true)), false), (claim(1, time: 2), false),
+      (claim(1, time: 1), true), (.restore(.finish(members[1].id, isComplete: true)), true),
+      (.setStorage(members[1].id, MemberStorage(directory: 9, finalSnapshot: .saved)), true),
+      (.raiseEpochs(Epoch(77)), true), (.raiseEpochs(Epoch(77)), false), (.markWritten, true),
+      (claim(1, time: 1), false), (.dissolve(ClusterID(high: 1, low: 1)), false),
+    ]
+    for (command, changes) in steps { #expect(try apply(command) == changes, "\(command)") }
+    #expect(topology.takesWrites && topology.generation == .max)
+  }
+}

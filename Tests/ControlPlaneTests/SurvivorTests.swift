@@ -1,0 +1,169 @@
+import Testing
+import Wire
+
+@testable import ClusterTestSupport
+@testable import ControlPlane
+@testable import ServerWire
+@testable import Topology
+
+/// What is left of a cluster when most of its members end at once (Survivors.tla).
+@Suite("Survivors")
+struct SurvivorTests {
+  /// Nodes that are one cluster, which took a write.
+  private func street(_ count: Int, mutation: Mutation? = nil) throws -> Street {
+    var street = Street()
+    for _ in 0..<count { street.start(expect: count, mutation: mutation) }
+    try street.run { $0.areOne(Array(0..<count)) && $0.nodes[0].voters.count == count }
+    street.nodes[0].markWritten()
+    try street.run { street in street.nodes.allSatisfy { $0.isWritten == true } }
+    // Founders tell their addresses first.
+    street.run(milliseconds: 2000)
+    return street
+  }
+
+  private func hasRallied(_ street: Street, _ number: Int) -> Bool {
+    street.events[number].contains { if case .rallied = $0 { true } else { false } }
+  }
+
+  @Test("two of three end, and others start in their places: the third leads, and all are the same cluster")
+  func twoOfThree() throws {
+    var street = try street(3)
+    let cluster = street.nodes[0].cluster
+    street.dead = [1, 2]
+    street.run(milliseconds: 5000)
+    #expect(street.nodes[0].leader == nil, "nothing proves that they are gone")
+    for place in [1, 2] { street.start(at: place) }
+    try street.run { $0.areOne([0, 3, 4]) && $0.nodes[0].topology!.memberCount == 3 }
+    #expect(street.nodes[4].cluster == cluster && hasRallied(street, 0) && street.foundings == 1)
+    #expect(street.nodes[0].topology!.partitions.allSatisfy { $0.isActive && $0.losses == 0 })
+  }
+
+  @Test("one that is merely cut off is waited for, although all others are surely gone")
+  func silent() throws {
+    var street = try street(5)
+    street.dead = [2, 3, 4]
+    for place in 2..<5 { street.start(at: place) }
+    for other in street.nodes.indices where other != 1 { street.cut(1, other) }
+    street.run(milliseconds: 20_000)
+    #expect(street.nodes[0].leader == nil && street.nodes[1].leader == nil)
+    street.cut = []
+    try street.run { $0.areOne([0, 1, 5, 6, 7]) }
+    #expect(hasRallied(street, 0) != hasRallied(street, 1) && street.foundings == 1)
+  }
+
+  @Test("a delayed beacon from before a member joined doesn't make it count as gone")
+  func delayedBeacon() throws {
+    var street = Street()
+    for _ in 0..<3 { street.start(expect: 3) }
+    street.cut(0, 1)
+    try street.run { $0.beacons[1] != nil }
+    let delayed = try #require(street.beacons[1])
+    street.cut = []
+    try street.run { $0.areOne([0, 1, 2]) && $0.nodes[0].voters.count == 3 }
+    street.nodes[0].markWritten()
+    try street.run { street in street.nodes.allSatisfy { $0.isWritten == true } }
+    street.run(milliseconds: 2000)
+    street.dead = [2]
+    street.cut(0, 1)
+    street.start(at: 2)
+    street.run(milliseconds: 6000)
+    #expect(street.nodes[0].leader == nil)
+    street.cut.remove([1, 0])
+    street.deliver(delayed, 1, 0)
+    street.cut(0, 1)
+    street.run(milliseconds: 2000)
+    #expect(!hasRallied(street, 0) && street.nodes[0].leader == nil)
+  }
+
+  @Test("a member that came while this one was cut off knows more, and leads")
+  func stranger() throws {
+    var street = try street(3)
+    for other in 1...2 { street.cut(0, other) }
+    street.start()
+    street.cut(0, 3)
+    try street.run { $0.nodes[1].topology?.member(Street.id(3))?.state == .active }
+    let version = try #require(street.nodes[3].topologyVersion)
+    street.dead = [1, 2]
+    street.cut = []
+    for place in [1, 2] { street.start(at: place) }
+    try street.run { $0.areOne([0, 3, 4, 5]) }
+    #expect(!hasRallied(street, 0) && street.nodes[3].topologyVersion! > version)
+    #expect(!street.nodes[3].events(in: street).contains(.restarting(.evicted)))
+  }
+
+  @Test("such a member still counts when it falls silent, until it is replaced or given up", arguments: [true, false])
+  func silentStranger(isReplaced: Bool) throws {
+    var street = try street(3)
+    for other in 1...2 { street.cut(0, other) }
+    street.start()
+    street.cut(0, 3)
+    try street.run { $0.nodes[1].topology?.member(Street.id(3))?.state == .active }
+    street.dead = [1, 2]
+    street.cut = []
+    street.run(milliseconds: 3000)
+    street.dead = [1, 2, 3]
+    for place in [1, 2] { street.start(at: place) }
+    street.run(milliseconds: 20_000)
+    #expect(!hasRallied(street, 0) && street.nodes[0].leader == nil)
+    if isReplaced { street.start(at: 3) } else { street.nodes[0].giveUp(Street.id(1), now: street.now) }
+    try street.run { $0.nodes[0].leads($0.now) }
+  }
+
+  @Test("without proof an operator's word counts, until the member is heard")
+  func givenUp() throws {
+    var street = try street(3)
+    street.dead = [1, 2]
+    street.run(milliseconds: 5000)
+    street.nodes[0].giveUp(Street.id(1), now: street.now)
+    street.run(milliseconds: 5000)
+    #expect(street.nodes[0].leader == nil, "one of them may still come back")
+    street.nodes[0].giveUp(Street.id(2), now: street.now)
+    street.nodes[0].giveUp(Street.id(2), now: street.now)
+    try street.run { $0.nodes[0].leads($0.now) && $0.nodes[0].topology!.memberCount == 1 }
+    // They were only cut off: they begin anew, as others.
+    street.dead = []
+    try street.run { $0.nodes[1].restart == .evicted && $0.nodes[2].restart == .evicted }
+    #expect(street.nodes[0].leads(street.now))
+  }
+
+  @Test("epochs that only the dead saw are skipped, unless a bug is planted", arguments: [false, true])
+  func unseenEpochs(isPlanted: Bool) throws {
+    var street = try street(3, mutation: isPlanted ? .skipsNoEpochs : nil)
+    for other in 1...2 { street.cut(0, other) }
+    street.run(milliseconds: 10_000)
+    let used = street.nodes[1].topology!.partitions.map(\.epoch)
+    #expect(used != street.nodes[0].topology!.partitions.map(\.epoch))
+    street.dead = [1, 2]
+    for other in 1...2 { street.nodes[0].giveUp(Street.id(other), now: street.now) }
+    try street.run { $0.nodes[0].holdsLease($0.now) }
+    #expect(zip(street.nodes[0].topology!.partitions, used).allSatisfy { $0.epoch > $1 } != isPlanted)
+    try street.run { $0.nodes[0].topology!.partitions.allSatisfy(\.isActive) }
+  }
+
+  @Test("no count of skipped epochs makes them run out")
+  func manyEpochs() throws {
+    #expect(TopologyCommand.skipEpochs(258).encoded() == [16, 2, 1, 0, 0])
+    let command = try TopologyCommand(decoding: [16, 255, 255, 255, 255])
+    var topology = try #require(try street(3).nodes[0].topology)
+    for _ in 0..<3 {
+      let before = topology.partitions[0].epoch
+      _ = topology.apply(command, at: topology.index.next)
+      #expect(topology.partitions[0].epoch > before && !topology.partitions[0].isActive)
+    }
+  }
+
+  @Test("a planted bug, that the silent count as dead, makes two groups of one", arguments: [false, true])
+  func planted(isPlanted: Bool) throws {
+    var street = try street(3, mutation: isPlanted ? .buriesTheSilent : nil)
+    for other in 1...2 { street.cut(0, other) }
+    street.run(milliseconds: 10_000)
+    let leaders = street.nodes.indices.filter { street.nodes[$0].leads(street.now) }
+    #expect(leaders.count == (isPlanted ? 2 : 1))
+  }
+}
+
+extension ControlPlane {
+  fileprivate func events(in street: Street) -> [ClusterEvent] {
+    street.nodes.firstIndex { $0 === self }.map { street.events[$0] } ?? []
+  }
+}

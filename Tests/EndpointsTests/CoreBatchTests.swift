@@ -1,0 +1,111 @@
+import Testing
+
+@testable import Basics
+@testable import EngineTestSupport
+@testable import Topology
+
+@Suite("Batches, and what their request says")
+struct CoreBatchTests {
+  private func batch(_ operations: String...) -> String { "[" + operations.joined(separator: ",") + "]" }
+  private func operation(_ op: String, _ key: String, _ rest: String = "") -> String {
+    "{\"op\":\"\(op)\",\"key\":\"\(key)\"\(rest)}"
+  }
+
+  @Test("sent again with its Idempotency-Key it changes nothing again", arguments: [1, 2])
+  func repeated(cores: Int) {
+    let node = TestNode(cores: cores)
+    let (a, b) = (node.key(on: 0), node.key(on: cores - 1, 1))
+    let all = batch(
+      operation("incr", a), operation("incr", a), operation("put", b, ",\"value\":1"), operation("get", a))
+    let first = node.ask("POST", "/v1/batch", "Idempotency-Key: one", body: all)
+    #expect(first.status == 200)
+    #expect(node.ask("POST", "/v1/batch", "Idempotency-Key: one", body: all, core: cores - 1).text == first.text)
+    #expect(node.ask("GET", "/" + a).text == "2")
+    // Each of its writes is known by its place.
+    let other = batch(operation("incr", a, ",\"by\":7"), operation("incr", a))
+    let mixed = node.ask("POST", "/v1/batch", "Idempotency-Key: one", body: other).text
+    #expect(mixed.contains("\"status\":422") && mixed.contains("\"value\":\"2\""))
+    #expect(node.ask("POST", "/v1/batch", "Idempotency-Key: two", body: all).status == 200)
+    #expect(node.ask("GET", "/" + a).text == "4")
+    node.checkAtRest()
+  }
+
+  @Test("it has no more writes for a partition than their results are remembered")
+  func tooMany() {
+    var limits = TestNode.limits
+    limits.idempotencyKeys = 3
+    let node = TestNode(limits: limits)
+    let all = "[" + [String](repeating: operation("incr", "n"), count: 4).joined(separator: ",") + "]"
+    #expect(node.ask("POST", "/v1/batch", "Idempotency-Key: one", body: all).status == 413)
+    #expect(node.ask("GET", "/n").status == 404)
+    let long = String(repeating: "k", count: 250)
+    #expect(node.ask("POST", "/v1/batch", "Idempotency-Key: \(long)", body: batch(operation("get", "n"))).status == 400)
+    node.checkAtRest()
+  }
+
+  @Test("query words hold for each operation, and none is left out silently")
+  func words() {
+    let node = TestNode()
+    let all = batch(operation("put", "a", ",\"value\":1"), operation("put", "b", ",\"value\":1,\"w\":1"))
+    let answer = node.ask("POST", "/v1/batch?w=3&timeout=1s", body: all).text
+    #expect(answer.hasPrefix("[{\"status\":503") && answer.contains("{\"status\":201"))
+    for word in ["ttl=5s", "at=/a", "op=incr", "min-revision=1-1-1", "colour=red", "w=many", "timeout=never"] {
+      #expect(node.ask("POST", "/v1/batch?\(word)", body: all).status == 400, "\(word)")
+    }
+    #expect(node.ask("POST", "/v1/batch", "If-None-Match: *", body: all).status == 400)
+    #expect(node.ask("GET", "/a").status == 404)
+    #expect(node.ask("PUT", "/v1/maps/m?ttl=5s", body: "{}").status == 400)
+    #expect(node.ask("PUT", "/v1/maps/m", "If-None-Match: *", body: "{}").status == 400)
+    node.checkAtRest()
+  }
+
+  @Test("a read sees what was sent before it on its connection, without waiting for the answer")
+  func pipelined() {
+    let cluster = TestCluster(3, factor: 3)
+    for number in 0..<12 {
+      let client = cluster.nodes[0].connect()
+      let key = "/p\(number)"
+      let requests = [
+        request("GET", key), request("PUT", key, body: "1"), request("GET", key), request("POST", key + "?op=incr"),
+        request("GET", key + "?at="), request("HEAD", key), request("DELETE", key), request("GET", key),
+      ]
+      client.send(requests.flatMap { $0 })
+      cluster.settle()
+      let answers = client.takeAnswers { $0 == 5 }
+      #expect(answers.map(\.status) == [404, 201, 200, 200, 200, 200, 204, 404])
+      #expect(answers.count == 8 && answers[2].text == "1" && answers[4].text == "2")
+    }
+    cluster.checkAtRest()
+  }
+
+  @Test(
+    "a read sees what the batch wrote before it, whoever owns the key",
+    arguments: [MapSettings.Mode.replicated, .cache])
+  func order(mode: MapSettings.Mode) {
+    let cluster = TestCluster(2, factor: 2)
+    cluster.set("m") { $0.mode = mode }
+    // Until then copies that an earlier owner gave might be good.
+    cluster.advance(1500)
+    for number in 0..<8 {
+      let map = ",\"map\":\"m\""
+      let key = "k\(number)"
+      let all = batch(
+        operation("get", key, map), operation("put", key, map + ",\"value\":\"one\""), operation("get", key, map),
+        operation("incr", "n" + key, map), operation("get", "n" + key, map),
+        operation("put", key, map + ",\"value\":\"two\""),
+        operation("get", key, map), operation("delete", key, map), operation("get", key, map))
+      for node in cluster.nodes {
+        let client = node.connect()
+        client.send(request("POST", "/v1/batch", body: all))
+        cluster.settle()
+        let text = client.takeAnswers().map(\.text).joined()
+        let values = text.split(separator: "{").dropFirst().map { part in
+          part.split(separator: "\"value\":\"").dropFirst().first.map { String($0.prefix { $0 != "\"" }) } ?? ""
+        }
+        #expect(values.count == 9 && values[2] == "one" && values[6] == "two" && values[8] == "", "\(text)")
+        #expect(values.count == 9 && values[3] == values[4], "\(text)")
+      }
+    }
+    cluster.checkAtRest()
+  }
+}

@@ -1,0 +1,90 @@
+import Testing
+
+@testable import Basics
+@testable import Endpoints
+@testable import Engine
+@testable import ServerWire
+@testable import Topology
+@testable import Wire
+
+@Suite("When a node that has joined is ready")
+struct ReadinessTests {
+  /// Members with so many MiB each. `holders` are the replicas of a partition, which are all in its synced set.
+  private func topology(_ memory: [UInt32], copies: UInt8 = 3, _ holders: (Int) -> SlotList) -> Topology {
+    let members = memory.indices.map { slot in
+      var member = Member(id: NodeID(high: UInt64(slot + 1), low: 7), name: "n\(slot)", peer: .none)
+      member.memory = memory[slot]
+      return member
+    }
+    var topology = Topology(
+      founding: ClusterID(high: 5, low: 6), copies: copies, members: members, voters: members.map(\.id),
+      index: LogIndex(1))
+    for partition in 0..<partitionCount {
+      topology.partitions[partition].replicas = holders(partition)
+      topology.partitions[partition].synced = holders(partition)
+      topology.partitions[partition].owner = holders(partition)[0]
+      topology.partitions[partition].isActive = true
+    }
+    return topology
+  }
+
+  private func readiness(_ topology: Topology, of slot: MemberSlot, bytes: Int = 0, readyCopies: Int = 2) -> Readiness {
+    Readiness(
+      topology, own: slot, readyCopies: readyCopies, isLinked: { _ in true },
+      partitionBytes: { $0 == 2 ? 1 << 30 : bytes })
+  }
+
+  @Test("a node whose memory leaves partitions short of copies is ready only beside enough large ones")
+  func small() {
+    let topology = topology([256, 256, 32]) { $0 < 400 ? [0, 1, 2] : [0, 1] }
+    #expect(readiness(topology, of: 2).problem == nil)
+    let small = readiness(topology, of: 2, readyCopies: Limits.readyCopiesInKubernetes)
+    #expect(small.obstacle == .tooSmall(partitions: 624) && small.problem != nil)
+    #expect(small.warning(node: "n2")?.reason == "memory")
+    #expect(readiness(topology, of: 1, readyCopies: Limits.readyCopiesInKubernetes).problem == nil)
+  }
+
+  @Test("small nodes beside the last large one are not ready, although each partition has two copies")
+  func lastLarge() {
+    let topology = topology([256, 32, 32]) { [0, MemberSlot(1 + $0 % 2)] }
+    #expect(readiness(topology, of: 2).obstacle == .tooSmall(partitions: 512))
+    #expect(readiness(topology, of: 0).problem == nil)
+  }
+
+  @Test("a small node is not ready if all copies are there, but would not fit without the last large node")
+  func noRoomForLast() {
+    let topology = topology([256, 32, 32, 32, 32]) { $0 % 2 == 0 ? [0, 1, 2] : [0, 3, 4] }
+    #expect(readiness(topology, of: 4, bytes: 20 << 10).problem == nil)
+    #expect(readiness(topology, of: 4, bytes: 45 << 10).obstacle == .cannotTakeOver(from: "n0"))
+  }
+
+  @Test("a small node is ready if the others provide all copies")
+  func smallAmongMany() {
+    let topology = topology([256, 256, 256, 32]) { $0 < 100 ? [0, 1, 3] : [0, 1, 2] }
+    #expect(readiness(topology, of: 3).problem == nil)
+  }
+
+  @Test("a node is not ready while only some partitions have been assigned to it")
+  func partlyPlaced() {
+    let topology = topology([64, 64, 64]) { $0 < 100 ? [0, 1, 2] : [0, 1] }
+    #expect(readiness(topology, of: 2).obstacle == .missingCopies(partitions: 924, members: []))
+    #expect(readiness(topology, of: 2).problem != nil)
+  }
+
+  @Test("a node is not ready while another one lacks copies")
+  func othersLack() {
+    var topology = topology([64, 64, 64]) { _ in [0, 1, 2] }
+    #expect(readiness(topology, of: 2).problem == nil)
+    topology.partitions[9].synced = [0, 2]
+    #expect(readiness(topology, of: 2).problem != nil)
+    #expect(readiness(topology, of: 2).warning(node: "n2")?.text.contains("missing on n1 (partitions: 1)") == true)
+  }
+
+  @Test("with one copy, a small node is ready only if the data fits without the largest node")
+  func singleCopy() {
+    let topology = topology([256, 32, 32], copies: 1) { [MemberSlot($0 % 3)] }
+    #expect(readiness(topology, of: 2, bytes: 40 << 10).problem == nil)
+    #expect(readiness(topology, of: 2, bytes: 60 << 10).obstacle == .cannotTakeOver(from: "n0"))
+    #expect(readiness(topology, of: 0, bytes: 60 << 10).problem == nil)
+  }
+}
