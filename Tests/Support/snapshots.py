@@ -1,4 +1,4 @@
-"""Reads snapshots as Sources/Wire/Wire.docc/Snapshots.md specifies them, independently of kvd's own reader."""
+"""Reads snapshots as Sources/ServerWire/ServerWire.docc/Snapshots.md specifies them, without kvd's own reader."""
 
 import json
 import struct
