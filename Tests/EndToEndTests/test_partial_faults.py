@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -169,6 +170,28 @@ def test_a_large_value_crosses_slow_links_once_and_delays_no_other_write(cluster
     assert delayed <= {ring("large")["partition"]}
     assert [node.call("GET", "/large").body == value for node in roles] == [True] * 3
     assert writers.lost(owner) == []
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_requests_that_queue_on_a_slow_link_are_answered_as_soon_as_they_can_be(roles):
+    def call(method, key, query, value=None):
+        with roles.follower.connect(timeout=100) as connection:
+            return connection.call(method, f"/{key}?{query}", value)
+
+    keys = [key for key in (f"large-{number}" for number in range(40))
+            if roles.leader.call("GET", f"/v1/ring?key={key}").json()["owner"] == name_of(roles.leader)][:3]
+    value = os.urandom(4 << 20)
+    # The node that relays the writes gets its copies up to 10 s after a majority has them.
+    roles.follower.host.network.slow(roles.follower.host, "10mbit")
+    try:
+        with ThreadPoolExecutor(len(keys)) as pool:
+            began = time.monotonic()
+            assert list(pool.map(lambda key: call("PUT", key, "timeout=80s", value).status, keys)) == [201] * 3
+            assert within(time.monotonic() - began, 30)
+            assert list(pool.map(lambda key: call("GET", key, "read=linearizable").body == value, keys)) == [True] * 3
+    finally:
+        roles.follower.host.network.slow(roles.follower.host)
 
 
 @pytest.mark.timeout(180)

@@ -77,6 +77,17 @@ extension Link {
     return now >= since + UInt64(limits.linkPing) / 2
   }
 
+  /// While the value of a result is arriving, the results of other reads may be queued behind it at their owner.
+  func extendReads(_ pending: inout PostponedOperations, to deadline: UInt64) {
+    guard value != nil || pausedValue != nil else { return }
+    for case let frame? in flight {
+      for entry in UnsafeBufferPointer(start: frame.pointee.entries, count: frame.pointee.count) where !entry.isDone {
+        guard let read = pending.find(entry.token), !read.pointee.kind.isWrite else { continue }
+        if read.pointee.deadline < deadline { pending.postpone(entry.token, to: deadline) }
+      }
+    }
+  }
+
   /// When the next ping is due. A link that sends data pings although it hears the other node, to measure congestion.
   func pingTime(hasSent: Bool, _ limits: borrowing Limits) -> UInt64 {
     if health.wantsProbe { return 0 }

@@ -15,9 +15,7 @@ extension Core {
       core != index || !shard.hasReached(revision)
     else { return complete(token, result) }
     operations.postponed.change(token, .copy, result)
-    ask(
-      CopyRequest(
-        token: token, revision: revision, isGrant: false, sender: UInt32(index), since: monotonicMilliseconds), core)
+    awaitCopy(token, revision, isGrant: false, on: core)
   }
 
   /// Gives the answer to a write that its owner has executed when this node's copy has the very record, as a follower
@@ -31,12 +29,13 @@ extension Core {
       return complete(token, result)
     }
     operations.postponed.change(token, .granted, result)
-    ask(
-      CopyRequest(
-        token: token, revision: revision, isGrant: true, sender: UInt32(index), since: monotonicMilliseconds), core)
+    awaitCopy(token, revision, isGrant: true, on: core)
   }
 
-  private mutating func ask(_ request: CopyRequest, _ core: Int) {
+  private mutating func awaitCopy(_ token: WaitToken, _ revision: Revision, isGrant: Bool, on core: Int) {
+    guard let deadline = operations.postponed.find(token)?.pointee.deadline else { return }
+    let request = CopyRequest(
+      token: token, revision: revision, isGrant: isGrant, sender: UInt32(index), deadline: deadline)
     if core == index { return operations.copyRequests.append(request) }
     shard.outboxes[core].begin(.awaitCopy, MemoryLayout<CopyRequest>.stride).storeBytes(
       of: request, as: CopyRequest.self)
@@ -49,9 +48,7 @@ extension Core {
 
   /// Another core waits for this core's copy.
   mutating func receiveCopyRequest(_ payload: UnsafeRawPointer) {
-    var request = payload.load(as: CopyRequest.self)
-    request.since = monotonicMilliseconds
-    operations.copyRequests.append(request)
+    operations.copyRequests.append(payload.load(as: CopyRequest.self))
   }
 
   /// Another core's copy has what an answer waits for.
@@ -60,7 +57,6 @@ extension Core {
   /// Answers those whose revision this core's copies have reached; once per turn.
   mutating func settleCopies() {
     let now = monotonicMilliseconds
-    let patience = UInt64(limits.writeTimeout)
     var all: [CopyRequest] = []
     swap(&all, &operations.spareCopyRequests)
     swap(&all, &operations.copyRequests)
@@ -79,8 +75,7 @@ extension Core {
           shard.outboxes[Int(request.sender)].begin(.copied, MemoryLayout<WaitToken>.stride)
             .storeBytes(of: request.token, as: WaitToken.self)
         }
-      } else if now - request.since < patience {
-        // Beyond that its time is over there, too.
+      } else if now < request.deadline {
         operations.copyRequests.append(request)
       }
     }
@@ -101,6 +96,6 @@ struct CopyRequest {
   var isGrant: Bool
   /// The core that has the answer.
   var sender: UInt32
-  /// Monotonic milliseconds.
-  var since: UInt64
+  /// When the answer's time is over (monotonic milliseconds).
+  var deadline: UInt64
 }
