@@ -1,0 +1,482 @@
+"""Performs effects with blocking sockets, on the threads that make the calls.
+
+A call borrows a pooled connection. While a lane is busy, further calls queue up, and the next thread to take its turn
+sends all of them as one group.
+"""
+
+import contextlib
+import ipaddress
+import queue
+import socket
+import threading
+import weakref
+from collections.abc import Callable, Iterator, Sequence
+from concurrent import futures
+from time import monotonic
+from typing import Any, TypeVar
+
+from ._cluster import Address, logger
+from ._core import Core
+from ._effects import (
+    GROUP_REQUESTS, MAX_CONNECTIONS, MAX_IDLE, Emit, Failure, Invoke, Items, Op, Read, Request, Sleep, group_size)
+from ._http import Parser, ProtocolError, Response
+
+T = TypeVar("T")
+
+# Groups of a lane in flight before calls queue up, and the seconds after which a queued call no longer waits for them.
+EAGER_GROUPS = 2
+QUEUE_DELAY = 0.005
+# A connection that was idle for longer is checked before it is used.
+TRUSTED_IDLE = 0.1
+
+
+class Cancelled(BaseException):
+    """Unwinds an operation whose scope was cancelled."""
+
+
+class Scope:
+    """Lets another thread interrupt an operation."""
+
+    def __init__(self) -> None:
+        self.cancelled = threading.Event()
+        # Those that only this operation uses.
+        self.connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+        self.lock = threading.RLock()
+
+    def add(self, connection: "Connection") -> None:
+        with self.lock:
+            self.connections.add(connection)
+            if self.cancelled.is_set():
+                connection.interrupt()
+
+    def discard(self, connection: "Connection") -> None:
+        with self.lock:
+            self.connections.discard(connection)
+
+    def cancel(self) -> None:
+        with self.lock:
+            self.cancelled.set()
+            for connection in self.connections:
+                connection.interrupt()
+
+
+class Connection:
+    def __init__(self, sock: socket.socket, address: Address, process: object) -> None:
+        self.socket = sock
+        self.address = address
+        self.process = process
+        self.generation = address.generation
+        self.parser = Parser()
+        self.idle_since = 0.0
+
+    def __del__(self) -> None:
+        self.close()
+
+    def close(self) -> None:
+        # Sends nothing if another process has the socket too.
+        self.socket.close()
+
+    def interrupt(self) -> None:
+        with contextlib.suppress(OSError):
+            # SSLSocket.shutdown would discard the TLS state that another thread is using.
+            socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+
+    def send(self, data: bytes, silence: float, deadline: float) -> None:
+        view = memoryview(data)
+        # A node that rejects a large body closes the connection, but its response can still be read.
+        with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+            while view:
+                view = view[self._wait(self.socket.send, view[:1 << 18], silence, deadline):]
+
+    def receive(self, silence: float, deadline: float) -> list[Response]:
+        data = self._wait(self.socket.recv, 1 << 16, silence, deadline)
+        if not data:
+            raise ProtocolError("The connection was closed.")
+        return self.parser.feed(data)
+
+    def _wait(self, function: Callable[[Any], T], argument: Any, silence: float, deadline: float) -> T:
+        now = monotonic()
+        timeout = min(silence, deadline - now)
+        if timeout > 0:
+            self.socket.settimeout(timeout)
+            try:
+                return function(argument)
+            except TimeoutError as error:
+                if error.errno is None and monotonic() < now + timeout - 0.002:
+                    raise Interruption(error) from None
+        raise ProtocolError("No response arrived in time.")
+
+    def is_usable(self, now: float) -> bool:
+        if self.generation != self.address.generation or now > self.idle_since + MAX_IDLE:
+            return False
+        if now < self.idle_since + TRUSTED_IDLE:
+            return True
+        self.socket.settimeout(0)
+        try:
+            socket.socket.recv(self.socket, 1, socket.MSG_PEEK)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+        return False
+
+
+class Interruption(BaseException):
+    """Carries a TimeoutError of a signal handler past the code that handles errors of sockets."""
+
+
+class Call:
+    __slots__ = ("request", "result", "wakeup", "is_taken")
+
+    def __init__(self, request: Request) -> None:
+        self.request = request
+        self.result: Response | Connection | Failure | None = None
+        self.wakeup: queue.SimpleQueue[None] | None = None
+        self.is_taken = False
+
+    def finish(self, result: Response | Connection | Failure) -> None:
+        self.result = result
+        if self.wakeup:
+            self.wakeup.put(None)
+
+
+class Lane:
+    __slots__ = ("queue", "leaders")
+
+    def __init__(self) -> None:
+        self.queue: list[Call] = []
+        # The calls whose threads are exchanging a group.
+        self.leaders: set[Call] = set()
+
+
+class BlockingRuntime:
+    def __init__(self, core: Core) -> None:
+        self._core = core
+        self._reset()
+
+    def _reset(self) -> None:
+        self._lock = threading.RLock()
+        self._lanes: dict[tuple[Address, str], Lane] = {}
+        self._idle: dict[Address, list[Connection]] = {}
+        # Has all connections.
+        self._root = Scope()
+        self._scopes: weakref.WeakSet[Scope] = weakref.WeakSet()
+
+    def after_fork(self) -> None:
+        for connection in list(self._root.connections):
+            connection.close()
+        self._reset()
+
+    def close(self) -> None:
+        self._core.is_closed = True
+        self._root.cancel()
+        with self._lock:
+            self._idle.clear()
+            for scope in list(self._scopes):
+                scope.cancel()
+
+    def scope(self) -> Scope:
+        with self._lock:
+            self._scopes.add(scope := Scope())
+        return scope
+
+    # Operations
+
+    def run(self, operation: Op[T], scope: Scope | None = None) -> T:
+        try:
+            self.advance(operation, scope)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        finally:
+            operation.close()
+        raise AssertionError("Only iterators emit items.")
+
+    def advance(self, operation: Op[Any] | Items[Any], scope: Scope | None) -> Any:
+        """Performs effects until the operation emits an item."""
+        effect = next(operation)
+        while not isinstance(effect, Emit):
+            if scope and scope.cancelled.is_set() and not self._core.is_closed:
+                raise Cancelled
+            try:
+                result = self._perform(effect, scope)
+            except Interruption as interruption:
+                raise interruption.args[0] from None
+            except Exception as error:
+                effect = operation.throw(error)
+            else:
+                effect = operation.send(result)
+        return effect.item
+
+    def iterate(self, items: Items[T]) -> "Stream[T]":
+        return Stream(self, items)
+
+    def spawn(self, operation: Op[None], done: Callable[[BaseException | None], None] | None = None
+              ) -> Callable[[], None]:
+        def work() -> None:
+            error = None
+            try:
+                self.run(operation, scope)
+            except Cancelled:
+                pass
+            except BaseException as caught:
+                error = caught
+            if done:
+                done(error)
+            elif error:
+                logger.error("A background task failed.", exc_info=error)
+
+        def cancel() -> None:
+            # After a fork, the scope's connections are the parent's.
+            if process is self._core.process:
+                scope.cancel()
+
+        scope, process = self.scope(), self._core.process
+        threading.Thread(target=work, name="kvd", daemon=True).start()
+        return cancel
+
+    def _perform(self, effect: Any, scope: Scope | None) -> Any:
+        if isinstance(effect, Request):
+            return self._request(effect, scope)
+        if isinstance(effect, Read):
+            return self._read(effect, scope)
+        if isinstance(effect, Sleep):
+            return (scope or self._root).cancelled.wait(effect.seconds)
+        if isinstance(effect, Invoke):
+            return effect.function(effect.argument)
+        ended: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
+        with contextlib.ExitStack() as stack:
+            for operation in effect.operations:
+                stack.callback(self.spawn(operation, ended.put))
+            if error := ended.get():
+                raise error
+
+    # Lanes
+
+    def _request(self, request: Request, scope: Scope | None) -> Response | Connection | Failure | None:
+        call = Call(request)
+        if request.lane is None:
+            self._exchange([call], scope)
+            return call.result
+        name = request.address, request.lane
+        group: list[Call] = []
+        lane = None
+        try:
+            with self._lock:
+                lane = self._lanes.get(name) or self._lanes.setdefault(name, Lane())
+                if not lane.queue and len(lane.leaders) < (EAGER_GROUPS if request.is_grouped else MAX_CONNECTIONS):
+                    lane.leaders.add(call)
+                    group.append(call)
+                else:
+                    call.wakeup = queue.SimpleQueue()
+                    lane.queue.append(call)
+            if call.wakeup:
+                self._await_turn(call, call.wakeup, lane, group)
+            if group:
+                self._exchange(group, scope if len(group) == 1 else None)
+            return call.result or Failure("No response arrived in time.", call.is_taken)
+        finally:
+            for other in group:
+                if other.result is None:
+                    other.finish(Failure("The thread that sent the request was interrupted.", True))
+            if lane:
+                self._leave(name, lane, call)
+
+    def _await_turn(self, call: Call, wakeup: queue.SimpleQueue[None], lane: Lane, group: list[Call]) -> None:
+        """Waits until another thread has finished the call, or this one has to send `group`, or the deadline."""
+        delay = QUEUE_DELAY
+        while call.result is None:
+            remaining = call.request.deadline - monotonic()
+            with contextlib.suppress(queue.Empty):
+                wakeup.get(timeout=max(0, min(delay, remaining)))
+            delay = remaining
+            with self._lock:
+                if remaining <= 0:
+                    self._dequeue(lane, call)
+                    return
+                if not call.is_taken and len(lane.leaders) < MAX_CONNECTIONS:
+                    self._dequeue(lane, call)
+                    count = group_size([call.request, *(other.request for other in lane.queue[:GROUP_REQUESTS])]) - 1
+                    group += [call, *lane.queue[:count]]
+                    del lane.queue[:count]
+                    for other in group:
+                        other.is_taken = True
+                    lane.leaders.add(call)
+                    return
+
+    def _dequeue(self, lane: Lane, call: Call) -> None:
+        if call.wakeup and not call.is_taken and call in lane.queue:
+            lane.queue.remove(call)
+
+    def _leave(self, name: tuple[Address, str], lane: Lane, call: Call) -> None:
+        with self._lock:
+            self._dequeue(lane, call)
+            if call in lane.leaders or not call.is_taken:
+                lane.leaders.discard(call)
+                if lane.queue and lane.queue[0].wakeup:
+                    lane.queue[0].wakeup.put(None)
+            if not lane.queue and not lane.leaders and self._lanes.get(name) is lane:
+                del self._lanes[name]
+
+    # Connections
+
+    def _exchange(self, group: Sequence[Call], scope: Scope | None) -> None:
+        """Sends a group and finishes its calls. It gives up at the deadline of the first, which is this thread's."""
+        first = group[0].request
+        silence = max([call.request.silence for call in group])
+        began = monotonic()
+        connection = None
+        count = 0
+        try:
+            connection = self._borrow(first.address, began) or self._connect(first.address, first.deadline)
+            if scope:
+                scope.add(connection)
+            connection.parser.expects_stream = first.is_stream
+            data = first.data if len(group) == 1 else b"".join([call.request.data for call in group])
+            connection.send(data, silence, first.deadline)
+            while count < len(group):
+                for response in connection.receive(silence, first.deadline):
+                    if count == len(group):
+                        raise ProtocolError("A response arrived without a request.")
+                    is_open_stream = first.is_stream and connection.parser.expects_stream and response.status == 200
+                    group[count].finish(connection if is_open_stream else response)
+                    count += 1
+            if scope and group[0].result is not connection:
+                scope.discard(connection)
+            if group[0].result is connection or self._give_back(connection, scope):
+                connection = None
+        except OSError as error:
+            reason = str(error) or type(error).__name__
+            was_expected = connection and connection.parser.is_closing or (scope or self._root).cancelled.is_set()
+            if not was_expected:
+                self._core.cluster.fail(first.address, began, reason)
+            for call in group[count:]:
+                call.finish(Failure(reason, connection is not None))
+        finally:
+            if connection:
+                connection.close()
+
+    def _read(self, effect: Read, scope: Scope | None) -> bytes | Failure:
+        connection = effect.subscription
+        assert isinstance(connection, Connection)
+        began = monotonic()
+        try:
+            if connection.process is not self._core.process:
+                return Failure("The process has forked.", True)
+            while not (data := connection.parser.take_chunks()):
+                if not connection.parser.is_in_body:
+                    raise ProtocolError("The node ended the stream.")
+                connection.receive(effect.silence, effect.deadline)
+            return data
+        except OSError as error:
+            if not (scope or self._root).cancelled.is_set():
+                self._core.cluster.fail(connection.address, began, str(error))
+            return Failure(str(error), True)
+
+    def _borrow(self, address: Address, now: float) -> Connection | None:
+        with self._lock:
+            idle = self._idle.get(address)
+            while idle:
+                if (connection := idle.pop()).is_usable(now):
+                    return connection
+        return None
+
+    def _give_back(self, connection: Connection, scope: Scope | None) -> bool:
+        if connection.parser.is_closing or (scope or self._root).cancelled.is_set():
+            return False
+        connection.idle_since = now = monotonic()
+        with self._lock:
+            idle = self._idle.setdefault(connection.address, [])
+            idle.append(connection)
+            if len(idle) > MAX_CONNECTIONS or idle[0].idle_since < now - MAX_IDLE:
+                del idle[0]
+        return True
+
+    def _connect(self, address: Address, deadline: float) -> Connection:
+        core = self._core
+        if core.is_closed:
+            raise ProtocolError("The client is closed.")
+        with self._lock:
+            self._idle = {other: idle for other, idle in self._idle.items()
+                          if idle and idle[-1].idle_since > monotonic() - MAX_IDLE}
+        sock = _open_socket(address, deadline)
+        if core.tls:
+            sock = core.tls.wrap_socket(sock, server_hostname=core.server_name(address.host, address.is_configured))
+        connection = Connection(sock, address, core.process)
+        self._root.add(connection)
+        connection.send(address.greeting, address.connect_timeout, deadline)
+        while not (responses := connection.receive(address.connect_timeout, deadline)):
+            pass
+        if reason := core.cluster.admit(address, responses[0]):
+            raise ProtocolError(reason)
+        connection.generation = address.generation
+        return connection
+
+
+def _open_socket(address: Address, deadline: float) -> socket.socket:
+    hosts = _resolve(address.host, deadline)
+    error = OSError("No address was found.")
+    # After a failure, starts with another of the name's addresses.
+    start = address.failures % len(hosts)
+    for host in hosts[start:] + hosts[:start]:
+        try:
+            timeout = max(0.001, min(address.connect_timeout, deadline - monotonic()))
+            sock = socket.create_connection((host, address.port), timeout)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return sock
+        except OSError as caught:
+            error = caught
+    raise error
+
+
+def _resolve(host: str, deadline: float) -> list[str]:
+    """Looks up a name on another thread, because getaddrinfo has no timeout."""
+    with contextlib.suppress(ValueError):
+        return [str(ipaddress.ip_address(host))]
+    future: futures.Future[list[str]] = futures.Future()
+
+    def look_up() -> None:
+        try:
+            future.set_result([str(info[4][0]) for info in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=look_up, name="kvd resolver", daemon=True).start()
+    try:
+        return future.result(max(0, deadline - monotonic()))
+    except futures.TimeoutError:
+        raise ProtocolError("The name lookup timed out.") from None
+
+
+class Stream(Iterator[T]):
+    """An iterator of the blocking API. Any thread may close it."""
+
+    def __init__(self, runtime: BlockingRuntime, items: Items[T]) -> None:
+        self._runtime = runtime
+        self._items = items
+        self._process = runtime._core.process
+        self._scope = runtime.scope()
+
+    def __next__(self) -> T:
+        if self._process is not self._runtime._core.process:
+            self._process, self._scope = self._runtime._core.process, self._runtime.scope()
+        try:
+            item: T = self._runtime.advance(self._items, self._scope)
+            return item
+        except BaseException as error:
+            self.close()
+            if isinstance(error, Cancelled):
+                raise StopIteration from None
+            raise
+
+    def close(self) -> None:
+        """Ends the iteration, also if another thread is waiting for the next item."""
+        if self._process is self._runtime._core.process:
+            self._scope.cancel()
+        # If the generator is running, its thread closes it.
+        with contextlib.suppress(ValueError):
+            self._items.close()
+
+    def __enter__(self) -> "Stream[T]":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -1,0 +1,183 @@
+"""The public classes of the blocking API and of the asyncio API."""
+
+import os
+import ssl
+import weakref
+from collections.abc import Iterable
+from typing import Any, TypeVar, overload
+
+from ._asyncio import AsyncRuntime
+from ._blocking import BlockingRuntime
+from ._bulk import BulkOperations
+from ._cluster import Cluster
+from ._codec import JSON, Codec
+from ._core import Core
+from ._effects import Asynchronous, Blocking
+from ._handlers import HandlerOperations
+from ._lock import LockOperations
+from ._log import LogOperations
+from ._types import Duration
+from ._watch import WatchOperations
+
+V = TypeVar("V")
+
+
+class Lock(LockOperations, Blocking):
+    """A lock that is renewed while it is held. It is not reentrant."""
+
+    def __enter__(self) -> "Lock":
+        self.acquire()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+
+class AsyncLock(LockOperations, Asynchronous):
+    """`Lock` for asyncio."""
+
+    async def __aenter__(self) -> "AsyncLock":
+        await self.acquire()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.release()
+
+
+class Map(BulkOperations[V], WatchOperations[V], HandlerOperations[V], Blocking):
+    """A namespace of keys. Get one from `Client.map`."""
+
+    def lock(self, key: str, *, ttl: Duration = 30) -> Lock:
+        """Returns a lock that is stored in `key`. If its holder fails, it is free again after `ttl`."""
+        return Lock(self, key, ttl)
+
+
+class AsyncMap(BulkOperations[V], WatchOperations[V], HandlerOperations[V], Asynchronous):
+    """`Map` for asyncio."""
+
+    def lock(self, key: str, *, ttl: Duration = 30) -> AsyncLock:
+        """Returns a lock that is stored in `key`. If its holder fails, it is free again after `ttl`."""
+        return AsyncLock(self, key, ttl)
+
+
+class Log(LogOperations[V], Blocking):
+    """An ordered log. Get one from `Client.log`."""
+
+
+class AsyncLog(LogOperations[V], Asynchronous):
+    """`Log` for asyncio."""
+
+
+class BaseClient:
+    _runtime: BlockingRuntime | AsyncRuntime
+    _runtime_type: type[BlockingRuntime] | type[AsyncRuntime]
+
+    def __init__(self, nodes: str | Iterable[str] = "localhost:3000", *, timeout: Duration = 10,
+                 token: str | None = None, tls: ssl.SSLContext | bool = False, server_name: str | None = None,
+                 discover: bool = True, follow_new_cluster: bool = True) -> None:
+        """Creates a client. It connects on the first call.
+
+        Args:
+            nodes: HTTP addresses of nodes or of a load balancer, as a list or separated by commas.
+            timeout: The default time limit of a call, including its retries.
+            token: The access token, if the nodes require one.
+            tls: True to trust the system's authorities, or a context. Addresses with https:// imply True.
+            server_name: The name that certificates must match. By default it is the address's host.
+            discover: Whether to use other members of the cluster when the addresses in `nodes` fail.
+            follow_new_cluster: Whether to continue with a new cluster of the same name once the old one is gone.
+        """
+        cluster = Cluster(nodes, token, follow_new_cluster)
+        if not isinstance(tls, (ssl.SSLContext, bool)):
+            raise TypeError("tls must be a bool or an ssl.SSLContext.")
+        if tls is True or not tls and cluster.first.is_https:
+            tls = ssl.create_default_context()
+        self._core = Core(cluster, timeout, tls or None, server_name, discover)
+        self._runtime = self._runtime_type(self._core)
+        # Maps and logs keep the runtime alive, but not the client.
+        _runtimes.add(self._runtime)
+
+    def __repr__(self) -> str:
+        return f"<kvd.{type(self).__name__} {self._core.cluster.current.name}>"
+
+
+class Client(BaseClient):
+    """A blocking client. Threads can share it, and a forked child can continue to use it."""
+
+    _runtime: BlockingRuntime
+    _runtime_type = BlockingRuntime
+
+    @overload
+    def map(self, name: str = "default") -> Map[Any]: ...
+    @overload
+    def map(self, name: str, codec: Codec[V]) -> Map[V]: ...
+
+    def map(self, name: str = "default", codec: Codec[Any] = JSON) -> Map[Any]:
+        """Returns a map, which needs no setup. Its values are JSON unless another codec is given."""
+        return Map(self._core, self._runtime, name, codec)
+
+    @overload
+    def log(self, name: str) -> Log[Any]: ...
+    @overload
+    def log(self, name: str, codec: Codec[V]) -> Log[V]: ...
+
+    def log(self, name: str, codec: Codec[Any] = JSON) -> Log[Any]:
+        """Returns a log, which needs no setup. Its messages are JSON unless another codec is given."""
+        return Log(self._core, self._runtime, name, codec)
+
+    def close(self) -> None:
+        """Closes all connections. Pending calls fail; iterators, workers, replicas and lock renewals end."""
+        self._runtime.close()
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncClient(BaseClient):
+    """`Client` for asyncio. It has separate connections for each event loop that uses it."""
+
+    _runtime: AsyncRuntime
+    _runtime_type = AsyncRuntime
+
+    @overload
+    def map(self, name: str = "default") -> AsyncMap[Any]: ...
+    @overload
+    def map(self, name: str, codec: Codec[V]) -> AsyncMap[V]: ...
+
+    def map(self, name: str = "default", codec: Codec[Any] = JSON) -> AsyncMap[Any]:
+        """Returns a map, which needs no setup. Its values are JSON unless another codec is given."""
+        return AsyncMap(self._core, self._runtime, name, codec)
+
+    @overload
+    def log(self, name: str) -> AsyncLog[Any]: ...
+    @overload
+    def log(self, name: str, codec: Codec[V]) -> AsyncLog[V]: ...
+
+    def log(self, name: str, codec: Codec[Any] = JSON) -> AsyncLog[Any]:
+        """Returns a log, which needs no setup. Its messages are JSON unless another codec is given."""
+        return AsyncLog(self._core, self._runtime, name, codec)
+
+    async def close(self) -> None:
+        """Closes all connections. Pending calls fail; iterators, workers, replicas and lock renewals end."""
+        await self._runtime.close()
+
+    async def __aenter__(self) -> "AsyncClient":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+_runtimes: weakref.WeakSet[BlockingRuntime | AsyncRuntime] = weakref.WeakSet()
+
+
+def _after_fork() -> None:
+    for runtime in list(_runtimes):
+        runtime._core.after_fork()
+        runtime.after_fork()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

@@ -1,0 +1,133 @@
+"""An incremental parser of pipelined HTTP/1.1 responses."""
+
+import json
+import re
+
+MAX_HEAD = 65536
+_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)")
+
+
+class ProtocolError(OSError):
+    """The peer does not speak HTTP/1.1."""
+
+
+class Response:
+    __slots__ = ("status", "head", "body")
+
+    def __init__(self, status: int, head: bytes) -> None:
+        self.status = status
+        # In lower case: no header that the library reads is case-sensitive.
+        self.head = head
+        self.body = b""
+
+    def header(self, name: bytes) -> str | None:
+        start = self.head.find(b"\r\n" + name + b":")
+        if start < 0:
+            return None
+        start += len(name) + 3
+        return self.head[start:self.head.find(b"\r", start)].strip().decode("latin-1")
+
+    @property
+    def reason(self) -> str:
+        """The explanation of an error, which may come from a proxy."""
+        try:
+            return str(json.loads(self.body)["detail"])
+        except (ValueError, KeyError, TypeError):
+            return f"HTTP {self.status}: {self.body[:200].decode(errors='replace').strip()}"
+
+
+class Parser:
+    def __init__(self) -> None:
+        # Whether the next successful response is an event stream. It is returned without a body; see `take_chunks`.
+        self.expects_stream = False
+        # Whether the peer will send no further response.
+        self.is_closing = False
+        self._rest = b""
+        self._response: Response | None = None
+        self._chunks: list[bytes] = []
+        self._missing = 0
+        self._is_chunked = False
+        self._is_last_chunk = False
+
+    def feed(self, data: bytes) -> list[Response]:
+        """Returns the responses that `data` completes."""
+        if self._rest:
+            data = self._rest + data
+        responses: list[Response] = []
+        index = 0
+        try:
+            while index < len(data):
+                step = self._read_head if self._response is None else self._read_body
+                if (end := step(data, index, responses)) < 0:
+                    break
+                index = end
+        except ValueError:
+            raise ProtocolError("The response is not valid HTTP/1.1.") from None
+        self._rest = data[index:]
+        if len(self._rest) > MAX_HEAD:
+            raise ProtocolError("The response's headers are too long.")
+        return responses
+
+    def take_chunks(self) -> bytes:
+        chunks, self._chunks = self._chunks, []
+        return b"".join(chunks)
+
+    @property
+    def is_in_body(self) -> bool:
+        return self._response is not None
+
+    def _read_head(self, data: bytes, index: int, responses: list[Response]) -> int:
+        if not data.startswith(b"HTTP/1.", index) and len(data) >= index + 7:
+            raise ProtocolError("The response is not HTTP. Is this the node's HTTP port, and does it require TLS?")
+        end = data.find(b"\r\n\r\n", index) + 4
+        if end < 4:
+            return -1
+        head = data[index:end].lower()
+        response = Response(int(head[9:12]), head)
+        if response.status in (204, 304):
+            self._finish(response, responses)
+        elif match := _LENGTH.search(head):
+            length = int(match[1])
+            if end + length <= len(data):
+                response.body = data[end:end + length]
+                self._finish(response, responses)
+                return end + length
+            self._response, self._missing, self._is_chunked = response, length, False
+            self.expects_stream = False
+        elif response.header(b"transfer-encoding") == "chunked":
+            self._response, self._is_chunked, self._is_last_chunk = response, True, False
+            self.expects_stream &= response.status == 200
+            if self.expects_stream:
+                responses.append(response)
+        else:
+            raise ProtocolError(f"The response with status {response.status} has no length.")
+        return end
+
+    def _read_body(self, data: bytes, index: int, responses: list[Response]) -> int:
+        if self._missing:
+            self._chunks.append(chunk := data[index:index + self._missing])
+            self._missing -= len(chunk)
+            if not self._missing and not self._is_chunked:
+                self._end_body(responses)
+            return index + len(chunk)
+        end = data.find(b"\r\n", index)
+        if end < 0:
+            return -1
+        if self._is_last_chunk:
+            if end == index:
+                self._end_body(responses)
+        elif end > index:
+            self._missing = abs(int(data[index:end].partition(b";")[0], 16))
+            self._is_last_chunk = not self._missing
+        return end + 2
+
+    def _end_body(self, responses: list[Response]) -> None:
+        response, self._response = self._response, None
+        if response and not self.expects_stream:
+            response.body = self.take_chunks()
+            self._finish(response, responses)
+
+    def _finish(self, response: Response, responses: list[Response]) -> None:
+        if b"\r\nconnection: close" in response.head:
+            self.is_closing = True
+        responses.append(response)

@@ -1,0 +1,274 @@
+"""Operations on single keys, and a map's settings."""
+
+import json
+import operator
+from collections.abc import Mapping, Sequence
+from time import monotonic
+from typing import Any, Generic, TypeVar
+
+from ._codec import JSON, JSON_TYPE, Codec, content_type, decode, dumps
+from ._core import FIRST_ATTEMPT, Core, check
+from ._effects import Op, Runtime, operation
+from ._errors import KVError
+from ._http import Response
+from ._types import (
+    Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, condition_field,
+    format_duration, parameter, parse_duration, quote_key, ttl_parameters)
+
+V = TypeVar("V")
+
+# Seconds after which a write suggests that workers check the map's writes.
+SLOW_WRITE = 0.1
+# Seconds that a worker has for a job (`limits.jobTimeout`), and a margin.
+JOB_TIME = 12.0
+MAX_KNOWN_MAPS = 4096
+
+
+def revision_of(response: Response) -> Revision:
+    return Revision.parse(response.header(b"etag") or "")
+
+
+def integer(name: str, value: int | None) -> str:
+    return "" if value is None else f"&{name}={operator.index(value):d}"
+
+
+class KeyOperations(Generic[V]):
+    def __init__(self, core: Core, runtime: Runtime, name: str, codec: Codec[V]) -> None:
+        self.name = check_name(name)
+        self._core = core
+        self._runtime = runtime
+        self._codec = codec
+        self._path = "/v1/maps/" + name
+        # Combined with the hash of a key, this is its slot in the recent writes.
+        self._salt = hash((name,))
+
+    def __repr__(self) -> str:
+        return f"<kvd.{type(self).__name__} {self.name}>"
+
+    def _read(self, key: str, read: ReadLevel | None, deadline: float, query: str = "", headers: str = ""
+              ) -> Op[Response]:
+        core = self._core
+        path, slot = self._path + "/" + quote_key(key), hash(key) ^ self._salt
+        lane = f"read {read or 'local'}"
+        query += parameter("read", read)
+        writes = core.writes
+        if written := writes.get(slot):
+            minimum = "&min-revision=" + written.strip('"!')
+            response = yield from core.call("GET", path, query + minimum, deadline, lane, headers, is_grouped=True)
+            if response.status != 400:
+                return response
+            # A new mode has moved the key to another partition.
+            writes.forget(slot)
+        return (yield from core.call("GET", path, query, deadline, lane, headers, is_grouped=True))
+
+    def _write(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
+               condition: Condition | None = None, body: bytes = b"", headers: str = "") -> Op[Response]:
+        core = self._core
+        path = self._path + "/" + quote_key(key)
+        if condition is not None:
+            headers += "%s: %s\r\n" % condition_field(condition)
+        is_checked = core.is_checked.get(self.name)
+        lane = "write " + self.name
+        is_grouped = not is_checked and concern in (None, "majority", 1)
+        version, began = core.writes.version, monotonic()
+        response = yield from core.call(
+            method, path, query + parameter("w", concern), deadline, lane if is_grouped else lane + " waiting",
+            headers=headers + core.idempotency_key(), body=body, is_grouped=is_grouped,
+            wait=JOB_TIME if is_checked else FIRST_ATTEMPT)
+        self._record(key, response, version, method == "DELETE" and not query)
+        if is_checked is None and monotonic() - began > SLOW_WRITE:
+            yield from self._learn_mode(deadline)
+        return response
+
+    def _record(self, key: str, response: Response, version: int, is_deleted: bool = False) -> None:
+        if response.status < 300 and (tag := response.header(b"etag")):
+            self._core.writes.record([(hash(key) ^ self._salt, tag.strip('"') + "!" * is_deleted)], version)
+
+    def _learn_mode(self, deadline: float) -> Op[None]:
+        """Writes that wait for workers must not be pipelined, or a slow check would delay those of other keys."""
+        self._note_mode("replicated")
+        try:
+            yield from self._settings(min(deadline, monotonic() + 2))
+        except KVError:
+            self._core.is_checked.pop(self.name, None)
+
+    def _note_mode(self, mode: Mode) -> None:
+        if len(self._core.is_checked) >= MAX_KNOWN_MAPS:
+            self._core.is_checked.clear()
+        self._core.is_checked[self.name] = mode == "checked"
+
+    def _put(self, key: str, value: V, query: str, deadline: float, concern: Concern | None,
+             condition: Condition | None, headers: str = "") -> Op[Response]:
+        body = self._codec.encode(value)
+        headers += f"Content-Type: {content_type(self._codec, body)}\r\n"
+        return check((yield from self._write("PUT", key, query, deadline, concern, condition, body, headers)))
+
+    def _get(self, key: str, touch: Duration | None, read: ReadLevel | None, timeout: Duration | None) -> Op[Response]:
+        if touch is None:
+            return self._read(key, read, self._core.deadline(timeout))
+        return self._write("GET", key, "&touch=" + format_duration(touch), self._core.deadline(timeout))
+
+    def _value(self, key: str, response: Response) -> V | None:
+        return None if response.status == 404 else decode(self._codec, check(response).body, key)
+
+    # Reading
+
+    @operation
+    def get(self, key: str, *, touch: Duration | None = None, read: ReadLevel | None = None,
+            timeout: Duration | None = None) -> Op[V | None]:
+        """Returns the key's value, or None. `touch` also sets its time to live."""
+        return self._value(key, (yield from self._get(key, touch, read, timeout)))
+
+    @operation
+    def entry(self, key: str, *, touch: Duration | None = None, read: ReadLevel | None = None,
+              timeout: Duration | None = None) -> Op[Entry[V] | None]:
+        """Like `get`, but also returns the revision and the time to live."""
+        response = yield from self._get(key, touch, read, timeout)
+        if response.status == 404:
+            return None
+        value, ttl = decode(self._codec, check(response).body, key), response.header(b"kvd-ttl")
+        return Entry(value, revision_of(response), parse_duration(ttl) if ttl else None)
+
+    @operation
+    def contains(self, key: str, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Op[bool]:
+        """Returns whether the key exists, without transferring its value."""
+        response = yield from self._read(key, read, self._core.deadline(timeout), headers="If-None-Match: *\r\n")
+        if response.status not in (304, 404):
+            check(response)
+        return response.status != 404
+
+    # Writing
+
+    @operation
+    def set(self, key: str, value: V, *, ttl: Duration | None = None, renew: bool = True,
+            condition: Condition | None = None, concern: Concern | None = None, timeout: Duration | None = None
+            ) -> Op[Revision]:
+        """Stores a value and returns its revision. With `renew=False` an existing key keeps its time to live."""
+        query, deadline = ttl_parameters(ttl, renew), self._core.deadline(timeout)
+        return revision_of((yield from self._put(key, value, query, deadline, concern, condition)))
+
+    @operation
+    def exchange(self, key: str, value: V, *, ttl: Duration | None = None, condition: Condition | None = None,
+                 concern: Concern | None = None, timeout: Duration | None = None) -> Op[V | None]:
+        """Stores a value and returns the previous one, which must be under 4 KiB."""
+        response = yield from self._put(key, value, ttl_parameters(ttl), self._core.deadline(timeout), concern,
+                                        condition, "Prefer: return=representation\r\n")
+        return None if response.status == 201 else self._value(key, response)
+
+    @operation
+    def delete(self, key: str, *, condition: Condition | None = None, concern: Concern | None = None,
+               timeout: Duration | None = None) -> Op[bool]:
+        """Deletes the key and returns whether it existed."""
+        return _exists((yield from self._write("DELETE", key, "", self._core.deadline(timeout), concern, condition)))
+
+    @operation
+    def take(self, key: str, *, condition: Condition | None = None, concern: Concern | None = None,
+             timeout: Duration | None = None) -> Op[V | None]:
+        """Deletes the key and returns its value, which must be under 4 KiB. Only one caller gets it."""
+        return self._value(key, (yield from self._write(
+            "DELETE", key, "", self._core.deadline(timeout), concern, condition,
+            headers="Prefer: return=representation\r\n")))
+
+    @operation
+    def touch(self, key: str, ttl: Duration, *, condition: Condition | None = None, concern: Concern | None = None,
+              timeout: Duration | None = None) -> Op[bool]:
+        """Sets the key's time to live and returns whether it exists."""
+        query = "&op=touch&ttl=" + format_duration(ttl)
+        return _exists((yield from self._write("POST", key, query, self._core.deadline(timeout), concern, condition)))
+
+    @operation
+    def increment(self, key: str, by: int = 1, *, at: str | None = None, min: int | None = None,
+                  max: int | None = None, ttl: Duration | None = None, renew: bool = True,
+                  condition: Condition | None = None, concern: Concern | None = None, timeout: Duration | None = None
+                  ) -> Op[int]:
+        """Adds to a 64-bit counter, or to the number at a JSON Pointer, and returns the sum. A missing one counts as 0.
+        A sum beyond `min` or `max` is refused with status 409."""
+        query = "&op=incr" + integer("by", by) + integer("min", min) + integer("max", max) + parameter("at", at)
+        return int(check((yield from self._write(
+            "POST", key, query + ttl_parameters(ttl, renew), self._core.deadline(timeout), concern, condition))).body)
+
+    @operation
+    def append(self, key: str, value: V, *, ttl: Duration | None = None, condition: Condition | None = None,
+               concern: Concern | None = None, timeout: Duration | None = None) -> Op[Revision]:
+        """Appends to a text or bytes value."""
+        if self._codec.content_type == JSON_TYPE:
+            raise TypeError('append needs a map of text or bytes. To extend a JSON array, use set_at with "/-".')
+        return self._edit("POST", key, "&op=append", self._codec.encode(value), self._codec.content_type, ttl,
+                          condition, concern, timeout)
+
+    # JSON edits
+
+    def _edit(self, method: str, key: str, query: str, body: bytes, label: str, ttl: Duration | None,
+              condition: Condition | None, concern: Concern | None, timeout: Duration | None) -> Op[Revision]:
+        return revision_of(check((yield from self._write(
+            method, key, query + ttl_parameters(ttl), self._core.deadline(timeout), concern, condition, body,
+            f"Content-Type: {label}\r\n"))))
+
+    @operation
+    def get_at(self, key: str, at: str, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Op[Any]:
+        """Returns the part of a JSON value at a JSON Pointer, or None."""
+        response = yield from self._read(key, read, self._core.deadline(timeout), parameter("at", at))
+        return None if response.status == 404 else json.loads(check(response).body)
+
+    @operation
+    def set_at(self, key: str, at: str, value: Any, *, ttl: Duration | None = None, condition: Condition | None = None,
+               concern: Concern | None = None, timeout: Duration | None = None) -> Op[Revision]:
+        """Sets the part of a JSON value at a JSON Pointer. A pointer that ends with "/-" appends to an array."""
+        return self._edit("PUT", key, parameter("at", at), JSON.encode(value), JSON_TYPE, ttl, condition, concern,
+                          timeout)
+
+    @operation
+    def delete_at(self, key: str, at: str, *, condition: Condition | None = None, concern: Concern | None = None,
+                  timeout: Duration | None = None) -> Op[bool]:
+        """Removes the part of a JSON value at a JSON Pointer, and returns whether it existed."""
+        if not at:
+            raise ValueError("The pointer is empty. To delete the key, use delete.")
+        return _exists((yield from self._write(
+            "DELETE", key, parameter("at", at), self._core.deadline(timeout), concern, condition)))
+
+    @operation
+    def merge(self, key: str, patch: Mapping[str, Any], *, ttl: Duration | None = None,
+              condition: Condition | None = None, concern: Concern | None = None, timeout: Duration | None = None
+              ) -> Op[Revision]:
+        """Applies a JSON Merge Patch (RFC 7396)."""
+        return self._edit("PATCH", key, "", JSON.encode(dict(patch)), "application/merge-patch+json", ttl, condition,
+                          concern, timeout)
+
+    @operation
+    def patch(self, key: str, operations: Sequence[Mapping[str, Any]], *, ttl: Duration | None = None,
+              condition: Condition | None = None, concern: Concern | None = None, timeout: Duration | None = None
+              ) -> Op[Revision]:
+        """Applies a JSON Patch (RFC 6902): all operations or none."""
+        return self._edit("PATCH", key, "", JSON.encode([dict(each) for each in operations]),
+                          "application/json-patch+json", ttl, condition, concern, timeout)
+
+    # Settings
+
+    def _settings(self, deadline: float) -> Op[Settings]:
+        return self._parse_settings((yield from self._core.call(
+            "GET", self._path, "&limit=1&order=hash", deadline, "list", has_timeout=False)))
+
+    def _parse_settings(self, response: Response) -> Settings:
+        fields = json.loads(check(response).body)["settings"]
+        self._note_mode(fields["mode"])
+        return Settings(fields["mode"], parse_duration(fields["ttl"]) or None, fields["replicas"], fields["history"])
+
+    @operation
+    def settings(self, *, timeout: Duration | None = None) -> Op[Settings]:
+        """Returns the map's settings."""
+        return self._settings(self._core.deadline(timeout))
+
+    @operation
+    def configure(self, *, mode: Mode = "replicated", ttl: Duration | None = None, replicas: int | None = None,
+                  history: int = 0, timeout: Duration | None = None) -> Op[Settings]:
+        """Replaces all settings of the map."""
+        fields: dict[str, object] = {"mode": mode, "replicas": replicas, "history": history}
+        if ttl is not None:
+            fields["ttl"] = format_duration(ttl)
+        return self._parse_settings((yield from self._core.call(
+            "PUT", self._path, "", self._core.deadline(timeout), "settings", body=dumps(fields).encode(),
+            has_timeout=False, wait=2)))
+
+
+def _exists(response: Response) -> bool:
+    return response.status != 404 and bool(check(response))

@@ -1,0 +1,126 @@
+"""A lock with a lease that is renewed in the background."""
+
+import math
+import os
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass
+from time import monotonic
+from typing import Any
+
+from ._cluster import logger
+from ._codec import TEXT_TYPE, dumps
+from ._core import backoff, check
+from ._effects import Op, Sleep, operation
+from ._errors import ClosedError, KVError, LockLostError
+from ._keys import KeyOperations, revision_of
+from ._types import Duration, Revision, quote_key, seconds, ttl_parameters
+
+POLL_SECONDS = 3.0
+
+
+@dataclass
+class Lease:
+    revision: Revision
+    # Measured from before the request, so it is never later than the key's expiry.
+    valid_until: float
+    process: object
+    cancel_renewal: Callable[[], object] = lambda: None
+
+
+class LockOperations:
+    def __init__(self, keys: KeyOperations[Any], key: str, ttl: Duration) -> None:
+        self._keys = keys
+        self._core = keys._core
+        self._runtime = keys._runtime
+        self._key = key
+        self._path = keys._path + "/" + quote_key(key)
+        self._ttl = seconds(ttl)
+        self._lease: Lease | None = None
+
+    @property
+    def token(self) -> Revision:
+        """The fencing token. Each later holder has a greater one."""
+        return self._held().revision
+
+    @property
+    def is_held(self) -> bool:
+        """False once the lock may have expired."""
+        lease = self._lease
+        return lease is not None and lease.process is self._core.process and monotonic() < lease.valid_until
+
+    def _held(self) -> Lease:
+        lease = self._lease
+        if lease is None or lease.process is not self._core.process:
+            raise RuntimeError(f"The lock {self._key!r} has not been acquired.")
+        return lease
+
+    @operation
+    def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> Op[bool]:
+        """Waits until the lock is free, for at most `timeout` if that is given. Returns whether it was acquired."""
+        if not blocking or timeout == 0:
+            give_up_at = 0.0
+        else:
+            give_up_at = math.inf if timeout is None else self._core.deadline(timeout)
+        holder = dumps(f"{socket.gethostname()}:{os.getpid()}").encode()
+        while True:
+            began = monotonic()
+            response = yield from self._keys._write(
+                "PUT", self._key, ttl_parameters(self._ttl), self._core.deadline(None), None, "absent", holder,
+                f"Content-Type: {TEXT_TYPE}\r\n")
+            if response.status != 412:
+                lease = Lease(revision_of(check(response)), began + self._ttl, self._core.process)
+                # After a slow attempt, little of the lease may be certain.
+                while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
+                    yield from self._renew(lease, self._core.deadline(None))
+                if lease.valid_until:
+                    lease.cancel_renewal = self._runtime.spawn(self._keep(lease))
+                    self._lease = lease
+                    return True
+            if monotonic() >= give_up_at:
+                return False
+            yield from self._await_change(give_up_at)
+
+    def _await_change(self, give_up_at: float) -> Op[None]:
+        response = yield from self._keys._read(self._key, None, self._core.deadline(None))
+        if response.status == 404:
+            # This node's copy may lag.
+            yield backoff(0)
+            return
+        ttl = check(response).header(b"kvd-ttl")
+        wait = max(0.001, min(POLL_SECONDS, give_up_at - monotonic(), int(ttl[:-2]) / 1000 if ttl else math.inf))
+        yield from self._core.call(
+            "GET", self._path, f"&wait={math.ceil(wait * 1000)}ms", self._core.deadline(None) + wait, None,
+            f'If-None-Match: "{revision_of(response)}"\r\n', has_timeout=False, wait=wait)
+
+    def _renew(self, lease: Lease, deadline: float) -> Op[None]:
+        began = monotonic()
+        response = yield from self._keys._write(
+            "POST", self._key, "&op=touch" + ttl_parameters(self._ttl), deadline, None, lease.revision)
+        if response.status in (404, 412):
+            lease.valid_until = 0
+        else:
+            check(response)
+            lease.valid_until = began + self._ttl
+
+    def _keep(self, lease: Lease) -> Op[None]:
+        while lease.valid_until:
+            yield Sleep(max(0, lease.valid_until - self._ttl * 2 / 3 - monotonic()))
+            try:
+                yield from self._renew(lease, monotonic() + self._ttl / 2)
+            except ClosedError:
+                return
+            except KVError as error:
+                logger.warning("Could not renew the lock %r: %s", self._key, error)
+                yield Sleep(self._ttl / 20)
+
+    @operation
+    def release(self) -> Op[None]:
+        """Releases the lock. Raises `LockLostError` if it was lost in the meantime."""
+        lease, self._lease = self._held(), None
+        lease.cancel_renewal()
+        response = yield from self._keys._write(
+            "DELETE", self._key, "", self._core.deadline(None), None, lease.revision)
+        if response.status in (404, 412):
+            raise LockLostError(f"The lock {self._key!r} expired or was removed before it was released.")
+        check(response)

@@ -1,0 +1,115 @@
+"""Ordered logs."""
+
+import json
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, Generic, Literal, TypeVar
+
+from ._codec import Codec, content_type, decode, dumps, scan_object, scanned_bytes, skip_separators
+from ._core import Core, check
+from ._effects import Emit, Items, Op, Runtime, iteration, operation
+from ._errors import ClosedError
+from ._types import Concern, Duration, check_name, format_duration, parameter
+
+V = TypeVar("V")
+
+POLL_SECONDS = 3
+
+
+@dataclass(frozen=True)
+class Message(Generic[V]):
+    """A message of a log."""
+
+    position: int
+    # Whether messages are missing before this one: the log has dropped them, or has restarted at position 1.
+    follows_gap: bool
+    _data: bytes = field(repr=False)
+    _codec: Codec[V] = field(repr=False)
+
+    @cached_property
+    def value(self) -> V:
+        """It is decoded on access, so a `DecodeError` does not end the iteration."""
+        return decode(self._codec, self._data, self.position)
+
+
+def _parse_page(text: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """Returns the page without its messages, and those as `scan_object` does."""
+    start = index = text.index('"messages":[') + len('"messages":[')
+    messages = []
+    while text[index := skip_separators(text, index)] != "]":
+        message, index = scan_object(text, index)
+        messages.append(message)
+    return json.loads(text[:start] + text[index:]), messages
+
+
+class LogOperations(Generic[V]):
+    def __init__(self, core: Core, runtime: Runtime, name: str, codec: Codec[V]) -> None:
+        self.name = check_name(name)
+        self._core = core
+        self._runtime = runtime
+        self._codec = codec
+        self._path = "/v1/logs/" + name
+
+    def __repr__(self) -> str:
+        return f"<kvd.{type(self).__name__} {self.name}>"
+
+    @operation
+    def append(self, value: V, *, concern: Concern | None = None, timeout: Duration | None = None) -> Op[int]:
+        """Appends a message and returns its position."""
+        core, body = self._core, self._codec.encode(value)
+        headers = f"Content-Type: {content_type(self._codec, body)}\r\n" + core.idempotency_key()
+        response = yield from core.call(
+            "POST", self._path, parameter("w", concern), core.deadline(timeout), f"append {self.name} {concern}",
+            headers, body, is_grouped=concern in (None, "majority", 1))
+        return int(json.loads(check(response).body)["position"])
+
+    @iteration
+    def messages(self, start: int | Literal["now"] | None = None, *, follow: bool = True) -> Items[Message[V]]:
+        """Iterates over the messages from position `start`, or from the oldest. "now" skips those that exist when the
+        iteration starts.
+
+        It waits for new messages until the iterator or the client is closed. With `follow=False` it ends after the
+        last one, and each page has the client's timeout.
+        """
+        core = self._core
+        cursor: object = start or None
+        expected = start if isinstance(start, int) and start else None
+        has_gap = False
+        # The first request does not wait: its cursor fixes what "now" is, and which log the position refers to.
+        wait = ""
+        while True:
+            query = "&ids=cursor&limit=1000&read=committed" + parameter("from", cursor) + wait
+            if follow:
+                try:
+                    response = yield from core.poll(self._path, query, POLL_SECONDS)
+                except ClosedError:
+                    return
+                wait = f"&wait={POLL_SECONDS}s"
+            else:
+                response = yield from core.call("GET", self._path, query, core.deadline(None), "list",
+                                                has_timeout=False, wait=2)
+            page, messages = _parse_page(check(response).body.decode())
+            has_gap = has_gap or page.get("reset", False) or expected is not None and page["first"] > expected
+            for message in messages:
+                yield Emit(Message(message["position"], has_gap, scanned_bytes(message), self._codec))
+                has_gap = False
+            cursor, expected = page["cursor"], page["next"]
+            if not follow and page["next"] > page["last"]:
+                return
+
+    @operation
+    def configure(self, *, messages: int | None = None, age: Duration | None = None, size: int | None = None,
+                  timeout: Duration | None = None) -> Op[None]:
+        """Replaces the retention limits: the number of messages, their age, and their size in bytes."""
+        limits = {"messages": messages, "age": None if age is None else format_duration(age), "bytes": size}
+        body = dumps({"keep": {name: limit for name, limit in limits.items() if limit is not None}}).encode()
+        check((yield from self._core.call("PUT", self._path, "", self._core.deadline(timeout), "settings",
+                                          self._core.idempotency_key(), body, has_timeout=False, wait=2)))
+
+    @operation
+    def delete(self, *, timeout: Duration | None = None) -> Op[None]:
+        """Deletes the log. It restarts at position 1."""
+        response = yield from self._core.call("DELETE", self._path, "", self._core.deadline(timeout), "settings",
+                                              self._core.idempotency_key(), has_timeout=False, wait=2)
+        if response.status != 404:
+            check(response)

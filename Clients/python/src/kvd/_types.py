@@ -1,0 +1,111 @@
+"""Options and results of calls, and their form in requests."""
+
+import math
+import re
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Generic, Literal, NamedTuple, TypeVar
+from urllib.parse import quote
+
+V = TypeVar("V")
+
+
+class Revision(NamedTuple):
+    """The version of a value. A later revision of the same key compares greater."""
+
+    partition: int
+    epoch: int
+    offset: int
+
+    @classmethod
+    def parse(cls, text: str) -> "Revision":
+        """The inverse of `str`. It also accepts an ETag."""
+        partition, epoch, offset = text.strip('"').split("-")
+        return cls(int(partition), int(epoch), int(offset))
+
+    def __str__(self) -> str:
+        return f"{self.partition}-{self.epoch}-{self.offset}"
+
+
+Duration = float | timedelta
+Concern = Literal["majority", "all"] | int
+ReadLevel = Literal["local", "committed", "linearizable"]
+Condition = Literal["absent", "present"] | Revision
+Order = Literal["hash", "key", "-key", "value", "-value"]
+Mode = Literal["replicated", "cache", "atomic", "checked"]
+
+
+@dataclass(frozen=True)
+class Entry(Generic[V]):
+    """A value with its revision, and its remaining time to live in seconds, if it has one."""
+
+    value: V
+    revision: Revision
+    ttl: float | None = None
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The settings of a map. `ttl` is in seconds."""
+
+    mode: Mode
+    ttl: float | None
+    replicas: int | None
+    history: int
+
+
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
+_PLAIN_KEY = re.compile(r"[\w:-][\w:.-]*", re.ASCII)
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+def check_name(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise ValueError(f"Invalid name {name!r}: use letters, digits and ._-, and start with a letter or digit.")
+    return name
+
+
+def check_key(key: str) -> str:
+    if not isinstance(key, str):
+        raise TypeError(f"A key must be a str, not {type(key).__name__}.")
+    if not key:
+        raise ValueError("A key must not be empty.")
+    return key
+
+
+def quote_key(key: str) -> str:
+    # Dots are escaped because proxies remove the path segments "." and "..".
+    return key if _PLAIN_KEY.fullmatch(check_key(key)) else quote(key, safe="").replace(".", "%2E")
+
+
+def parameter(name: str, value: object) -> str:
+    return "" if value is None else f"&{name}={quote(value if isinstance(value, str) else str(value), safe='')}"
+
+
+def seconds(duration: Duration) -> float:
+    number = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if not 0 < number < math.inf:
+        raise ValueError(f"A duration must be positive and finite, not {duration!r}.")
+    return number
+
+
+def format_duration(duration: Duration) -> str:
+    return f"{max(1, round(seconds(duration) * 1000))}ms"
+
+
+def parse_duration(text: str) -> float:
+    digits = text.rstrip("msdh")
+    return int(digits) * _UNITS[text[len(digits):] or "s"]
+
+
+def ttl_parameters(ttl: Duration | None, renew: bool = True) -> str:
+    return ("" if ttl is None else "&ttl=" + format_duration(ttl)) + ("" if renew else "&renew=false")
+
+
+def condition_field(condition: Condition) -> tuple[str, str]:
+    """Returns the name and value of the header, which batches use too."""
+    if isinstance(condition, Revision):
+        return "if-match", f'"{condition}"'
+    if condition not in ("absent", "present"):
+        raise ValueError(f'A condition is "absent", "present" or a Revision, not {condition!r}.')
+    return "if-none-match" if condition == "absent" else "if-match", "*"
