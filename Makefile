@@ -48,7 +48,7 @@ deb: $(if $(KVD_BINARY),,build) ## make Debian packages in .build/deb: kvd, and 
 	@.ci/install deb
 	@.ci/deb
 
-release: $(if $(KVD_BINARY),,build) ## make the tarball, Debian packages, Helm chart, OpenAPI document and checksums in .build/dist
+release: $(if $(KVD_BINARY),,build) ## make the tarball, Debian packages, Helm chart, client libraries and OpenAPI document in .build/dist
 	@.ci/install deb
 	@.ci/release "$(DIST)"
 
@@ -77,9 +77,9 @@ unit: ## the Swift tests alone
 	@.ci/install build
 	@OPTIMIZED_TESTS=1 $(SWIFT) test --disable-xctest
 
-lint: ## check the formatting of Swift, and Python, shell scripts and JavaScript for mistakes
+lint: ## check the formatting of Swift, and Python, shell scripts, JavaScript and TypeScript for mistakes
 	@.ci/install test
-	@for check in swift python types shell javascript; do .ci/lint $$check || exit; done
+	@for check in swift python types shell javascript typescript; do .ci/lint $$check || exit; done
 
 documentation: ## the tutorial and reference of the client library, on http://localhost:8000/tutorials/tutorials until Ctrl-C
 	@.ci/install build
@@ -156,5 +156,5 @@ micro: ## the hot leaves alone; fails if one costs more than 1.5 times its budge
 	@.build/release/micro --check 1.5 $(ARGS)
 
 clean: ## remove everything that was built
-	@rm -rf .build .build-address .build-thread
+	@rm -rf .build .build-address .build-thread Clients/node/dist
 	@$(MAKE) --no-print-directory -C Benchmarks/null clean

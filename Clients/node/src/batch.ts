@@ -1,0 +1,78 @@
+import { decode } from "./codecs";
+import { KVError } from "./errors";
+import type { KVMap } from "./map";
+import { Code, encodeInteger, Operation, parseRevision, sizeBound, Writer } from "./operation";
+import type { Condition, IncrementOptions, Revision, WriteOptions } from "./options";
+import { found } from "./polling";
+
+/** A step of an atomic batch. */
+export type BatchStep<T> = { key: string; if?: Condition } & (
+  | { op: "get" | "delete" }
+  | { op: "set"; value: T; ttl?: number; renew?: boolean }
+  | { op: "increment"; by?: number | bigint; min?: number | bigint; max?: number | bigint; ttl?: number; renew?: boolean }
+);
+
+export interface BatchResult<T> {
+  /** Undefined if the key did not exist. */
+  revision: Revision | undefined;
+  /** The value that a `get` found. */
+  value?: T;
+  /** The result of an `increment`, in the type of its `by`. */
+  sum?: number | bigint;
+}
+
+/** @internal */
+export function incrementOperation(map: string, key: string, by: number | bigint, options?: IncrementOptions): Operation {
+  const operation = new Operation(Code.increment, map, key).withBytes(encodeInteger(by, "by"));
+  if (options?.at !== undefined) operation.withPointer(options.at);
+  if (typeof by === "bigint") return operation.withOptions(options);
+  const { min = Number.MIN_SAFE_INTEGER, max = Number.MAX_SAFE_INTEGER } = options ?? {};
+  return operation.withOptions({ ...options, min, max });
+}
+
+/** @internal */
+export function sumOf(digits: string, by: number | bigint): number | bigint {
+  if (typeof by === "bigint") return BigInt(digits);
+  if (Number.isSafeInteger(Number(digits))) return Number(digits);
+  throw new KVError(`The increment was applied, but the sum ${digits} is not a safe integer. Increment by a bigint.`);
+}
+
+function toOperation<T>(map: KVMap<T>, step: BatchStep<T>): Operation {
+  switch (step.op) {
+    case "get":
+    case "delete":
+      return new Operation(step.op === "get" ? Code.get : Code.delete, "", step.key).withOptions({ if: step.if });
+    case "set":
+      return new Operation(Code.put, "", step.key).withValue(map.codec, step.value).withOptions(step);
+    case "increment":
+      return incrementOperation("", step.key, step.by ?? 1, step);
+    default:
+      throw new TypeError("The op of a step must be get, set, delete or increment.");
+  }
+}
+
+/** @internal */
+export async function executeBatch<T>(
+  map: KVMap<T>,
+  steps: readonly BatchStep<T>[],
+  options: WriteOptions | undefined,
+): Promise<BatchResult<T>[]> {
+  if (steps.length === 0) return [];
+  const operations = steps.map((step) => toOperation(map, step));
+  if (operations.some(({ key }) => Buffer.byteLength(key) > 0xffff)) throw new RangeError("A key is too long.");
+  const writer = new Writer(Buffer.allocUnsafe(operations.reduce((size, operation) => size + sizeBound(operation), 0)));
+  for (const operation of operations) writer.operation(operation);
+  const batch = new Operation(Code.batch, map.id, "-").withBytes(writer.buffer.subarray(0, writer.end));
+  const results: { etag?: string; value?: string; base64?: boolean }[] = await map.dispatcher.call(
+    () => batch.withOptions({ concern: options?.concern }),
+    (reply) => JSON.parse(found(reply).text()),
+    options,
+  );
+  return results.map(({ etag: revision, value, base64 }, index) => {
+    const step = steps[index];
+    if (revision && step.op !== "get") map.dispatcher.written.note(map.id, step.key, parseRevision(revision));
+    if (value === undefined) return { revision };
+    if (step.op === "increment") return { revision, sum: sumOf(value, step.by ?? 1) };
+    return { revision, value: decode(map.codec, step.key, Buffer.from(value, base64 ? "base64" : "utf8")) };
+  });
+}

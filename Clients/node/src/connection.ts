@@ -1,0 +1,360 @@
+import { randomBytes } from "node:crypto";
+import * as net from "node:net";
+import * as tls from "node:tls";
+import { describe, KVError, RefusedError, UnavailableError } from "./errors";
+import type { Address } from "./nodes";
+import { bytesOf, headBound, Operation, padded, recordChecksum, sizeBound, viewOf, Writer } from "./operation";
+import { readU64, Reply } from "./reply";
+import { digest, xxh3 } from "./xxh3";
+
+const enum Kind { hello = 1, welcome, request, reply, ack, ping, pong, close }
+
+const HEAD = 24;
+const LONG_VALUE = 1;
+const MAGIC = "kvd1";
+const VERSION = 3;
+/** Pages of changes are the longest frames, at about 16 MiB. */
+const MAX_FRAME = 64 << 20;
+/** Large values are written in chunks of this size, so that their progress shows. */
+const CHUNK = 256 << 10;
+/** The interval of `Connection.tick`, in milliseconds. */
+export const TICK = 250;
+const PING_TICKS = 2;
+const SILENT_TICKS = 6;
+const LOOKUP_TICKS = 20;
+/** The kernel may buffer this much, and a PING has to wait behind it. */
+const MAX_BUFFERED_CHUNKS = 16;
+
+/** Shared by all connections: a frame is always completed and copied before control returns to the event loop. */
+const frame = new Writer(Buffer.allocUnsafeSlow(CHUNK));
+
+export interface Welcome {
+  cluster: string;
+  node: string;
+  nameHash: number;
+}
+
+export interface Credentials {
+  token?: string;
+  tls?: tls.ConnectionOptions;
+  /** The name against which learned nodes are verified. */
+  firstHost: string;
+}
+
+export interface ConnectionListener {
+  onWelcome(connection: Connection, welcome: Welcome): void;
+  onReply(connection: Connection, operation: Operation, reply: Reply): void;
+  /** The connection may have capacity for more operations. */
+  onCapacity(connection: Connection): void;
+  /** `fatal` is set if reconnecting will not help. */
+  onClose(connection: Connection, reason: string, unanswered: Operation[], fatal?: KVError): void;
+}
+
+/** One connection to a node: the handshake, frames in both directions, and the detection of silence. */
+export class Connection {
+  /** Operations without a reply, and how many of them are long polls. */
+  inFlight = 0;
+  longPolls = 0;
+  isOpen = false;
+  private isClosed = false;
+  private readonly socket: net.Socket;
+  private readonly id = randomBytes(16);
+  private sendBinding = new Int32Array(2);
+  private receiveBinding = new Int32Array(2);
+  private frameLimit = 0;
+  private valueLimit = 0;
+  private keyLimit = 0;
+
+  private lastRequest = 0;
+  /** By request id. An operation is removed when its reply arrives. */
+  private readonly requests = new Map<number, { operations: (Operation | undefined)[]; remaining: number }>();
+  private batch: Operation[] = [];
+  private readonly unsent: Uint8Array[] = [];
+
+  private readonly reply = new Reply();
+  /** A frame that spans several reads. */
+  private partial: Buffer | undefined;
+  private partialLength = 0;
+
+  private silentTicks = 0;
+  private bytesSinceRead = 0;
+
+  constructor(readonly address: Address, credentials: Credentials, private readonly listener: ConnectionListener) {
+    const buffer = Buffer.allocUnsafeSlow(64 << 10);
+    const view = viewOf(buffer);
+    const onread = { buffer, callback: (length: number) => this.onRead(buffer, view, length) };
+    const options = { host: address.host, port: address.port, onread };
+    this.socket = credentials.tls
+      ? tls.connect({ ...identity(address.node ? credentials.firstHost : address.host, credentials.tls), ...options })
+      : net.connect(options);
+    if (!net.isIP(address.host)) this.silentTicks = -LOOKUP_TICKS;
+    this.socket
+      .setNoDelay()
+      .unref()
+      .on("lookup", () => (this.silentTicks = 0))
+      .on("connect", () => (this.silentTicks = 0))
+      .on("drain", () => this.onDrain())
+      .on("error", (error) => this.onError(error))
+      .on("end", () => this.close("The node closed the connection."))
+      .on("close", () => this.close("The connection was closed."));
+    this.sendHello(credentials.token ?? "");
+  }
+
+  get isCongested(): boolean {
+    return this.socket.writableNeedDrain;
+  }
+
+  /** Returns an error if the node would not accept the operation. */
+  check(operation: Operation): RefusedError | undefined {
+    if (sizeBound(operation) <= Math.min(this.keyLimit, this.valueLimit, this.frameLimit - HEAD)) return undefined;
+    if (Buffer.byteLength(operation.key) > this.keyLimit) {
+      return new RefusedError(414, `The key exceeds the limit of ${this.keyLimit} bytes.`);
+    }
+    if (Buffer.byteLength(operation.value ?? "") > this.valueLimit) {
+      return new RefusedError(413, `The value exceeds the limit of ${this.valueLimit} bytes.`);
+    }
+    const pointer = Buffer.byteLength(operation.conditions?.pointer ?? "");
+    if (pointer > 0xffff || 1024 + pointer + Buffer.byteLength(operation.key) > this.frameLimit) {
+      return new RefusedError(414, "The key or the JSON Pointer is too long.");
+    }
+    return undefined;
+  }
+
+  /** Adds an operation to the current frame. Call `flush` before returning to the event loop. */
+  add(operation: Operation): void {
+    const size = sizeBound(operation);
+    if (frame.end + size > this.frameLimit) this.flush();
+    operation.isInFlight = true;
+    this.inFlight++;
+    if (operation.isLongPoll) this.longPolls++;
+    if (HEAD + size > this.frameLimit) return this.sendAlone(operation);
+    if (this.batch.length === 0) frame.end = HEAD;
+    this.batch.push(operation);
+    frame.operation(operation);
+  }
+
+  flush(): void {
+    if (this.batch.length === 0) return;
+    this.seal(frame, Kind.request, 0, this.batch.length, this.register(this.batch));
+    this.batch = [];
+    const copy = Buffer.allocUnsafe(frame.end);
+    frame.buffer.copy(copy, 0, 0, frame.end);
+    this.write(copy);
+  }
+
+  /** Counts ticks rather than time, so that a blocked event loop is not mistaken for a silent node. */
+  tick(): void {
+    const limit = SILENT_TICKS + Math.min(Math.floor(this.bytesSinceRead / CHUNK), MAX_BUFFERED_CHUNKS);
+    if (++this.silentTicks > limit) {
+      this.close("The node does not respond.");
+    } else if (this.isOpen && this.silentTicks === PING_TICKS) {
+      const ping = new Writer(Buffer.alloc(HEAD));
+      ping.end = HEAD;
+      this.seal(ping, Kind.ping, 0, 0, 0);
+      this.write(ping.buffer);
+    }
+  }
+
+  /** @param lastExecuted The id of the last request that the node may have executed. */
+  close(reason: string, fatal?: KVError, lastExecuted = Infinity): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.socket.destroy();
+    const unanswered: Operation[] = [];
+    for (const [id, { operations }] of this.requests) {
+      for (const operation of operations) {
+        if (operation === undefined) continue;
+        operation.isInFlight = false;
+        if (operation.isWrite && id <= lastExecuted) operation.mayBeApplied = true;
+        unanswered.push(operation);
+      }
+    }
+    this.requests.clear();
+    this.listener.onClose(this, reason, unanswered, fatal);
+  }
+
+  private sendHello(token: string): void {
+    const hello = new Writer(Buffer.alloc(token ? padded(106 + token.length) : 104));
+    hello.buffer.write(MAGIC, 24);
+    hello.buffer.set([VERSION, 0, 1], 28);
+    hello.buffer.set(this.id, 48);
+    if (token) {
+      hello.buffer.writeUInt16LE(token.length, 104);
+      hello.buffer.write(token, 106);
+    }
+    hello.end = hello.buffer.length;
+    this.seal(hello, Kind.hello, 0, 0, 0);
+    this.write(hello.buffer);
+  }
+
+  /** Sends an operation in a frame of its own, followed by its value. */
+  private sendAlone(operation: Operation): void {
+    const value = bytesOf(operation);
+    const isLong = value.length > 8;
+    const head = new Writer(Buffer.allocUnsafe(HEAD + headBound(operation) + 8));
+    head.end = HEAD;
+    head.operation(operation, isLong ? value : undefined);
+    this.seal(head, Kind.request, isLong ? LONG_VALUE : 0, 1, this.register([operation]));
+    this.write(head.buffer.subarray(0, head.end));
+    for (let at = 0; isLong && at < value.length; at += CHUNK) this.write(value.subarray(at, at + CHUNK));
+  }
+
+  private register(operations: Operation[]): number {
+    this.requests.set(++this.lastRequest, { operations, remaining: operations.length });
+    return this.lastRequest;
+  }
+
+  /** Fills in the head of a frame. */
+  private seal({ view, end }: Writer, kind: Kind, flags: number, count: number, id: number): void {
+    view.setUint32(0, end, true);
+    view.setUint32(4, kind | (flags << 8) | (count << 16), true);
+    view.setUint32(16, id >>> 0, true);
+    view.setUint32(20, id / 2 ** 32, true);
+    checksum(view, 0, this.sendBinding);
+    view.setInt32(8, digest[0], true);
+    view.setInt32(12, digest[1], true);
+  }
+
+  private write(bytes: Uint8Array): void {
+    this.bytesSinceRead += bytes.length;
+    if (this.isCongested) this.unsent.push(bytes);
+    else this.socket.write(bytes);
+  }
+
+  private onDrain(): void {
+    this.silentTicks = 0;
+    while (this.unsent.length > 0 && !this.isCongested) this.socket.write(this.unsent.shift()!);
+    this.listener.onCapacity(this);
+  }
+
+  private onError(error: NodeJS.ErrnoException): void {
+    const reason = `${describe(error).trim()}.`;
+    const isUntrusted = this.socket instanceof tls.TLSSocket && Boolean(this.socket.authorizationError);
+    const isFatal = !this.isOpen && (isUntrusted || error.code?.startsWith("ERR_SSL_"));
+    this.close(reason, isFatal ? new UnavailableError(`TLS failed: ${reason}`, { cause: error }) : undefined);
+  }
+
+  private onRead(buffer: Buffer, view: DataView, length: number): boolean {
+    this.silentTicks = this.bytesSinceRead = 0;
+    try {
+      for (let at = 0; at < length && !this.isClosed; ) {
+        at = this.partial ? this.continueFrame(this.partial, buffer, at, length) : this.beginFrame(buffer, view, at, length);
+      }
+    } catch (error) {
+      this.close(describe(error), error instanceof KVError ? error : undefined);
+    }
+    this.listener.onCapacity(this);
+    return true;
+  }
+
+  private beginFrame(buffer: Buffer, view: DataView, at: number, end: number): number {
+    const size = this.frameSize(view, at, end - at);
+    if (size <= end - at) {
+      this.onFrame(buffer, view, at, size);
+      return at + size;
+    }
+    this.partial = Buffer.allocUnsafe(size);
+    this.partialLength = 0;
+    return at;
+  }
+
+  private continueFrame(partial: Buffer, buffer: Buffer, at: number, end: number): number {
+    const copied = buffer.copy(partial, this.partialLength, at, end);
+    this.partialLength += copied;
+    if (this.partialLength === partial.length) {
+      const view = viewOf(partial);
+      const size = this.frameSize(view, 0, partial.length);
+      this.partial = size > partial.length ? Buffer.allocUnsafe(size) : undefined;
+      if (this.partial) partial.copy(this.partial);
+      else this.onFrame(partial, view, 0, size);
+    }
+    return at + copied;
+  }
+
+  /** The size of a frame with its long value, as far as the available bytes show it. */
+  private frameSize(view: DataView, at: number, available: number): number {
+    if (available < HEAD) return HEAD;
+    const length = view.getUint32(at, true);
+    if (length < HEAD || length > MAX_FRAME || view.getUint8(at + 4) > Kind.close) {
+      if (this.isOpen) throw new Error("Received a malformed frame.");
+      throw new UnavailableError("This is not a kvd peer port. Use the port of --peer, which is 3100 by default.");
+    }
+    if (available < length || !(view.getUint8(at + 5) & LONG_VALUE)) return length;
+    this.verify(view, at);
+    return 2 * HEAD + view.getUint32(at + 2 * HEAD, true);
+  }
+
+  private verify(view: DataView, at: number): void {
+    checksum(view, at, this.receiveBinding);
+    if (digest[0] !== view.getInt32(at + 8, true) || digest[1] !== view.getInt32(at + 12, true)) {
+      throw new Error("Received a frame with a wrong checksum.");
+    }
+  }
+
+  private onFrame(buffer: Buffer, view: DataView, at: number, size: number): void {
+    this.verify(view, at);
+    const valueStart = at + view.getUint32(at, true);
+    if (valueStart < at + size) {
+      const expected = recordChecksum(view, at + 2 * HEAD, valueStart, buffer.subarray(valueStart, at + size));
+      if (expected !== view.getInt32(at + 2 * HEAD + 4, true)) throw new Error("Received a damaged value.");
+    }
+    const kind = buffer[at + 4];
+    if (kind === Kind.reply) this.onReplies(buffer, view, at);
+    else if (kind === Kind.welcome) this.onWelcome(buffer.subarray(at, at + size));
+    else if (kind === Kind.close) this.onCloseFrame(buffer.subarray(at, at + size));
+  }
+
+  private onReplies(buffer: Buffer, view: DataView, start: number): void {
+    const id = view.getUint32(start + 16, true) + view.getUint32(start + 20, true) * 2 ** 32;
+    const request = this.requests.get(id);
+    for (let count = view.getUint16(start + 6, true), at = start + HEAD; count > 0 && !this.isClosed; count--) {
+      const index = view.getUint16(at, true);
+      const operation = request?.operations[index];
+      if (request === undefined || operation === undefined) throw new Error("Received an unexpected reply.");
+      at = this.reply.read(buffer, view, at);
+      request.operations[index] = undefined;
+      if (--request.remaining === 0) this.requests.delete(id);
+      operation.isInFlight = false;
+      this.inFlight--;
+      if (operation.isLongPoll) this.longPolls--;
+      this.listener.onReply(this, operation, this.reply);
+    }
+  }
+
+  private onWelcome(welcome: Buffer): void {
+    if (welcome.readUInt16LE(28) < VERSION) throw new UnavailableError("This client requires kvd 0.3.0 or later.");
+    const [cluster, node, session] = [welcome.subarray(32, 48), welcome.subarray(48, 64), welcome.subarray(80, 88)];
+    this.sendBinding = binding([cluster, this.id, node, session]);
+    this.receiveBinding = binding([cluster, node, this.id, session]);
+    this.frameLimit = Math.min(welcome.readUInt32LE(88), CHUNK);
+    this.valueLimit = welcome.readUInt32LE(92);
+    this.keyLimit = Math.min(welcome.readUInt32LE(96), 0xffff);
+    const nameHash = welcome.readUInt32LE(100);
+    this.listener.onWelcome(this, { cluster: cluster.toString("hex"), node: node.toString("hex"), nameHash });
+  }
+
+  private onCloseFrame(close: Buffer): void {
+    const reason = close.toString("utf8", 32, 32 + close.readUInt16LE(26));
+    const status = { 17: 401, 18: 400 }[close.readUInt16LE(24)];
+    this.close(reason, status === undefined ? undefined : new RefusedError(status, reason), readU64(close, 16));
+  }
+}
+
+/** Adds the name that the node's certificate must have, unless the options set one. */
+function identity(host: string, options: tls.ConnectionOptions): tls.ConnectionOptions {
+  const name = options.servername ?? host;
+  const check = options.checkServerIdentity ?? tls.checkServerIdentity;
+  const servername = net.isIP(name) ? undefined : name;
+  return { ...options, servername, checkServerIdentity: (_, certificate) => check(name, certificate) };
+}
+
+function binding(parts: Buffer[]): Int32Array {
+  xxh3(viewOf(Buffer.concat(parts)), 0, 56, 0, 0);
+  return digest.slice();
+}
+
+/** Leaves the checksum of the frame at `at` in `digest`. */
+function checksum(view: DataView, at: number, binding: Int32Array): void {
+  const length = view.getInt32(at, true);
+  xxh3(view, at + 16, length - 16, view.getInt32(at + 4, true) ^ binding[1], length ^ binding[0]);
+}

@@ -1,0 +1,427 @@
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+import { Connection, ConnectionListener, Credentials, TICK, Welcome } from "./connection";
+import { describe, KVError, refusal, UnavailableError, UnknownOutcomeError } from "./errors";
+import type { Nodes } from "./nodes";
+import { Code, Operation } from "./operation";
+import type { CallOptions } from "./options";
+import type { Reply } from "./reply";
+import { Written } from "./written";
+
+/** Calls without a result. Further calls fail at once. */
+const MAX_CALLS = 1_000_000;
+/** Operations in flight, apart from long polls. A node must still remember their idempotency keys when they are retried. */
+const MAX_IN_FLIGHT = 2048;
+/** Long polls in flight. With 8192 operations in all, a node would stop reading from the connection. */
+const MAX_LONG_POLLS = 6000;
+/** Milliseconds for which a long poll waits at the node. */
+export const POLL = 5000;
+/** Milliseconds that a node gets after the timeout of `send` to report that the request was not applied. */
+const SEND_GRACE = 500;
+/** The minimum interval between voluntary moves to another node, in milliseconds. */
+const MOVE_INTERVAL = 1000;
+
+/** Turns a reply into a result. It gets successes, 304 and 404. */
+export type Decoder<T> = (reply: Reply, operation: Operation) => T;
+
+export interface DispatchOptions extends CallOptions {
+  /** The call does not keep the process alive. */
+  isBackground?: boolean;
+  /** Gets a reply that arrives after the call was aborted. */
+  onLateReply?: (reply: Reply) => void;
+}
+
+export interface Results<T> {
+  values: T[];
+  /** By index; undefined if all operations succeeded. */
+  errors: Map<number, Error> | undefined;
+}
+
+/** The operations of one call, and its caller. */
+export interface Call {
+  readonly operations: Operation[];
+  readonly decode: Decoder<unknown>;
+  readonly resolve: (value: any) => void;
+  readonly reject: (error: unknown) => void;
+  readonly options: DispatchOptions;
+  readonly deadline: number;
+  /** Undefined for a call with a single result. */
+  readonly results: Results<unknown> | undefined;
+  remaining: number;
+  /** Why the last attempt failed. */
+  reason: string;
+}
+
+/** Exponential back-off up to a second, with jitter. */
+export function backOff(failures: number): number {
+  return Math.min(1000, 20 * 2 ** failures) * (0.5 + Math.random() / 2);
+}
+
+export function checkTimeout(timeout: number): number {
+  if (typeof timeout === "number" && timeout > 0) return timeout;
+  throw new RangeError(`timeout must be a positive number of milliseconds, but is ${String(timeout)}.`);
+}
+
+const NO_OPTIONS: DispatchOptions = {};
+
+/** Gets operations executed: it coalesces them into frames, and handles retries, failover, deadlines and cancellation. */
+export class Dispatcher implements ConnectionListener {
+  written = new Written();
+  isClosed = false;
+
+  /** Gets new operations. The others only finish theirs. */
+  private current: Connection | undefined;
+  private readonly connections = new Set<Connection>();
+  private reconnection: NodeJS.Timeout | undefined;
+  private connectFailures = 0;
+  private lastFailure = "";
+  private lastMove = -Infinity;
+
+  private readonly calls = new Set<Call>();
+  private foregroundCalls = 0;
+  /** One listener per signal, however many calls share it. */
+  private readonly signals = new Map<AbortSignal, { calls: Set<Call>; listener: () => void }>();
+  private queue: Operation[] = [];
+  private queueStart = 0;
+  /** Long polls beyond the limit, which must not block the queue. */
+  private readonly deferred = new Set<Operation>();
+  private isFlushScheduled = false;
+
+  /** The only handle that keeps the process alive, and only while calls are pending. */
+  private timer: NodeJS.Timeout | undefined;
+  private timerDue = Infinity;
+  private nextTick = 0;
+  private firstDeadline = Infinity;
+  private closing: Promise<void> | undefined;
+  private onIdle: (() => void) | undefined;
+
+  constructor(
+    readonly nodes: Nodes,
+    private readonly credentials: Credentials,
+    readonly timeout: number,
+    private readonly emit: (event: string, ...details: string[]) => void,
+  ) {}
+
+  get isConnected(): boolean {
+    return this.current?.isOpen === true;
+  }
+
+  /** Executes an operation. Errors of `make` reject the promise. */
+  call<T>(make: () => Operation, decode: Decoder<T>, options?: DispatchOptions): Promise<T> {
+    return new Promise((resolve, reject) => this.submit([make()], decode, resolve, reject, options, undefined));
+  }
+
+  /** Executes operations independently of each other. */
+  callAll<T>(operations: Operation[], decode: Decoder<T>, options?: DispatchOptions): Promise<Results<T>> {
+    const results = { values: new Array<T>(operations.length), errors: undefined };
+    if (operations.length === 0) return Promise.resolve(results);
+    return new Promise((resolve, reject) => this.submit(operations, decode, resolve, reject, options, results));
+  }
+
+  /** Ends long polls, waits for the other calls, and disconnects. */
+  close(): Promise<void> {
+    this.isClosed = true;
+    return (this.closing ??= new Promise<void>((resolve) => {
+      this.onIdle = resolve;
+      for (const call of this.calls) {
+        const [first] = call.operations;
+        if (first.isLongPoll && !first.isWrite) this.fail(first, new UnavailableError("The client was closed."));
+      }
+      if (this.calls.size === 0) resolve();
+    }).then(() => {
+      clearTimeout(this.timer);
+      clearTimeout(this.reconnection);
+      for (const connection of this.connections) connection.close("The client was closed.");
+    }));
+  }
+
+  private submit(
+    operations: Operation[],
+    decode: Decoder<unknown>,
+    resolve: Call["resolve"],
+    reject: Call["reject"],
+    options = NO_OPTIONS,
+    results: Call["results"],
+  ): void {
+    const timeout = options.timeout === undefined ? this.timeout : checkTimeout(options.timeout);
+    if (options.signal?.aborted) throw options.signal.reason;
+    if (this.isClosed) throw new UnavailableError("The client was closed.");
+    if (this.calls.size >= MAX_CALLS) throw new UnavailableError(`Not applied: ${MAX_CALLS} calls are pending.`);
+    const now = performance.now();
+    const deadline = now + timeout + (operations[0].code === Code.send ? SEND_GRACE : 0);
+    const remaining = operations.length;
+    const call: Call = { operations, decode, resolve, reject, options, deadline, results, remaining, reason: "" };
+    if (options.signal) this.listen(options.signal, call);
+    this.calls.add(call);
+    for (let index = 0; index < remaining; index++) {
+      const operation = operations[index];
+      operation.call = call;
+      operation.index = index;
+      operation.assignIdempotencyKey();
+      this.queue.push(operation);
+    }
+    if (!options.isBackground && this.foregroundCalls++ === 0) this.timer?.ref();
+    if (deadline < this.firstDeadline) this.firstDeadline = deadline;
+    if (this.timer === undefined || deadline < this.timerDue) this.startTimer(now);
+    this.scheduleFlush();
+  }
+
+  private listen(signal: AbortSignal, call: Call): void {
+    let entry = this.signals.get(signal);
+    if (entry === undefined) {
+      const calls = new Set<Call>();
+      const listener = (): void => calls.forEach((aborted) => this.abort(aborted, signal.reason));
+      signal.addEventListener("abort", listener);
+      this.signals.set(signal, (entry = { calls, listener }));
+    }
+    entry.calls.add(call);
+  }
+
+  // Results
+
+  private abort(call: Call, reason: unknown): void {
+    for (const operation of call.operations) operation.isDone = true;
+    this.remove(call);
+    call.reject(reason);
+  }
+
+  private remove(call: Call): void {
+    const { signal, isBackground } = call.options;
+    this.calls.delete(call);
+    if (!isBackground && --this.foregroundCalls === 0) this.timer?.unref();
+    if (this.deferred.size > 0) this.deferred.delete(call.operations[0]);
+    if (signal) {
+      const { calls, listener } = this.signals.get(signal)!;
+      calls.delete(call);
+      if (calls.size === 0) {
+        signal.removeEventListener("abort", listener);
+        this.signals.delete(signal);
+      }
+    }
+    if (this.calls.size === 0) this.onIdle?.();
+  }
+
+  private finish(operation: Operation, value: unknown, error?: Error): void {
+    const call = operation.call!;
+    const results = call.results;
+    operation.isDone = true;
+    if (results !== undefined) {
+      if (error) (results.errors ??= new Map()).set(operation.index, error);
+      else results.values[operation.index] = value;
+    }
+    if (--call.remaining > 0) return;
+    this.remove(call);
+    if (results === undefined && error) call.reject(error);
+    else call.resolve(results ?? value);
+  }
+
+  /** Fails an operation for a reason that says nothing about its earlier attempts. */
+  private fail(operation: Operation, error: KVError): void {
+    if (operation.isDone) return;
+    const isUnknown = operation.mayBeApplied || (operation.isInFlight && operation.isWrite);
+    const message = `The write may have been applied. ${error.message}`;
+    this.finish(operation, undefined, isUnknown ? new UnknownOutcomeError(message, { cause: error }) : error);
+  }
+
+  onReply(connection: Connection, operation: Operation, reply: Reply): void {
+    const { status } = reply;
+    const call = operation.call!;
+    this.connectFailures = 0;
+    if (reply.isCutOff) this.leave(connection);
+    if (status < 300 && operation.isWrite && reply.offset !== 0 && isOnKey(operation)) {
+      this.written.note(operation.map, operation.key, reply);
+    }
+    if (operation.isDone) return call.options.onLateReply?.(reply);
+    if (status >= 400 && status !== 404) return this.onFailure(connection, operation, reply);
+    let value: unknown;
+    try {
+      value = call.decode(reply, operation);
+    } catch (error) {
+      return this.finish(operation, undefined, error as Error);
+    }
+    this.finish(operation, value);
+  }
+
+  private onFailure(connection: Connection, operation: Operation, reply: Reply): void {
+    const { status } = reply;
+    if (status === 429 || status === 503 || status === 504) {
+      if (status === 504 && operation.isWrite) operation.mayBeApplied = true;
+      operation.call!.reason = reply.text();
+      // The node may be cut off. But a missing worker or an unmet write concern is the same on every node.
+      if (status !== 429 && operation.code !== Code.send && !operation.conditions?.concern) this.leave(connection);
+      setTimeout(() => this.enqueue(operation), backOff(operation.attempts++)).unref();
+    } else if (status === 400 && operation.minimum !== undefined) {
+      // The map has a mode that puts the key into another partition. The owner has all writes.
+      this.enqueue(operation.with({ read: 2 }));
+    } else if (status >= 500 || status === 401 || status === 403) {
+      // Nodes do not keep server errors for retries, and check the token before they look for an earlier result.
+      this.fail(operation, refusal(status, reply.text()));
+    } else {
+      this.finish(operation, undefined, refusal(status, reply.text()));
+    }
+  }
+
+  // Sending
+
+  private enqueue(operation: Operation): void {
+    this.queue.push(operation);
+    this.scheduleFlush();
+  }
+
+  /** All calls of one turn of the event loop share a frame. */
+  private scheduleFlush(): void {
+    if (this.isFlushScheduled) return;
+    this.isFlushScheduled = true;
+    setImmediate(this.flush);
+  }
+
+  private readonly flush = (): void => {
+    this.isFlushScheduled = false;
+    const connection = this.current;
+    if (connection === undefined) return this.connect();
+    if (!connection.isOpen) return;
+    for (const operation of this.deferred) {
+      if (connection.longPolls >= MAX_LONG_POLLS) break;
+      this.deferred.delete(operation);
+      this.send(connection, operation);
+    }
+    const queue = this.queue;
+    while (this.queueStart < queue.length && !connection.isCongested) {
+      if (connection.inFlight - connection.longPolls >= MAX_IN_FLIGHT) break;
+      const operation = queue[this.queueStart++];
+      if (operation.isDone) continue;
+      if (operation.isLongPoll && connection.longPolls >= MAX_LONG_POLLS) this.deferred.add(operation);
+      else this.send(connection, operation);
+    }
+    connection.flush();
+    if (2 * this.queueStart >= queue.length) this.compactQueue();
+  };
+
+  private compactQueue(): void {
+    this.queue = this.queue.slice(this.queueStart);
+    this.queueStart = 0;
+  }
+
+  private send(connection: Connection, operation: Operation): void {
+    const error = connection.check(operation);
+    if (error) return this.fail(operation, error);
+    const { code, conditions } = operation;
+    if (code === Code.get || code === Code.getAt) {
+      operation.minimum = conditions?.read === 2 ? undefined : this.written.minimum(operation.map, operation.key);
+    } else if (code === Code.send) {
+      // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
+      const remaining = Math.floor(operation.call!.deadline - SEND_GRACE - performance.now());
+      if (remaining < 1) return this.timeOut(operation.call!);
+      operation.with({ wait: Math.min(remaining, 86_400_000) });
+    }
+    connection.add(operation);
+  }
+
+  onCapacity(connection: Connection): void {
+    if (connection !== this.current) {
+      if (connection.inFlight === 0) connection.close("The client moved to another node.");
+    } else if (this.queueStart < this.queue.length || this.deferred.size > 0) {
+      this.scheduleFlush();
+    }
+  }
+
+  // Connections
+
+  private connect(): void {
+    if (this.current || this.reconnection || this.calls.size === 0) return;
+    const address = this.nodes.next();
+    try {
+      this.current = new Connection(address, this.credentials, this);
+      this.connections.add(this.current);
+    } catch (cause) {
+      this.failQueued(new UnavailableError(`Cannot connect to ${address.name}: ${describe(cause)}`, { cause }));
+    }
+  }
+
+  onWelcome(connection: Connection, welcome: Welcome): void {
+    const previous = this.nodes.cluster;
+    const objection = this.nodes.admit(connection.address, welcome);
+    if (objection) return connection.close(objection);
+    connection.isOpen = true;
+    this.lastFailure = "";
+    if (previous !== "" && previous !== welcome.cluster) {
+      this.written = new Written();
+      this.emit("clusterChange", previous, welcome.cluster);
+    }
+    this.emit("connect", connection.address.name);
+  }
+
+  /** Sends further operations to another node. */
+  private leave(connection: Connection): void {
+    if (connection !== this.current || performance.now() < this.lastMove + MOVE_INTERVAL) return;
+    this.lastMove = performance.now();
+    this.current = undefined;
+    this.scheduleFlush();
+  }
+
+  onClose(connection: Connection, reason: string, unanswered: Operation[], fatal?: KVError): void {
+    this.connections.delete(connection);
+    this.queue = unanswered.concat(this.queue.slice(this.queueStart));
+    this.queueStart = 0;
+    if (connection.isOpen) this.emit("disconnect", connection.address.name, reason);
+    if (connection !== this.current) return this.scheduleFlush();
+    this.current = undefined;
+    this.lastFailure = `${connection.address.name}: ${reason}`;
+    this.nodes.noteFailure(connection.address);
+    if (fatal && this.nodes.haveAllFailed) this.failQueued(fatal);
+    // The delay grows with each round through all addresses.
+    const delay = backOff(Math.floor(this.connectFailures++ / this.nodes.count));
+    this.reconnection = setTimeout(() => {
+      this.reconnection = undefined;
+      this.connect();
+    }, delay).unref();
+  }
+
+  private failQueued(error: KVError): void {
+    for (const operation of this.queue.splice(this.queueStart)) this.fail(operation, error);
+  }
+
+  // Time
+
+  private startTimer(now: number): void {
+    clearTimeout(this.timer);
+    this.timerDue = Math.min(this.firstDeadline, Math.max(this.nextTick, now + 1));
+    // Replies that arrived while the event loop was blocked are read before the immediate runs.
+    this.timer = setTimeout(() => setImmediate(this.onTimer), Math.max(1, Math.ceil(this.timerDue - now)));
+    if (this.foregroundCalls === 0) this.timer.unref();
+  }
+
+  private readonly onTimer = (): void => {
+    const now = performance.now();
+    if (now >= this.nextTick) {
+      this.nextTick = now + TICK;
+      // An idle client sends no pings.
+      for (const connection of this.connections) if (this.foregroundCalls > 0 || !connection.isOpen) connection.tick();
+    }
+    if (now >= this.firstDeadline) this.expire(now);
+    if (this.calls.size > 0) return this.startTimer(now);
+    clearTimeout(this.timer);
+    this.timer = undefined;
+  };
+
+  private expire(now: number): void {
+    let first = Infinity;
+    for (const call of this.calls) {
+      if (call.deadline <= now) this.timeOut(call);
+      else first = Math.min(first, call.deadline);
+    }
+    // Scanning many calls is expensive, so their deadlines are handled in groups.
+    this.firstDeadline = Math.max(first, now + this.calls.size / 1000);
+    this.queue = this.queue.slice(this.queueStart).filter((operation) => !operation.isDone);
+    this.queueStart = 0;
+  }
+
+  private timeOut(call: Call): void {
+    const error = new UnavailableError(`The call timed out. ${call.reason || this.lastFailure}`.trim());
+    for (const operation of call.operations) this.fail(operation, error);
+  }
+}
+
+function isOnKey({ code }: Operation): boolean {
+  return code <= Code.patch || code === Code.send;
+}

@@ -1,0 +1,205 @@
+// The protocol for reading the changes of a map: "Pages of changes" in Frames.md.
+
+import { performance } from "node:perf_hooks";
+import { Dispatcher, POLL } from "./dispatcher";
+import { UnavailableError } from "./errors";
+import { checkText, Code, encodeListing, Operation } from "./operation";
+import { Page, pause, poll, sharedController } from "./polling";
+import { readRecords, StoredRecord } from "./reply";
+
+const PARTITIONS = 1024;
+/** The offset that stands for the end of a partition's log. */
+const END = 2 ** 48 - 1;
+const AS_OF = 0x4000;
+const RESETS = 0x8000;
+
+/** One core of one node, which reports the changes of the partitions that it owns. */
+interface Source {
+  /** Any of these partitions, by which requests are routed. */
+  partition: number;
+  feed: number;
+  next: bigint;
+  isSynced: boolean;
+  isPolled: boolean;
+  /** When to ask for the offsets again. They must stay recent, because nodes soon forget deletions. */
+  offsetsDue: number;
+}
+
+/** What a feed knows of each partition, and which sources to ask for more. It does no I/O. */
+class FeedState {
+  private readonly offsets: number[];
+  /** For partitions that are being listed: up to where deletions need not be reported. */
+  private readonly asOf = new Map<number, number>();
+  private readonly sourceOf = new Array<Source | undefined>(PARTITIONS).fill(undefined);
+  private readonly sources = new Set<Source>();
+  private isCovered = false;
+  private cluster = "";
+  private mode = 0;
+
+  constructor(private readonly map: string, private readonly prefix: string, fromNow: boolean) {
+    this.offsets = new Array<number>(PARTITIONS).fill(fromNow ? END : 0);
+  }
+
+  get isSynced(): boolean {
+    return this.isCovered && [...this.sources].every((source) => source.isSynced);
+  }
+
+  /** The requests to send now. */
+  requests(): [Source, Operation][] {
+    // One request at a time looks for owners, since its reply shows which partitions remain.
+    if (!this.isCovered && ![...this.sources].some((source) => source.isPolled && source.feed === 0)) {
+      const partition = this.sourceOf.indexOf(undefined);
+      const source = { partition, feed: 0, next: BigInt(0), isSynced: false, isPolled: false, offsetsDue: 0 };
+      this.sources.add(source);
+      this.sourceOf.forEach((known, index) => (this.sourceOf[index] = known ?? source));
+      this.isCovered = true;
+    }
+    return [...this.sources].filter((source) => !source.isPolled).map((source) => [source, this.request(source)]);
+  }
+
+  private request(source: Source): Operation {
+    const wantsOffsets = source.isSynced && performance.now() >= source.offsetsDue;
+    if (wantsOffsets || !source.isSynced) source.offsetsDue = performance.now() + POLL;
+    source.isPolled = true;
+    const head = Buffer.alloc(24);
+    const places: Buffer[] = [];
+    if (source.isSynced) {
+      head.writeUInt32LE(source.feed, 0);
+      head.writeUInt32LE(wantsOffsets ? 2 : 0, 4);
+      head.writeBigUInt64LE(source.next, 8);
+    } else {
+      this.sourceOf.forEach((owner, partition) => {
+        if (owner !== source) return;
+        places.push(encodePlace(partition, this.offsets[partition]));
+        if (this.asOf.has(partition)) places.push(encodePlace(partition | AS_OF, this.asOf.get(partition)!));
+      });
+      head.writeUInt32LE(places.length, 16);
+    }
+    return new Operation(Code.readChanges, this.map, `/${this.prefix}`)
+      .withBytes(Buffer.concat([head, ...places]))
+      .with({ listing: encodeListing(source.partition, 0, 1, 1), read: 1, wait: wantsOffsets ? 0 : POLL });
+  }
+
+  /** Returns the new records; "ownerless" to ask again in a moment; or "reset" if all that is known is void. */
+  accept(source: Source, { data, cluster }: Page): StoredRecord[] | "ownerless" | "reset" {
+    source.isPolled = false;
+    const [feed, flags, placeCount, count] = [0, 4, 16, 20].map((at) => data.readUInt32LE(at));
+    const mode = flags & 0x30;
+    this.cluster ||= cluster;
+    this.mode ||= mode;
+    if (cluster !== this.cluster || (mode !== 0 && mode !== this.mode)) return "reset";
+    const wasSynced = source.isSynced;
+    if (feed === 0) {
+      // The feed's numbering has ended, but the offsets are still valid.
+      if (!wasSynced) this.release(source, new Set());
+      [source.feed, source.isSynced] = [0, false];
+      return wasSynced ? [] : "ownerless";
+    }
+    const places = Array.from({ length: placeCount }, (_, index) => decodePlace(data, 24 + 8 * index)).filter(
+      ({ partition }) => this.sourceOf[partition] === source,
+    );
+    if (places.some((place) => place.flags & RESETS)) return "reset";
+    const records = readRecords(data, 24 + 8 * placeCount, count).filter(({ partition, offset }) => {
+      const known = this.offsets[partition];
+      if (this.sourceOf[partition] !== source || (offset <= known && known !== END)) return false;
+      this.offsets[partition] = offset;
+      return true;
+    });
+    for (const { partition, offset, flags } of places) {
+      if (flags & AS_OF) {
+        this.asOf.set(partition, offset);
+      } else if (!wasSynced || offset > this.offsets[partition]) {
+        this.asOf.delete(partition);
+        this.offsets[partition] = offset;
+      }
+    }
+    [source.feed, source.next] = [feed, data.readBigUInt64LE(8)];
+    if (flags & 1) source.isSynced = true;
+    if (wasSynced) return records;
+    this.release(source, new Set(places.map(({ partition }) => partition)));
+    return places.length === 0 ? "ownerless" : records;
+  }
+
+  /** The partitions of a source, except `kept`, need another source. */
+  private release(source: Source, kept: Set<number>): void {
+    this.sourceOf.forEach((owner, partition) => {
+      if (owner !== source || kept.has(partition)) return;
+      this.sourceOf[partition] = undefined;
+      this.isCovered = false;
+    });
+    if (kept.size === 0) this.sources.delete(source);
+  }
+}
+
+function encodePlace(partitionAndFlags: number, offset: number): Buffer {
+  const place = Buffer.allocUnsafe(8);
+  place.writeUIntLE(offset, 0, 6);
+  place.writeUInt16LE(partitionAndFlags, 6);
+  return place;
+}
+
+function decodePlace(data: Buffer, at: number): { partition: number; offset: number; flags: number } {
+  const flags = data.readUInt16LE(at + 6);
+  return { partition: flags & 0x3fff, offset: data.readUIntLE(at, 6), flags };
+}
+
+/** New records, a reset that voids all earlier ones, or the reason for a delay. */
+export type FeedEvent = { records: StoredRecord[]; isSynced: boolean } | "reset" | UnavailableError;
+
+export interface FeedOptions {
+  prefix?: string;
+  from?: "now";
+  signal?: AbortSignal;
+}
+
+/** Reads changes until the client is closed. It keeps one long poll at each source, and only while it is consumed. */
+export async function* readFeed(dispatcher: Dispatcher, map: string, options: FeedOptions): AsyncGenerator<FeedEvent, void> {
+  const prefix = checkText(options.prefix ?? "", "prefix");
+  if (options.from !== undefined && options.from !== "now") throw new TypeError('from must be "now" or undefined.');
+  for (let fromNow = options.from === "now"; ; fromNow = false) {
+    yield* readUntilReset(dispatcher, new FeedState(map, prefix, fromNow), options.signal);
+    if (dispatcher.isClosed) return;
+    yield "reset";
+  }
+}
+
+async function* readUntilReset(
+  dispatcher: Dispatcher,
+  state: FeedState,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<FeedEvent, void> {
+  const polls = sharedController();
+  const abort = (): void => polls.abort();
+  const results: [Source, Promise<Page | UnavailableError>][] = [];
+  let wake = (): void => undefined;
+  signal?.addEventListener("abort", abort);
+  try {
+    while (!dispatcher.isClosed) {
+      signal?.throwIfAborted();
+      for (const [source, operation] of state.requests()) {
+        const result = poll(dispatcher, operation, { signal: polls.signal });
+        const deliver = (): void => {
+          results.push([source, result]);
+          wake();
+        };
+        result.then(deliver, deliver);
+      }
+      if (results.length === 0) await new Promise<void>((resolve) => (wake = resolve));
+      signal?.throwIfAborted();
+      const [source, result] = results.shift()!;
+      const page = await result;
+      if (page instanceof Error) {
+        source.isPolled = false;
+        if (!dispatcher.isClosed) yield page;
+        continue;
+      }
+      const records = state.accept(source, page);
+      if (records === "reset") return;
+      yield { records: records === "ownerless" ? [] : records, isSynced: state.isSynced };
+      if (records === "ownerless") await pause(100, { signal });
+    }
+  } finally {
+    signal?.removeEventListener("abort", abort);
+    abort();
+  }
+}

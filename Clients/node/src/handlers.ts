@@ -1,0 +1,196 @@
+import { Codec, decode, json, text } from "./codecs";
+import { POLL } from "./dispatcher";
+import { DecodeError, describe, RefusedError } from "./errors";
+import type { KVMap } from "./map";
+import { bytesOf, checkInteger, checkText, Code, EMPTY, encodeRange, headBound, Operation, Writer } from "./operation";
+import type { WriteOptions } from "./options";
+import { found, poll, sharedController } from "./polling";
+import { readRecords, Reply } from "./reply";
+
+/** A request for a key. Its changes apply only if the handler returns, and the key has not changed meanwhile. */
+export interface Request<T, Body> {
+  readonly key: string;
+  readonly body: Body;
+  /** The key's value. Assign or modify it to change the key; undefined deletes the key. */
+  value: T | undefined;
+  /** Set it to give the value a time to live, in milliseconds. A changed value otherwise gets the map's default. */
+  ttl?: number;
+}
+
+/** Returns the reply, of less than 4 KiB. It may be called again for the same request. */
+export type Handler<T, Body> = (request: Request<T, Body>) => unknown;
+
+export interface CheckedWrite<T> {
+  readonly key: string;
+  /** Undefined for a deletion. */
+  readonly value: T | undefined;
+  readonly previous: T | undefined;
+}
+
+export interface HandleOptions {
+  /** How many requests are served at once, for different keys. The default is 8. */
+  concurrency?: number;
+  /** Stops the worker after the requests that it is serving. */
+  signal?: AbortSignal;
+  /** The codec of requests and replies. The default is JSON. */
+  codec?: Codec<any>;
+}
+
+export interface SendOptions extends WriteOptions {
+  /** With `"ack"`, the call returns as soon as the key's owner has the request, which is lost if that node fails. */
+  answer?: "reply" | "ack";
+  /** The default is 30,000 ms. */
+  timeout?: number;
+  /** The codec of the request and the reply. The default is JSON. */
+  codec?: Codec<any>;
+}
+
+interface Job {
+  ticket: Buffer;
+  key: string;
+  body: Buffer;
+  value: Buffer | undefined;
+  isDeletion: boolean;
+}
+
+/** The error statuses that a worker may use. */
+const STATUSES = [400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502];
+/** The status that gives a job back, for another worker. */
+const RETURNED = 0;
+
+/** A value in a worker's result. Undefined is empty. */
+function content<T>(codec: Codec<T>, value: T | undefined): Operation {
+  const holder = new Operation(Code.put, "", "-");
+  return value === undefined ? holder.withBytes(EMPTY) : holder.withValue(codec, value);
+}
+
+function decodeMessage<T>(codec: Codec<T>, key: string, data: Buffer): T {
+  return data.length === 0 && codec === json ? (undefined as T) : decode(codec, key, data);
+}
+
+function encodeResult(status: number, reply: Operation, change?: Operation | "delete"): Buffer {
+  const parts = (change instanceof Operation ? [reply, change] : [reply]).map((part) => [part, bytesOf(part)] as const);
+  const writer = new Writer(Buffer.alloc(parts.reduce((size, [part, data]) => size + headBound(part) + data.length, 8)));
+  writer.u64(status | ((change === undefined ? 0 : change === "delete" ? 2 : 1) << 16));
+  for (const [part, data] of parts) {
+    writer.pad();
+    writer.record("", "", part, data);
+    writer.bytes(data);
+  }
+  return writer.buffer.subarray(0, writer.end);
+}
+
+function encodeFailure(error: unknown): Buffer {
+  const isRefusal = error instanceof RefusedError && STATUSES.includes(error.status);
+  const message = isRefusal ? error.message : `The handler failed: ${describe(error)}`;
+  return encodeResult(isRefusal ? error.status : 500, content(text, message.slice(0, 1000)));
+}
+
+function parseJob(page: Buffer): Job | undefined {
+  const [request, current] = readRecords(page, 32, 2);
+  if (!request) return undefined;
+  const [ticket, isDeletion] = [page.subarray(0, 16), page.readUInt32LE(28) === 1];
+  return { ticket, key: request.key.toString(), body: request.value ?? EMPTY, value: current?.value, isDeletion };
+}
+
+async function finish<T>(map: KVMap<T>, { ticket }: Job, result: Buffer): Promise<void> {
+  const submit = (value: Buffer): Promise<unknown> =>
+    map.dispatcher.call(() => new Operation(Code.finishJob, map.id, "/").withBytes(value).with({ ticket }), found);
+  // After any other failure the node dispatches the job again.
+  await submit(result)
+    .catch((error) => error instanceof RefusedError && error.status === 413 && submit(encodeFailure(error)))
+    .catch(() => undefined);
+}
+
+async function serve<T>(
+  map: KVMap<T>,
+  type: string,
+  { concurrency = 8, signal }: HandleOptions,
+  execute: (job: Job) => Promise<Buffer>,
+): Promise<void> {
+  checkInteger(concurrency, "concurrency", 1, 1024);
+  const controller = sharedController();
+  const stop = (): void => controller.abort();
+  const onLateReply = (reply: Reply): void => {
+    const job = reply.status === 200 && parseJob(reply.copy());
+    if (job) void finish(map, job, encodeResult(RETURNED, content(text, "")));
+  };
+  const work = async (): Promise<void> => {
+    try {
+      while (!map.dispatcher.isClosed) {
+        const operation = new Operation(Code.takeJob, map.id, type).with({ range: encodeRange(0, 1), wait: POLL });
+        const page = await poll(map.dispatcher, operation, { signal: controller.signal, onLateReply });
+        const job = page instanceof Error ? undefined : parseJob(page.data);
+        if (job) await finish(map, job, await execute(job).catch(encodeFailure));
+      }
+    } catch (error) {
+      if (controller.signal.aborted) return;
+      stop();
+      throw error;
+    }
+  };
+  if (signal?.aborted) return;
+  signal?.addEventListener("abort", stop);
+  const workers = await Promise.allSettled(Array.from({ length: concurrency }, work));
+  signal?.removeEventListener("abort", stop);
+  for (const worker of workers) if (worker.status === "rejected") throw worker.reason;
+}
+
+/** @internal */
+export function serveRequests<T, Body>(
+  map: KVMap<T>,
+  type: string,
+  handler: Handler<T, Body>,
+  options: HandleOptions,
+): Promise<void> {
+  const { codec = json } = options;
+  return serve(map, type, options, async ({ key, body, value: stored }) => {
+    const value = stored && decode(map.codec, key, stored);
+    // Comparing encodings also finds changes that were made in place.
+    const before = Buffer.from(bytesOf(content(map.codec, value)));
+    const request: Request<T, Body> = { key, body: decodeMessage(codec, key, body), value };
+    const reply = content(codec, await handler(request));
+    if (request.value === undefined) return encodeResult(200, reply, stored && "delete");
+    const after = content(map.codec, request.value).withOptions({ ttl: request.ttl });
+    const isChanged = !stored || request.ttl !== undefined || !before.equals(bytesOf(after));
+    return encodeResult(200, reply, isChanged ? after : undefined);
+  });
+}
+
+/** @internal */
+export function serveChecks<T>(
+  map: KVMap<T>,
+  validate: (write: CheckedWrite<T>) => void | Promise<void>,
+  options: HandleOptions,
+): Promise<void> {
+  return serve(map, "write", options, async ({ key, body, value: stored, isDeletion }) => {
+    let value: T | undefined;
+    try {
+      value = isDeletion ? undefined : decode(map.codec, key, body);
+    } catch (error) {
+      throw new RefusedError(422, (error as DecodeError).message);
+    }
+    await validate({ key, value, previous: stored && decode(map.codec, key, stored) });
+    return encodeResult(200, content(text, undefined));
+  });
+}
+
+/** @internal */
+export function send<T, Result>(
+  map: KVMap<T>,
+  key: string,
+  type: string,
+  body: unknown,
+  { answer, codec = json, concern, signal, timeout = 30_000 }: SendOptions,
+): Promise<Result> {
+  const make = (): Operation => {
+    if (checkText(type, "type") === "") throw new TypeError("The type must not be empty.");
+    // The dispatcher sets `wait` for each attempt.
+    const operation = new Operation(Code.send, map.id, key).with({ pointer: type, wait: 0 }).withOptions({ concern });
+    if (answer === "ack") operation.with({ range: encodeRange(0, 1) });
+    return body === undefined ? operation.withBytes(EMPTY) : operation.withValue(codec, body);
+  };
+  const toResult = (reply: Reply): Result =>
+    answer === "ack" ? (undefined as Result) : decodeMessage(codec, key, found(reply).copy());
+  return map.dispatcher.call(make, toResult, { signal, timeout });
+}

@@ -1,0 +1,21 @@
+export type { BatchResult, BatchStep } from "./batch";
+export { Client, connect } from "./client";
+export type { ClientEvents, ClientOptions } from "./client";
+export { bytes, json, text } from "./codecs";
+export type { Codec } from "./codecs";
+export {
+  ConditionFailedError, DecodeError, KVError, PartialError, RefusedError, UnavailableError, UnknownOutcomeError,
+} from "./errors";
+export type { CheckedWrite, HandleOptions, Handler, Request, SendOptions } from "./handlers";
+export type { Item, ListOptions } from "./listing";
+export type { Lock, LockOptions } from "./lock";
+export type { KVLog, Message, MessageOptions, Retention } from "./log";
+export type { Entry, GetOptions, KVMap, MapSettings, PatchStep } from "./map";
+export type {
+  CallOptions, Concern, Condition, ConditionalOptions, IncrementOptions, IterationOptions, ReadLevel, ReadOptions,
+  Revision, SetOptions, WriteOptions,
+} from "./options";
+export type { Replica, ReplicaChange, ReplicaOptions } from "./replica";
+export { sessionStore } from "./sessions";
+export type { SessionStoreMethods, SessionStoreOptions } from "./sessions";
+export type { Change, ChangeOptions } from "./watch";

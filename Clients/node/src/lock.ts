@@ -1,0 +1,102 @@
+import { randomUUID } from "node:crypto";
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setTimeout } from "node:timers";
+import { ConditionFailedError, KVError } from "./errors";
+import type { KVMap } from "./map";
+import { checkInteger, Code, encodeRange, Operation, parseRevision } from "./operation";
+import type { CallOptions, Revision } from "./options";
+import { pause } from "./polling";
+
+export interface LockOptions extends CallOptions {
+  /** Milliseconds after which the lock expires if its holder stops renewing it. The default is 30,000. */
+  ttl?: number;
+  /** Milliseconds to wait for another holder, then a `ConditionFailedError`. The default is the client's timeout. */
+  wait?: number;
+}
+
+/** Milliseconds after which a waiting client tries again, even without a change of the key. */
+const RECHECK = 1000;
+
+/** A lock that is renewed in the background. A paused holder can lose it, so pass `token` to the protected resource. */
+export class Lock {
+  /** The fencing token, which is greater for each later holder. */
+  readonly token: bigint;
+  /** Aborted when the lock is lost or released. */
+  readonly signal: AbortSignal;
+  private readonly controller = new AbortController();
+  private expiry: NodeJS.Timeout | undefined;
+
+  /** @internal */
+  constructor(
+    private readonly map: KVMap<string>,
+    readonly key: string,
+    readonly revision: Revision,
+    private readonly ttl: number,
+    since: number,
+  ) {
+    const { epoch, offset } = parseRevision(revision);
+    this.token = (BigInt(epoch) << BigInt(48)) | BigInt(offset);
+    this.signal = this.controller.signal;
+    void this.renew(since);
+  }
+
+  /** Releases the lock, and returns whether it was still held. */
+  async release(options?: CallOptions): Promise<boolean> {
+    this.end("The lock was released.");
+    return this.map.delete(this.key, { ...options, if: this.revision }).catch(falseIfConflict);
+  }
+
+  private end(reason: string): void {
+    clearTimeout(this.expiry);
+    this.controller.abort(new KVError(reason));
+  }
+
+  /** @param since When the request that last set the time to live was started. */
+  private async renew(since: number): Promise<void> {
+    const { map, key, ttl, signal } = this;
+    while (!signal.aborted) {
+      clearTimeout(this.expiry);
+      const remaining = Math.max(0, since + ttl - performance.now());
+      this.expiry = setTimeout(() => this.end("The lock expired before it could be renewed."), remaining).unref();
+      await pause(remaining / 3, { signal, isBackground: true });
+      const start = performance.now();
+      try {
+        if (await map.touch(key, ttl, { if: this.revision, signal }).catch(falseIfConflict)) since = start;
+        else this.end("The lock was lost.");
+      } catch {
+        // Try again until the lock expires.
+        if (start >= since + ttl) this.end("The lock expired before it could be renewed.");
+      }
+    }
+  }
+}
+
+function falseIfConflict(error: unknown): false {
+  if (error instanceof ConditionFailedError) return false;
+  throw error;
+}
+
+/** @internal */
+export async function acquire(map: KVMap<string>, key: string, options: LockOptions): Promise<Lock> {
+  const { ttl = 30_000, wait = map.dispatcher.timeout, signal, timeout } = options;
+  checkInteger(ttl, "ttl", 100, 2 ** 31 - 1);
+  if (!(wait >= 0)) throw new RangeError(`wait must be a number of milliseconds, but is ${wait}.`);
+  const deadline = performance.now() + wait;
+  for (;;) {
+    let since = performance.now();
+    const revision = await map.set(key, randomUUID(), { if: "absent", ttl, signal, timeout }).catch(falseIfConflict);
+    if (revision) {
+      if (performance.now() - since < ttl / 2) return new Lock(map, key, revision, ttl, since);
+      // Retries have used up much of the time to live.
+      since = performance.now();
+      const isHeld = await map.touch(key, ttl, { if: revision, signal, timeout }).catch(falseIfConflict);
+      if (isHeld) return new Lock(map, key, revision, ttl, since);
+    }
+    const remaining = Math.ceil(deadline - performance.now());
+    if (remaining <= 0) throw new ConditionFailedError(`The lock ${JSON.stringify(key)} is held by another client.`);
+    // This long poll returns as soon as the key does not exist.
+    const conditions = { ifNoneMatch: "*", range: encodeRange(0, 0), read: 1, wait: Math.min(remaining, RECHECK) };
+    const make = (): Operation => new Operation(Code.get, map.id, key).with(conditions);
+    await map.dispatcher.call(make, () => undefined, { signal, timeout: RECHECK + (timeout ?? map.dispatcher.timeout) });
+  }
+}

@@ -1,0 +1,114 @@
+import { Codec, json } from "./codecs";
+import { Dispatcher, POLL } from "./dispatcher";
+import { checkInteger, Code, EMPTY, encodeRange, Operation } from "./operation";
+import type { CallOptions, IterationOptions, WriteOptions } from "./options";
+import { body, decodeOrSkip, found, poll, SKIPPED } from "./polling";
+import { readRecords, readU64 } from "./reply";
+
+export interface Message<T> {
+  position: number;
+  value: T;
+  /** Messages may be missing before this one: the log has dropped them, or it has restarted, and positions repeat. */
+  followsGap: boolean;
+}
+
+export interface MessageOptions extends IterationOptions {
+  /** The first position, or `"now"` for the messages after the loop has started. The default is the oldest message. */
+  from?: number | "now";
+}
+
+/** The oldest messages are dropped when any limit is reached. */
+export interface Retention {
+  messages?: number;
+  bytes?: number;
+  /** In milliseconds. */
+  age?: number;
+}
+
+interface MessagePage {
+  first: number;
+  last: number;
+  next: number;
+  /** Changes when the log is deleted or its cluster is replaced. */
+  generation: string;
+  messages: { position: number; epoch: number; data: Buffer }[];
+}
+
+/** A sequence of messages that all readers see in the same order. */
+export class KVLog<T> {
+  /** @internal */
+  constructor(private readonly dispatcher: Dispatcher, readonly name: string, readonly codec: Codec<T>) {}
+
+  /** Appends a message once, even if it has to be retried, and returns its position. */
+  append(message: T, options?: WriteOptions): Promise<number> {
+    const make = (): Operation =>
+      this.operation(Code.appendMessage).withValue(this.codec, message).withOptions({ concern: options?.concern });
+    return this.dispatcher.call(make, (reply) => readU64(body(reply), 0), options);
+  }
+
+  /** Yields the messages, and waits for more. It resumes by itself after failures, and ends when the client is closed. */
+  async *messages(options: MessageOptions = {}): AsyncGenerator<Message<T>, void> {
+    const { from = 0, signal } = options;
+    let next = from === "now" ? Infinity : checkInteger(from, "from", 0, Number.MAX_SAFE_INTEGER);
+    let generation: string | undefined;
+    let last: MessagePage["messages"][number] | undefined;
+    let followsGap = false;
+    while (!this.dispatcher.isClosed) {
+      // The first read does not wait: it fixes what "now" means, and which log the position refers to.
+      const page = await this.read(next, 1000, generation ? POLL : 0, signal);
+      if (!page) continue;
+      let hasRestarted = page.generation !== (generation ?? page.generation) || page.last < (last?.position ?? 0);
+      if (!hasRestarted && last && page.messages.length > 0 && page.messages[0].epoch !== last.epoch) {
+        // Both a failover and the loss of the log raise the epoch, but only a failover keeps the last message.
+        const check = await this.read(last.position, 1, 0, signal);
+        if (!check) continue;
+        hasRestarted = check.messages[0]?.position === last.position && check.messages[0].epoch !== last.epoch;
+      }
+      if (hasRestarted) {
+        [next, generation, last, followsGap] = [0, undefined, undefined, true];
+        continue;
+      }
+      generation = page.generation;
+      if (next !== 0 && next < page.first) followsGap = true;
+      next = next === Infinity ? Math.min(page.next, page.last + 1) : page.next;
+      for (last of page.messages) {
+        signal?.throwIfAborted();
+        const value = decodeOrSkip(this.codec, String(last.position), last.data, options);
+        if (value === SKIPPED) continue;
+        yield { position: last.position, value, followsGap };
+        followsGap = false;
+      }
+    }
+  }
+
+  /** Replaces the retention limits. By default a log keeps all messages. */
+  async configure({ keep }: { keep: Retention }, options?: CallOptions): Promise<void> {
+    const settings = { keep: { ...keep, age: keep.age === undefined ? undefined : `${keep.age}ms` } };
+    await this.dispatcher.call(() => this.operation(Code.configureLog).withValue(json, settings), found, options);
+  }
+
+  /** Deletes the log. It restarts at position 1. */
+  delete(options?: CallOptions): Promise<void> {
+    return this.dispatcher.call(() => this.operation(Code.configureLog).withBytes(EMPTY), () => undefined, options);
+  }
+
+  private operation(code: Code): Operation {
+    return new Operation(code, "", this.name);
+  }
+
+  /** Returns undefined if no node was available. */
+  private async read(from: number, count: number, wait: number, signal?: AbortSignal): Promise<MessagePage | undefined> {
+    const operation = this.operation(Code.readMessages).with({ range: encodeRange(from, count, 64 << 10), read: 1, wait });
+    const page = await poll(this.dispatcher, operation, { signal });
+    if (page instanceof Error) return undefined;
+    const { data, cluster } = page;
+    const base = data.readBigUInt64LE(24);
+    const messages = readRecords(data, 40, readU64(data, 32)).map(({ key, epoch, value }) => ({
+      position: Number(BigInt.asUintN(64, key.readBigUInt64LE() - base)),
+      epoch,
+      data: value ?? EMPTY,
+    }));
+    const [first, last, next] = [0, 8, 16].map((at) => readU64(data, at));
+    return { first, last, next, generation: `${cluster}/${base}`, messages };
+  }
+}

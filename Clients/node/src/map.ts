@@ -1,0 +1,258 @@
+import { BatchResult, BatchStep, executeBatch, incrementOperation, sumOf } from "./batch";
+import { bytes, Codec, decode, json, text } from "./codecs";
+import type { Decoder, Dispatcher, Results } from "./dispatcher";
+import { PartialError } from "./errors";
+import { CheckedWrite, HandleOptions, Handler, send, SendOptions, serveChecks, serveRequests } from "./handlers";
+import { Item, listItems, listRecords, ListOptions } from "./listing";
+import { acquire, Lock, LockOptions } from "./lock";
+import { checkInteger, Code, EMPTY, encodeBounds, Operation } from "./operation";
+import type {
+  CallOptions, ConditionalOptions, IncrementOptions, ReadOptions, Revision, SetOptions, WriteOptions,
+} from "./options";
+import { found } from "./polling";
+import { Replica, ReplicaOptions } from "./replica";
+import type { Reply } from "./reply";
+import { Change, changes, ChangeOptions } from "./watch";
+
+/** A value with its metadata. */
+export interface Entry<T> {
+  value: T;
+  revision: Revision;
+  /** Undefined if the value has no time to live. */
+  expires: Date | undefined;
+}
+
+export interface GetOptions extends ReadOptions {
+  /** Sets a new time to live, in milliseconds. */
+  touch?: number;
+}
+
+/** An operation of a JSON Patch (RFC 6902). */
+export type PatchStep =
+  | { op: "add" | "replace" | "test"; path: string; value: unknown }
+  | { op: "remove"; path: string }
+  | { op: "move" | "copy"; from: string; path: string };
+
+export interface MapSettings {
+  mode: "replicated" | "atomic" | "cache" | "checked";
+  /** The default time to live of new keys in milliseconds, or 0. */
+  ttl: number;
+  /** The number of replicas that write concerns refer to; null for the cluster's. */
+  replicas: number | null;
+  /** Bytes of changes that are kept for slow watchers. */
+  history: number;
+}
+
+const MILLISECONDS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+const RETURN_VALUE = encodeBounds(undefined, undefined, 2);
+
+const revisionOf = (reply: Reply): Revision => found(reply).revision;
+const existed = (reply: Reply): boolean => reply.status !== 404;
+const ignore = (reply: Reply): void => void found(reply);
+
+/** A namespace of keys whose values have one type. */
+export class KVMap<T> {
+  /** @internal The name in frames. */
+  readonly id: string;
+
+  /** @internal */
+  constructor(/** @internal */ readonly dispatcher: Dispatcher, readonly name: string, readonly codec: Codec<T>) {
+    this.id = name === "default" ? "" : name;
+  }
+
+  /** Returns the value, or undefined if the key does not exist. */
+  get(key: string, options?: GetOptions): Promise<T | undefined> {
+    return this.dispatcher.call(() => this.read(key, options), this.toValue, options);
+  }
+
+  /** Like `get`, but with the revision and the expiry. */
+  entry(key: string, options?: GetOptions): Promise<Entry<T> | undefined> {
+    const toEntry: Decoder<Entry<T> | undefined> = (reply, operation) => {
+      if (reply.status === 404) return undefined;
+      const expires = reply.expiry === 0 ? undefined : new Date(reply.expiry);
+      return { value: this.toValue(reply, operation) as T, revision: reply.revision, expires };
+    };
+    return this.dispatcher.call(() => this.read(key, options), toEntry, options);
+  }
+
+  /** Stores a value, and returns its revision. */
+  set(key: string, value: T, options?: SetOptions): Promise<Revision> {
+    const make = (): Operation => this.operation(Code.put, key).withValue(this.codec, value).withOptions(options);
+    return this.dispatcher.call(make, revisionOf, options);
+  }
+
+  /** Deletes a key, and returns whether it existed. */
+  delete(key: string, options?: ConditionalOptions): Promise<boolean> {
+    return this.dispatcher.call(() => this.operation(Code.delete, key).withOptions(options), existed, options);
+  }
+
+  /** Sets a new time to live in milliseconds, and returns whether the key exists. The revision does not change. */
+  touch(key: string, ttl: number, options?: ConditionalOptions): Promise<boolean> {
+    return this.dispatcher.call(() => this.touchOperation(key, ttl, options), existed, options);
+  }
+
+  /** Returns the values in the order of the keys. They are not read atomically. */
+  async getMany(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]> {
+    const operations = listOf(keys).map((key) => this.read(key, options));
+    const { values, errors } = await this.dispatcher.callAll(operations, this.toValue, options);
+    if (errors) throw errors.values().next().value;
+    return values;
+  }
+
+  /** Stores several values, not atomically. If some keys fail, it throws a `PartialError`. */
+  async setMany(
+    entries: Iterable<readonly [string, T]> | Readonly<Record<string, T>>,
+    options?: Omit<SetOptions, "if">,
+  ): Promise<void> {
+    const pairs = Symbol.iterator in entries ? (entries as Iterable<readonly [string, T]>) : Object.entries(entries);
+    const operations: Operation[] = [];
+    for (const [key, value] of pairs) {
+      operations.push(this.operation(Code.put, key).withValue(this.codec, value).withOptions(options));
+    }
+    complete(operations, await this.dispatcher.callAll(operations, ignore, options));
+  }
+
+  /** Deletes several keys, not atomically, and returns how many existed. If some fail, it throws a `PartialError`. */
+  async deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<number> {
+    const operations = listOf(keys).map((key) => this.operation(Code.delete, key).withOptions(options));
+    return complete(operations, await this.dispatcher.callAll(operations, existed, options)).filter(Boolean).length;
+  }
+
+  /**
+   * Adds to a counter, and returns the sum. A missing key counts as 0. With a `bigint` the counter has 64 bits; with a
+   * `number`, a sum beyond the safe integers is refused (409).
+   */
+  increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;
+  increment(key: string, by: bigint, options?: IncrementOptions): Promise<bigint>;
+  increment(key: string, by: number | bigint = 1, options?: IncrementOptions): Promise<number | bigint> {
+    const toSum = (reply: Reply): number | bigint => sumOf(found(reply).text(), by);
+    return this.dispatcher.call(() => incrementOperation(this.id, key, by, options), toSum, options);
+  }
+
+  /** Appends text or bytes to the stored value. */
+  append(key: string, suffix: string | Uint8Array, options?: SetOptions): Promise<Revision> {
+    const codec: Codec<string | Uint8Array> = typeof suffix === "string" ? text : bytes;
+    return this.edit(() => this.operation(Code.append, key).withValue(codec, suffix), options);
+  }
+
+  /** Returns the part of a JSON value at a JSON Pointer, such as `/tags/0`; undefined if there is none. */
+  getAt<Part = unknown>(key: string, pointer: string, options?: ReadOptions): Promise<Part | undefined> {
+    const make = (): Operation => this.operation(Code.getAt, key).withPointer(pointer).withOptions(options);
+    const toPart = ({ status, buffer, start, end }: Reply): Part | undefined =>
+      status === 404 ? undefined : decode<Part>(json, key, buffer, start, end);
+    return this.dispatcher.call(make, toPart, options);
+  }
+
+  /** Sets a part of a JSON value. A pointer such as `/tags/-` appends to an array. */
+  setAt(key: string, pointer: string, part: unknown, options?: SetOptions): Promise<Revision> {
+    return this.edit(() => this.operation(Code.setAt, key).withPointer(pointer).withValue(json, part), options);
+  }
+
+  /** Removes a part of a JSON value, and returns whether it existed. */
+  deleteAt(key: string, pointer: string, options?: ConditionalOptions): Promise<boolean> {
+    const make = (): Operation => this.operation(Code.deleteAt, key).withPointer(pointer).withOptions(options);
+    return this.dispatcher.call(make, existed, options);
+  }
+
+  /** Applies a JSON Merge Patch (RFC 7396), in which null removes a member. Creates a missing key. */
+  merge(key: string, patch: object, options?: SetOptions): Promise<Revision> {
+    return this.edit(() => this.operation(Code.merge, key).withValue(json, patch), options);
+  }
+
+  /** Applies all steps of a JSON Patch, or none. */
+  patch(key: string, steps: readonly PatchStep[], options?: SetOptions): Promise<Revision> {
+    return this.edit(() => this.operation(Code.patch, key).withValue(json, steps), options);
+  }
+
+  /** Executes all steps, or none. The map must have the mode `atomic`. */
+  batch(steps: readonly BatchStep<T>[], options?: WriteOptions): Promise<BatchResult<T>[]> {
+    return executeBatch(this, steps, options);
+  }
+
+  /** Lists the keys. A key that exists throughout the listing appears exactly once. */
+  async *keys(options: ListOptions = {}): AsyncGenerator<string, void> {
+    for await (const page of listRecords(this, options, false)) for (const { key } of page) yield key.toString();
+  }
+
+  /** Lists the keys with their values. */
+  items(options: ListOptions = {}): AsyncGenerator<Item<T>, void> {
+    return listItems(this, options);
+  }
+
+  /** Yields the existing values, then `synced`, and then every change. It resumes by itself after failures. */
+  changes(options: ChangeOptions = {}): AsyncGenerator<Change<T>, void> {
+    return changes(this, options);
+  }
+
+  /** Loads a copy of the map into memory, and keeps it up to date until it is closed. */
+  replica(options: ReplicaOptions = {}): Promise<Replica<T>> {
+    return Replica.load(this, options);
+  }
+
+  /** Acquires the lock with this key, and renews it until it is released. */
+  lock(key: string, options: LockOptions = {}): Promise<Lock> {
+    return acquire(new KVMap(this.dispatcher, this.name, text), key, options);
+  }
+
+  /** Serves requests of one type. Resolves when the signal is aborted or the client is closed. */
+  handle<Body = unknown>(type: string, handler: Handler<T, Body>, options: HandleOptions = {}): Promise<void> {
+    return serveRequests(this, type, handler, options);
+  }
+
+  /** Validates the writes to a map with the mode `checked`. To reject one, throw a `RefusedError`. */
+  check(validate: (write: CheckedWrite<T>) => void | Promise<void>, options: HandleOptions = {}): Promise<void> {
+    return serveChecks(this, validate, options);
+  }
+
+  /** Sends a request to a worker, and returns its reply. Requests for one key are served one at a time. */
+  send<Result = unknown>(key: string, type: string, body?: unknown, options: SendOptions = {}): Promise<Result> {
+    return send(this, key, type, body, options);
+  }
+
+  settings(options?: CallOptions): Promise<MapSettings> {
+    return this.dispatcher.call(() => this.operation(Code.settings, "-").withBytes(EMPTY), toSettings, options);
+  }
+
+  /** Replaces all settings of the map. Omitted settings get their defaults. */
+  configure(settings: Partial<MapSettings>, options?: CallOptions): Promise<MapSettings> {
+    const ttl = settings.ttl ? `${settings.ttl}ms` : undefined;
+    const make = (): Operation => this.operation(Code.configure, "-").withValue(json, { ...settings, ttl });
+    return this.dispatcher.call(make, toSettings, options);
+  }
+
+  private operation(code: Code, key: string): Operation {
+    return new Operation(code, this.id, key);
+  }
+
+  private read(key: string, options: GetOptions | undefined): Operation {
+    if (options?.touch === undefined) return this.operation(Code.get, key).withOptions(options);
+    return this.touchOperation(key, options.touch, undefined).with({ bounds: RETURN_VALUE });
+  }
+
+  private touchOperation(key: string, ttl: number, options: ConditionalOptions | undefined): Operation {
+    checkInteger(Math.ceil(ttl), "ttl", 1, 2 ** 47);
+    return this.operation(Code.touch, key).withBytes(EMPTY).withOptions({ ...options, ttl });
+  }
+
+  private edit(make: () => Operation, options: SetOptions | undefined): Promise<Revision> {
+    return this.dispatcher.call(() => make().withOptions(options), revisionOf, options);
+  }
+
+  private readonly toValue: Decoder<T | undefined> = (reply, { key }) =>
+    reply.status === 404 ? undefined : decode(this.codec, key, reply.buffer, reply.start, reply.end);
+}
+
+function listOf(keys: Iterable<string>): readonly string[] {
+  if (typeof keys === "string") throw new TypeError("Expected a list of keys, but got a string.");
+  return Array.from(keys);
+}
+
+function complete<T>(operations: Operation[], { values, errors }: Results<T>): T[] {
+  if (errors) throw new PartialError(new Map([...errors].map(([index, error]) => [operations[index].key, error])));
+  return values;
+}
+
+function toSettings(reply: Reply): MapSettings {
+  const { settings } = JSON.parse(found(reply).text());
+  return { ...settings, ttl: parseInt(settings.ttl) * MILLISECONDS[settings.ttl.replace(/\d+/, "")] };
+}

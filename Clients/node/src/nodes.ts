@@ -1,0 +1,95 @@
+import type { Welcome } from "./connection";
+import { padded } from "./operation";
+
+export interface Address {
+  host: string;
+  port: number;
+  /** `host:port` */
+  name: string;
+  /** The node's id, if the address was learned from the cluster. */
+  node?: string;
+}
+
+const NO_ID = "0".repeat(32);
+const DOWN = 3;
+
+function address(host: string, port: number, node?: string): Address {
+  return { host, port, name: host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`, node };
+}
+
+export function parseAddress(text: string): Address {
+  const match = /^(?:\[([\da-f:.]+)\]|([\w.-]+))(?::(\d+))?$/i.exec(text.trim());
+  const port = Number(match?.[3] ?? 3100);
+  if (match && port > 0 && port < 65536) return address(match[1] ?? match[2], port);
+  throw new TypeError(`Invalid address ${JSON.stringify(text)}. Use HOST, HOST:PORT or [IPV6]:PORT.`);
+}
+
+/** Chooses the address to connect to, and keeps the client with its cluster. */
+export class Nodes {
+  /** The cluster's id; empty before the first connection. */
+  cluster = "";
+  private nameHash = 0;
+  private lastNode = "";
+  private learned: Address[] = [];
+  /** The names of the addresses that have failed since the last successful connection. */
+  private readonly failed = new Set<string>();
+  /** Starts at a random even number, which spreads clients over the configured addresses. */
+  private turn = 2 * Math.floor(Math.random() * 2 ** 20);
+
+  constructor(private readonly configured: Address[], private readonly followsNewCluster: boolean) {}
+
+  get count(): number {
+    return this.configured.length + this.learned.length;
+  }
+
+  get haveAllFailed(): boolean {
+    return [...this.configured, ...this.learned].every(({ name }) => this.failed.has(name));
+  }
+
+  /** Alternates between configured and learned addresses, since the latter may be unreachable behind a proxy. */
+  next(): Address {
+    const turn = this.turn++;
+    const list = turn % 2 === 0 || this.learned.length === 0 ? this.configured : this.learned;
+    const index = this.learned.length === 0 ? turn : Math.floor(turn / 2);
+    const choice = list[index % list.length];
+    // The node that the client has just left gets its turn after the others.
+    if (choice.node !== this.lastNode) return choice;
+    this.lastNode = "";
+    return list[(index + 1) % list.length];
+  }
+
+  noteFailure({ name }: Address): void {
+    this.failed.add(name);
+  }
+
+  /**
+   * Returns the reason if the client must not use this node. Unrelated clusters often share a name, so only a configured
+   * address can introduce a new cluster, and only after every address of the old one has failed.
+   */
+  admit(address: Address, { cluster, node, nameHash }: Welcome): string | undefined {
+    if (cluster === NO_ID) return "The node has not joined a cluster yet.";
+    if (this.cluster !== "" && cluster !== this.cluster) {
+      const isRestart = nameHash === this.nameHash && address.node === undefined && this.haveAllFailed;
+      if (!isRestart || !this.followsNewCluster) return "The node belongs to another cluster.";
+      this.learned = [];
+    }
+    [this.cluster, this.nameHash, this.lastNode] = [cluster, nameHash, node];
+    this.failed.clear();
+    // Behind a load balancer, the next attempt should go to the balancer again.
+    if (this.configured.length === 1) this.turn += this.turn % 2;
+    return undefined;
+  }
+
+  /** Takes the addresses from a reply to the ring operation. */
+  learn(ring: Buffer): void {
+    if (ring.readUInt16LE(10) === 0 || ring.toString("hex", 16, 32) !== this.cluster) return;
+    this.learned = [];
+    for (let count = ring.readUInt16LE(8), at = 32; count > 0; count--, at += padded(36 + ring[at + 35])) {
+      const ip = ring.toString("hex", at + 16, at + 32);
+      if (ip === NO_ID || ring[at + 34] === DOWN) continue;
+      const isIPv4 = ip.startsWith("00000000000000000000ffff");
+      const host = isIPv4 ? ring.subarray(at + 28, at + 32).join(".") : ip.replace(/(.{4})(?!$)/g, "$1:");
+      this.learned.push(address(host, ring.readUInt16LE(at + 32), ring.toString("hex", at, at + 16)));
+    }
+  }
+}
