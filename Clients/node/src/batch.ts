@@ -70,7 +70,11 @@ export async function executeBatch<T>(
   );
   return results.map(({ etag: revision, value, base64 }, index) => {
     const step = steps[index];
-    if (revision && step.op !== "get") map.dispatcher.written.note(map.id, step.key, parseRevision(revision));
+    if (revision && step.op !== "get") {
+      const position = parseRevision(revision);
+      map.dispatcher.written.learnMode(map.id, step.key, position.partition);
+      map.dispatcher.written.note(map.id, position, "");
+    }
     if (value === undefined) return { revision };
     if (step.op === "increment") return { revision, sum: sumOf(value, step.by ?? 1) };
     return { revision, value: decode(map.codec, step.key, Buffer.from(value, base64 ? "base64" : "utf8")) };

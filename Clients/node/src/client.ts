@@ -23,6 +23,8 @@ export interface ClientOptions {
   discovery?: boolean;
   /** With `false`, the client never moves to a new cluster of the same name after it has lost all its nodes. */
   followsNewCluster?: boolean;
+  /** Verifies the checksums of replies, at some cost in CPU time. By default the client relies on TCP or TLS, as HTTP does. */
+  verifyReplies?: boolean;
 }
 
 /** The events of a client. There is no `error` event: errors reject calls. */
@@ -44,7 +46,6 @@ export interface Client {
 /** A client of one cluster. Share it among all tasks of a process, so that their calls are coalesced. */
 export class Client extends EventEmitter {
   private readonly dispatcher: Dispatcher;
-  private readonly discovery: boolean;
 
   /** Connects in the background. Calls wait for the connection. */
   constructor(options: ClientOptions = {}) {
@@ -56,11 +57,11 @@ export class Client extends EventEmitter {
     if (token && !/^[!-~]{1,256}$/.test(token)) throw new TypeError("A token has up to 256 visible ASCII characters.");
     const given = typeof tls === "object" ? tls : {};
     const secure = tls ? { secureContext: createSecureContext(given), ...given } : undefined;
-    const credentials = { token, tls: secure, firstHost: addresses[0].host };
+    const settings = { token, tls: secure, verifyReplies: options.verifyReplies === true, firstHost: addresses[0].host };
     // Listeners run later, so that they can neither disturb the dispatcher nor interrupt a frame.
     const emit = (event: string, ...details: string[]): void => process.nextTick(() => this.emit(event, ...details));
-    this.dispatcher = new Dispatcher(new Nodes(addresses, followsNewCluster), credentials, checkTimeout(timeout), emit);
-    this.discovery = discovery;
+    const known = new Nodes(addresses, discovery, followsNewCluster);
+    this.dispatcher = new Dispatcher(known, settings, checkTimeout(timeout), emit);
     void this.followRing();
   }
 
@@ -80,16 +81,12 @@ export class Client extends EventEmitter {
 
   /** Resolves when a node has responded. */
   async ping(options?: CallOptions): Promise<void> {
-    this.learn(await this.dispatcher.call(() => ring(0), body, options));
+    this.dispatcher.nodes.learn(await this.dispatcher.call(() => ring(0), body, options));
   }
 
   /** Ends all loops, replicas and workers, waits for pending calls, and disconnects. An idle client needs no closing. */
   close(): Promise<void> {
     return this.dispatcher.close();
-  }
-
-  private learn(page: Buffer): void {
-    if (this.discovery) this.dispatcher.nodes.learn(page);
   }
 
   private async followRing(): Promise<void> {
@@ -99,7 +96,7 @@ export class Client extends EventEmitter {
         const page = await poll(this.dispatcher, ring(version).with({ wait: RING_POLL }), options);
         if (page instanceof Error) continue;
         version = readU64(page.data, 0);
-        this.learn(page.data);
+        this.dispatcher.nodes.learn(page.data);
       } catch (error) {
         // Calls report a rejected token.
         if (!(error instanceof RefusedError)) throw error;

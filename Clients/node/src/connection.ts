@@ -25,8 +25,8 @@ const LOOKUP_TICKS = 20;
 /** The kernel may buffer this much, and a PING has to wait behind it. */
 const MAX_BUFFERED_CHUNKS = 16;
 
-/** Shared by all connections: a frame is always completed and copied before control returns to the event loop. */
-const frame = new Writer(Buffer.allocUnsafeSlow(CHUNK));
+/** Shared by all connections: a frame is always completed before control returns to the event loop. */
+let frame = new Writer(Buffer.allocUnsafeSlow(CHUNK));
 
 export interface Welcome {
   cluster: string;
@@ -34,7 +34,8 @@ export interface Welcome {
   nameHash: number;
 }
 
-export interface Credentials {
+export interface ConnectionSettings {
+  verifyReplies: boolean;
   token?: string;
   tls?: tls.ConnectionOptions;
   /** The name against which learned nodes are verified. */
@@ -56,6 +57,8 @@ export class Connection {
   inFlight = 0;
   longPolls = 0;
   isOpen = false;
+  /** The id of the node. */
+  node = "";
   private isClosed = false;
   private readonly socket: net.Socket;
   private readonly id = randomBytes(16);
@@ -64,6 +67,8 @@ export class Connection {
   private frameLimit = 0;
   private valueLimit = 0;
   private keyLimit = 0;
+  /** An operation of this size exceeds no limit. */
+  private safeSize = 0;
 
   private lastRequest = 0;
   /** By request id. An operation is removed when its reply arrives. */
@@ -79,13 +84,17 @@ export class Connection {
   private silentTicks = 0;
   private bytesSinceRead = 0;
 
-  constructor(readonly address: Address, credentials: Credentials, private readonly listener: ConnectionListener) {
+  constructor(
+    readonly address: Address,
+    private readonly settings: ConnectionSettings,
+    private readonly listener: ConnectionListener,
+  ) {
     const buffer = Buffer.allocUnsafeSlow(64 << 10);
     const view = viewOf(buffer);
     const onread = { buffer, callback: (length: number) => this.onRead(buffer, view, length) };
     const options = { host: address.host, port: address.port, onread };
-    this.socket = credentials.tls
-      ? tls.connect({ ...identity(address.node ? credentials.firstHost : address.host, credentials.tls), ...options })
+    this.socket = settings.tls
+      ? tls.connect({ ...identity(address.node ? settings.firstHost : address.host, settings.tls), ...options })
       : net.connect(options);
     if (!net.isIP(address.host)) this.silentTicks = -LOOKUP_TICKS;
     this.socket
@@ -97,7 +106,7 @@ export class Connection {
       .on("error", (error) => this.onError(error))
       .on("end", () => this.close("The node closed the connection."))
       .on("close", () => this.close("The connection was closed."));
-    this.sendHello(credentials.token ?? "");
+    this.sendHello(settings.token ?? "");
   }
 
   get isCongested(): boolean {
@@ -106,7 +115,7 @@ export class Connection {
 
   /** Returns an error if the node would not accept the operation. */
   check(operation: Operation): RefusedError | undefined {
-    if (sizeBound(operation) <= Math.min(this.keyLimit, this.valueLimit, this.frameLimit - HEAD)) return undefined;
+    if (sizeBound(operation) <= this.safeSize) return undefined;
     if (Buffer.byteLength(operation.key) > this.keyLimit) {
       return new RefusedError(414, `The key exceeds the limit of ${this.keyLimit} bytes.`);
     }
@@ -137,9 +146,11 @@ export class Connection {
     if (this.batch.length === 0) return;
     this.seal(frame, Kind.request, 0, this.batch.length, this.register(this.batch));
     this.batch = [];
-    const copy = Buffer.allocUnsafe(frame.end);
-    frame.buffer.copy(copy, 0, 0, frame.end);
-    this.write(copy);
+    const bytes = frame.buffer.subarray(0, frame.end);
+    // A plain socket usually takes all bytes at once, so that the buffer can be reused without a copy.
+    if (this.socket instanceof tls.TLSSocket || this.socket.writableLength > 0) return this.write(Buffer.from(bytes));
+    this.write(bytes);
+    if (this.socket.writableLength > 0) frame = new Writer(Buffer.allocUnsafeSlow(CHUNK));
   }
 
   /** Counts ticks rather than time, so that a blocked event loop is not mistaken for a silent node. */
@@ -292,13 +303,11 @@ export class Connection {
   }
 
   private onFrame(buffer: Buffer, view: DataView, at: number, size: number): void {
-    this.verify(view, at);
-    const valueStart = at + view.getUint32(at, true);
-    if (valueStart < at + size) {
-      const expected = recordChecksum(view, at + 2 * HEAD, valueStart, buffer.subarray(valueStart, at + size));
-      if (expected !== view.getInt32(at + 2 * HEAD + 4, true)) throw new Error("Received a damaged value.");
-    }
     const kind = buffer[at + 4];
+    if (kind !== Kind.reply || this.settings.verifyReplies) {
+      this.verify(view, at);
+      verifyLongValue(buffer, view, at, size);
+    }
     if (kind === Kind.reply) this.onReplies(buffer, view, at);
     else if (kind === Kind.welcome) this.onWelcome(buffer.subarray(at, at + size));
     else if (kind === Kind.close) this.onCloseFrame(buffer.subarray(at, at + size));
@@ -329,8 +338,10 @@ export class Connection {
     this.frameLimit = Math.min(welcome.readUInt32LE(88), CHUNK);
     this.valueLimit = welcome.readUInt32LE(92);
     this.keyLimit = Math.min(welcome.readUInt32LE(96), 0xffff);
+    this.safeSize = Math.min(this.keyLimit, this.valueLimit, this.frameLimit - HEAD);
     const nameHash = welcome.readUInt32LE(100);
-    this.listener.onWelcome(this, { cluster: cluster.toString("hex"), node: node.toString("hex"), nameHash });
+    this.node = node.toString("hex");
+    this.listener.onWelcome(this, { cluster: cluster.toString("hex"), node: this.node, nameHash });
   }
 
   private onCloseFrame(close: Buffer): void {
@@ -346,6 +357,13 @@ function identity(host: string, options: tls.ConnectionOptions): tls.ConnectionO
   const check = options.checkServerIdentity ?? tls.checkServerIdentity;
   const servername = net.isIP(name) ? undefined : name;
   return { ...options, servername, checkServerIdentity: (_, certificate) => check(name, certificate) };
+}
+
+function verifyLongValue(buffer: Buffer, view: DataView, at: number, size: number): void {
+  const valueStart = at + view.getUint32(at, true);
+  if (valueStart === at + size) return;
+  const expected = recordChecksum(view, at + 2 * HEAD, valueStart, buffer.subarray(valueStart, at + size));
+  if (expected !== view.getInt32(at + 2 * HEAD + 4, true)) throw new Error("Received a value with a wrong checksum.");
 }
 
 function binding(parts: Buffer[]): Int32Array {

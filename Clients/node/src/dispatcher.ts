@@ -1,9 +1,9 @@
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
-import { Connection, ConnectionListener, Credentials, TICK, Welcome } from "./connection";
+import { Connection, ConnectionListener, ConnectionSettings, TICK, Welcome } from "./connection";
 import { describe, KVError, refusal, UnavailableError, UnknownOutcomeError } from "./errors";
 import type { Nodes } from "./nodes";
-import { Code, Operation } from "./operation";
+import { Code, LINEARIZABLE, Operation } from "./operation";
 import type { CallOptions } from "./options";
 import type { Reply } from "./reply";
 import { Written } from "./written";
@@ -97,7 +97,7 @@ export class Dispatcher implements ConnectionListener {
 
   constructor(
     readonly nodes: Nodes,
-    private readonly credentials: Credentials,
+    private readonly settings: ConnectionSettings,
     readonly timeout: number,
     private readonly emit: (event: string, ...details: string[]) => void,
   ) {}
@@ -229,7 +229,9 @@ export class Dispatcher implements ConnectionListener {
     this.connectFailures = 0;
     if (reply.isCutOff) this.leave(connection);
     if (status < 300 && operation.isWrite && reply.offset !== 0 && isOnKey(operation)) {
-      this.written.note(operation.map, operation.key, reply);
+      // A few keys of a call are enough to show the mode.
+      if (operation.index < 4) this.written.learnMode(operation.map, operation.key, reply.partition);
+      this.written.note(operation.map, reply, connection.node);
     }
     if (operation.isDone) return call.options.onLateReply?.(reply);
     if (status >= 400 && status !== 404) return this.onFailure(connection, operation, reply);
@@ -252,7 +254,7 @@ export class Dispatcher implements ConnectionListener {
       setTimeout(() => this.enqueue(operation), backOff(operation.attempts++)).unref();
     } else if (status === 400 && operation.minimum !== undefined) {
       // The map has a mode that puts the key into another partition. The owner has all writes.
-      this.enqueue(operation.with({ read: 2 }));
+      this.enqueue(operation.with({ read: LINEARIZABLE }));
     } else if (status >= 500 || status === 401 || status === 403) {
       // Nodes do not keep server errors for retries, and check the token before they look for an earlier result.
       this.fail(operation, refusal(status, reply.text()));
@@ -307,7 +309,9 @@ export class Dispatcher implements ConnectionListener {
     if (error) return this.fail(operation, error);
     const { code, conditions } = operation;
     if (code === Code.get || code === Code.getAt) {
-      operation.minimum = conditions?.read === 2 ? undefined : this.written.minimum(operation.map, operation.key);
+      const { map, key } = operation;
+      const isLinearizable = conditions?.read === LINEARIZABLE;
+      operation.minimum = isLinearizable ? undefined : this.written.minimum(map, key, connection.node, this.nodes);
     } else if (code === Code.send) {
       // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
       const remaining = Math.floor(operation.call!.deadline - SEND_GRACE - performance.now());
@@ -331,7 +335,7 @@ export class Dispatcher implements ConnectionListener {
     if (this.current || this.reconnection || this.calls.size === 0) return;
     const address = this.nodes.next();
     try {
-      this.current = new Connection(address, this.credentials, this);
+      this.current = new Connection(address, this.settings, this);
       this.connections.add(this.current);
     } catch (cause) {
       this.failQueued(new UnavailableError(`Cannot connect to ${address.name}: ${describe(cause)}`, { cause }));

@@ -3,7 +3,7 @@
 import { performance } from "node:perf_hooks";
 import { Dispatcher, POLL } from "./dispatcher";
 import { UnavailableError } from "./errors";
-import { checkText, Code, encodeListing, Operation } from "./operation";
+import { checkText, Code, COMMITTED, encodeListing, Operation } from "./operation";
 import { Page, pause, poll, sharedController } from "./polling";
 import { readRecords, StoredRecord } from "./reply";
 
@@ -77,7 +77,7 @@ class FeedState {
     }
     return new Operation(Code.readChanges, this.map, `/${this.prefix}`)
       .withBytes(Buffer.concat([head, ...places]))
-      .with({ listing: encodeListing(source.partition, 0, 1, 1), read: 1, wait: wantsOffsets ? 0 : POLL });
+      .with({ listing: encodeListing(source.partition, 0, 1, 1), read: COMMITTED, wait: wantsOffsets ? 0 : POLL });
   }
 
   /** Returns the new records; "ownerless" to ask again in a moment; or "reset" if all that is known is void. */

@@ -1,6 +1,6 @@
 import { Codec, json } from "./codecs";
 import { Dispatcher, POLL } from "./dispatcher";
-import { checkInteger, Code, EMPTY, encodeRange, Operation } from "./operation";
+import { checkInteger, Code, COMMITTED, EMPTY, encodeRange, Operation } from "./operation";
 import type { CallOptions, IterationOptions, WriteOptions } from "./options";
 import { body, decodeOrSkip, found, poll, SKIPPED } from "./polling";
 import { readRecords, readU64 } from "./reply";
@@ -98,7 +98,7 @@ export class KVLog<T> {
 
   /** Returns undefined if no node was available. */
   private async read(from: number, count: number, wait: number, signal?: AbortSignal): Promise<MessagePage | undefined> {
-    const operation = this.operation(Code.readMessages).with({ range: encodeRange(from, count, 64 << 10), read: 1, wait });
+    const operation = this.operation(Code.readMessages).with({ range: encodeRange(from, count, 64 << 10), read: COMMITTED, wait });
     const page = await poll(this.dispatcher, operation, { signal });
     if (page instanceof Error) return undefined;
     const { data, cluster } = page;

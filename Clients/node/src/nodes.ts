@@ -31,12 +31,20 @@ export class Nodes {
   private nameHash = 0;
   private lastNode = "";
   private learned: Address[] = [];
+  /** The ids of the members, and by partition the index of its owner. */
+  private members: string[] = [];
+  private owners = new Uint16Array(0);
+  private member = { node: "", index: -1 };
   /** The names of the addresses that have failed since the last successful connection. */
   private readonly failed = new Set<string>();
   /** Starts at a random even number, which spreads clients over the configured addresses. */
   private turn = 2 * Math.floor(Math.random() * 2 ** 20);
 
-  constructor(private readonly configured: Address[], private readonly followsNewCluster: boolean) {}
+  constructor(
+    private readonly configured: Address[],
+    private readonly usesLearned: boolean,
+    private readonly followsNewCluster: boolean,
+  ) {}
 
   get count(): number {
     return this.configured.length + this.learned.length;
@@ -56,6 +64,15 @@ export class Nodes {
     if (choice.node !== this.lastNode) return choice;
     this.lastNode = "";
     return list[(index + 1) % list.length];
+  }
+
+  owns(node: string, partition: number): boolean {
+    if (this.member.node !== node) this.member = { node, index: this.members.indexOf(node) };
+    return this.owners[partition] === this.member.index;
+  }
+
+  ownsAll(node: string): boolean {
+    return this.members.length === 1 && this.owns(node, 0);
   }
 
   noteFailure({ name }: Address): void {
@@ -80,16 +97,20 @@ export class Nodes {
     return undefined;
   }
 
-  /** Takes the addresses from a reply to the ring operation. */
+  /** Takes the members and owners from a reply to the ring operation. */
   learn(ring: Buffer): void {
     if (ring.readUInt16LE(10) === 0 || ring.toString("hex", 16, 32) !== this.cluster) return;
-    this.learned = [];
-    for (let count = ring.readUInt16LE(8), at = 32; count > 0; count--, at += padded(36 + ring[at + 35])) {
+    [this.learned, this.members, this.member] = [[], [], { node: "", index: -1 }];
+    let at = 32;
+    for (let count = ring.readUInt16LE(8); count > 0; count--, at += padded(36 + ring[at + 35])) {
+      const node = ring.toString("hex", at, at + 16);
+      this.members.push(node);
       const ip = ring.toString("hex", at + 16, at + 32);
-      if (ip === NO_ID || ring[at + 34] === DOWN) continue;
+      if (!this.usesLearned || ip === NO_ID || ring[at + 34] === DOWN) continue;
       const isIPv4 = ip.startsWith("00000000000000000000ffff");
       const host = isIPv4 ? ring.subarray(at + 28, at + 32).join(".") : ip.replace(/(.{4})(?!$)/g, "$1:");
-      this.learned.push(address(host, ring.readUInt16LE(at + 32), ring.toString("hex", at, at + 16)));
+      this.learned.push(address(host, ring.readUInt16LE(at + 32), node));
     }
+    this.owners = Uint16Array.from({ length: 1024 }, (_, partition) => ring.readUInt16LE(at + 2 * partition));
   }
 }

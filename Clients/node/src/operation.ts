@@ -24,6 +24,8 @@ const WRITES = [
 ].reduce((set, code) => set | (1 << code), 0);
 
 const READ_LEVELS = ["local", "committed", "linearizable"];
+export const COMMITTED = 1;
+export const LINEARIZABLE = 2;
 const INT64_MAX = BigInt("0x7fffffffffffffff");
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 /** The length of an idempotency key, and its first 14 characters, which are random for each process or thread. */

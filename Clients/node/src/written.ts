@@ -1,8 +1,9 @@
+import type { Nodes } from "./nodes";
 import { Position, Writer } from "./operation";
 import { Mark, partitionAt } from "./reply";
 
-/** The longest key that a frame can carry has 65,535 bytes; longer ones are refused before they get here. */
-const scratch = new Writer(Buffer.allocUnsafeSlow(256 + 3 * 65536));
+/** A frame carries keys of up to 65,535 bytes. Longer ones are refused before they get here. */
+const scratch = new Writer(Buffer.allocUnsafeSlow(256 + 0xffff));
 
 function partitionOf(mark: Mark, map: string, key: string): number {
   scratch.buffer[0] = mark;
@@ -11,32 +12,46 @@ function partitionOf(mark: Mark, map: string, key: string): number {
   return partitionAt(scratch.view, 0, scratch.end, scratch.string(key));
 }
 
-/** A client's last write in each partition. Reads ask for that revision, so any node returns the client's own writes. */
+/** A client's last write in each partition. Reads ask for its revision, so the client reads its own writes. */
 export class Written {
-  private readonly last = new Array<Position | undefined>(1024).fill(undefined);
+  /** By partition, the epoch and the offset. */
+  private readonly last = new Float64Array(2 * 1024);
+  /** By partition, the id of the node that acknowledged the write. */
+  private readonly nodes = new Array<string | undefined>(1024).fill(undefined);
   /** The maps whose mode places their keys differently. A cluster has at most 1024 of them. */
   private readonly marks = new Map<string, Mark>();
   private isEmpty = true;
+  /** The node that acknowledged all writes, if there is one. */
+  private onlyNode: string | undefined;
 
-  note(map: string, key: string, { partition, epoch, offset }: Position): void {
-    if (partitionOf(this.markOf(map), map, key) !== partition) {
-      const mark = [Mark.atomic, Mark.cache].find((candidate) => partitionOf(candidate, map, key) === partition);
-      if (mark === undefined) this.marks.delete(map);
-      else this.marks.set(map, mark);
-    }
+  /** Infers a map's mode from the partition in which a key was written. */
+  learnMode(map: string, key: string, partition: number): void {
+    if (partitionOf(this.markOf(map), map, key) === partition) return;
+    const mark = [Mark.atomic, Mark.cache].find((candidate) => partitionOf(candidate, map, key) === partition);
+    if (mark === undefined) this.marks.delete(map);
+    else this.marks.set(map, mark);
+  }
+
+  note(map: string, { partition, epoch, offset }: Position, node: string): void {
     if (this.markOf(map) === Mark.cache) return;
+    this.onlyNode = this.isEmpty || this.onlyNode === node ? node : undefined;
     this.isEmpty = false;
-    const last = (this.last[partition] ??= { partition, epoch, offset });
-    if (epoch > last.epoch || (epoch === last.epoch && offset > last.offset)) {
-      last.epoch = epoch;
-      last.offset = offset;
+    const last = this.last;
+    if (epoch > last[2 * partition] || (epoch === last[2 * partition] && offset > last[2 * partition + 1])) {
+      last[2 * partition] = epoch;
+      last[2 * partition + 1] = offset;
+      this.nodes[partition] = node;
     }
   }
 
-  /** The revision that a node must have to read this key. */
-  minimum(map: string, key: string): Position | undefined {
+  /** The revision that `node` must have to read this key. An owner that acknowledged the write needs none. */
+  minimum(map: string, key: string, node: string, ring: Nodes): Position | undefined {
     const mark = this.markOf(map);
-    return this.isEmpty || mark === Mark.cache ? undefined : this.last[partitionOf(mark, map, key)];
+    if (this.isEmpty || mark === Mark.cache || (this.onlyNode === node && ring.ownsAll(node))) return undefined;
+    const partition = partitionOf(mark, map, key);
+    const writer = this.nodes[partition];
+    if (writer === undefined || (writer === node && ring.owns(node, partition))) return undefined;
+    return { partition, epoch: this.last[2 * partition], offset: this.last[2 * partition + 1] };
   }
 
   private markOf(map: string): Mark {

@@ -24,6 +24,9 @@ const INITIAL_LANES = Int32Array.of(
 const CARRY = 2 ** -32;
 const lanes = new Int32Array(16);
 const seededSecret = new DataView(new ArrayBuffer(192));
+/** The words of the seeded secret, and those for the last stripe, which are not aligned. */
+const stripeKeys = new Int32Array(48);
+const lastKeys = new Int32Array(16);
 let hi = 0;
 let lo = 0;
 
@@ -132,38 +135,42 @@ function hashUpTo240(data: DataView, at: number, length: number, seedHi: number,
   avalanche();
 }
 
-/** Adds up to 16 stripes of 64 bytes to the lanes. Low halves are summed as doubles, which keeps their carries. */
-function accumulate(data: DataView, start: number, stripes: number, secretStart: number): void {
-  for (let lane = 0; lane < 8; lane++) {
-    let productsHi = 0;
-    let productsLo = 0;
-    let inputsHi = 0;
-    let inputsLo = 0;
-    for (let i = 0, at = start + 8 * lane, key = secretStart + 8 * lane; i < stripes; i++, at += 64, key += 8) {
-      const inputLo = word(data, at);
-      const inputHi = word(data, at + 4);
-      const a = inputLo ^ word(seededSecret, key);
-      const b = inputHi ^ word(seededSecret, key + 4);
-      productsLo += Math.imul(a, b) >>> 0;
-      productsHi = (productsHi + productHigh(a, b)) | 0;
-      inputsLo += inputLo >>> 0;
-      inputsHi = (inputsHi + inputHi) | 0;
-    }
-    addToLane(2 * lane, productsHi, productsLo);
-    addToLane(2 * (lane ^ 1), inputsHi, inputsLo);
+/**
+ * Adds up to 16 stripes of 64 bytes to a pair of lanes. Each sum is kept twice: its low half exactly, and the whole
+ * approximately as a double, from which `addToLane` recovers the high half.
+ */
+function accumulatePair(data: DataView, at: number, stripes: number, keys: Int32Array, lane: number): void {
+  let firstLo = 0, firstHi = 0, first = 0;
+  let secondLo = 0, secondHi = 0, second = 0;
+  for (let key = lane, end = at + 64 * stripes; at < end; at += 64, key += 2) {
+    const x0 = data.getInt32(at, true), x1 = data.getInt32(at + 4, true);
+    const y0 = data.getInt32(at + 8, true), y1 = data.getInt32(at + 12, true);
+    const a = x0 ^ keys[key], b = x1 ^ keys[key + 1], c = y0 ^ keys[key + 2], d = y1 ^ keys[key + 3];
+    firstLo = (firstLo + Math.imul(a, b) + y0) | 0;
+    firstHi = (firstHi + y1) | 0;
+    first += (a >>> 0) * (b >>> 0) + (y0 >>> 0);
+    secondLo = (secondLo + Math.imul(c, d) + x0) | 0;
+    secondHi = (secondHi + x1) | 0;
+    second += (c >>> 0) * (d >>> 0) + (x0 >>> 0);
   }
+  addToLane(lane, firstHi, firstLo, first);
+  addToLane(lane + 2, secondHi, secondLo, second);
 }
 
-function addToLane(index: number, high: number, low: number): void {
-  const sum = (lanes[index + 1] >>> 0) + low;
-  lanes[index] += high + ((sum * CARRY) | 0);
-  lanes[index + 1] = sum;
+function addToLane(lane: number, high: number, low: number, approximate: number): void {
+  const sumLo = (lanes[lane + 1] + low) | 0;
+  lanes[lane] += high + (((approximate + (lanes[lane + 1] >>> 0) - (sumLo >>> 0)) * CARRY + 0.5) | 0);
+  lanes[lane + 1] = sumLo;
+}
+
+function accumulate(data: DataView, at: number, stripes: number, keys: Int32Array): void {
+  for (let lane = 0; lane < 16; lane += 4) accumulatePair(data, at + 4 * lane, stripes, keys, lane);
 }
 
 function scramble(): void {
   for (let i = 0; i < 16; i += 2) {
-    const high = lanes[i] ^ word(seededSecret, 132 + 4 * i);
-    multiply(high, lanes[i + 1] ^ (lanes[i] >>> 15) ^ word(seededSecret, 128 + 4 * i), 0, 0x9e3779b1 | 0);
+    const high = lanes[i] ^ stripeKeys[33 + i];
+    multiply(high, lanes[i + 1] ^ (lanes[i] >>> 15) ^ stripeKeys[32 + i], 0, 0x9e3779b1 | 0);
     lanes[i] = hi;
     lanes[i + 1] = lo;
   }
@@ -173,18 +180,19 @@ function hashLong(data: DataView, start: number, length: number, seedHi: number,
   for (let at = 0; at < 192; at += 8) {
     if (at & 8) subtract(word(SECRET, at + 4), word(SECRET, at), seedHi, seedLo);
     else add(word(SECRET, at + 4), word(SECRET, at), seedHi, seedLo);
-    seededSecret.setInt32(at, lo, true);
-    seededSecret.setInt32(at + 4, hi, true);
+    seededSecret.setInt32(at, (stripeKeys[at >> 2] = lo), true);
+    seededSecret.setInt32(at + 4, (stripeKeys[(at >> 2) + 1] = hi), true);
   }
+  for (let i = 0; i < 16; i++) lastKeys[i] = word(seededSecret, 121 + 4 * i);
   lanes.set(INITIAL_LANES);
   const end = start + length;
   let at = start;
   for (; end - at > 1024; at += 1024) {
-    accumulate(data, at, 16, 0);
+    accumulate(data, at, 16, stripeKeys);
     scramble();
   }
-  accumulate(data, at, (end - at - 1) >> 6, 0);
-  accumulate(data, end - 64, 1, 121);
+  accumulate(data, at, (end - at - 1) >> 6, stripeKeys);
+  accumulate(data, end - 64, 1, lastKeys);
   multiply(0, length, 0x9e3779b1 | 0, 0x85ebca87 | 0);
   for (let i = 0, key = 11; i < 16; i += 4, key += 16) {
     const aHi = lanes[i] ^ word(seededSecret, key + 4);
