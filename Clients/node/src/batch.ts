@@ -9,7 +9,7 @@ import { found } from "./polling";
 export type BatchStep<T> = { key: string; if?: Condition } & (
   | { op: "get" | "delete" }
   | { op: "set"; value: T; ttl?: number; renew?: boolean }
-  | { op: "increment"; by?: number | bigint; min?: number | bigint; max?: number | bigint; ttl?: number; renew?: boolean }
+  | ({ op: "increment"; by?: number | bigint } & Pick<IncrementOptions, "min" | "max" | "ttl" | "renew">)
 );
 
 export interface BatchResult<T> {
@@ -22,7 +22,12 @@ export interface BatchResult<T> {
 }
 
 /** @internal */
-export function incrementOperation(map: string, key: string, by: number | bigint, options?: IncrementOptions): Operation {
+export function incrementOperation(
+  map: string,
+  key: string,
+  by: number | bigint,
+  options?: IncrementOptions,
+): Operation {
   const operation = new Operation(Code.increment, map, key).withBytes(encodeInteger(by, "by"));
   if (options?.at !== undefined) operation.withPointer(options.at);
   if (typeof by === "bigint") return operation.withOptions(options);

@@ -12,7 +12,7 @@ import { body, pause, poll } from "./polling";
 import { readU64 } from "./reply";
 
 export interface ClientOptions {
-  /** The `--peer` ports of some nodes, or of a TCP load balancer, as `HOST` or `HOST:PORT`. The default is `localhost`. */
+  /** The `--peer` ports of some nodes, or of a TCP load balancer, as `HOST` or `HOST:PORT`. Default: `localhost`. */
   nodes?: string | readonly string[];
   /** The default timeout of calls, including retries: 10,000 ms unless set. */
   timeout?: number;
@@ -23,7 +23,7 @@ export interface ClientOptions {
   discovery?: boolean;
   /** With `false`, the client never moves to a new cluster of the same name after it has lost all its nodes. */
   followsNewCluster?: boolean;
-  /** Verifies the checksums of replies, at some cost in CPU time. By default the client relies on TCP or TLS, as HTTP does. */
+  /** Verifies the checksums of replies, which costs CPU time. By default the client relies on TCP, as HTTP does. */
   verifyReplies?: boolean;
 }
 
@@ -51,13 +51,14 @@ export class Client extends EventEmitter {
   constructor(options: ClientOptions = {}) {
     super();
     if (typeof options !== "object") throw new TypeError('Pass the address as an option: { nodes: "HOST:PORT" }.');
-    const { nodes = "localhost", timeout = 10_000, token, tls, discovery = true, followsNewCluster = true } = options;
+    const { nodes = "localhost", timeout = 10_000, token, tls } = options;
+    const { discovery = true, followsNewCluster = true, verifyReplies = false } = options;
     const addresses = (typeof nodes === "string" ? nodes.split(",") : nodes).map(parseAddress);
     if (addresses.length === 0) throw new TypeError("nodes must contain at least one address.");
     if (token && !/^[!-~]{1,256}$/.test(token)) throw new TypeError("A token has up to 256 visible ASCII characters.");
     const given = typeof tls === "object" ? tls : {};
     const secure = tls ? { secureContext: createSecureContext(given), ...given } : undefined;
-    const settings = { token, tls: secure, verifyReplies: options.verifyReplies === true, firstHost: addresses[0].host };
+    const settings = { token, tls: secure, verifyReplies, firstHost: addresses[0].host };
     // Listeners run later, so that they can neither disturb the dispatcher nor interrupt a frame.
     const emit = (event: string, ...details: string[]): void => process.nextTick(() => this.emit(event, ...details));
     const known = new Nodes(addresses, discovery, followsNewCluster);
@@ -84,7 +85,7 @@ export class Client extends EventEmitter {
     this.dispatcher.nodes.learn(await this.dispatcher.call(() => ring(0), body, options));
   }
 
-  /** Ends all loops, replicas and workers, waits for pending calls, and disconnects. An idle client needs no closing. */
+  /** Ends all loops, replicas and workers, waits for pending calls, and disconnects. */
   close(): Promise<void> {
     return this.dispatcher.close();
   }

@@ -249,7 +249,8 @@ export class Connection {
     this.silentTicks = this.bytesSinceRead = 0;
     try {
       for (let at = 0; at < length && !this.isClosed; ) {
-        at = this.partial ? this.continueFrame(this.partial, buffer, at, length) : this.beginFrame(buffer, view, at, length);
+        if (this.partial) at = this.continueFrame(this.partial, buffer, at, length);
+        else at = this.beginFrame(buffer, view, at, length);
       }
     } catch (error) {
       this.close(describe(error), error instanceof KVError ? error : undefined);

@@ -10,7 +10,7 @@ import { Written } from "./written";
 
 /** Calls without a result. Further calls fail at once. */
 const MAX_CALLS = 1_000_000;
-/** Operations in flight, apart from long polls. A node must still remember their idempotency keys when they are retried. */
+/** Operations in flight, apart from long polls. Nodes must still know their idempotency keys at a retry. */
 const MAX_IN_FLIGHT = 2048;
 /** Long polls in flight. With 8192 operations in all, a node would stop reading from the connection. */
 const MAX_LONG_POLLS = 6000;
@@ -64,7 +64,7 @@ export function checkTimeout(timeout: number): number {
 
 const NO_OPTIONS: DispatchOptions = {};
 
-/** Gets operations executed: it coalesces them into frames, and handles retries, failover, deadlines and cancellation. */
+/** Coalesces operations into frames, and handles retries, failover, deadlines and cancellation. */
 export class Dispatcher implements ConnectionListener {
   written = new Written();
   isClosed = false;

@@ -153,7 +153,11 @@ export interface FeedOptions {
 }
 
 /** Reads changes until the client is closed. It keeps one long poll at each source, and only while it is consumed. */
-export async function* readFeed(dispatcher: Dispatcher, map: string, options: FeedOptions): AsyncGenerator<FeedEvent, void> {
+export async function* readFeed(
+  dispatcher: Dispatcher,
+  map: string,
+  options: FeedOptions,
+): AsyncGenerator<FeedEvent, void> {
   const prefix = checkText(options.prefix ?? "", "prefix");
   if (options.from !== undefined && options.from !== "now") throw new TypeError('from must be "now" or undefined.');
   for (let fromNow = options.from === "now"; ; fromNow = false) {

@@ -70,7 +70,8 @@ function decodeMessage<T>(codec: Codec<T>, key: string, data: Buffer): T {
 
 function encodeResult(status: number, reply: Operation, change?: Operation | "delete"): Buffer {
   const parts = (change instanceof Operation ? [reply, change] : [reply]).map((part) => [part, bytesOf(part)] as const);
-  const writer = new Writer(Buffer.alloc(parts.reduce((size, [part, data]) => size + headBound(part) + data.length, 8)));
+  const size = parts.reduce((sum, [part, data]) => sum + headBound(part) + data.length, 8);
+  const writer = new Writer(Buffer.alloc(size));
   writer.u64(status | ((change === undefined ? 0 : change === "delete" ? 2 : 1) << 16));
   for (const [part, data] of parts) {
     writer.pad();

@@ -8,7 +8,7 @@ import { readRecords, StoredRecord } from "./reply";
 /** `timeout` applies to each page. */
 export interface ListOptions extends IterationOptions, CallOptions {
   prefix?: string;
-  /** Sorts by the bytes of the keys, or by the values that are numbers, omitting the others. The default is unsorted. */
+  /** Sorts by key, or by numeric value, which omits other values. The default is unsorted. */
   order?: "key" | "value";
   /** Sorts in descending order. */
   reverse?: boolean;
@@ -86,8 +86,9 @@ export async function* listRecords<T>(
       const records = part.records.map((record) => rank(record, byValue));
       page = page.concat(records).sort(compare);
       // After the last record of a truncated part, others may be missing.
-      const complete = part.isTruncated && records.length > 0 ? page.indexOf(records[records.length - 1]) + 1 : Infinity;
-      if (complete !== Infinity || page.length > PAGE) {
+      const last = part.isTruncated ? records.pop() : undefined;
+      const complete = last ? page.indexOf(last) + 1 : Infinity;
+      if (last || page.length > PAGE) {
         page.length = Math.min(complete, PAGE);
         before = page[page.length - 1];
       }

@@ -3,7 +3,7 @@ import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 import { ConditionFailedError, KVError } from "./errors";
 import type { KVMap } from "./map";
-import { checkInteger, Code, COMMITTED, encodeRange, Operation, parseRevision } from "./operation";
+import { checkInteger, Code, encodeRange, Operation, parseRevision } from "./operation";
 import type { CallOptions, Revision } from "./options";
 import { pause } from "./polling";
 
@@ -95,8 +95,9 @@ export async function acquire(map: KVMap<string>, key: string, options: LockOpti
     const remaining = Math.ceil(deadline - performance.now());
     if (remaining <= 0) throw new ConditionFailedError(`The lock ${JSON.stringify(key)} is held by another client.`);
     // This long poll returns as soon as the key does not exist.
-    const conditions = { ifNoneMatch: "*", range: encodeRange(0, 0), read: COMMITTED, wait: Math.min(remaining, RECHECK) };
+    const conditions = { ifNoneMatch: "*", range: encodeRange(0, 0), wait: Math.min(remaining, RECHECK) };
     const make = (): Operation => new Operation(Code.get, map.id, key).with(conditions);
-    await map.dispatcher.call(make, () => undefined, { signal, timeout: RECHECK + (timeout ?? map.dispatcher.timeout) });
+    const limit = RECHECK + (timeout ?? map.dispatcher.timeout);
+    await map.dispatcher.call(make, () => undefined, { signal, timeout: limit });
   }
 }

@@ -25,7 +25,7 @@ export interface Retention {
   age?: number;
 }
 
-interface MessagePage {
+interface Messages {
   first: number;
   last: number;
   next: number;
@@ -46,12 +46,12 @@ export class KVLog<T> {
     return this.dispatcher.call(make, (reply) => readU64(body(reply), 0), options);
   }
 
-  /** Yields the messages, and waits for more. It resumes by itself after failures, and ends when the client is closed. */
+  /** Yields the messages, and waits for more. It resumes after failures, and ends when the client is closed. */
   async *messages(options: MessageOptions = {}): AsyncGenerator<Message<T>, void> {
     const { from = 0, signal } = options;
     let next = from === "now" ? Infinity : checkInteger(from, "from", 0, Number.MAX_SAFE_INTEGER);
     let generation: string | undefined;
-    let last: MessagePage["messages"][number] | undefined;
+    let last: Messages["messages"][number] | undefined;
     let followsGap = false;
     while (!this.dispatcher.isClosed) {
       // The first read does not wait: it fixes what "now" means, and which log the position refers to.
@@ -97,8 +97,9 @@ export class KVLog<T> {
   }
 
   /** Returns undefined if no node was available. */
-  private async read(from: number, count: number, wait: number, signal?: AbortSignal): Promise<MessagePage | undefined> {
-    const operation = this.operation(Code.readMessages).with({ range: encodeRange(from, count, 64 << 10), read: COMMITTED, wait });
+  private async read(from: number, count: number, wait: number, signal?: AbortSignal): Promise<Messages | undefined> {
+    const range = encodeRange(from, count, 64 << 10);
+    const operation = this.operation(Code.readMessages).with({ range, read: COMMITTED, wait });
     const page = await poll(this.dispatcher, operation, { signal });
     if (page instanceof Error) return undefined;
     const { data, cluster } = page;

@@ -44,7 +44,7 @@ export interface MapSettings {
 }
 
 const MILLISECONDS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
-const RETURN_VALUE = encodeBounds(undefined, undefined, 2);
+const RETURN_VALUE = encodeBounds(2);
 
 const revisionOf = (reply: Reply): Revision => found(reply).revision;
 const existed = (reply: Reply): boolean => reply.status !== 404;

@@ -80,8 +80,8 @@ export class Nodes {
   }
 
   /**
-   * Returns the reason if the client must not use this node. Unrelated clusters often share a name, so only a configured
-   * address can introduce a new cluster, and only after every address of the old one has failed.
+   * Returns the reason if the client must not use this node. Unrelated clusters often share a name, so only a
+   * configured address can introduce a new cluster, and only after every address of the old one has failed.
    */
   admit(address: Address, { cluster, node, nameHash }: Welcome): string | undefined {
     if (cluster === NO_ID) return "The node has not joined a cluster yet.";

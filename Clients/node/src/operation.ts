@@ -26,6 +26,7 @@ const WRITES = [
 const READ_LEVELS = ["local", "committed", "linearizable"];
 export const COMMITTED = 1;
 export const LINEARIZABLE = 2;
+const KEEP_TTL = 1;
 const INT64_MAX = BigInt("0x7fffffffffffffff");
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 /** The length of an idempotency key, and its first 14 characters, which are random for each process or thread. */
@@ -125,7 +126,7 @@ export class Operation {
       this.with({ read: READ_LEVELS.indexOf(read) });
     }
     if (min !== undefined || max !== undefined || renew === false) {
-      this.with({ bounds: encodeBounds(min, max, renew === false ? 1 : 0) });
+      this.with({ bounds: encodeBounds(renew === false ? KEEP_TTL : 0, min, max) });
     }
     return this;
   }
@@ -165,7 +166,7 @@ export function encodeInteger(value: number | bigint, name: string): Buffer {
   return result;
 }
 
-export function encodeBounds(min: number | bigint | undefined, max: number | bigint | undefined, flags: number): Buffer {
+export function encodeBounds(flags: number, min?: number | bigint, max?: number | bigint): Buffer {
   const parts = [encodeInteger(min ?? ~INT64_MAX, "min"), encodeInteger(max ?? INT64_MAX, "max")];
   return Buffer.concat([...parts, encodeInteger(flags, "flags")]);
 }

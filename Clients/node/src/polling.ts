@@ -67,7 +67,12 @@ export function sharedController(): AbortController {
 export const SKIPPED = Symbol("skipped");
 
 /** Decodes a value for a loop, which may want to skip invalid values. */
-export function decodeOrSkip<T>(codec: Codec<T>, key: string, data: Buffer, options: IterationOptions): T | typeof SKIPPED {
+export function decodeOrSkip<T>(
+  codec: Codec<T>,
+  key: string,
+  data: Buffer,
+  options: IterationOptions,
+): T | typeof SKIPPED {
   try {
     return decode(codec, key, data);
   } catch (error) {

@@ -55,8 +55,8 @@ function multiply(aHi: number, aLo: number, bHi: number, bLo: number): void {
 /** Adds the XOR of the two halves of a 128-bit product to `sum`. */
 function addFolded(sumHi: number, sumLo: number, aHi: number, aLo: number, bHi: number, bLo: number): void {
   const second = (productHigh(aLo, bLo) >>> 0) + (Math.imul(aHi, bLo) >>> 0) + (Math.imul(aLo, bHi) >>> 0);
-  const third =
-    (productHigh(aHi, bLo) >>> 0) + (productHigh(aLo, bHi) >>> 0) + (Math.imul(aHi, bHi) >>> 0) + ((second * CARRY) | 0);
+  const crossHigh = (productHigh(aHi, bLo) >>> 0) + (productHigh(aLo, bHi) >>> 0);
+  const third = crossHigh + (Math.imul(aHi, bHi) >>> 0) + ((second * CARRY) | 0);
   const fourth = productHigh(aHi, bHi) + ((third * CARRY) | 0);
   add(sumHi, sumLo, second ^ fourth, Math.imul(aLo, bLo) ^ third);
 }
