@@ -1,7 +1,7 @@
 """Client for kvd, with a blocking API (`Client`) and an asyncio API (`AsyncClient`)."""
 
+from ._atomic import Delete, Get, Increment, Set
 from ._blocking import Stream
-from ._bulk import Delete, Get, Increment, Set
 from ._client import AsyncClient, AsyncLock, AsyncLog, AsyncMap, Client, Lock, Log, Map
 from ._codec import BYTES, JSON, TEXT, Codec
 from ._errors import (

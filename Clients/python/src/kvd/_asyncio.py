@@ -12,7 +12,7 @@ import socket
 from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from time import monotonic
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 from ._cluster import Address, logger
 from ._core import Core
@@ -47,7 +47,7 @@ class Lane:
         self.groups = 0
 
 
-class Connection(asyncio.Protocol):
+class Connection(asyncio.BufferedProtocol):
     """Exchanges one group at a time. Responses are matched by order, so a cancelled call keeps its place."""
 
     def __init__(self, pool: "Pool", address: Address) -> None:
@@ -102,16 +102,22 @@ class Connection(asyncio.Protocol):
         assert self.transport
         self.was_sent = True
         self.active_at = monotonic()
-        self.silence = max([request.silence for request, _ in self.calls])
-        self.parser.expects_stream = self.calls[0][0].is_stream
-        self.transport.write(b"".join([request.data for request, _ in self.calls]))
+        first = self.calls[0][0]
+        data, self.silence, self.parser.expects_stream = first.data, first.silence, first.is_stream
+        if len(self.calls) > 1:
+            data = b"".join([request.data for request, _ in self.calls])
+            self.silence = max([request.silence for request, _ in self.calls])
+        self.transport.write(data)
         self.unsent = self.transport.get_write_buffer_size()
         self.pool.check_at(self.active_at + self.silence)
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self.pool.buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
         self.active_at = monotonic()
         try:
-            responses = self.parser.feed(data)
+            responses = self.parser.feed(self.pool.buffer[:nbytes].tobytes())
         except ProtocolError as error:
             return self.fail(str(error))
         for response in responses:
@@ -123,11 +129,14 @@ class Connection(asyncio.Protocol):
             else:
                 request, future = self.calls.popleft()
                 self.is_stream = request.is_stream and self.parser.expects_stream and response.status == 200
-                if self.is_stream and future.done():
+                if self.is_stream:
+                    response.subscription = self
+                if not future.done():
+                    future.set_result(response)
+                elif self.is_stream:
                     return self.close()
-                _finish(future, self if self.is_stream else response)
         if self.is_stream and self.transport:
-            self.unread += len(data)
+            self.unread += nbytes
             if self.unread > MAX_UNREAD:
                 self.transport.pause_reading()
             if self.reader:
@@ -205,6 +214,8 @@ class Pool:
         self.process = core.process
         self.tasks: set[asyncio.Task[None]] = set()
         self.sleepers: set[asyncio.Future[None]] = set()
+        # Without it, asyncio would allocate 256 KiB for each read.
+        self.buffer = memoryview(bytearray(256 << 10))
         self._lanes: dict[object, Lane] = {}
         self._ready: set[Lane] = set()
         self._busy: set[Connection] = set()
@@ -216,8 +227,13 @@ class Pool:
         future = self.loop.create_future()
         name = future if request.lane is None else (request.address, request.lane)
         lane = self._lanes.get(name) or self._lanes.setdefault(name, Lane(name))
-        lane.queue.append((request, future))
-        self._schedule(lane)
+        if not self._busy and not self._ready and not lane.queue:
+            # Saves an iteration of the loop for a program that makes one call at a time.
+            self._start(lane, [(request, future)])
+        else:
+            lane.queue.append((request, future))
+            if lane not in self._ready:
+                self._schedule(lane)
         if request.deadline < self._due:
             self.check_at(request.deadline)
         return future
@@ -227,8 +243,8 @@ class Pool:
         for connection in list(self._busy):
             if connection.calls and connection.calls[0][1] is future:
                 connection.close()
-        if future.done() and not future.cancelled() and isinstance(future.result(), Connection):
-            future.result().close()
+        if future.done() and not future.cancelled() and getattr(future.result(), "subscription", None):
+            future.result().subscription.close()
 
     def _schedule(self, lane: Lane) -> None:
         if not self._ready:
@@ -362,13 +378,7 @@ class AsyncRuntime:
             pool = self._pools[loop] = Pool(self._core, loop)
         return pool
 
-    async def run(self, operation: Op[T]) -> T:
-        try:
-            return cast(T, await self._advance(operation))
-        finally:
-            operation.close()
-
-    async def _advance(self, operation: Op[Any] | Items[Any]) -> Any:
+    async def run(self, operation: Op[Any] | Items[Any]) -> Any:
         """Performs effects until the operation emits an item or returns. Returns the `Emit` or the result."""
         try:
             effect = next(operation)
@@ -392,10 +402,13 @@ class AsyncRuntime:
             return effect
         except StopIteration as end:
             return end.value
+        except BaseException:
+            operation.close()
+            raise
 
     async def iterate(self, items: Items[T]) -> AsyncGenerator[T, None]:
         try:
-            while emitted := await self._advance(items):
+            while emitted := await self.run(items):
                 yield emitted.item
         finally:
             items.close()

@@ -28,6 +28,8 @@ EAGER_GROUPS = 2
 QUEUE_DELAY = 0.005
 # A connection that was idle for longer is checked before it is used.
 TRUSTED_IDLE = 0.1
+MAX_UNUSED_LANES = 1024
+SEND_BYTES = 256 << 10
 
 
 class Cancelled(BaseException):
@@ -82,11 +84,13 @@ class Connection:
             socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
 
     def send(self, data: bytes, silence: float, deadline: float) -> None:
-        view = memoryview(data)
-        # A node that rejects a large body closes the connection, but its response can still be read.
-        with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-            while view:
-                view = view[self._wait(self.socket.send, view[:1 << 18], silence, deadline):]
+        try:
+            sent = self._wait(self.socket.send, data[:SEND_BYTES], silence, deadline)
+            while sent < len(data):
+                sent += self._wait(self.socket.send, data[sent:sent + SEND_BYTES], silence, deadline)
+        except (BrokenPipeError, ConnectionResetError):
+            # A node that rejects a large body closes the connection, but its response can still be read.
+            self.generation = -1
 
     def receive(self, silence: float, deadline: float) -> list[Response]:
         data = self._wait(self.socket.recv, 1 << 16, silence, deadline)
@@ -96,9 +100,10 @@ class Connection:
 
     def _wait(self, function: Callable[[Any], T], argument: Any, silence: float, deadline: float) -> T:
         now = monotonic()
-        timeout = min(silence, deadline - now)
+        timeout = silence if now + silence < deadline else deadline - now
         if timeout > 0:
-            self.socket.settimeout(timeout)
+            if timeout != self.socket.timeout:
+                self.socket.settimeout(timeout)
             try:
                 return function(argument)
             except TimeoutError as error:
@@ -128,11 +133,11 @@ class Call:
 
     def __init__(self, request: Request) -> None:
         self.request = request
-        self.result: Response | Connection | Failure | None = None
+        self.result: Response | Failure | None = None
         self.wakeup: queue.SimpleQueue[None] | None = None
         self.is_taken = False
 
-    def finish(self, result: Response | Connection | Failure) -> None:
+    def finish(self, result: Response | Failure) -> None:
         self.result = result
         if self.wakeup:
             self.wakeup.put(None)
@@ -180,31 +185,30 @@ class BlockingRuntime:
 
     # Operations
 
-    def run(self, operation: Op[T], scope: Scope | None = None) -> T:
+    def run(self, operation: Op[Any] | Items[Any], scope: Scope | None = None) -> Any:
+        """Performs effects until the operation emits an item or returns. Returns the `Emit` or the result."""
         try:
-            self.advance(operation, scope)
+            effect = next(operation)
+            while not isinstance(effect, Emit):
+                if scope and scope.cancelled.is_set() and not self._core.is_closed:
+                    raise Cancelled
+                if isinstance(effect, Request):
+                    effect = operation.send(self._request(effect, scope))
+                    continue
+                try:
+                    result = self._perform(effect, scope)
+                except Exception as error:
+                    effect = operation.throw(error)
+                else:
+                    effect = operation.send(result)
+            return effect
         except StopIteration as end:
-            result: T = end.value
-            return result
-        finally:
+            return end.value
+        except BaseException as error:
             operation.close()
-        raise AssertionError("Only iterators emit items.")
-
-    def advance(self, operation: Op[Any] | Items[Any], scope: Scope | None) -> Any:
-        """Performs effects until the operation emits an item."""
-        effect = next(operation)
-        while not isinstance(effect, Emit):
-            if scope and scope.cancelled.is_set() and not self._core.is_closed:
-                raise Cancelled
-            try:
-                result = self._perform(effect, scope)
-            except Interruption as interruption:
-                raise interruption.args[0] from None
-            except Exception as error:
-                effect = operation.throw(error)
-            else:
-                effect = operation.send(result)
-        return effect.item
+            if isinstance(error, Interruption):
+                raise error.args[0] from None
+            raise
 
     def iterate(self, items: Items[T]) -> "Stream[T]":
         return Stream(self, items)
@@ -234,8 +238,6 @@ class BlockingRuntime:
         return cancel
 
     def _perform(self, effect: Any, scope: Scope | None) -> Any:
-        if isinstance(effect, Request):
-            return self._request(effect, scope)
         if isinstance(effect, Read):
             return self._read(effect, scope)
         if isinstance(effect, Sleep):
@@ -251,25 +253,21 @@ class BlockingRuntime:
 
     # Lanes
 
-    def _request(self, request: Request, scope: Scope | None) -> Response | Connection | Failure | None:
+    def _request(self, request: Request, scope: Scope | None) -> Response | Failure | None:
         call = Call(request)
         if request.lane is None:
             self._exchange([call], scope)
             return call.result
         name = request.address, request.lane
+        lane = self._lanes.get(name) or self._add_lane(name)
         group: list[Call] = []
-        lane = None
         try:
-            with self._lock:
-                lane = self._lanes.get(name) or self._lanes.setdefault(name, Lane())
-                if not lane.queue and len(lane.leaders) < (EAGER_GROUPS if request.is_grouped else MAX_CONNECTIONS):
-                    lane.leaders.add(call)
-                    group.append(call)
-                else:
-                    call.wakeup = queue.SimpleQueue()
-                    lane.queue.append(call)
-            if call.wakeup:
-                self._await_turn(call, call.wakeup, lane, group)
+            # A race with another thread can only add a group.
+            if not lane.queue and len(lane.leaders) < (EAGER_GROUPS if request.is_grouped else MAX_CONNECTIONS):
+                lane.leaders.add(call)
+                group.append(call)
+            else:
+                self._await_turn(call, lane, group)
             if group:
                 self._exchange(group, scope if len(group) == 1 else None)
             return call.result or Failure("No response arrived in time.", call.is_taken)
@@ -277,12 +275,22 @@ class BlockingRuntime:
             for other in group:
                 if other.result is None:
                     other.finish(Failure("The thread that sent the request was interrupted.", True))
-            if lane:
-                self._leave(name, lane, call)
+            lane.leaders.discard(call)
+            if lane.queue and (group or not call.is_taken):
+                self._pass_turn(call, lane)
 
-    def _await_turn(self, call: Call, wakeup: queue.SimpleQueue[None], lane: Lane, group: list[Call]) -> None:
+    def _add_lane(self, name: tuple[Address, str]) -> Lane:
+        with self._lock:
+            if len(self._lanes) >= MAX_UNUSED_LANES:
+                self._lanes = {other: lane for other, lane in self._lanes.items() if lane.queue or lane.leaders}
+            return self._lanes.setdefault(name, Lane())
+
+    def _await_turn(self, call: Call, lane: Lane, group: list[Call]) -> None:
         """Waits until another thread has finished the call, or this one has to send `group`, or the deadline."""
-        delay = QUEUE_DELAY
+        wakeup = call.wakeup = queue.SimpleQueue()
+        with self._lock:
+            lane.queue.append(call)
+            delay = QUEUE_DELAY if lane.leaders else 0
         while call.result is None:
             remaining = call.request.deadline - monotonic()
             with contextlib.suppress(queue.Empty):
@@ -290,10 +298,11 @@ class BlockingRuntime:
             delay = remaining
             with self._lock:
                 if remaining <= 0:
-                    self._dequeue(lane, call)
+                    if not call.is_taken:
+                        lane.queue.remove(call)
                     return
                 if not call.is_taken and len(lane.leaders) < MAX_CONNECTIONS:
-                    self._dequeue(lane, call)
+                    lane.queue.remove(call)
                     count = group_size([call.request, *(other.request for other in lane.queue[:GROUP_REQUESTS])]) - 1
                     group += [call, *lane.queue[:count]]
                     del lane.queue[:count]
@@ -302,26 +311,22 @@ class BlockingRuntime:
                     lane.leaders.add(call)
                     return
 
-    def _dequeue(self, lane: Lane, call: Call) -> None:
-        if call.wakeup and not call.is_taken and call in lane.queue:
-            lane.queue.remove(call)
-
-    def _leave(self, name: tuple[Address, str], lane: Lane, call: Call) -> None:
+    def _pass_turn(self, call: Call, lane: Lane) -> None:
         with self._lock:
-            self._dequeue(lane, call)
-            if call in lane.leaders or not call.is_taken:
-                lane.leaders.discard(call)
-                if lane.queue and lane.queue[0].wakeup:
-                    lane.queue[0].wakeup.put(None)
-            if not lane.queue and not lane.leaders and self._lanes.get(name) is lane:
-                del self._lanes[name]
+            if call.wakeup and not call.is_taken and call in lane.queue:
+                lane.queue.remove(call)
+            if lane.queue and lane.queue[0].wakeup:
+                lane.queue[0].wakeup.put(None)
 
     # Connections
 
     def _exchange(self, group: Sequence[Call], scope: Scope | None) -> None:
         """Sends a group and finishes its calls. It gives up at the deadline of the first, which is this thread's."""
         first = group[0].request
-        silence = max([call.request.silence for call in group])
+        data, silence = first.data, first.silence
+        if len(group) > 1:
+            data = b"".join([call.request.data for call in group])
+            silence = max(call.request.silence for call in group)
         began = monotonic()
         connection = None
         count = 0
@@ -330,18 +335,16 @@ class BlockingRuntime:
             if scope:
                 scope.add(connection)
             connection.parser.expects_stream = first.is_stream
-            data = first.data if len(group) == 1 else b"".join([call.request.data for call in group])
             connection.send(data, silence, first.deadline)
             while count < len(group):
                 for response in connection.receive(silence, first.deadline):
                     if count == len(group):
                         raise ProtocolError("A response arrived without a request.")
-                    is_open_stream = first.is_stream and connection.parser.expects_stream and response.status == 200
-                    group[count].finish(connection if is_open_stream else response)
+                    group[count].finish(response)
                     count += 1
-            if scope and group[0].result is not connection:
-                scope.discard(connection)
-            if group[0].result is connection or self._give_back(connection, scope):
+            if connection.parser.expects_stream and response.status == 200:
+                response.subscription, connection = connection, None
+            elif self._give_back(connection, scope):
                 connection = None
         except OSError as error:
             reason = str(error) or type(error).__name__
@@ -380,7 +383,9 @@ class BlockingRuntime:
         return None
 
     def _give_back(self, connection: Connection, scope: Scope | None) -> bool:
-        if connection.parser.is_closing or (scope or self._root).cancelled.is_set():
+        if scope:
+            scope.discard(connection)
+        if connection.parser.is_closing or self._core.is_closed or scope and scope.cancelled.is_set():
             return False
         connection.idle_since = now = monotonic()
         with self._lock:
@@ -459,13 +464,12 @@ class Stream(Iterator[T]):
         if self._process is not self._runtime._core.process:
             self._process, self._scope = self._runtime._core.process, self._runtime.scope()
         try:
-            item: T = self._runtime.advance(self._items, self._scope)
-            return item
-        except BaseException as error:
-            self.close()
-            if isinstance(error, Cancelled):
-                raise StopIteration from None
-            raise
+            emitted: Emit[T] | None = self._runtime.run(self._items, self._scope)
+        except Cancelled:
+            emitted = None
+        if emitted is None:
+            raise StopIteration
+        return emitted.item
 
     def close(self) -> None:
         """Ends the iteration, also if another thread is waiting for the next item."""

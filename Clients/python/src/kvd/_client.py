@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Any, TypeVar, overload
 
 from ._asyncio import AsyncRuntime
+from ._atomic import AtomicOperations
 from ._blocking import BlockingRuntime
 from ._bulk import BulkOperations
 from ._cluster import Cluster
@@ -14,6 +15,7 @@ from ._codec import JSON, Codec
 from ._core import Core
 from ._effects import Asynchronous, Blocking
 from ._handlers import HandlerOperations
+from ._listing import ListingOperations
 from ._lock import LockOperations
 from ._log import LogOperations
 from ._types import Duration
@@ -44,7 +46,12 @@ class AsyncLock(LockOperations, Asynchronous):
         await self.release()
 
 
-class Map(BulkOperations[V], WatchOperations[V], HandlerOperations[V], Blocking):
+class MapOperations(BulkOperations[V], AtomicOperations[V], ListingOperations[V], WatchOperations[V],
+                    HandlerOperations[V]):
+    """What the maps of both APIs have in common."""
+
+
+class Map(MapOperations[V], Blocking):
     """A namespace of keys. Get one from `Client.map`."""
 
     def lock(self, key: str, *, ttl: Duration = 30) -> Lock:
@@ -52,7 +59,7 @@ class Map(BulkOperations[V], WatchOperations[V], HandlerOperations[V], Blocking)
         return Lock(self, key, ttl)
 
 
-class AsyncMap(BulkOperations[V], WatchOperations[V], HandlerOperations[V], Asynchronous):
+class AsyncMap(MapOperations[V], Asynchronous):
     """`Map` for asyncio."""
 
     def lock(self, key: str, *, ttl: Duration = 30) -> AsyncLock:

@@ -4,7 +4,7 @@ import json
 import logging
 import random
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from time import monotonic
 from urllib.parse import urlsplit
 
@@ -42,7 +42,7 @@ class Address:
 
     @property
     def connect_timeout(self) -> float:
-        return 1 + min(self.failures, 4) / 2 if self.is_configured else 1
+        return min(max(1, self.failures - 3), 4) if self.is_configured else 1
 
 
 class Cluster:
@@ -63,6 +63,7 @@ class Cluster:
         self.learned: list[Address] = []
         self.id: str | None = None
         self.succeeded_at = -1e9
+        self.on_new_cluster: Callable[[], None] = lambda: None
         self._name: str | None = None
         self._token = token
         self._follows = follow_new_cluster
@@ -83,6 +84,7 @@ class Cluster:
                 return f"The node belongs to another cluster ({name}, {identifier})."
             logger.warning("Cluster %s is unreachable. Continuing with the new cluster %s.", self.id, identifier)
             self.learned = []
+            self.on_new_cluster()
             for other in self.configured:
                 other.generation += 1
         self.id, self._name = identifier, name

@@ -75,6 +75,11 @@ def embed_base64(data: bytes) -> str:
     return f'"{b64encode(data).decode()}"'
 
 
+def embed_any(codec: Codec[Any], data: bytes) -> str:
+    """Like `embed`, but falls back to base64, and then adds the member that says so."""
+    return embed(codec, data) or embed_base64(data) + ',"base64":true'
+
+
 def stored_bytes(item: dict[str, Any]) -> bytes:
     """Returns the value in the result of a batch or a listing."""
     text: str = item["value"]

@@ -5,15 +5,14 @@ import os
 import random
 import ssl
 import threading
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from time import monotonic
-from typing import Any
 
 from ._cluster import Cluster, logger
 from ._effects import Failure, Op, Request, Sleep
 from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, refusal
 from ._http import Response
-from ._types import Duration, Revision, seconds
+from ._types import Duration, seconds
 
 # Seconds that a node may take for the first attempt of a call. It doubles with each attempt that uses it up.
 FIRST_ATTEMPT = 1.0
@@ -28,6 +27,7 @@ REFRESH_INTERVAL = 10.0
 RECENT_WRITES = 16384
 # 408 and 502 come from proxies.
 RETRYABLE = frozenset((408, 429, 502, 503, 504))
+_NONE: dict[int, str] = {}
 
 
 def backoff(attempt: int) -> Sleep:
@@ -41,44 +41,70 @@ def check(response: Response) -> Response:
 
 
 class RecentWrites:
-    """The revisions of the client's latest writes, by a hash of map and key, so that it can read them on any node."""
+    """The revisions of the client's latest writes, so that it can read them on any node.
+
+    Keys are stored as hashes, which bounds the memory. The revision of a deletion ends with "!".
+    """
 
     def __init__(self) -> None:
         self.lock = threading.RLock()
-        # Counts the calls of `record`.
+        # Changes with each recorded write.
         self.version = 0
-        self._new: dict[int, str] = {}
-        self._old: dict[int, str] = {}
+        self.clear()
 
-    def get(self, slot: int) -> str | None:
-        """Returns a revision, which ends with "!" if the key was deleted."""
-        return self._new.get(slot) or self._old.get(slot)
+    def clear(self) -> None:
+        self._new: dict[str, dict[int, str]] = {}
+        self._old: dict[str, dict[int, str]] = {}
+        self._count = 0
 
-    def get_many(self, keys: list[str], salt: int) -> list[str | None]:
-        new, old = self._new.get, self._old.get
-        return [new(slot := hash(key) ^ salt) or old(slot) for key in keys] if self.version else []
+    def get(self, name: str, key: str) -> str | None:
+        return self._new.get(name, _NONE).get(hash(key)) or self._old.get(name, _NONE).get(hash(key))
 
-    def record(self, revisions: Iterable[tuple[int, str]], version: int) -> None:
-        """`version` is that from before the write. If it has changed, concurrent writes may have later revisions."""
+    def get_many(self, name: str, keys: list[str]) -> list[str | None]:
+        found = list(map(self._new.get(name, _NONE).get, map(hash, keys)))
+        if old := self._old.get(name):
+            return [revision or old.get(hash(key)) for key, revision in zip(keys, found)]
+        return found
+
+    def record(self, name: str, key: str, revision: str, version: int) -> None:
+        """`version` is that from before the write. If it has changed, a concurrent write may have a later revision."""
         with self.lock:
-            if version != self.version:
-                revisions = [(slot, new) for slot, new in revisions if not is_before(new, self.get(slot))]
+            known = self._new.get(name) or self._new.setdefault(name, {})
+            other = known.get(slot := hash(key))
+            if not other:
+                other = self._old.get(name, _NONE).get(slot)
+                self._count += 1
+            if not other or version == self.version or not is_before(revision, other):
+                known[slot] = revision
             self.version += 1
-            self._new.update(revisions)
-            if len(self._new) > RECENT_WRITES:
-                self._old = self._new
-                self._new = {}
+            if self._count > RECENT_WRITES:
+                self._old, self._new, self._count = self._new, {}, 0
 
-    def forget(self, slot: int) -> None:
-        self._new.pop(slot, None)
-        self._old.pop(slot, None)
+    def record_many(self, name: str, keys: Collection[str], revisions: Iterable[str], version: int) -> None:
+        with self.lock:
+            if version != self.version or self._count >= RECENT_WRITES:
+                for key, revision in zip(keys, revisions):
+                    self.record(name, key, revision, -1)
+            elif keys:
+                known = self._new.setdefault(name, {})
+                self._count -= len(known)
+                known.update(zip(map(hash, keys), revisions))
+                self._count += len(known)
+                self.version += 1
+
+    def forget(self, name: str, key: str) -> None:
+        for generation in self._new, self._old:
+            generation.get(name, _NONE).pop(hash(key), None)
 
 
-def is_before(revision: str, other: str | None) -> bool:
-    if other is None:
-        return False
-    first, second = Revision.parse(revision.rstrip("!")), Revision.parse(other.rstrip("!"))
-    return first.partition == second.partition and first < second
+def is_before(revision: str, other: str) -> bool:
+    """Revisions of different partitions are not ordered: the map's mode has changed."""
+    start, _, offset = revision.rstrip("!").rpartition("-")
+    other_start, _, other_offset = other.rstrip("!").rpartition("-")
+    if start == other_start:
+        return int(offset) < int(other_offset)
+    (partition, epoch), (other_partition, other_epoch) = start.split("-"), other_start.split("-")
+    return partition == other_partition and int(epoch) < int(other_epoch)
 
 
 class Core:
@@ -88,6 +114,8 @@ class Core:
         self.timeout = seconds(timeout)
         self.tls = tls
         self.is_closed = False
+        self.writes = RecentWrites()
+        cluster.on_new_cluster = self.writes.clear
         # For the maps whose mode is known: whether workers check their writes.
         self.is_checked: dict[str, bool] = {}
         # Changes in the child of a fork.
@@ -95,23 +123,13 @@ class Core:
         self._server_name = server_name
         self._discover = discover
         self._refresh_at = 0.0
-        self._writes = RecentWrites()
-        self._writes_cluster: str | None = None
         self._key_prefix = os.urandom(12).hex()
         self._key_numbers = itertools.count()
 
     def after_fork(self) -> None:
         self.process = object()
         self._key_prefix = os.urandom(12).hex()
-        self._writes.lock = threading.RLock()
-
-    @property
-    def writes(self) -> RecentWrites:
-        if self._writes_cluster != self.cluster.id:
-            if self._writes_cluster is not None:
-                self._writes = RecentWrites()
-            self._writes_cluster = self.cluster.id
-        return self._writes
+        self.writes.lock = threading.RLock()
 
     def server_name(self, host: str, is_configured: bool) -> str:
         return self._server_name or (host if is_configured else self.cluster.first.host)
@@ -123,54 +141,47 @@ class Core:
         return f"Idempotency-Key: {self._key_prefix}{next(self._key_numbers):x}\r\n"
 
     def call(self, method: str, path: str, query: str, deadline: float, lane: str | None, headers: str = "",
-             body: bytes = b"", *, is_grouped: bool = False, has_timeout: bool = True, wait: float = FIRST_ATTEMPT
-             ) -> Op[Response]:
-        """Like `attempts`, but returns only the response. All methods except GET count as writes."""
-        response: Response = (yield from self.attempts(method, path, query, deadline, lane, headers, body,
-                                                       method != "GET", is_grouped, has_timeout, wait))[0]
-        return response
-
-    def attempts(self, method: str, path: str, query: str, deadline: float, lane: str | None, headers: str,
-                 body: bytes, is_write: bool, is_grouped: bool = False, has_timeout: bool = True,
-                 wait: float = FIRST_ATTEMPT, is_stream: bool = False) -> Op[tuple[Any, bool]]:
-        """Sends a request until there is a final response. Returns that, and whether an earlier attempt may have been
-        applied.
+             body: bytes = b"", *, is_grouped: bool = False, is_read: bool = False, has_timeout: bool = True,
+             wait: float = FIRST_ATTEMPT, is_stream: bool = False, minimum: str = "") -> Op[Response]:
+        """Sends a request until there is a final response, and returns that.
 
         Each parameter in `query` starts with "&". `has_timeout` is whether the route accepts that parameter, and `wait`
-        how long the node may need. A write must be idempotent, or have an idempotency key in `headers`.
+        how long the node may need. A write must be idempotent, or have an idempotency key in `headers`. `is_read`
+        marks a POST that changes nothing. `minimum` is a parameter that applies only to the current cluster.
         """
         cluster = self.cluster
         now = monotonic()
         if now >= self._refresh_at and not self.is_closed:
             yield from self._refresh(now, deadline)
             now = monotonic()
+        is_write = method != "GET" and not is_read
         if method != "GET":
             headers += f"Content-Length: {len(body)}\r\n"
             wait += len(body) / BYTES_PER_SECOND
         may_be_applied = False
         reason = ""
         refusals = 0
-        for attempt in itertools.count():
-            if self.is_closed or now >= deadline:
-                break
+        attempt, cluster_id = 0, cluster.id
+        while now < deadline and not self.is_closed:
             address = cluster.alternative() if refusals and refusals % 2 == 0 else cluster.current
-            parameters = query
             # Ends before the deadline, so that the node can still report that the write was not applied.
-            limit = min(wait, (deadline - now) * 0.8)
+            limit = wait if wait < (deadline - now) * 0.8 else (deadline - now) * 0.8
             if has_timeout:
-                parameters += f"&timeout={min(int(limit * 1000) + 1, 86_400_000)}ms"
-            target = path + "?" + parameters[1:] if parameters else path
+                target = f"{path}?timeout={min(int(limit * 1000) + 1, 86_400_000)}ms{query}{minimum}"
+            else:
+                target = f"{path}?{query[1:]}" if query else path
             data = f"{method} {target} HTTP/1.1\r\n{address.headers}{headers}\r\n".encode() + body
             if is_grouped and len(data) > MAX_GROUPED_BYTES:
                 is_grouped, lane = False, f"{lane} large"
-            result = yield Request(address, data, lane, is_grouped, limit + GRACE, deadline, is_stream)
+            request = Request(address, data, lane, is_grouped, limit + GRACE, deadline, is_stream)
+            result: Response | Failure = yield request
             began, now = now, monotonic()
             if isinstance(result, Failure):
                 may_be_applied |= is_write and result.was_sent
                 if now < deadline or not reason:
                     reason = f"{address.name}: {result.reason}"
                 refusals += refusals > 0
-            elif isinstance(result, Response) and result.status in RETRYABLE:
+            elif result.status in RETRYABLE:
                 reason = result.reason
                 is_from_node = result.header(b"content-type") == "application/problem+json"
                 may_be_applied |= is_write and (result.status == 504 or not is_from_node)
@@ -185,17 +196,22 @@ class Core:
                 # Nodes do not remember these responses, so they say nothing about an earlier attempt.
                 if may_be_applied and (result.status >= 500 or result.status in (401, 403)):
                     raise UnknownOutcomeError(f"An earlier attempt may have been applied. {result.reason}")
-                return result, may_be_applied
+                result.is_repeated = may_be_applied
+                return result
             logger.debug("Retrying %s %s: %s", method, path, reason)
             self._refresh_at = min(self._refresh_at, now + 1)
-            if now - began >= limit:
+            # A live node responds within `timeout`, so silence is no reason to give the next one more time.
+            if now - began >= limit and (not has_timeout or isinstance(result, Response) or attempt > 3):
                 wait *= 2
+            if cluster.id != cluster_id:
+                minimum = ""
             if attempt:
                 pause = backoff(attempt)
                 # An attempt that starts just before the deadline could only make the outcome unknown.
                 is_last = now + pause.seconds + 0.05 >= deadline
                 yield Sleep(max(0, deadline - now)) if is_last else pause
                 now = deadline if is_last else monotonic()
+            attempt += 1
         raise self._give_up(may_be_applied, reason)
 
     def _give_up(self, may_be_applied: bool, reason: str) -> KVError:
@@ -217,13 +233,12 @@ class Core:
             self.cluster.update(address, now, result, self._discover)
 
     def poll(self, path: str, query: str, wait: float, is_stream: bool = False, deadline: float | None = None
-             ) -> Op[Any]:
+             ) -> Op[Response]:
         """Sends a long poll or opens an event stream. Without a deadline, it retries until the client is closed."""
         while True:
             try:
-                return (yield from self.attempts(
-                    "GET", path, query, deadline or monotonic() + 2 * wait + self.timeout, None, "", b"", False,
-                    has_timeout=False, wait=wait, is_stream=is_stream))[0]
+                return (yield from self.call("GET", path, query, deadline or monotonic() + 2 * wait + self.timeout,
+                                             None, has_timeout=False, wait=wait, is_stream=is_stream))
             except UnavailableError as error:
                 if deadline or self.is_closed:
                     raise

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 from ._cluster import Address
+from ._http import Subscription
 
 if TYPE_CHECKING:
     from ._blocking import Stream
@@ -30,7 +31,7 @@ MAX_IDLE = 25.0
 
 @dataclass(slots=True, eq=False)
 class Request:
-    """Sends a request. The result is a `Response` or a `Failure`; for an event stream, it may be a `Subscription`."""
+    """Sends a request. The result is a `Response` or a `Failure`."""
 
     address: Address
     data: bytes
@@ -48,10 +49,6 @@ class Request:
 class Failure:
     reason: str
     was_sent: bool
-
-
-class Subscription(Protocol):
-    def close(self) -> None: ...
 
 
 @dataclass(slots=True)

@@ -74,7 +74,8 @@ class HandlerOperations(KeyOperations[V]):
         response = check((yield from core.call(
             "POST", self._path + "/" + quote_key(key), query, core.deadline(timeout),
             f"send {self.name} {type} {answer}", headers, data, is_grouped=answer != "reply", wait=JOB_TIME)))
-        self._record(key, response, version)
+        if response.tag:
+            core.writes.record(self.name, key, response.tag, version)
         if answer != "reply" or not response.body and codec.content_type == JSON_TYPE:
             return None
         if codec is JSON and response.header(b"content-type") != JSON_TYPE:

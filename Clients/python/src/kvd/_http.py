@@ -2,8 +2,10 @@
 
 import json
 import re
+from typing import Protocol
 
 MAX_HEAD = 65536
+_TAG = re.compile(rb'\r\netag: *(?:w/)?"([\d-]+)')
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)")
 
 
@@ -11,14 +13,24 @@ class ProtocolError(OSError):
     """The peer does not speak HTTP/1.1."""
 
 
-class Response:
-    __slots__ = ("status", "head", "body")
+class Subscription(Protocol):
+    def close(self) -> None: ...
 
-    def __init__(self, status: int, head: bytes) -> None:
+
+class Response:
+    __slots__ = ("status", "head", "body", "tag", "subscription", "is_repeated")
+
+    def __init__(self, status: int, head: bytes, tag: str) -> None:
         self.status = status
         # In lower case: no header that the library reads is case-sensitive.
         self.head = head
         self.body = b""
+        # The ETag without its quotes.
+        self.tag = tag
+        # Of an event stream: where to read the body.
+        self.subscription: Subscription | None = None
+        # Whether an earlier attempt of the write may have been applied.
+        self.is_repeated = False
 
     def header(self, name: bytes) -> str | None:
         start = self.head.find(b"\r\n" + name + b":")
@@ -77,13 +89,14 @@ class Parser:
         return self._response is not None
 
     def _read_head(self, data: bytes, index: int, responses: list[Response]) -> int:
-        if not data.startswith(b"HTTP/1.", index) and len(data) >= index + 7:
+        if data[index:index + 7] != b"HTTP/1." and len(data) >= index + 7:
             raise ProtocolError("The response is not HTTP. Is this the node's HTTP port, and does it require TLS?")
         end = data.find(b"\r\n\r\n", index) + 4
         if end < 4:
             return -1
         head = data[index:end].lower()
-        response = Response(int(head[9:12]), head)
+        tag = _TAG.search(head)
+        response = Response(int(head[9:12]), head, tag[1].decode() if tag else "")
         if response.status in (204, 304):
             self._finish(response, responses)
         elif match := _LENGTH.search(head):
@@ -128,6 +141,6 @@ class Parser:
             self._finish(response, responses)
 
     def _finish(self, response: Response, responses: list[Response]) -> None:
-        if b"\r\nconnection: close" in response.head:
+        if response.head.find(b"\r\nconnection: close") > 0:
             self.is_closing = True
         responses.append(response)

@@ -25,7 +25,7 @@ MAX_KNOWN_MAPS = 4096
 
 
 def revision_of(response: Response) -> Revision:
-    return Revision.parse(response.header(b"etag") or "")
+    return Revision.parse(check(response).tag)
 
 
 def integer(name: str, value: int | None) -> str:
@@ -39,8 +39,6 @@ class KeyOperations(Generic[V]):
         self._runtime = runtime
         self._codec = codec
         self._path = "/v1/maps/" + name
-        # Combined with the hash of a key, this is its slot in the recent writes.
-        self._salt = hash((name,))
 
     def __repr__(self) -> str:
         return f"<kvd.{type(self).__name__} {self.name}>"
@@ -48,17 +46,16 @@ class KeyOperations(Generic[V]):
     def _read(self, key: str, read: ReadLevel | None, deadline: float, query: str = "", headers: str = ""
               ) -> Op[Response]:
         core = self._core
-        path, slot = self._path + "/" + quote_key(key), hash(key) ^ self._salt
-        lane = f"read {read or 'local'}"
-        query += parameter("read", read)
-        writes = core.writes
-        if written := writes.get(slot):
-            minimum = "&min-revision=" + written.strip('"!')
-            response = yield from core.call("GET", path, query + minimum, deadline, lane, headers, is_grouped=True)
+        path, lane = self._path + "/" + quote_key(key), read or "local"
+        if read:
+            query += parameter("read", read)
+        if written := core.writes.get(self.name, key):
+            response = yield from core.call("GET", path, query, deadline, lane, headers, is_grouped=True,
+                                            minimum="&min-revision=" + written.rstrip("!"))
             if response.status != 400:
                 return response
             # A new mode has moved the key to another partition.
-            writes.forget(slot)
+            core.writes.forget(self.name, key)
         return (yield from core.call("GET", path, query, deadline, lane, headers, is_grouped=True))
 
     def _write(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
@@ -68,21 +65,19 @@ class KeyOperations(Generic[V]):
         if condition is not None:
             headers += "%s: %s\r\n" % condition_field(condition)
         is_checked = core.is_checked.get(self.name)
-        lane = "write " + self.name
+        lane, is_deletion = "write " + self.name, method == "DELETE" and not query
         is_grouped = not is_checked and concern in (None, "majority", 1)
         version, began = core.writes.version, monotonic()
+        if concern is not None:
+            query += parameter("w", concern)
         response = yield from core.call(
-            method, path, query + parameter("w", concern), deadline, lane if is_grouped else lane + " waiting",
-            headers=headers + core.idempotency_key(), body=body, is_grouped=is_grouped,
-            wait=JOB_TIME if is_checked else FIRST_ATTEMPT)
-        self._record(key, response, version, method == "DELETE" and not query)
+            method, path, query, deadline, lane if is_grouped else lane + " waiting", headers + core.idempotency_key(),
+            body, is_grouped=is_grouped, wait=JOB_TIME if is_checked else FIRST_ATTEMPT)
+        if response.status < 300 and response.tag:
+            core.writes.record(self.name, key, response.tag + "!" if is_deletion else response.tag, version)
         if is_checked is None and monotonic() - began > SLOW_WRITE:
             yield from self._learn_mode(deadline)
         return response
-
-    def _record(self, key: str, response: Response, version: int, is_deleted: bool = False) -> None:
-        if response.status < 300 and (tag := response.header(b"etag")):
-            self._core.writes.record([(hash(key) ^ self._salt, tag.strip('"') + "!" * is_deleted)], version)
 
     def _learn_mode(self, deadline: float) -> Op[None]:
         """Writes that wait for workers must not be pipelined, or a slow check would delay those of other keys."""
@@ -101,7 +96,7 @@ class KeyOperations(Generic[V]):
              condition: Condition | None, headers: str = "") -> Op[Response]:
         body = self._codec.encode(value)
         headers += f"Content-Type: {content_type(self._codec, body)}\r\n"
-        return check((yield from self._write("PUT", key, query, deadline, concern, condition, body, headers)))
+        return self._write("PUT", key, query, deadline, concern, condition, body, headers)
 
     def _get(self, key: str, touch: Duration | None, read: ReadLevel | None, timeout: Duration | None) -> Op[Response]:
         if touch is None:
@@ -109,7 +104,11 @@ class KeyOperations(Generic[V]):
         return self._write("GET", key, "&touch=" + format_duration(touch), self._core.deadline(timeout))
 
     def _value(self, key: str, response: Response) -> V | None:
-        return None if response.status == 404 else decode(self._codec, check(response).body, key)
+        if response.status == 200:
+            return decode(self._codec, response.body, key)
+        if response.status != 404:
+            check(response)
+        return None
 
     # Reading
 
@@ -153,7 +152,7 @@ class KeyOperations(Generic[V]):
         """Stores a value and returns the previous one, which must be under 4 KiB."""
         response = yield from self._put(key, value, ttl_parameters(ttl), self._core.deadline(timeout), concern,
                                         condition, "Prefer: return=representation\r\n")
-        return None if response.status == 201 else self._value(key, response)
+        return self._value(key, response)
 
     @operation
     def delete(self, key: str, *, condition: Condition | None = None, concern: Concern | None = None,
@@ -200,9 +199,9 @@ class KeyOperations(Generic[V]):
 
     def _edit(self, method: str, key: str, query: str, body: bytes, label: str, ttl: Duration | None,
               condition: Condition | None, concern: Concern | None, timeout: Duration | None) -> Op[Revision]:
-        return revision_of(check((yield from self._write(
+        return revision_of((yield from self._write(
             method, key, query + ttl_parameters(ttl), self._core.deadline(timeout), concern, condition, body,
-            f"Content-Type: {label}\r\n"))))
+            f"Content-Type: {label}\r\n")))
 
     @operation
     def get_at(self, key: str, at: str, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Op[Any]:

@@ -69,7 +69,7 @@ class LockOperations:
                 "PUT", self._key, ttl_parameters(self._ttl), self._core.deadline(None), None, "absent", holder,
                 f"Content-Type: {TEXT_TYPE}\r\n")
             if response.status != 412:
-                lease = Lease(revision_of(check(response)), began + self._ttl, self._core.process)
+                lease = Lease(revision_of(response), began + self._ttl, self._core.process)
                 # After a slow attempt, little of the lease may be certain.
                 while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
                     yield from self._renew(lease, self._core.deadline(None))

@@ -21,7 +21,7 @@ class Revision(NamedTuple):
     def parse(cls, text: str) -> "Revision":
         """The inverse of `str`. It also accepts an ETag."""
         partition, epoch, offset = text.strip('"').split("-")
-        return cls(int(partition), int(epoch), int(offset))
+        return tuple.__new__(cls, (int(partition), int(epoch), int(offset)))
 
     def __str__(self) -> str:
         return f"{self.partition}-{self.epoch}-{self.offset}"
@@ -74,8 +74,10 @@ def check_key(key: str) -> str:
 
 
 def quote_key(key: str) -> str:
+    if isinstance(key, str) and _PLAIN_KEY.fullmatch(key):
+        return key
     # Dots are escaped because proxies remove the path segments "." and "..".
-    return key if _PLAIN_KEY.fullmatch(check_key(key)) else quote(key, safe="").replace(".", "%2E")
+    return quote(check_key(key), safe="").replace(".", "%2E")
 
 
 def parameter(name: str, value: object) -> str:

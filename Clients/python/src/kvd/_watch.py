@@ -10,9 +10,9 @@ from typing import Any, Generic, TypeVar
 from ._cluster import logger
 from ._codec import Codec, decode, scan_object, scanned_bytes
 from ._core import Core, backoff, check
-from ._effects import Emit, Failure, Invoke, Items, Op, Read, Runtime, Subscription, iteration, operation
+from ._effects import Emit, Failure, Invoke, Items, Op, Read, Runtime, iteration, operation
 from ._errors import ClosedError, DecodeError, KVError, UnavailableError
-from ._http import Response
+from ._http import Subscription
 from ._keys import KeyOperations
 from ._types import Duration, Revision, parameter
 
@@ -97,12 +97,10 @@ class Watcher(Generic[V]):
         if self._failures:
             yield backoff(self._failures)
         query = self._query + parameter("from", self._cursor)
-        result = yield from self._core.poll("/v1/watch", query, 2, is_stream=True, deadline=deadline)
-        if isinstance(result, Response):
-            check(result)
+        response = check((yield from self._core.poll("/v1/watch", query, 2, is_stream=True, deadline=deadline)))
+        if not response.subscription:
             raise UnavailableError("The response is not an event stream. A proxy may be buffering it.")
-        subscription: Subscription = result
-        return subscription
+        return response.subscription
 
     def _parse(self, block: str) -> Change[V] | Gap | Mark | None:
         fields = {name: value for name, _, value in (line.partition(": ") for line in block.split("\n"))}

@@ -1,0 +1,361 @@
+"""The Python library under faults, and with threads, tasks, signals and forks."""
+
+import asyncio
+import multiprocessing
+import os
+import re
+import signal
+import ssl
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import kvd
+from certificates import Authority
+from kvd._http import Parser
+from node import Node, free_port, own_cluster, until
+from python_client import APIS, Proxy, address, background, clients, three_nodes
+
+TOKEN = "0123456789abcdef0123"
+
+
+@pytest.fixture(params=APIS)
+def connect(request):
+    with clients(request.param) as connect:
+        yield connect
+
+
+@pytest.fixture
+def proxy(node):
+    with Proxy(node) as proxy:
+        yield proxy
+
+
+def replace_once(pattern, replacement):
+    """For a proxy: replaces the first chunk that contains `pattern`."""
+    replacements = [replacement]
+    return lambda data: replacements.pop() if pattern in data and replacements else data
+
+
+def response(status, body):
+    return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)
+
+
+@pytest.mark.parametrize("size", [1, 2, 7, 1000])
+def test_responses_are_parsed_however_they_are_split(size):
+    data = (b'HTTP/1.1 200 OK\r\ncontent-length:4\r\netag: W/"1-2-3"\r\n\r\n\r\n\r\n'
+            b"HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n"
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;x\r\n\r\n\r\na\r\n0123456789\r\n0\r\nT: v\r\n\r\n"
+            b"HTTP/1.1 201 Created\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+    parser = Parser()
+    responses = [each for start in range(0, len(data), size) for each in parser.feed(data[start:start + size])]
+    assert [(each.status, each.tag, each.body) for each in responses] == [
+        (200, "1-2-3", b"\r\n\r\n"), (304, "", b""), (200, "", b"\r\n0123456789"), (201, "", b"")]
+    assert parser.is_closing
+
+
+@pytest.mark.parametrize("fault", [None, response(502, b"Bad Gateway"), b"garbage\r\n"], ids=["lost", "502", "garbage"])
+def test_a_write_whose_response_is_lost_is_applied_once(connect, proxy, space, fault):
+    kv = connect(proxy.address)
+    values = kv.map(space)
+    for call, result in [(lambda: values.increment("n"), 1), (lambda: kv.log(space).append("a"), 1),
+                         (lambda: bool(values.set("k", 1, condition="absent")), True),
+                         (lambda: values.delete_many(["k"]), 1), (lambda: values.take("n"), 1)]:
+        proxy.on_response = lambda data, once=[fault]: once.pop() if once and b"etag" in data.lower() else data
+        assert call() == result
+    assert kv.log(space).append("b") == 2
+
+
+def test_errors_tell_not_applied_from_unknown(connect, proxy, space):
+    with pytest.raises(kvd.UnavailableError, match="127.0.0.1"):
+        connect(f"127.0.0.1:{free_port()}", timeout=0.2).map(space).set("k", 1)
+    values = connect(proxy.address).map(space)
+    values.get("k")
+    with pytest.raises(kvd.UnavailableError, match="write concern"):
+        values.set("k", 1, concern=2, timeout=0.6)
+    proxy.on_response = lambda data: b"" if b"ETag" in data else data
+    with pytest.raises(kvd.UnknownOutcomeError):
+        values.set("k", 1, timeout=0.6)
+    with pytest.raises(kvd.UnavailableError):
+        values.get("k", timeout=0.1)
+    proxy.restore()
+    assert values.get("missing") is None and values.get("k") == 1
+
+
+def test_a_refusal_after_a_lost_response_is_no_proof(connect, proxy, space):
+    faults = [response(507, b"full"), None]
+    proxy.on_response = lambda data: faults.pop() if b"ETag" in data else data
+    with pytest.raises(kvd.UnknownOutcomeError):
+        connect(proxy.address).map(space).set("k", 1)
+
+
+def test_a_bulk_write_that_was_applied_in_part_is_completed(connect, proxy, space):
+    proxy.on_response = replace_once(b'[{"status":201', response(
+        200, b'[{"status":201,"etag":"1-1-1"},{"status":503,"detail":"Not applied"}]'))
+    connect(proxy.address).map(space).set_many({"a": 1, "b": 2})
+    first, second = re.findall(rb"Idempotency-Key: \w+", b"".join(proxy.requests))
+    assert first == second
+
+
+def test_a_client_reads_its_writes_on_a_node_that_lags(connect, proxy, space):
+    values = connect(proxy.address).map(space)
+    old, new = values.set("k", "old"), values.set("k", "new")
+    assert values.get("k") == "new" and f"min-revision={new}".encode() in proxy.requests[-1]
+    for lagging in f'{{"status":200,"etag":"{old}","value":"0"}}', '{"status":404,"detail":"None"}':
+        proxy.on_response = replace_once(b'[{"status"', response(200, f"[{lagging}]".encode()))
+        assert values.get_many(["k"]) == {"k": "new"}
+    values.delete("k")
+    proxy.on_response = replace_once(b'[{"status"', response(200, b'[{"status":200,"etag":"%s","value":"0"}]'
+                                                             % str(new).encode()))
+    assert values.get_many(["k"]) == {}
+
+
+def test_concurrent_tasks_share_requests_and_survive_cancellations(proxy, space):
+    async def main():
+        async with kvd.AsyncClient(proxy.address) as kv:
+            values = kv.map(space)
+            await values.set_many({str(number): number for number in range(300)})
+            proxy.requests.clear()
+            assert await asyncio.gather(*(values.get(str(number)) for number in range(300))) == list(range(300))
+            assert len(proxy.requests) < 30
+            for turns in range(1, 5):
+                tasks = [asyncio.create_task(values.get(str(number))) for number in range(100)]
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                for task in tasks[::2]:
+                    task.cancel()
+                assert await values.get("299") == 299
+                assert await asyncio.gather(*tasks[1::2]) == list(range(1, 100, 2))
+
+    asyncio.run(main())
+
+
+def test_calls_that_wait_delay_no_others(node, space):
+    async def main():
+        async with kvd.AsyncClient(address(node)) as kv:
+            values, may_reply = kv.map(space), asyncio.Event()
+
+            async def handler(request):
+                await may_reply.wait()
+                return await values.increment("served")
+
+            worker = asyncio.create_task(values.handle("t", handler))
+            # More than the connections that one lane may use.
+            sends = asyncio.gather(*(values.send(str(number), "t") for number in range(80)))
+            assert await values.increment("n") == await values.get("n") == 1
+            may_reply.set()
+            assert sorted(await sends) == list(range(1, 81))
+            worker.cancel()
+
+    asyncio.run(main())
+
+
+def test_an_asyncio_client_outlives_its_event_loop(node, space):
+    values = kvd.AsyncClient(address(node)).map(space)
+    assert [asyncio.run(values.increment("n")) for _ in range(2)] == [1, 2]
+
+
+def test_threads_share_requests_and_get_their_own_results(proxy, space):
+    def count(number):
+        assert [values.increment(str(number), number) for _ in range(20)] == [number * n for n in range(1, 21)]
+
+    with kvd.Client(proxy.address) as kv, ThreadPoolExecutor(32) as pool:
+        values = kv.map(space)
+        list(pool.map(count, range(32)))
+    assert max(chunk.count(b"POST ") for chunk in proxy.requests) > 1
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError])
+def test_an_interrupted_call_leaves_no_response_behind(proxy, space, error):
+    interrupted = threading.Event()
+
+    def interrupt(*_):
+        raise error
+
+    def delay(data):
+        if data.endswith(b'"first"'):
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+            interrupted.wait(10)
+        return data
+
+    previous = signal.signal(signal.SIGUSR1, interrupt)
+    with kvd.Client(proxy.address) as kv:
+        values = kv.map(space)
+        values.set_many({"a": "first", "b": "second"})
+        proxy.on_response = delay
+        with pytest.raises(error):
+            values.get("a")
+        interrupted.set()
+        assert values.get("b") == "second"
+    signal.signal(signal.SIGUSR1, previous)
+
+
+def test_another_thread_can_close_an_iterator(proxy, space):
+    with kvd.Client(proxy.address) as kv:
+        for stream, request in (kv.log(space).messages(), b"wait="), (kv.map(space).changes(), b"/v1/watch"):
+            waiting = background(list, stream)
+            until(lambda: any(request in chunk for chunk in proxy.requests), "the iterator waits")
+            stream.close()
+            assert waiting.result(2) == []
+
+
+def test_forked_children_have_their_own_connections_and_idempotency_keys(node, space):
+    def child():
+        for _ in range(25):
+            values.increment("n")
+            asyncio.run(asynchronous.increment("n"))
+        values.set(str(os.getpid()), 1)
+        until(lambda: str(os.getpid()) in replica, "the replica is updated in the child")
+        assert not lock.is_held
+        kv.close()
+
+    asynchronous, loop = kvd.AsyncClient(address(node)).map(space), asyncio.new_event_loop()
+    loop.run_until_complete(asynchronous.get("n"))
+    with kvd.Client(address(node)) as kv:
+        values = kv.map(space)
+        with values.replica() as replica, values.lock("door") as lock:
+            children = [multiprocessing.get_context("fork").Process(target=child) for _ in range(3)]
+            for process in children:
+                process.start()
+            for _ in range(50):
+                values.increment("n")
+            for process in children:
+                process.join(30)
+            assert [process.exitcode for process in children] == [0, 0, 0]
+            until(lambda: replica.get("n") == 200, "the parent's replica has all increments")
+    assert loop.run_until_complete(asynchronous.get("n", timeout=1)) == 200
+    loop.close()
+
+
+def test_a_client_stays_with_its_cluster(connect, start):
+    name = own_cluster()
+    first, namesake = (start("--cluster", name, "--discovery", "off", "--cores", "1") for _ in range(2))
+    stranger = start("--cores", "1")
+    with Proxy(first) as proxy:
+        following, pinned = connect(proxy.address).map("m"), connect(proxy.address, follow_new_cluster=False).map("m")
+        following.set("k", 1)
+        assert pinned.get("k") == 1
+        for target, values in (stranger, following), (namesake, pinned):
+            proxy.target = target.address
+            proxy.disconnect()
+            with pytest.raises(kvd.UnavailableError, match="another cluster"):
+                values.get("k", timeout=0.5)
+        assert following.get("k") is following.get("k") is None and "min-revision" not in proxy.requests[-1].decode()
+
+
+def test_tokens_and_tls(connect, start, tmp_path):
+    authority = Authority(tmp_path)
+    (tmp_path / "tokens").write_text(f"write {TOKEN} shop-\n")
+    (tmp_path / "key").write_text(TOKEN * 2)
+    node = start("--token-file", str(tmp_path / "tokens"), "--cluster-key-file", str(tmp_path / "key"), "--cores", "1",
+                 *authority.issue().options)
+    url = f"https://localhost:{node.address[1]}"
+    values = connect(url, token=TOKEN, tls=authority.context()).map("shop-a", kvd.BYTES)
+    with values.replica() as replica:
+        values.set("k", data := os.urandom(1 << 20))
+        assert values.get("k") == data
+        until(lambda: replica.get("k") == data, "the replica has the value")
+    for token, status in (None, 401), (TOKEN, 403):
+        with pytest.raises(kvd.RefusedError) as caught:
+            connect(url, token=token, tls=authority.context()).map("other").get("k")
+        assert caught.value.status == status
+    for options, cause in [({}, "TLS"), ({"tls": ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)}, "certificate"),
+                           ({"tls": authority.context(), "server_name": "other"}, "mismatch")]:
+        with pytest.raises(kvd.UnavailableError, match=cause):
+            connect(address(node), token=TOKEN, timeout=0.5, **options).map("shop-a").get("k")
+
+
+@pytest.mark.extended
+def test_large_values_and_full_memory(connect, start):
+    values = connect(address(start("--cores", "1", memory="192MiB")), timeout=60).map("m", kvd.BYTES)
+    data = os.urandom(32 << 20)
+    values.set_many({"large": data, "small": b""})
+    assert values.get_many(["large", "small"]) == dict(values.items()) == {"large": data, "small": b""}
+    with values.replica() as replica:
+        assert replica["large"] == data
+    with pytest.raises(kvd.RefusedError) as caught:
+        values.set("too large", data * 3)
+    assert caught.value.status == 413
+    with pytest.raises(kvd.RefusedError) as caught:
+        for number in range(10):
+            values.set(str(number), data)
+    assert caught.value.status == 507 and values.get("large") == data and values.delete("large")
+
+
+def count_during(values, fault):
+    """Eight threads count and read their own writes while `fault` runs. No call may fail."""
+    is_over = threading.Event()
+
+    def count(key):
+        total = 0
+        while not is_over.is_set() or total < 20:
+            total += 1
+            assert values.increment(key) == values.get(key) == values.get_many([key])[key] == total
+
+    threads = [background(count, f"n{number}") for number in range(8)]
+    try:
+        until(lambda: (values.get("n7") or 0) > 5, "the threads count")
+        fault()
+        before = values.increment("probe"), values.get("n0", read="linearizable")
+        until(lambda: values.get("n0") > before[1] + 20 or threads[0].done(), "the threads continue", 30)
+    finally:
+        is_over.set()
+    for thread in threads:
+        thread.result(30)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "paused"])
+def test_a_client_with_one_address_moves_to_other_members(connect, number):
+    with three_nodes() as nodes:
+        count_during(connect(address(nodes[0])).map("m"), lambda: nodes[0].send_signal(number))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("mode", ["http", "tcp"])
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "paused"])
+def test_a_client_works_through_a_load_balancer(connect, tmp_path, mode, number):
+    with three_nodes() as nodes:
+        port = free_port()
+        (tmp_path / "haproxy.cfg").write_text(
+            f"global\n  maxconn 200\nlisten kvd\n  bind 127.0.0.1:{port}\n  mode {mode}\n  balance roundrobin\n"
+            "  timeout connect 2s\n  timeout client 30s\n  timeout server 30s\n  option redispatch 1\n"
+            "  option httpchk /readyz\n"
+            + "".join(f"  server s{index} {address(node)} check inter 1s\n" for index, node in enumerate(nodes)))
+        with subprocess.Popen(["haproxy", "-db", "-f", tmp_path / "haproxy.cfg"]) as haproxy:
+            try:
+                values = connect(f"127.0.0.1:{port}", discover=False).map("m")
+                with values.replica() as replica:
+                    count_during(values, lambda: nodes[0].send_signal(number))
+                    until(lambda: replica == dict(values.items()), "the replica catches up", 40)
+            finally:
+                haproxy.kill()
+
+
+@pytest.mark.extended
+def test_a_cache_is_read_on_every_node_and_after_a_failure(connect):
+    with three_nodes() as nodes, Proxy(nodes[0]) as proxy:
+        values = connect(proxy.address, discover=False).map("cache")
+        values.configure(mode="cache")
+        wanted = {str(number): number for number in range(30)}
+        values.set_many(wanted)
+        for node in nodes:
+            proxy.target = node.address
+            proxy.disconnect()
+            assert {key: values.get(key) for key in wanted} == values.get_many(wanted) == wanted
+        nodes[0].process.kill()
+        until(lambda: 0 < sum(values.get(key) is not None for key in wanted) == len(values.get_many(wanted)) < 30,
+              "the values of the dead node are gone")
+
+
+@pytest.mark.extended
+def test_a_client_waits_for_a_node_that_is_starting(connect):
+    port = free_port()
+    pending = background(connect(f"localhost:{port}").map("m").increment, "n")
+    node = Node("--http", f"127.0.0.1:{port}", "--cores", "1", is_ready=False)
+    try:
+        assert pending.result(20) == 1
+    finally:
+        node.stop()
