@@ -152,6 +152,26 @@ def test_calls_that_wait_delay_no_others(node, space):
     asyncio.run(main())
 
 
+def test_a_client_learns_that_a_map_is_checked_and_stops_pipelining_its_writes(node, space):
+    async def main():
+        async with kvd.AsyncClient(address(node)) as worker, kvd.AsyncClient(address(node)) as kv:
+            values, may_finish = kv.map(space), asyncio.Event()
+
+            async def checker(write):
+                await (may_finish.wait() if write.key == "slow" else asyncio.sleep(0.15 * (write.key == "first")))
+
+            await worker.map(space).configure(mode="checked")
+            checking = asyncio.create_task(worker.map(space).check(checker))
+            await values.set("first", 1)
+            writes = [asyncio.create_task(values.set(key, 1)) for key in ("a", "slow", "b")]
+            await asyncio.wait_for(writes[2], 4)
+            may_finish.set()
+            await asyncio.gather(*writes)
+            checking.cancel()
+
+    asyncio.run(main())
+
+
 def test_an_asyncio_client_outlives_its_event_loop(node, space):
     values = kvd.AsyncClient(address(node)).map(space)
     assert [asyncio.run(values.increment("n")) for _ in range(2)] == [1, 2]

@@ -80,6 +80,8 @@ def clients(api):
     finally:
         for client in created:
             client.close()
+        # Lets the finalizers of abandoned iterators start.
+        asyncio.run_coroutine_threadsafe(asyncio.sleep(0), loop).result()
         until(lambda: not asyncio.all_tasks(loop), "closing a client ends its tasks")
         asyncio.run_coroutine_threadsafe(loop.shutdown_asyncgens(), loop).result()
         loop.call_soon_threadsafe(loop.stop)

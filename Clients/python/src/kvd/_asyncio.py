@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Callable
 from time import monotonic
 from typing import Any, TypeVar
 
-from ._cluster import Address, logger
+from ._cluster import TIMED_OUT, Address, logger
 from ._core import Core
 from ._effects import (
     GROUP_REQUESTS, MAX_CONNECTIONS, MAX_IDLE, Emit, Failure, Invoke, Items, Op, Read, Request, Sleep, group_size)
@@ -27,7 +27,6 @@ Call = tuple[Request, "asyncio.Future[Any]"]
 TIMER_RESOLUTION = 0.01
 # Unread bytes of an event stream at which the connection stops reading.
 MAX_UNREAD = 1 << 20
-TIMED_OUT = "No response arrived in time."
 
 # A forked child shares the epoll instances of its parent. Closing these pools would unregister the parent's sockets.
 _inherited: list[object] = []
@@ -130,7 +129,7 @@ class Connection(asyncio.BufferedProtocol):
                 request, future = self.calls.popleft()
                 self.is_stream = request.is_stream and self.parser.expects_stream and response.status == 200
                 if self.is_stream:
-                    response.subscription = self
+                    response.subscription = StreamHandle(self)
                 if not future.done():
                     future.set_result(response)
                 elif self.is_stream:
@@ -203,6 +202,19 @@ class Connection(asyncio.BufferedProtocol):
         if self.reader:
             _finish(self.reader, None)
         self.pool.release(self)
+
+
+class StreamHandle:
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+
+    def close(self) -> None:
+        """The garbage collector may call this at any moment, on any thread."""
+        pool = self.connection.pool
+        if pool.process is pool.core.process:
+            # The loop may be closed.
+            with contextlib.suppress(RuntimeError):
+                pool.loop.call_soon_threadsafe(self.connection.close)
 
 
 class Pool:
@@ -430,10 +442,11 @@ class AsyncRuntime:
 
     async def _perform(self, effect: Any) -> Any:
         if isinstance(effect, Read):
-            assert isinstance(effect.subscription, Connection)
-            if effect.subscription.pool is not self._pools.get(asyncio.get_running_loop()):
+            assert isinstance(effect.subscription, StreamHandle)
+            connection = effect.subscription.connection
+            if connection.pool is not self._pools.get(asyncio.get_running_loop()):
                 return Failure("The stream belongs to another event loop.", True)
-            return await effect.subscription.read(effect.silence, effect.deadline)
+            return await connection.read(effect.silence, effect.deadline)
         if isinstance(effect, Sleep):
             return await self._sleep(effect.seconds)
         if isinstance(effect, Invoke):

@@ -5,127 +5,31 @@ sends all of them as one group.
 """
 
 import contextlib
-import ipaddress
+import math
 import queue
-import socket
 import threading
 import weakref
 from collections.abc import Callable, Iterator, Sequence
-from concurrent import futures
 from time import monotonic
 from typing import Any, TypeVar
 
-from ._cluster import Address, logger
+from ._cluster import TIMED_OUT, Address, logger
 from ._core import Core
 from ._effects import (
     GROUP_REQUESTS, MAX_CONNECTIONS, MAX_IDLE, Emit, Failure, Invoke, Items, Op, Read, Request, Sleep, group_size)
-from ._http import Parser, ProtocolError, Response
+from ._http import ProtocolError, Response
+from ._sockets import Connection, Interruption, Scope, open_socket
 
 T = TypeVar("T")
 
 # Groups of a lane in flight before calls queue up, and the seconds after which a queued call no longer waits for them.
 EAGER_GROUPS = 2
 QUEUE_DELAY = 0.005
-# A connection that was idle for longer is checked before it is used.
-TRUSTED_IDLE = 0.1
 MAX_UNUSED_LANES = 1024
-SEND_BYTES = 256 << 10
 
 
 class Cancelled(BaseException):
     """Unwinds an operation whose scope was cancelled."""
-
-
-class Scope:
-    """Lets another thread interrupt an operation."""
-
-    def __init__(self) -> None:
-        self.cancelled = threading.Event()
-        # Those that only this operation uses.
-        self.connections: weakref.WeakSet[Connection] = weakref.WeakSet()
-        self.lock = threading.RLock()
-
-    def add(self, connection: "Connection") -> None:
-        with self.lock:
-            self.connections.add(connection)
-            if self.cancelled.is_set():
-                connection.interrupt()
-
-    def discard(self, connection: "Connection") -> None:
-        with self.lock:
-            self.connections.discard(connection)
-
-    def cancel(self) -> None:
-        with self.lock:
-            self.cancelled.set()
-            for connection in self.connections:
-                connection.interrupt()
-
-
-class Connection:
-    def __init__(self, sock: socket.socket, address: Address, process: object) -> None:
-        self.socket = sock
-        self.address = address
-        self.process = process
-        self.generation = address.generation
-        self.parser = Parser()
-        self.idle_since = 0.0
-
-    def __del__(self) -> None:
-        self.close()
-
-    def close(self) -> None:
-        # Sends nothing if another process has the socket too.
-        self.socket.close()
-
-    def interrupt(self) -> None:
-        with contextlib.suppress(OSError):
-            # SSLSocket.shutdown would discard the TLS state that another thread is using.
-            socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
-
-    def send(self, data: bytes, silence: float, deadline: float) -> None:
-        try:
-            sent = self._wait(self.socket.send, data[:SEND_BYTES], silence, deadline)
-            while sent < len(data):
-                sent += self._wait(self.socket.send, data[sent:sent + SEND_BYTES], silence, deadline)
-        except (BrokenPipeError, ConnectionResetError):
-            # A node that rejects a large body closes the connection, but its response can still be read.
-            self.generation = -1
-
-    def receive(self, silence: float, deadline: float) -> list[Response]:
-        data = self._wait(self.socket.recv, 1 << 16, silence, deadline)
-        if not data:
-            raise ProtocolError("The connection was closed.")
-        return self.parser.feed(data)
-
-    def _wait(self, function: Callable[[Any], T], argument: Any, silence: float, deadline: float) -> T:
-        now = monotonic()
-        timeout = silence if now + silence < deadline else deadline - now
-        if timeout > 0:
-            if timeout != self.socket.timeout:
-                self.socket.settimeout(timeout)
-            try:
-                return function(argument)
-            except TimeoutError as error:
-                if error.errno is None and monotonic() < now + timeout - 0.002:
-                    raise Interruption(error) from None
-        raise ProtocolError("No response arrived in time.")
-
-    def is_usable(self, now: float) -> bool:
-        if self.generation != self.address.generation or now > self.idle_since + MAX_IDLE:
-            return False
-        if now < self.idle_since + TRUSTED_IDLE:
-            return True
-        self.socket.settimeout(0)
-        try:
-            socket.socket.recv(self.socket, 1, socket.MSG_PEEK)
-        except OSError as error:
-            return isinstance(error, BlockingIOError)
-        return False
-
-
-class Interruption(BaseException):
-    """Carries a TimeoutError of a signal handler past the code that handles errors of sockets."""
 
 
 class Call:
@@ -174,7 +78,7 @@ class BlockingRuntime:
         self._core.is_closed = True
         self._root.cancel()
         with self._lock:
-            self._idle.clear()
+            self._close_idle(math.inf)
             for scope in list(self._scopes):
                 scope.cancel()
 
@@ -270,7 +174,7 @@ class BlockingRuntime:
                 self._await_turn(call, lane, group)
             if group:
                 self._exchange(group, scope if len(group) == 1 else None)
-            return call.result or Failure("No response arrived in time.", call.is_taken)
+            return call.result or Failure(TIMED_OUT, call.is_taken)
         finally:
             for other in group:
                 if other.result is None:
@@ -290,6 +194,9 @@ class BlockingRuntime:
         wakeup = call.wakeup = queue.SimpleQueue()
         with self._lock:
             lane.queue.append(call)
+            # A KeyboardInterrupt may have kept a leader from removing itself.
+            now = monotonic()
+            lane.leaders.difference_update([other for other in lane.leaders.copy() if other.request.deadline < now])
             delay = QUEUE_DELAY if lane.leaders else 0
         while call.result is None:
             remaining = call.request.deadline - monotonic()
@@ -380,19 +287,29 @@ class BlockingRuntime:
             while idle:
                 if (connection := idle.pop()).is_usable(now):
                     return connection
+                connection.close()
         return None
+
+    def _close_idle(self, before: float) -> None:
+        for address, idle in list(self._idle.items()):
+            while idle and idle[0].idle_since < before:
+                idle.pop(0).close()
+            if not idle:
+                del self._idle[address]
 
     def _give_back(self, connection: Connection, scope: Scope | None) -> bool:
         if scope:
             scope.discard(connection)
-        if connection.parser.is_closing or self._core.is_closed or scope and scope.cancelled.is_set():
+        if connection.parser.is_closing or scope and scope.cancelled.is_set():
             return False
         connection.idle_since = now = monotonic()
         with self._lock:
+            if self._core.is_closed:
+                return False
             idle = self._idle.setdefault(connection.address, [])
             idle.append(connection)
             if len(idle) > MAX_CONNECTIONS or idle[0].idle_since < now - MAX_IDLE:
-                del idle[0]
+                idle.pop(0).close()
         return True
 
     def _connect(self, address: Address, deadline: float) -> Connection:
@@ -400,55 +317,23 @@ class BlockingRuntime:
         if core.is_closed:
             raise ProtocolError("The client is closed.")
         with self._lock:
-            self._idle = {other: idle for other, idle in self._idle.items()
-                          if idle and idle[-1].idle_since > monotonic() - MAX_IDLE}
-        sock = _open_socket(address, deadline)
+            self._close_idle(monotonic() - MAX_IDLE)
+        sock = open_socket(address, deadline)
         if core.tls:
             sock = core.tls.wrap_socket(sock, server_hostname=core.server_name(address.host, address.is_configured))
         connection = Connection(sock, address, core.process)
-        self._root.add(connection)
-        connection.send(address.greeting, address.connect_timeout, deadline)
-        while not (responses := connection.receive(address.connect_timeout, deadline)):
-            pass
-        if reason := core.cluster.admit(address, responses[0]):
-            raise ProtocolError(reason)
+        try:
+            self._root.add(connection)
+            connection.send(address.greeting, address.connect_timeout, deadline)
+            while not (responses := connection.receive(address.connect_timeout, deadline)):
+                pass
+            if reason := core.cluster.admit(address, responses[0]):
+                raise ProtocolError(reason)
+        except BaseException:
+            connection.close()
+            raise
         connection.generation = address.generation
         return connection
-
-
-def _open_socket(address: Address, deadline: float) -> socket.socket:
-    hosts = _resolve(address.host, deadline)
-    error = OSError("No address was found.")
-    # After a failure, starts with another of the name's addresses.
-    start = address.failures % len(hosts)
-    for host in hosts[start:] + hosts[:start]:
-        try:
-            timeout = max(0.001, min(address.connect_timeout, deadline - monotonic()))
-            sock = socket.create_connection((host, address.port), timeout)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return sock
-        except OSError as caught:
-            error = caught
-    raise error
-
-
-def _resolve(host: str, deadline: float) -> list[str]:
-    """Looks up a name on another thread, because getaddrinfo has no timeout."""
-    with contextlib.suppress(ValueError):
-        return [str(ipaddress.ip_address(host))]
-    future: futures.Future[list[str]] = futures.Future()
-
-    def look_up() -> None:
-        try:
-            future.set_result([str(info[4][0]) for info in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
-        except Exception as error:
-            future.set_exception(error)
-
-    threading.Thread(target=look_up, name="kvd resolver", daemon=True).start()
-    try:
-        return future.result(max(0, deadline - monotonic()))
-    except futures.TimeoutError:
-        raise ProtocolError("The name lookup timed out.") from None
 
 
 class Stream(Iterator[T]):

@@ -12,6 +12,7 @@ from ._http import Response
 
 logger = logging.getLogger("kvd")
 
+TIMED_OUT = "No response arrived in time."
 MAX_LEARNED = 5
 # Consecutive failures of every configured address before learned ones are tried. A load balancer is not bypassed
 # because one node behind it fails.
@@ -96,7 +97,9 @@ class Cluster:
 
     def fail(self, address: Address, began: float, reason: str, weight: int = 1) -> None:
         """Records that an attempt that started at `began` has failed. Simultaneous failures count once."""
-        if began < address.failed_at:
+        # A call with a short timeout says nothing against a node that has served others in the meantime.
+        is_impatient = reason == TIMED_OUT and self.succeeded_at > began > monotonic() - 1
+        if began < address.failed_at or is_impatient:
             return
         logger.info("Connection to %s failed: %s", address.name, reason)
         address.failures += weight

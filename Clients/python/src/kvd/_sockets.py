@@ -1,0 +1,145 @@
+"""Blocking connections that have deadlines, and that another thread can interrupt."""
+
+import contextlib
+import ipaddress
+import socket
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent import futures
+from time import monotonic
+from typing import Any, TypeVar
+
+from ._cluster import TIMED_OUT, Address
+from ._effects import MAX_IDLE
+from ._http import Parser, ProtocolError, Response
+
+T = TypeVar("T")
+
+# A connection that was idle for longer (seconds) is checked before it is used.
+TRUSTED_IDLE = 0.1
+SEND_BYTES = 256 << 10
+
+
+class Scope:
+    """Lets another thread interrupt an operation."""
+
+    def __init__(self) -> None:
+        self.cancelled = threading.Event()
+        # Those that only this operation uses.
+        self.connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+        self.lock = threading.RLock()
+
+    def add(self, connection: "Connection") -> None:
+        with self.lock:
+            self.connections.add(connection)
+            if self.cancelled.is_set():
+                connection.interrupt()
+
+    def discard(self, connection: "Connection") -> None:
+        with self.lock:
+            self.connections.discard(connection)
+
+    def cancel(self) -> None:
+        with self.lock:
+            self.cancelled.set()
+            for connection in self.connections:
+                connection.interrupt()
+
+
+class Connection:
+    def __init__(self, sock: socket.socket, address: Address, process: object) -> None:
+        self.socket = sock
+        self.address = address
+        self.process = process
+        self.generation = address.generation
+        self.parser = Parser()
+        self.idle_since = 0.0
+
+    def close(self) -> None:
+        # Sends nothing if another process has the socket too.
+        self.socket.close()
+
+    def interrupt(self) -> None:
+        with contextlib.suppress(OSError):
+            # SSLSocket.shutdown would discard the TLS state that another thread is using.
+            socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+
+    def send(self, data: bytes, silence: float, deadline: float) -> None:
+        try:
+            sent = self._wait(self.socket.send, data[:SEND_BYTES], silence, deadline)
+            while sent < len(data):
+                sent += self._wait(self.socket.send, data[sent:sent + SEND_BYTES], silence, deadline)
+        except (BrokenPipeError, ConnectionResetError):
+            # A node that rejects a large body closes the connection, but its response can still be read.
+            self.generation = -1
+
+    def receive(self, silence: float, deadline: float) -> list[Response]:
+        data = self._wait(self.socket.recv, 1 << 16, silence, deadline)
+        if not data:
+            raise ProtocolError("The connection was closed.")
+        return self.parser.feed(data)
+
+    def _wait(self, function: Callable[[Any], T], argument: Any, silence: float, deadline: float) -> T:
+        now = monotonic()
+        timeout = silence if now + silence < deadline else deadline - now
+        if timeout > 0:
+            if timeout != self.socket.timeout:
+                self.socket.settimeout(timeout)
+            try:
+                return function(argument)
+            except TimeoutError as error:
+                if error.errno is None and monotonic() < now + timeout - 0.002:
+                    raise Interruption(error) from None
+        raise ProtocolError(TIMED_OUT)
+
+    def is_usable(self, now: float) -> bool:
+        if self.generation != self.address.generation or now > self.idle_since + MAX_IDLE:
+            return False
+        if now < self.idle_since + TRUSTED_IDLE:
+            return True
+        self.socket.settimeout(0)
+        try:
+            socket.socket.recv(self.socket, 1, socket.MSG_PEEK)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+        return False
+
+
+class Interruption(BaseException):
+    """Carries a TimeoutError of a signal handler past the code that handles errors of sockets."""
+
+
+def open_socket(address: Address, deadline: float) -> socket.socket:
+    hosts = _resolve(address.host, deadline)
+    error = OSError("No address was found.")
+    # After a failure, starts with another of the name's addresses.
+    start = address.failures % len(hosts)
+    for host in hosts[start:] + hosts[:start]:
+        try:
+            timeout = max(0.001, min(address.connect_timeout, deadline - monotonic()))
+            sock = socket.create_connection((host, address.port), timeout)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return sock
+        except OSError as caught:
+            error = caught
+    raise error
+
+
+def _resolve(host: str, deadline: float) -> list[str]:
+    """Looks up a name on another thread, because getaddrinfo has no timeout."""
+    with contextlib.suppress(ValueError):
+        return [str(ipaddress.ip_address(host))]
+    future: futures.Future[list[str]] = futures.Future()
+
+    def look_up() -> None:
+        try:
+            future.set_result([str(info[4][0]) for info in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=look_up, name="kvd resolver", daemon=True).start()
+    try:
+        return future.result(max(0, deadline - monotonic()))
+    except futures.TimeoutError:
+        raise ProtocolError("The name lookup timed out.") from None
