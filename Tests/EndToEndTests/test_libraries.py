@@ -14,6 +14,7 @@ from certificates import Authority
 from drivers import DRIVERS, Driver, Failure, LocalCluster
 from node import Node, free_port, lasts, until
 
+HOSTS = 4
 each_library = pytest.mark.parametrize("library", DRIVERS)
 
 
@@ -250,6 +251,40 @@ def test_no_call_fails_behind_haproxy(tmp_path):
                     kill_and_restart_all(cluster, advance)
             finally:
                 proxy.kill()
+
+
+@pytest.mark.extended
+def test_no_library_reads_an_old_value_from_a_node_that_is_cut_off(network, cluster):
+    *hosts, client = network.hosts
+    nodes = cluster.start(hosts, "--expect", "3")
+    cluster.until_one(nodes)
+    cluster.until_in_step(nodes)
+    network.cut(client, hosts[2])
+    with contextlib.ExitStack() as stack:
+        drivers = [stack.enter_context(Driver(library, nodes, client, timeout=15_000)) for library in DRIVERS]
+        for kv in drivers:
+            kv.set(map="m", key=kv.name, value="old", concern="all")
+        network.isolate(hosts[2])
+        for kv in drivers:
+            kv.set(map="m", key=kv.name, value="new")
+        network.heal(client, hosts[2])
+        for host in hosts[:2]:
+            network.cut(client, host)
+        reads = [kv.start("get", map="m", key=kv.name) for kv in drivers]
+        assert [failure(read.next)[0] for read in reads] == ["unavailable"] * len(drivers)
+
+
+@pytest.mark.extended
+def test_no_call_fails_when_the_node_of_the_clients_is_cut_off(network, cluster):
+    *hosts, client = network.hosts
+    nodes = cluster.start(hosts, "--expect", "3")
+    cluster.until_one(nodes)
+    cluster.until_in_step(nodes)
+    with workloads(nodes[:1], host=client) as advance:
+        advance()
+        for host in hosts[1:]:
+            network.cut(hosts[0], host)
+        advance()
 
 
 @each_library

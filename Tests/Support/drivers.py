@@ -44,15 +44,15 @@ class Failure(Exception):
 class Driver:
     """A program with one client. `driver.get(map="m", key="k")` returns the result of that request."""
 
-    def __init__(self, name, nodes=(), **options):
+    def __init__(self, name, nodes=(), host=None, **options):
         build_node_library()
         self.name = name
         options = {"http": [address(node.address) for node in nodes],
                    "peer": [address(node.peer_address) for node in nodes], **options}
         before, after = DRIVERS[name]
-        self.process = subprocess.Popen([*before, json.dumps(options), *after], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE,
-                                        env={**os.environ, "PYTHONPATH": str(PYTHON_LIBRARY / "src")})
+        self.process = (host.popen if host else subprocess.Popen)(
+            [*map(str, before), json.dumps(options), *after], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            env={**os.environ, "PYTHONPATH": str(PYTHON_LIBRARY / "src")})
         self._ids = itertools.count(1)
         self._lines = defaultdict(queue.SimpleQueue)
         self._lock = threading.Lock()
