@@ -1,7 +1,7 @@
 import { decode } from "./codecs";
 import { KVError } from "./errors";
 import type { KVMap } from "./map";
-import { Code, encodeInteger, Operation, parseRevision, sizeBound, Writer } from "./operation";
+import { Code, encodeCondition, encodeInteger, Operation, parseRevision, sizeBound, Writer } from "./operation";
 import type { Condition, IncrementOptions, Revision, WriteOptions } from "./options";
 import { found } from "./polling";
 
@@ -45,8 +45,10 @@ export function sumOf(digits: string, by: number | bigint): number | bigint {
 function toOperation<T>(map: KVMap<T>, step: BatchStep<T>): Operation {
   switch (step.op) {
     case "get":
-    case "delete":
-      return new Operation(step.op === "get" ? Code.get : Code.delete, "", step.key).withOptions({ if: step.if });
+    case "delete": {
+      const operation = new Operation(step.op === "get" ? Code.get : Code.delete, "", step.key);
+      return step.if === undefined ? operation : operation.with({ revision: encodeCondition(step.if) });
+    }
     case "set":
       return new Operation(Code.put, "", step.key).withValue(map.codec, step.value).withOptions(step);
     case "increment":

@@ -6,11 +6,12 @@ import type { Nodes } from "./nodes";
 import { Code, LINEARIZABLE, Operation } from "./operation";
 import type { CallOptions } from "./options";
 import type { Reply } from "./reply";
+import { WriteWindow } from "./window";
 import { Written } from "./written";
 
 /** Calls without a result. Further calls fail at once. */
 const MAX_CALLS = 1_000_000;
-/** Operations in flight, apart from long polls. Nodes must still know their idempotency keys at a retry. */
+/** Operations in flight, apart from long polls. */
 const MAX_IN_FLIGHT = 2048;
 /** Long polls in flight. With 8192 operations in all, a node would stop reading from the connection. */
 const MAX_LONG_POLLS = 6000;
@@ -85,6 +86,7 @@ export class Dispatcher implements ConnectionListener {
   private queueStart = 0;
   /** Long polls beyond the limit, which must not block the queue. */
   private readonly deferred = new Set<Operation>();
+  private readonly window = new WriteWindow((operation) => this.written.partitionOf(operation));
   private isFlushScheduled = false;
 
   /** The only handle that keeps the process alive, and only while calls are pending. */
@@ -140,9 +142,10 @@ export class Dispatcher implements ConnectionListener {
     decode: Decoder<unknown>,
     resolve: Call["resolve"],
     reject: Call["reject"],
-    options = NO_OPTIONS,
+    given: DispatchOptions | undefined,
     results: Call["results"],
   ): void {
+    const options = given ?? NO_OPTIONS;
     const timeout = options.timeout === undefined ? this.timeout : checkTimeout(options.timeout);
     if (options.signal?.aborted) throw options.signal.reason;
     if (this.isClosed) throw new UnavailableError("The client was closed.");
@@ -169,6 +172,7 @@ export class Dispatcher implements ConnectionListener {
   private listen(signal: AbortSignal, call: Call): void {
     let entry = this.signals.get(signal);
     if (entry === undefined) {
+      if (typeof signal.addEventListener !== "function") throw new TypeError("signal must be an AbortSignal.");
       const calls = new Set<Call>();
       const listener = (): void => calls.forEach((aborted) => this.abort(aborted, signal.reason));
       signal.addEventListener("abort", listener);
@@ -181,8 +185,14 @@ export class Dispatcher implements ConnectionListener {
 
   private abort(call: Call, reason: unknown): void {
     for (const operation of call.operations) operation.isDone = true;
+    for (const operation of call.operations) this.release(operation);
     this.remove(call);
     call.reject(reason);
+  }
+
+  private release(operation: Operation): void {
+    this.window.release(operation);
+    if (this.window.ready.length > 0) this.scheduleFlush();
   }
 
   private remove(call: Call): void {
@@ -205,6 +215,7 @@ export class Dispatcher implements ConnectionListener {
     const call = operation.call!;
     const results = call.results;
     operation.isDone = true;
+    this.release(operation);
     if (results !== undefined) {
       if (error) (results.errors ??= new Map()).set(operation.index, error);
       else results.values[operation.index] = value;
@@ -228,9 +239,11 @@ export class Dispatcher implements ConnectionListener {
     const call = operation.call!;
     this.connectFailures = 0;
     if (reply.isCutOff) this.leave(connection);
-    if (status < 300 && operation.isWrite && reply.offset !== 0 && isOnKey(operation)) {
+    if (status < 300 && operation.isWrite && reply.offset !== 0 && operation.isOnKey) {
       // A few keys of a call are enough to show the mode.
-      if (operation.index < 4) this.written.learnMode(operation.map, operation.key, reply.partition);
+      if (operation.index < 4 && this.written.learnMode(operation.map, operation.key, reply.partition)) {
+        this.requeue(this.window.takeUnknown());
+      }
       this.written.note(operation.map, reply, connection.node);
     }
     if (operation.isDone) return call.options.onLateReply?.(reply);
@@ -270,6 +283,13 @@ export class Dispatcher implements ConnectionListener {
     this.scheduleFlush();
   }
 
+  /** Puts operations before all others. */
+  private requeue(operations: Operation[]): void {
+    if (operations.length === 0) return;
+    this.queue = operations.concat(this.queue.slice(this.queueStart));
+    this.queueStart = 0;
+  }
+
   /** All calls of one turn of the event loop share a frame. */
   private scheduleFlush(): void {
     if (this.isFlushScheduled) return;
@@ -287,12 +307,16 @@ export class Dispatcher implements ConnectionListener {
       this.deferred.delete(operation);
       this.send(connection, operation);
     }
+    for (const operation of this.window.ready.splice(0)) if (!operation.isDone) this.send(connection, operation);
     const queue = this.queue;
     while (this.queueStart < queue.length && !connection.isCongested) {
       if (connection.inFlight - connection.longPolls >= MAX_IN_FLIGHT) break;
       const operation = queue[this.queueStart++];
       if (operation.isDone) continue;
-      if (operation.isLongPoll && connection.longPolls >= MAX_LONG_POLLS) this.deferred.add(operation);
+      const error = connection.check(operation);
+      if (error) this.fail(operation, error);
+      else if (!this.window.admit(operation)) continue;
+      else if (operation.isLongPoll && connection.longPolls >= MAX_LONG_POLLS) this.deferred.add(operation);
       else this.send(connection, operation);
     }
     connection.flush();
@@ -305,8 +329,6 @@ export class Dispatcher implements ConnectionListener {
   }
 
   private send(connection: Connection, operation: Operation): void {
-    const error = connection.check(operation);
-    if (error) return this.fail(operation, error);
     const { code, conditions } = operation;
     if (code === Code.get || code === Code.getAt) {
       const { map, key } = operation;
@@ -324,7 +346,7 @@ export class Dispatcher implements ConnectionListener {
   onCapacity(connection: Connection): void {
     if (connection !== this.current) {
       if (connection.inFlight === 0) connection.close("The client moved to another node.");
-    } else if (this.queueStart < this.queue.length || this.deferred.size > 0) {
+    } else if (this.queueStart < this.queue.length || this.deferred.size > 0 || this.window.ready.length > 0) {
       this.scheduleFlush();
     }
   }
@@ -365,8 +387,7 @@ export class Dispatcher implements ConnectionListener {
 
   onClose(connection: Connection, reason: string, unanswered: Operation[], fatal?: KVError): void {
     this.connections.delete(connection);
-    this.queue = unanswered.concat(this.queue.slice(this.queueStart));
-    this.queueStart = 0;
+    this.requeue([...unanswered, ...this.window.ready.splice(0)]);
     if (connection.isOpen) this.emit("disconnect", connection.address.name, reason);
     if (connection !== this.current) return this.scheduleFlush();
     this.current = undefined;
@@ -424,8 +445,4 @@ export class Dispatcher implements ConnectionListener {
     const error = new UnavailableError(`The call timed out. ${call.reason || this.lastFailure}`.trim());
     for (const operation of call.operations) this.fail(operation, error);
   }
-}
-
-function isOnKey({ code }: Operation): boolean {
-  return code <= Code.patch || code === Code.send;
 }

@@ -74,9 +74,9 @@ function encodeResult(status: number, reply: Operation, change?: Operation | "de
   const writer = new Writer(Buffer.alloc(size));
   writer.u64(status | ((change === undefined ? 0 : change === "delete" ? 2 : 1) << 16));
   for (const [part, data] of parts) {
-    writer.pad();
     writer.record("", "", part, data);
     writer.bytes(data);
+    writer.pad();
   }
   return writer.buffer.subarray(0, writer.end);
 }
@@ -97,9 +97,11 @@ function parseJob(page: Buffer): Job | undefined {
 async function finish<T>(map: KVMap<T>, { ticket }: Job, result: Buffer): Promise<void> {
   const submit = (value: Buffer): Promise<unknown> =>
     map.dispatcher.call(() => new Operation(Code.finishJob, map.id, "/").withBytes(value).with({ ticket }), found);
-  // After any other failure the node dispatches the job again.
+  // No other worker would do better with a result that is too large or invalid. After any other failure, the node
+  // dispatches the job again.
+  const isFinal = (error: unknown): boolean => error instanceof RefusedError && [400, 413].includes(error.status);
   await submit(result)
-    .catch((error) => error instanceof RefusedError && error.status === 413 && submit(encodeFailure(error)))
+    .catch((error) => isFinal(error) && submit(encodeFailure(error)))
     .catch(() => undefined);
 }
 

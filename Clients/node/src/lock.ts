@@ -84,7 +84,9 @@ export async function acquire(map: KVMap<string>, key: string, options: LockOpti
   const deadline = performance.now() + wait;
   for (;;) {
     let since = performance.now();
-    const revision = await map.set(key, randomUUID(), { if: "absent", ttl, signal, timeout }).catch(falseIfConflict);
+    // The quotes make the value readable in a JSON map, too.
+    const holder = `"${randomUUID()}"`;
+    const revision = await map.set(key, holder, { if: "absent", ttl, signal, timeout }).catch(falseIfConflict);
     if (revision) {
       if (performance.now() - since < ttl / 2) return new Lock(map, key, revision, ttl, since);
       // Retries have used up much of the time to live.

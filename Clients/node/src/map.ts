@@ -104,10 +104,12 @@ export class KVMap<T> {
     entries: Iterable<readonly [string, T]> | Readonly<Record<string, T>>,
     options?: Omit<SetOptions, "if">,
   ): Promise<void> {
+    if (typeof entries !== "object") throw new TypeError("The entries must be an object, or [key, value] pairs.");
     const pairs = Symbol.iterator in entries ? (entries as Iterable<readonly [string, T]>) : Object.entries(entries);
     const operations: Operation[] = [];
-    for (const [key, value] of pairs) {
-      operations.push(this.operation(Code.put, key).withValue(this.codec, value).withOptions(options));
+    for (const pair of pairs) {
+      if (!Array.isArray(pair)) throw new TypeError("The entries must be an object, or [key, value] pairs.");
+      operations.push(this.operation(Code.put, pair[0]).withValue(this.codec, pair[1]).withOptions(options));
     }
     complete(operations, await this.dispatcher.callAll(operations, ignore, options));
   }

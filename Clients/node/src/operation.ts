@@ -64,6 +64,8 @@ export class Operation {
   call: Call | undefined = undefined;
   index = 0;
   attempts = 0;
+  /** Its slot in the `WriteWindow`; -1 for none. */
+  lane = -1;
   isInFlight = false;
   isDone = false;
   /** Whether an earlier attempt may have been executed. */
@@ -77,6 +79,11 @@ export class Operation {
 
   get isWrite(): boolean {
     return ((WRITES >> this.code) & 1) === 1;
+  }
+
+  /** Whether it concerns one key of a map. */
+  get isOnKey(): boolean {
+    return this.code <= Code.patch || this.code === Code.touch || this.code === Code.send;
   }
 
   /** Whether it may wait for an event, such as a change or a worker. */
@@ -114,17 +121,19 @@ export class Operation {
 
   /** Validates the caller's options, since a node closes the connection on a malformed frame. */
   withOptions(options: (IncrementOptions & ReadOptions) | undefined): this {
-    if (options === undefined) return this;
+    if (!options) return this;
     const { ttl, concern, read, min, max, renew } = options;
-    if (ttl !== undefined && this.value !== undefined) this.ttl = checkInteger(Math.ceil(ttl), "ttl", 1, 2 ** 47);
+    if (!this.isWrite) {
+      if (read === undefined || read === "local") return this;
+      if (!READ_LEVELS.includes(read)) throw new TypeError(`The read level must be one of ${READ_LEVELS.join(", ")}.`);
+      return this.with({ read: READ_LEVELS.indexOf(read) });
+    }
     if (options.if !== undefined) this.with({ revision: encodeCondition(options.if) });
     if (concern !== undefined && concern !== "majority") {
       this.with({ concern: concern === "all" ? 0xffff : checkInteger(concern, "concern", 1, 1024) });
     }
-    if (read !== undefined && read !== "local") {
-      if (!READ_LEVELS.includes(read)) throw new TypeError(`The read level must be one of ${READ_LEVELS.join(", ")}.`);
-      this.with({ read: READ_LEVELS.indexOf(read) });
-    }
+    if (this.value === undefined) return this;
+    if (ttl !== undefined) this.ttl = checkInteger(Math.ceil(ttl), "ttl", 1, 2 ** 47);
     if (min !== undefined || max !== undefined || renew === false) {
       this.with({ bounds: encodeBounds(renew === false ? KEEP_TTL : 0, min, max) });
     }
@@ -196,7 +205,7 @@ export function parseRevision(revision: string): Position {
   throw new TypeError(`Expected "absent", "present" or a revision such as "17-1-42", but got "${revision}".`);
 }
 
-function encodeCondition(condition: string): Buffer {
+export function encodeCondition(condition: string): Buffer {
   const result = Buffer.alloc(16);
   if (condition === "present") result.writeUInt16LE(0xffff);
   else if (condition !== "absent") new Writer(result).position(parseRevision(condition));

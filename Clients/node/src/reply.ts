@@ -4,8 +4,8 @@ import { EMPTY, padded, Position, viewOf } from "./operation";
 import type { Revision } from "./options";
 import { digest, xxh3 } from "./xxh3";
 
-/** The byte before the name of a map in the mode `cache` or `atomic`. */
-export const enum Mark { none = 0, cache = 1, atomic = 4 }
+/** The byte before the name of a map with a mode. For logs, it stands in for that name. */
+export const enum Mark { none = 0, cache = 1, log = 2, atomic = 4 }
 
 /** The result of an operation. The object and its buffer are reused, so it is only valid during the callback. */
 export class Reply implements Position {

@@ -1,7 +1,10 @@
 import type { Nodes } from "./nodes";
-import { Position, Writer } from "./operation";
+import { Code, Operation, Position, Writer } from "./operation";
 import { Mark, partitionAt } from "./reply";
+import { UNKNOWN_PARTITION } from "./window";
 
+/** Beyond this many maps, their modes are learned anew. */
+const MAX_KNOWN_MAPS = 4096;
 /** A frame carries keys of up to 65,535 bytes. Longer ones are refused before they get here. */
 const scratch = new Writer(Buffer.allocUnsafeSlow(256 + 0xffff));
 
@@ -20,16 +23,31 @@ export class Written {
   private readonly nodes = new Array<string | undefined>(1024).fill(undefined);
   /** The maps whose mode places their keys differently. A cluster has at most 1024 of them. */
   private readonly marks = new Map<string, Mark>();
+  private readonly knownMaps = new Set<string>();
   private isEmpty = true;
   /** The node that acknowledged all writes, if there is one. */
   private onlyNode: string | undefined;
 
-  /** Infers a map's mode from the partition in which a key was written. */
-  learnMode(map: string, key: string, partition: number): void {
-    if (partitionOf(this.markOf(map), map, key) === partition) return;
-    const mark = [Mark.atomic, Mark.cache].find((candidate) => partitionOf(candidate, map, key) === partition);
-    if (mark === undefined) this.marks.delete(map);
-    else this.marks.set(map, mark);
+  /** Infers a map's mode from the partition in which a key was written. Returns true for a new map. */
+  learnMode(map: string, key: string, partition: number): boolean {
+    if (partitionOf(this.markOf(map), map, key) !== partition) {
+      const mark = [Mark.atomic, Mark.cache].find((candidate) => partitionOf(candidate, map, key) === partition);
+      if (mark === undefined) this.marks.delete(map);
+      else this.marks.set(map, mark);
+    }
+    if (this.knownMaps.has(map)) return false;
+    if (this.knownMaps.size >= MAX_KNOWN_MAPS) this.knownMaps.clear();
+    this.knownMaps.add(map);
+    return true;
+  }
+
+  /** Undefined if the operation concerns no single partition. */
+  partitionOf({ code, map, key, isOnKey }: Operation): number | undefined {
+    if (code === Code.appendMessage) return partitionOf(Mark.log, "", key);
+    if (code === Code.batch) return partitionOf(Mark.atomic, map, key);
+    if (!isOnKey) return undefined;
+    if (!this.knownMaps.has(map)) return UNKNOWN_PARTITION + partitionOf(Mark.atomic, map, key);
+    return partitionOf(this.markOf(map), map, key);
   }
 
   note(map: string, { partition, epoch, offset }: Position, node: string): void {

@@ -1,0 +1,176 @@
+/* eslint-env node */
+"use strict";
+
+const assert = require("node:assert/strict");
+const { getEventListeners } = require("node:events");
+const { test } = require("node:test");
+const { client, kvd, newMap, program, proxy, unique, until } = require("./support");
+
+const times = (count, action) => Promise.all(Array.from({ length: count }, (_, index) => action(index)));
+
+test("concurrent calls share a write, and each gets its own reply", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t, kvd.json, link.options);
+  await times(200, (index) => map.set(`${index}`, index));
+  link.writes = 0;
+  assert.deepEqual(await times(200, (index) => map.get(`${index}`)), await times(200, (index) => index));
+  assert.ok(link.writes < 10, `${link.writes} writes`);
+});
+
+test("replies may arrive in chunks of any size", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t, kvd.text, { ...link.options, verifyReplies: true });
+  const values = ["a", "b".repeat(300), "c".repeat(5000)];
+  await times(3, (index) => map.set(`${index}`, values[index]));
+  let sent = Promise.resolve();
+  link.onReply = (chunk, socket) => {
+    for (let at = 0; at < chunk.length; at += 7) {
+      sent = sent.then(() => socket.write(chunk.subarray(at, at + 7))).then(() => new Promise(setImmediate));
+    }
+  };
+  assert.deepEqual(await times(3, (index) => map.get(`${index}`)), values);
+});
+
+test("a damaged reply is detected on request, and the call is retried", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t, kvd.text, { ...link.options, verifyReplies: true });
+  const forward = link.onReply;
+  for (const value of ["intact", "intact".repeat(50000)]) {
+    await map.set("k", value);
+    link.onReply = (chunk, socket) => {
+      if (chunk.includes("intact")) {
+        chunk.write("broken", chunk.indexOf("intact"));
+        link.onReply = forward;
+      }
+      forward(chunk, socket);
+    };
+    assert.ok((await map.get("k")) === value);
+  }
+});
+
+test("writes whose replies are lost are applied once", async (t) => {
+  const link = await proxy(t);
+  const kv = await client(t, link.options);
+  const [map, log] = [kv.map(unique()), kv.log(unique())];
+  const direct = (await client(t)).map(map.name);
+  await map.set("old", 1);
+  const atomic = kv.map(unique());
+  await atomic.configure({ mode: "atomic" });
+  // This uses up the space in which a node keeps more than the guaranteed results.
+  for (let round = 0; round < 4; round++) await times(12000, (index) => direct.increment(`busy-${index % 40}`));
+  const release = link.hold();
+  const first = Promise.all([map.set("new", 1, { if: "absent" }), map.delete("old")]);
+  const bursts = [() => map.increment("n"), () => log.append(0), (index) => atomic.increment(`${index}`)];
+  const results = Promise.all(bursts.map((action) => times(2000, action)));
+  await until(async () => (await direct.get("n")) > 100);
+  link.disconnect();
+  release();
+  assert.equal((await first)[1], true);
+  const [sums, positions, ones] = await results;
+  const expected = await times(2000, (index) => index + 1);
+  assert.deepEqual([sums, positions, new Set(ones)], [expected, expected, new Set([1])]);
+});
+
+test("calls on one key keep their order in a burst, and do not delay other keys", async (t) => {
+  const map = await newMap(t);
+  let finished = 0;
+  const calls = times(3000, (index) => map.set("hot", index).then(() => finished++));
+  const [last, before] = await Promise.all([map.get("hot"), map.get("other").then(() => finished)]);
+  await calls;
+  assert.deepEqual([last, before < 2000], [2999, true]);
+});
+
+test("an aborted or timed out call never gives its reply to another", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t, kvd.json, link.options);
+  await map.setMany({ a: "a", b: "b", c: "c" });
+  const release = link.hold();
+  const controller = new AbortController();
+  const aborted = assert.rejects(map.get("a", { signal: controller.signal }), { name: "AbortError" });
+  await Promise.all([
+    assert.rejects(map.get("b", { timeout: 50 }), kvd.UnavailableError),
+    assert.rejects(map.increment("n", 1, { timeout: 50 }), kvd.UnknownOutcomeError),
+  ]);
+  controller.abort();
+  await aborted;
+  const later = map.get("c");
+  release();
+  assert.equal(await later, "c");
+});
+
+test("a write that is aborted or times out before it is sent is never applied", async (t) => {
+  const link = await proxy(t);
+  link.isRefusing = true;
+  const kv = new kvd.Client(link.options);
+  const map = kv.map(unique());
+  await assert.rejects(map.set("a", 1, { timeout: 50 }), kvd.UnavailableError);
+  await assert.rejects(map.set("b", 1, { signal: AbortSignal.timeout(20) }), { name: "TimeoutError" });
+  await assert.rejects(map.set("c", 1, { signal: AbortSignal.abort() }), { name: "AbortError" });
+  link.isRefusing = false;
+  assert.deepEqual(await map.getMany([..."abc"]), [undefined, undefined, undefined]);
+  await kv.close();
+});
+
+test("a shared signal has one listener, and none afterwards", async (t) => {
+  const map = await newMap(t);
+  const { signal } = new AbortController();
+  const calls = times(100, () => map.get("k", { signal }));
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  await calls;
+  assert.equal(getEventListeners(signal, "abort").length, 0);
+});
+
+test("a connection that stays open but silent is replaced", async (t) => {
+  const link = await proxy(t);
+  const kv = await client(t, link.options);
+  const reasons = [];
+  const release = link.hold();
+  kv.once("disconnect", (_, reason) => reasons.push(reason) && release());
+  assert.equal(await kv.map(unique()).increment("n"), 1);
+  assert.deepEqual(reasons, ["The node does not respond."]);
+});
+
+test("close waits for pending calls, and rejects later ones", async (t) => {
+  const kv = await client(t);
+  const map = kv.map(unique());
+  const pending = map.increment("n");
+  await Promise.all([kv.close(), kv.close()]);
+  assert.equal(await pending, 1);
+  await assert.rejects(map.get("n"), { name: "UnavailableError", message: /closed/ });
+});
+
+test("a process exits by itself, but not before its calls are done", async () => {
+  const result = await program(`
+    const map = new kvd.Client({ nodes }).map("${unique()}");
+    await map.lock("lock");
+    for await (const change of map.changes()) break;
+    (await map.replica()).close();
+    await map.handle("add", () => 1, { signal: AbortSignal.timeout(20) });
+    map.increment("n", 1, { timeout: Infinity }).then(console.log);`);
+  assert.deepEqual(result, { code: 0, stdout: "1\n", stderr: "" });
+});
+
+test("a blocked event loop causes no timeout and no disconnect", async () => {
+  const result = await program(`
+    const kv = await kvd.connect({ nodes });
+    kv.on("disconnect", console.log);
+    const call = kv.map("${unique()}").increment("n", 1, { timeout: 500 });
+    await new Promise(setImmediate);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+    console.log(await call);`);
+  assert.deepEqual(result, { code: 0, stdout: "1\n", stderr: "" });
+});
+
+test("a listener that throws does not stop the client or a replica", async () => {
+  const result = await program(`
+    process.on("uncaughtException", (error) => console.log(error.message));
+    const kv = new kvd.Client({ nodes }).on("connect", () => { throw new Error("connect"); });
+    const map = kv.map("${unique()}");
+    const replica = await map.replica();
+    replica.on("change", ({ value }) => {
+      if (value === 1) map.set("k", 2); else kv.close();
+      throw new Error("change " + value);
+    });
+    await map.set("k", 1);`);
+  assert.deepEqual(result, { code: 0, stdout: "connect\nchange 1\nchange 2\n", stderr: "" });
+});

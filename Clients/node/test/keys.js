@@ -1,0 +1,187 @@
+/* eslint-env node */
+"use strict";
+
+const assert = require("node:assert/strict");
+const { randomBytes } = require("node:crypto");
+const { test } = require("node:test");
+const { client, collect, kvd, newMap, unique, until } = require("./support");
+
+const http = (path, options) => fetch(`http://${process.env.KVD_HTTP}${path}`, options);
+
+test("HTTP clients see the same values, types and revisions", async (t) => {
+  const kv = await client(t);
+  const csv = { contentType: "text/csv", encode: (row) => row.join(), decode: (data) => data.toString().split(",") };
+  const cases = [
+    [kvd.json, { a: [null] }, '{"a":[null]}', "application/json"],
+    [kvd.text, "é", "é", "text/plain; charset=utf-8"],
+    [kvd.bytes, Buffer.from("raw"), "raw", "application/octet-stream"],
+    [csv, ["a", "b"], "a,b", "text/csv"],
+  ];
+  for (const [codec, value, body, type] of cases) {
+    const key = unique();
+    const revision = await kv.map("default", codec).set(key, value);
+    const response = await http(`/${key}`);
+    assert.deepEqual([await response.text(), response.headers.get("content-type")], [body, type]);
+    assert.equal(response.headers.get("etag"), `"${revision}"`);
+    assert.deepEqual(await kv.map("default", codec).entry(key), { value, revision, expires: undefined });
+  }
+});
+
+test("falsy values differ from missing ones", async (t) => {
+  const map = await newMap(t);
+  await map.setMany({ a: null, b: 0, c: "", d: false });
+  assert.deepEqual(await map.getMany(new Set("abcde")), [null, 0, "", false, undefined]);
+  assert.equal(await map.deleteMany(["a", "b", "e"]), 2);
+  assert.deepEqual(await map.getMany([]), []);
+});
+
+test("values of every size survive, with and without verified replies", async (t) => {
+  for (const verifyReplies of [false, true]) {
+    const map = await newMap(t, kvd.bytes, { verifyReplies });
+    const sizes = [0, 1, 7, 9, 4097, 65500, 65537, 261900, 262145, 3000001];
+    const values = sizes.map((size) => randomBytes(size));
+    await map.setMany(values.map((value, index) => [`${index}`, value]));
+    const read = await map.getMany(sizes.map((_, index) => `${index}`));
+    assert.ok(read.every((value, index) => value.equals(values[index])));
+  }
+});
+
+test("changing a buffer after the call does not change what is stored", async (t) => {
+  const map = await newMap(t, kvd.bytes);
+  const buffer = Buffer.from("before");
+  const pending = map.set("k", buffer);
+  buffer.fill(0);
+  await pending;
+  assert.equal((await map.get("k")).toString(), "before");
+});
+
+test("large integers stay exact", async (t) => {
+  const map = await newMap(t);
+  const large = BigInt("-9007199254740993");
+  const text = '": 12345678901234567890\\';
+  const value = { large, list: [large, 9007199254740991, 0.12345678901234568, 1e21], text };
+  await map.set("k", value);
+  assert.deepEqual(await map.get("k"), value);
+  assert.equal(await map.getAt("k", "/large"), large);
+  assert.equal(await map.increment("k", BigInt(-2), { at: "/large" }), large - BigInt(2));
+  assert.equal(await map.increment("n", Number.MAX_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
+  await assert.rejects(map.increment("n", 2), { name: "RefusedError", status: 409 });
+  assert.equal(await map.increment("n", BigInt(2)), -large);
+});
+
+test("times to live are set, kept and extended", async (t) => {
+  const map = await newMap(t);
+  const minutes = async (key) => Math.round(((await map.entry(key)).expires - Date.now()) / 60000);
+  const revision = await map.set("k", 1, { ttl: 60000 });
+  assert.equal(await minutes("k"), 1);
+  assert.deepEqual([await map.touch("k", 120000), await map.touch("missing", 1)], [true, false]);
+  assert.equal(await minutes("k"), 2);
+  assert.equal(await map.get("k", { touch: 180000 }), 1);
+  assert.equal((await map.entry("k")).revision, revision);
+  assert.equal(await map.increment("k", 1, { ttl: 60000, renew: false }), 2);
+  assert.equal(await minutes("k"), 3);
+  await map.set("k", 1, { ttl: 0.5 });
+  await until(async () => (await map.get("k")) === undefined);
+});
+
+test("JSON values and text are edited in place", async (t) => {
+  const map = await newMap(t);
+  await map.setAt("k", "/tags", ["a"]);
+  await map.setAt("k", "/tags/-", "b");
+  await map.merge("k", { n: 1, gone: true });
+  assert.deepEqual([await map.deleteAt("k", "/gone"), await map.deleteAt("k", "/gone")], [true, false]);
+  await map.patch("k", [{ op: "test", path: "/n", value: 1 }, { op: "replace", path: "/n", value: 2 }]);
+  await assert.rejects(map.patch("k", [{ op: "test", path: "/n", value: 1 }]), { status: 409 });
+  await assert.rejects(map.patch("missing", []), { name: "RefusedError", status: 404 });
+  assert.deepEqual(await map.getAt("k", ""), { tags: ["a", "b"], n: 2 });
+  assert.equal(await map.getAt("k", "/none"), undefined);
+  await map.append("digits", "1");
+  await map.append("digits", Buffer.from("2"));
+  assert.equal(await map.get("digits"), 12);
+});
+
+test("maps of every mode are configured, written and read", async (t) => {
+  const [kv, other] = [await client(t), await client(t)];
+  await kv.map(unique()).setMany(Array.from({ length: 5000 }, (_, index) => [`${index}`, 0]));
+  for (const mode of ["atomic", "cache"]) {
+    const map = other.map(unique());
+    const settings = { mode, ttl: 3600000, replicas: null, history: 0 };
+    assert.deepEqual(await map.configure({ mode, ttl: 3600000 }), settings);
+    assert.deepEqual(await map.settings(), settings);
+    await map.setMany({ a: 1, b: 2, c: 3, d: 4 });
+    for (const reader of [map, kv.map(map.name)]) assert.deepEqual(await reader.getMany([..."abcd"]), [1, 2, 3, 4]);
+  }
+});
+
+test("an atomic batch applies all steps or none", async (t) => {
+  const map = await newMap(t);
+  await map.configure({ mode: "atomic" });
+  const results = await map.batch([
+    { op: "set", key: "a", value: { x: 1 }, if: "absent", ttl: 60000 },
+    { op: "increment", key: "n", by: 5 },
+    { op: "get", key: "a" },
+    { op: "get", key: "missing" },
+  ]);
+  assert.deepEqual([results[1].sum, results[2].value, results[3].revision], [5, { x: 1 }, undefined]);
+  const steps = [{ op: "delete", key: "n" }, { op: "delete", key: "a", if: results[1].revision }];
+  await assert.rejects(map.batch(steps), kvd.ConditionFailedError);
+  assert.equal(await map.get("n"), 5);
+});
+
+test("listings are complete and sorted across pages", async (t) => {
+  const map = await newMap(t);
+  const base = BigInt(2) ** BigInt(60);
+  const entries = Array.from({ length: 2500 }, (_, index) => [`k${index}`, base + BigInt(index)]);
+  const keys = entries.map(([key]) => key);
+  await map.setMany(entries);
+  const revision = await map.set("large", "x".repeat(100000));
+  assert.deepEqual((await collect(map.keys({ prefix: "k" }))).sort(), [...keys].sort());
+  assert.deepEqual(await collect(map.keys({ order: "key" })), [...keys, "large"].sort());
+  assert.deepEqual(await collect(map.keys({ order: "value", reverse: true })), [...keys].reverse());
+  assert.deepEqual(await collect(map.items({ prefix: "l" })), [{ key: "large", value: "x".repeat(100000), revision }]);
+  const [item] = await collect(map.items({ prefix: "k2499" }));
+  assert.equal(item.revision, (await map.entry("k2499")).revision);
+});
+
+test("a value of another type fails only its own call", async (t) => {
+  const kv = await client(t);
+  const map = kv.map(unique());
+  await kv.map(map.name, kvd.text).setMany({ bad: "{", good: "1" });
+  const [bad, good] = await Promise.allSettled([map.get("bad"), map.get("good")]);
+  assert.deepEqual([bad.reason.name, bad.reason.key, good.value], ["DecodeError", "bad", 1]);
+  await assert.rejects(collect(map.items()), kvd.DecodeError);
+  const skipped = [];
+  assert.equal((await collect(map.items({ onInvalid: ({ key }) => skipped.push(key) }))).length, 1);
+  assert.deepEqual(skipped, ["bad"]);
+});
+
+test("bad arguments reject their call, and leave the connection open", async (t) => {
+  const kv = await client(t);
+  kv.on("disconnect", (_, reason) => assert.equal(reason, "The client was closed."));
+  const map = kv.map(unique());
+  const circular = {};
+  circular.self = circular;
+  const cases = [
+    [map.get(""), /empty/], [map.get(42), /must be a string/], [map.get("\ud800"), /surrogate/],
+    [map.get("k".repeat(70000)), /key exceeds/], [map.getMany("abc"), /list of keys/],
+    [map.get("k", { read: "newest" }), /read level/], [map.get("k", { timeout: NaN }), /timeout/],
+    [map.get("k", { touch: 0 }), /ttl/], [map.get("k", { signal: {} }), /AbortSignal/],
+    [map.set("k", undefined), /cannot represent/], [map.set("k", circular), /circular/],
+    [map.set("k", 1, { ttl: -1 }), /ttl/], [map.set("k", 1, { ttl: Infinity }), /ttl/],
+    [map.set("k", 1, { if: "yes" }), /revision/], [map.set("k", 1, { concern: 0 }), /concern/],
+    [map.setMany("ab"), /entries/], [map.setMany(["ab"]), /entries/],
+    [map.increment("k", 0.5), /safe integer/], [map.increment("k", BigInt(2) ** BigInt(63)), /64-bit/],
+    [map.setAt("k", "a", 1), /pointer/i], [map.getAt("k", "/".repeat(70000)), /too long/],
+    [map.batch([{ op: "get", key: "k" }]), /atomic/], [map.configure({ mode: "fast" }), /mode/],
+    [map.send("k", "not a type!", 1), /type/], [map.handle("not a type!", () => 1), /type/],
+    [kv.map("m", kvd.text).set("k", 1), /string/], [kv.map("m", kvd.bytes).set("k", "1"), /Buffer/],
+    [map.delete("k", { ttl: 1, renew: false, min: 1, read: "committed" }).then(() => map.get("")), /empty/],
+    [map.get("k", { ttl: 1, if: "absent", concern: 2, max: 1 }).then(() => map.get("")), /empty/],
+  ];
+  await Promise.all(cases.map(([call, message]) => assert.rejects(call, message)));
+  await assert.rejects(map.setMany({ ["k".repeat(20000)]: 1, short: 2 }), (error) => error.errors.size === 1);
+  assert.equal(await map.get("short", null), 2);
+  assert.throws(() => kv.map("no spaces"), TypeError);
+  assert.throws(() => new kvd.Client({ nodes: "http://localhost:3000" }), /HOST:PORT/);
+  await assert.rejects(kvd.connect({ nodes: process.env.KVD_HTTP }), /not a kvd peer port/);
+});

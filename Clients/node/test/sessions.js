@@ -1,0 +1,66 @@
+/* eslint-env node */
+"use strict";
+
+const assert = require("node:assert/strict");
+const { EventEmitter, once } = require("node:events");
+const { test } = require("node:test");
+const { promisify } = require("node:util");
+const { client, kvd, newMap, proxy } = require("./support");
+
+test("the store follows the contract of express-session", async (t) => {
+  const map = await newMap(t);
+  const store = kvd.sessionStore({ Store: EventEmitter }, map, { ttl: 120000 });
+  const call = (method, ...parameters) => promisify(store[method]).apply(store, parameters);
+  const cookie = (minutes) => ({ expires: new Date(Date.now() + 60000 * minutes).toISOString() });
+  const minutes = async (id) => Math.round(((await map.entry(id)).expires - Date.now()) / 60000);
+  assert.ok(store instanceof EventEmitter);
+  assert.equal(await call("get", "a"), null);
+  await call("set", "a", { cookie: cookie(5), user: "ada" });
+  await call("set", "b", { cookie: { expires: null } });
+  await call("set", "expired", { cookie: cookie(-1) });
+  assert.deepEqual([await minutes("a"), await minutes("b"), await call("length")], [5, 2, 2]);
+  const later = cookie(9);
+  await call("touch", "a", { cookie: later, user: "outdated" });
+  assert.deepEqual([await call("get", "a"), await minutes("a")], [{ cookie: later, user: "ada" }, 9]);
+  await call("destroy", "a");
+  await call("touch", "a", { cookie: later });
+  assert.deepEqual(await call("all"), { b: { cookie: { expires: null } } });
+  await call("clear");
+  assert.equal(await call("length"), 0);
+});
+
+test("the store passes errors to its callback", async (t) => {
+  const link = Object.assign(await proxy(t), { isRefusing: true });
+  const store = kvd.sessionStore({ Store: EventEmitter }, new kvd.Client({ ...link.options, timeout: 50 }).map());
+  await assert.rejects(promisify(store.get)("a"), kvd.UnavailableError);
+});
+
+// Debian has no express-session. The test runs where both modules are in NODE_PATH, and pytest reports the skip.
+if (process.env.KVD_EXPRESS) {
+  test("two Express servers share their sessions", async (t) => {
+    const [express, session] = [require("express"), require("express-session")];
+    const { name } = await newMap(t);
+    const serve = async () => {
+      const store = kvd.sessionStore(session, (await client(t)).map(name));
+      const options = { store, secret: "test", resave: false, saveUninitialized: false, cookie: { maxAge: 60000 } };
+      const server = express()
+        .use(session(options))
+        .get("/visit", (request, response) => response.json((request.session.n = (request.session.n || 0) + 1)))
+        .get("/peek", (request, response) => response.json(request.session.n || 0))
+        .get("/renew", (request, response) => request.session.regenerate((error) => response.json(!error)))
+        .listen(0, "127.0.0.1");
+      await once(server, "listening");
+      t.after(() => server.close().closeAllConnections());
+      return (path, cookie = "") => fetch(`http://127.0.0.1:${server.address().port}${path}`, { headers: { cookie } });
+    };
+    const [a, b] = [await serve(), await serve()];
+    const first = await a("/visit");
+    await first.text();
+    const [cookie] = first.headers.get("set-cookie").split(";");
+    const results = [];
+    for (const [server, path] of [[b, "/visit"], [a, "/peek"], [b, "/peek"], [a, "/renew"], [b, "/peek"]]) {
+      results.push(await (await server(path, cookie)).json());
+    }
+    assert.deepEqual(results, [2, 2, 2, true, 0]);
+  });
+}

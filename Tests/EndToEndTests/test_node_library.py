@@ -1,0 +1,89 @@
+"""Runs the tests in Clients/node/test against real nodes. Scenarios for all libraries are in test_libraries.py."""
+
+import json
+import os
+import random
+import re
+import subprocess
+
+import pytest
+import xxhash
+
+from drivers import NODE_LIBRARY, Driver, LocalCluster, address, build_node_library
+from node import Node, free_port, own_cluster, until
+
+FILES = ["keys", "faults", "streams", "sessions"]
+NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
+
+
+def run_node(*arguments, input=None, **environment):
+    build_node_library()
+    return subprocess.run(["node", *arguments], cwd=NODE_LIBRARY, input=input, capture_output=True, text=True,
+                          timeout=100, env={**os.environ, "NODE_PATH": NODE_PATH, **environment})
+
+
+def run_tests(file, node, **environment):
+    done = run_node(f"test/{file}.js", KVD_PEER=address(node.peer_address), KVD_HTTP=address(node.address),
+                    **environment)
+    assert done.returncode == 0 and re.search(r"^# pass [1-9]", done.stdout, re.MULTILINE), done.stdout + done.stderr
+
+
+@pytest.fixture(scope="module")
+def lone():
+    node = Node("--cores", "2")
+    yield node
+    node.stop()
+
+
+@pytest.mark.parametrize("file", FILES)
+def test_on_one_node(lone, file):
+    run_tests(file, lone)
+
+
+@pytest.mark.extended
+def test_on_three_nodes():
+    with LocalCluster() as cluster:
+        for file in FILES:
+            run_tests(file, cluster.nodes[0])
+
+
+def test_sessions_with_express(lone):
+    if run_node("-e", 'require("express"), require("express-session")').returncode != 0:
+        pytest.skip("express-session is not in NODE_PATH, and Debian has no package of it")
+    run_tests("sessions", lone, KVD_EXPRESS="1")
+
+
+def test_its_xxh3_agrees_with_the_reference():
+    generator = random.Random(1)
+    cases = [(data, seed) for length in [*range(320), 1023, 1024, 1025, 2048, 2049, 70_001]
+             for data, seed in [(generator.randbytes(length), generator.getrandbits(64)),
+                                (b"\xff" * length, 2**64 - 1), (bytes(length), 0)]]
+    done = run_node("-e", """
+        const { xxh3, digest } = require("./dist/xxh3");
+        for (const [hex, high, low] of JSON.parse(require("fs").readFileSync(0))) {
+          const data = Buffer.from(hex, "hex");
+          xxh3(new DataView(data.buffer), data.byteOffset, data.length, high | 0, low | 0);
+          console.log(String(new BigUint64Array(digest.buffer)[0]));
+        }""", input=json.dumps([(data.hex(), *divmod(seed, 2**32)) for data, seed in cases]))
+    assert done.stdout.split() == [str(xxhash.xxh3_64_intdigest(data, seed)) for data, seed in cases], done.stderr
+
+
+@pytest.mark.extended
+def test_a_client_follows_a_restarted_cluster_and_its_loops_start_over():
+    options = ["--cluster", own_cluster(), "--cores", "1", "--peer", f"127.0.0.1:{free_port()}"]
+    node = Node(*options)
+    try:
+        with Driver("node", [node]) as kv:
+            kv.set(map="m", key="old", value="1")
+            kv.append(log="l", value="old")
+            messages = kv.start("follow", log="l", from_=1)
+            assert kv.replica(map="m") == {"old": "1"} and messages.next()["value"] == "old"
+            node.stop()
+            node = Node(*options)
+            assert kv.get(map="m", key="old") is None
+            kv.set(map="m", key="new", value="2")
+            kv.append(log="l", value="new")
+            assert messages.next() == {"position": 1, "value": "new", "gap": True}
+            until(lambda: kv.replica(map="m") == {"new": "2"}, "the replica starts over")
+    finally:
+        node.stop()
