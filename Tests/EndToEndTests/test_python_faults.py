@@ -7,6 +7,7 @@ import re
 import signal
 import ssl
 import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -15,7 +16,7 @@ import pytest
 import kvd
 from certificates import Authority
 from kvd._http import Parser
-from node import Node, free_port, own_cluster, until
+from node import ROOT, Node, free_port, own_cluster, until
 from python_client import APIS, Proxy, address, background, clients, three_nodes
 
 TOKEN = "0123456789abcdef0123"
@@ -210,6 +211,37 @@ def test_an_interrupted_call_leaves_no_response_behind(proxy, space, error):
         interrupted.set()
         assert values.get("b") == "second"
     signal.signal(signal.SIGUSR1, previous)
+
+
+@pytest.mark.extended
+def test_interruptions_at_random_moments_do_not_disturb_other_threads(node, space):
+    program = f"""if True:
+        import random, signal, threading, kvd
+        values, is_over = kvd.Client("{address(node)}", timeout=60).map("{space}"), threading.Event()
+
+        def count(key):
+            total = 0
+            while not is_over.is_set():
+                total += 1
+                assert values.increment(key) == values.get(key) == total
+
+        threads = [threading.Thread(target=count, args=(str(number),)) for number in range(6)]
+        for thread in threads:
+            thread.start()
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        for _ in range(2000):
+            try:
+                signal.setitimer(signal.ITIMER_REAL, random.uniform(0.0001, 0.003))
+                while signal.getitimer(signal.ITIMER_REAL)[0]:
+                    values.set("k", 1)
+                    assert values.get("k") == 1
+            except KeyboardInterrupt:
+                pass
+        is_over.set()
+    """
+    result = subprocess.run([sys.executable, "-c", program], cwd=ROOT / "Clients/python/src", capture_output=True,
+                            text=True, timeout=50)
+    assert result.returncode == 0 and "Exception in thread" not in result.stderr, result.stderr
 
 
 def test_another_thread_can_close_an_iterator(proxy, space):

@@ -2,6 +2,9 @@
 
 A call borrows a pooled connection. While a lane is busy, further calls queue up, and the next thread to take its turn
 sends all of them as one group.
+
+Lanes and the pool use atomic operations on lists and dicts instead of a lock. A KeyboardInterrupt can strike between
+any two statements, and must not leave other threads waiting.
 """
 
 import contextlib
@@ -25,6 +28,8 @@ T = TypeVar("T")
 # Groups of a lane in flight before calls queue up, and the seconds after which a queued call no longer waits for them.
 EAGER_GROUPS = 2
 QUEUE_DELAY = 0.005
+# Seconds after which a call that found all connections busy looks again, in case it has missed its wakeup.
+FULL_LANE_DELAY = 0.1
 MAX_UNUSED_LANES = 1024
 
 
@@ -33,13 +38,18 @@ class Cancelled(BaseException):
 
 
 class Call:
-    __slots__ = ("request", "result", "wakeup", "is_taken")
+    __slots__ = ("request", "result", "wakeup", "_claims")
 
     def __init__(self, request: Request) -> None:
         self.request = request
         self.result: Response | Failure | None = None
         self.wakeup: queue.SimpleQueue[None] | None = None
-        self.is_taken = False
+        self._claims: list[Request] = []
+
+    def claim(self, leader: "Call") -> bool:
+        """Returns whether the thread of `leader` is responsible for this call. The first to ask is."""
+        self._claims.append(leader.request)
+        return self._claims[0] is leader.request
 
     def finish(self, result: Response | Failure) -> None:
         self.result = result
@@ -51,9 +61,43 @@ class Lane:
     __slots__ = ("queue", "leaders")
 
     def __init__(self) -> None:
-        self.queue: list[Call] = []
+        # An ordered set.
+        self.queue: dict[Call, None] = {}
         # The calls whose threads are exchanging a group.
         self.leaders: set[Call] = set()
+
+    def await_turn(self, call: Call, group: list[Call]) -> None:
+        """Waits until another thread has finished the call, or this one has to send `group`, or the deadline."""
+        wakeup = call.wakeup = queue.SimpleQueue()
+        self.queue[call] = None
+        delay = QUEUE_DELAY
+        while call.result is None and (remaining := call.request.deadline - monotonic()) > 0:
+            with contextlib.suppress(queue.Empty):
+                wakeup.get(timeout=min(delay, remaining))
+            delay = FULL_LANE_DELAY
+            now = monotonic()
+            # An interrupted leader may not have removed itself.
+            self.leaders.difference_update([other for other in self.leaders.copy() if other.request.deadline < now])
+            if len(self.leaders) < MAX_CONNECTIONS and now < call.request.deadline and call.claim(call):
+                self.leaders.add(call)
+                self.queue.pop(call, None)
+                candidates = [call, *list(self.queue)[:GROUP_REQUESTS]]
+                group += candidates[:group_size([other.request for other in candidates])]
+                for other in group:
+                    self.queue.pop(other, None)
+                group[:] = [other for other in group if other.claim(call)]
+                return
+
+    def leave(self, call: Call, group: list[Call]) -> None:
+        for other in group:
+            if other.result is None and other.claim(call):
+                other.finish(Failure("The thread that sent the request was interrupted.", True))
+        self.leaders.discard(call)
+        if self.queue:
+            self.queue.pop(call, None)
+            for other in list(self.queue)[:1] if group else ():
+                if other.wakeup:
+                    other.wakeup.put(None)
 
 
 class BlockingRuntime:
@@ -62,12 +106,12 @@ class BlockingRuntime:
         self._reset()
 
     def _reset(self) -> None:
-        self._lock = threading.RLock()
         self._lanes: dict[tuple[Address, str], Lane] = {}
         self._idle: dict[Address, list[Connection]] = {}
         # Has all connections.
         self._root = Scope()
         self._scopes: weakref.WeakSet[Scope] = weakref.WeakSet()
+        self._swept_at = monotonic()
 
     def after_fork(self) -> None:
         for connection in list(self._root.connections):
@@ -77,13 +121,13 @@ class BlockingRuntime:
     def close(self) -> None:
         self._core.is_closed = True
         self._root.cancel()
-        with self._lock:
-            self._close_idle(math.inf)
+        self._close_idle(math.inf)
+        with self._root.lock:
             for scope in list(self._scopes):
                 scope.cancel()
 
     def scope(self) -> Scope:
-        with self._lock:
+        with self._root.lock:
             self._scopes.add(scope := Scope())
         return scope
 
@@ -168,62 +212,20 @@ class BlockingRuntime:
         try:
             # A race with another thread can only add a group.
             if not lane.queue and len(lane.leaders) < (EAGER_GROUPS if request.is_grouped else MAX_CONNECTIONS):
-                lane.leaders.add(call)
                 group.append(call)
+                lane.leaders.add(call)
             else:
-                self._await_turn(call, lane, group)
+                lane.await_turn(call, group)
             if group:
                 self._exchange(group, scope if len(group) == 1 else None)
-            return call.result or Failure(TIMED_OUT, call.is_taken)
+            return call.result or Failure(TIMED_OUT, not call.claim(call))
         finally:
-            for other in group:
-                if other.result is None:
-                    other.finish(Failure("The thread that sent the request was interrupted.", True))
-            lane.leaders.discard(call)
-            if lane.queue and (group or not call.is_taken):
-                self._pass_turn(call, lane)
+            lane.leave(call, group)
 
     def _add_lane(self, name: tuple[Address, str]) -> Lane:
-        with self._lock:
-            if len(self._lanes) >= MAX_UNUSED_LANES:
-                self._lanes = {other: lane for other, lane in self._lanes.items() if lane.queue or lane.leaders}
-            return self._lanes.setdefault(name, Lane())
-
-    def _await_turn(self, call: Call, lane: Lane, group: list[Call]) -> None:
-        """Waits until another thread has finished the call, or this one has to send `group`, or the deadline."""
-        wakeup = call.wakeup = queue.SimpleQueue()
-        with self._lock:
-            lane.queue.append(call)
-            # A KeyboardInterrupt may have kept a leader from removing itself.
-            now = monotonic()
-            lane.leaders.difference_update([other for other in lane.leaders.copy() if other.request.deadline < now])
-            delay = QUEUE_DELAY if lane.leaders else 0
-        while call.result is None:
-            remaining = call.request.deadline - monotonic()
-            with contextlib.suppress(queue.Empty):
-                wakeup.get(timeout=max(0, min(delay, remaining)))
-            delay = remaining
-            with self._lock:
-                if remaining <= 0:
-                    if not call.is_taken:
-                        lane.queue.remove(call)
-                    return
-                if not call.is_taken and len(lane.leaders) < MAX_CONNECTIONS:
-                    lane.queue.remove(call)
-                    count = group_size([call.request, *(other.request for other in lane.queue[:GROUP_REQUESTS])]) - 1
-                    group += [call, *lane.queue[:count]]
-                    del lane.queue[:count]
-                    for other in group:
-                        other.is_taken = True
-                    lane.leaders.add(call)
-                    return
-
-    def _pass_turn(self, call: Call, lane: Lane) -> None:
-        with self._lock:
-            if call.wakeup and not call.is_taken and call in lane.queue:
-                lane.queue.remove(call)
-            if lane.queue and lane.queue[0].wakeup:
-                lane.queue[0].wakeup.put(None)
+        if len(self._lanes) >= MAX_UNUSED_LANES:
+            self._lanes = {other: lane for other, lane in self._lanes.copy().items() if lane.queue or lane.leaders}
+        return self._lanes.setdefault(name, Lane())
 
     # Connections
 
@@ -251,8 +253,11 @@ class BlockingRuntime:
                     count += 1
             if connection.parser.expects_stream and response.status == 200:
                 response.subscription, connection = connection, None
-            elif self._give_back(connection, scope):
-                connection = None
+            else:
+                # From here on another thread may have the connection, so an interruption must not close it.
+                finished, connection = connection, None
+                if not self._give_back(finished, scope):
+                    finished.close()
         except OSError as error:
             reason = str(error) or type(error).__name__
             was_expected = connection and connection.parser.is_closing or (scope or self._root).cancelled.is_set()
@@ -282,42 +287,44 @@ class BlockingRuntime:
             return Failure(str(error), True)
 
     def _borrow(self, address: Address, now: float) -> Connection | None:
-        with self._lock:
-            idle = self._idle.get(address)
-            while idle:
-                if (connection := idle.pop()).is_usable(now):
-                    return connection
-                connection.close()
+        idle = self._idle.get(address)
+        while idle:
+            try:
+                connection = idle.pop()
+            except IndexError:
+                break
+            if connection.is_usable(now):
+                return connection
+            connection.close()
         return None
 
     def _close_idle(self, before: float) -> None:
-        for address, idle in list(self._idle.items()):
-            while idle and idle[0].idle_since < before:
-                idle.pop(0).close()
-            if not idle:
-                del self._idle[address]
+        for address, idle in self._idle.copy().items():
+            with contextlib.suppress(IndexError):
+                while idle[0].idle_since < before:
+                    idle.pop(0).close()
+            if not idle and address is not self._core.cluster.current:
+                self._idle.pop(address, None)
 
     def _give_back(self, connection: Connection, scope: Scope | None) -> bool:
         if scope:
             scope.discard(connection)
-        if connection.parser.is_closing or scope and scope.cancelled.is_set():
+        if connection.parser.is_closing or self._core.is_closed or scope and scope.cancelled.is_set():
+            return False
+        idle = self._idle.get(connection.address) or self._idle.setdefault(connection.address, [])
+        if len(idle) >= MAX_CONNECTIONS:
             return False
         connection.idle_since = now = monotonic()
-        with self._lock:
-            if self._core.is_closed:
-                return False
-            idle = self._idle.setdefault(connection.address, [])
-            idle.append(connection)
-            if len(idle) > MAX_CONNECTIONS or idle[0].idle_since < now - MAX_IDLE:
-                idle.pop(0).close()
+        idle.append(connection)
+        if now > self._swept_at + MAX_IDLE:
+            self._swept_at = now
+            self._close_idle(now - MAX_IDLE)
         return True
 
     def _connect(self, address: Address, deadline: float) -> Connection:
         core = self._core
         if core.is_closed:
             raise ProtocolError("The client is closed.")
-        with self._lock:
-            self._close_idle(monotonic() - MAX_IDLE)
         sock = open_socket(address, deadline)
         if core.tls:
             sock = core.tls.wrap_socket(sock, server_hostname=core.server_name(address.host, address.is_configured))
