@@ -16,7 +16,7 @@ import pytest
 import kvd
 from certificates import Authority
 from kvd._http import Parser
-from node import ROOT, Node, free_port, own_cluster, until
+from node import ROOT, Node, free_port, lasts, own_cluster, until
 from python_client import APIS, Proxy, address, background, clients, three_nodes
 
 TOKEN = "0123456789abcdef0123"
@@ -67,6 +67,46 @@ def test_a_write_whose_response_is_lost_is_applied_once(connect, proxy, space, f
         proxy.on_response = lambda data, once=[fault]: once.pop() if once and b"etag" in data.lower() else data
         assert call() == result
     assert kv.log(space).append("b") == 2
+
+
+@pytest.mark.parametrize("target", ["key", "log", "atomic map"])
+def test_a_burst_of_writes_to_one_partition_is_applied_once(node, proxy, map_path, space, target):
+    """A node is only sure to remember a partition's last 256 results."""
+    def lose_responses(data):
+        if b"ETag" in data and is_losing[0]:
+            is_losing[0] = False
+            lasts(0.2)
+            sent.append(b"".join(proxy.requests).count(b"POST "))
+            proxy.disconnect()
+        return data
+
+    async def main():
+        async with kvd.AsyncClient(proxy.address, timeout=60) as kv:
+            values, log = kv.map(space), kv.log(space)
+            call = {"key": lambda _: values.increment("n"), "log": log.append,
+                    "atomic map": lambda number: values.increment(str(number))}[target]
+            return await asyncio.gather(*map(call, range(count)))
+
+    count, is_losing, sent, proxy.on_response = 600, [True], [], lose_responses
+    if target == "atomic map":
+        node.call("PUT", map_path, '{"mode":"atomic"}')
+    assert sorted(asyncio.run(main())) == ([1] * count if target == "atomic map" else list(range(1, count + 1)))
+    assert sent[0] <= 256
+
+
+def test_a_write_that_hangs_delays_only_those_of_its_key(connect, proxy, space):
+    values = connect(proxy.address, timeout=60).map(space)
+    proxy.on_request = lambda data: b"" if b"by=1000" in data else data
+    hanging = background(values.increment, "hot", 1000)
+    until(lambda: any(b"by=1000" in chunk for chunk in proxy.requests), "the write is sent")
+    assert [values.increment("other") for _ in range(300)][-1] == 300
+    with pytest.raises(kvd.UnavailableError, match="earlier write"):
+        for _ in range(256):
+            values.increment("hot", timeout=1)
+    proxy.restore()
+    waiting = background(values.increment, "hot")
+    proxy.disconnect()
+    assert hanging.result(10) < waiting.result(10)
 
 
 def test_errors_tell_not_applied_from_unknown(connect, proxy, space):

@@ -210,11 +210,7 @@ class StreamHandle:
 
     def close(self) -> None:
         """The garbage collector may call this at any moment, on any thread."""
-        pool = self.connection.pool
-        if pool.process is pool.core.process:
-            # The loop may be closed.
-            with contextlib.suppress(RuntimeError):
-                pool.loop.call_soon_threadsafe(self.connection.close)
+        self.connection.pool.call_soon(self.connection.close)
 
 
 class Pool:
@@ -234,6 +230,12 @@ class Pool:
         self._idle: dict[Address, list[Connection]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._due = math.inf
+
+    def call_soon(self, function: Callable[..., object], *arguments: object) -> None:
+        """Any thread may call this, also after a fork or when the loop is closed."""
+        if self.process is self.core.process:
+            with contextlib.suppress(RuntimeError):
+                self.loop.call_soon_threadsafe(function, *arguments)
 
     def submit(self, request: Request) -> "asyncio.Future[Any]":
         future = self.loop.create_future()
@@ -372,10 +374,8 @@ class AsyncRuntime:
     async def close(self) -> None:
         self._core.is_closed = True
         own = self._pools.pop(asyncio.get_running_loop(), None)
-        for loop, pool in list(self._pools.items()):
-            # The loop may be closed.
-            with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(pool.close)
+        for pool in list(self._pools.values()):
+            pool.call_soon(pool.close)
         if own:
             own.close()
             # The transports close their sockets in the next iteration.
@@ -431,14 +431,10 @@ class AsyncRuntime:
             if not task.cancelled() and task.exception():
                 logger.error("A background task failed.", exc_info=task.exception())
 
-        def cancel() -> None:
-            if pool.process is self._core.process and not pool.loop.is_closed():
-                pool.loop.call_soon_threadsafe(task.cancel)
-
         pool = self._pool()
         pool.tasks.add(task := pool.loop.create_task(self.run(operation)))
         task.add_done_callback(report)
-        return cancel
+        return lambda: pool.call_soon(task.cancel)
 
     async def _perform(self, effect: Any) -> Any:
         if isinstance(effect, Read):
@@ -448,7 +444,7 @@ class AsyncRuntime:
                 return Failure("The stream belongs to another event loop.", True)
             return await connection.read(effect.silence, effect.deadline)
         if isinstance(effect, Sleep):
-            return await self._sleep(effect.seconds)
+            return await self._sleep(effect)
         if isinstance(effect, Invoke):
             result = effect.function(effect.argument)
             return await result if inspect.isawaitable(result) else result
@@ -461,13 +457,15 @@ class AsyncRuntime:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _sleep(self, seconds: float) -> None:
+    async def _sleep(self, effect: Sleep) -> None:
         """Ends early if the client is closed."""
         if self._core.is_closed:
             return
         pool = self._pool()
         pool.sleepers.add(future := pool.loop.create_future())
-        timer = pool.loop.call_later(seconds, _finish, future, None)
+        timer = pool.loop.call_later(effect.seconds, _finish, future, None)
+        if effect.subscribe:
+            effect.subscribe(lambda: pool.call_soon(_finish, future, None))
         try:
             await future
         finally:

@@ -70,10 +70,12 @@ class AtomicOperations(KeyOperations[V]):
         is_write = not all(isinstance(each, Get) for each in operations)
         body = ("[" + ",".join(map(self._format, operations)) + "]").encode()
         version = core.writes.version
-        response = yield from core.call(
-            "POST", "/v1/batch", "&atomic=true" + parameter("w", concern), core.deadline(timeout),
+        deadline = core.deadline(timeout)
+        call = core.call(
+            "POST", "/v1/batch", "&atomic=true" + parameter("w", concern), deadline,
             f"atomic {self.name} {concern}", core.idempotency_key() if is_write else "", body, is_read=not is_write,
             is_grouped=concern is None)
+        response = yield from self._in_window(None, 1, deadline, call) if is_write else call
         pairs = list(zip(operations, json.loads(check(response).body)))
         written = {each.key: result["etag"] + "!" * isinstance(each, Delete)
                    for each, result in pairs if "etag" in result and not isinstance(each, Get)}

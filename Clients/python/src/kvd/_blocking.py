@@ -188,6 +188,9 @@ class BlockingRuntime:
     def _perform(self, effect: Any, scope: Scope | None) -> Any:
         if isinstance(effect, Read):
             return self._read(effect, scope)
+        if isinstance(effect, Sleep) and effect.subscribe:
+            effect.subscribe((woken := threading.Event()).set)
+            return woken.wait(effect.seconds)
         if isinstance(effect, Sleep):
             return (scope or self._root).cancelled.wait(effect.seconds)
         if isinstance(effect, Invoke):

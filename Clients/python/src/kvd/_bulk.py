@@ -87,7 +87,7 @@ class BulkOperations(KeyOperations[V]):
         unknown has status 504."""
         core = self._core
         headers = core.idempotency_key() if is_write else ""
-        wait = JOB_TIME if is_write and core.is_checked.get(self.name) else FIRST_ATTEMPT
+        wait = JOB_TIME if is_write and core.modes.get(self.name) == "checked" else FIRST_ATTEMPT
         lane = f"batch {self.name} {is_write} {query}"
         previous: Results | None = None
         attempt = 0
@@ -172,7 +172,8 @@ class BulkOperations(KeyOperations[V]):
         for start, end, body in list(_batches(head, tails, MAX_WRITES)):
             written, version = keys[start:end], writes.version
             try:
-                results = yield from self._execute(body, len(written), parameter("w", concern), deadline, True)
+                results = yield from self._in_window(None, len(written), deadline, self._execute(
+                    body, len(written), parameter("w", concern), deadline, True))
             except KVError as error:
                 errors.update(dict.fromkeys(written, error))
                 continue

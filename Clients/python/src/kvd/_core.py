@@ -5,14 +5,18 @@ import os
 import random
 import ssl
 import threading
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from time import monotonic
+from typing import TypeVar
 
 from ._cluster import Cluster, logger
 from ._effects import Failure, Op, Request, Sleep
 from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, refusal
 from ._http import Response
-from ._types import Duration, seconds
+from ._types import Duration, Mode, seconds
+from ._windows import Ticket, Windows
+
+T = TypeVar("T")
 
 # Seconds that a node may take for the first attempt of a call. It doubles with each attempt that uses it up.
 FIRST_ATTEMPT = 1.0
@@ -116,8 +120,9 @@ class Core:
         self.is_closed = False
         self.writes = RecentWrites()
         cluster.on_new_cluster = self.writes.clear
-        # For the maps whose mode is known: whether workers check their writes.
-        self.is_checked: dict[str, bool] = {}
+        self.windows = Windows()
+        # The modes of maps, as far as they are known. None while one is being looked up.
+        self.modes: dict[str, Mode | None] = {}
         # Changes in the child of a fork.
         self.process = object()
         self._server_name = server_name
@@ -130,6 +135,8 @@ class Core:
         self.process = object()
         self._key_prefix = os.urandom(12).hex()
         self.writes.lock = threading.RLock()
+        self.windows = Windows()
+        self.modes = {name: mode for name, mode in self.modes.items() if mode}
 
     def server_name(self, host: str, is_configured: bool) -> str:
         return self._server_name or (host if is_configured else self.cluster.first.host)
@@ -213,6 +220,22 @@ class Core:
                 now = deadline if is_last else monotonic()
             attempt += 1
         raise self._give_up(may_be_applied, reason)
+
+    def in_window(self, ticket: Ticket, call: Op[T], when_full: Callable[[float], Op[None]] | None = None) -> Op[T]:
+        """Runs a write when its window admits it."""
+        windows = self.windows
+        try:
+            windows.enter(ticket)
+            if when_full and not ticket.is_admitted:
+                yield from when_full(ticket.deadline)
+            while not ticket.is_admitted:
+                remaining = ticket.deadline - monotonic()
+                if remaining <= 0 or self.is_closed:
+                    raise self._give_up(False, "An earlier write to the same key, log or atomic map is unfinished.")
+                yield Sleep(remaining, ticket.on_admission)
+            return (yield from call)
+        finally:
+            windows.leave(ticket)
 
     def _give_up(self, may_be_applied: bool, reason: str) -> KVError:
         if self.is_closed:

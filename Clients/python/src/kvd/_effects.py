@@ -63,6 +63,8 @@ class Read:
 @dataclass(slots=True)
 class Sleep:
     seconds: float
+    # Gets a function that ends the sleep early, and that any thread may call.
+    subscribe: Callable[[Callable[[], object]], None] | None = None
 
 
 @dataclass(slots=True)

@@ -70,10 +70,12 @@ class HandlerOperations(KeyOperations[V]):
         core, data = self._core, codec.encode(body)
         query = parameter("send", type) + parameter("answer", answer) + parameter("w", concern)
         headers = f"Content-Type: {content_type(codec, data)}\r\n" + core.idempotency_key()
-        version = core.writes.version
-        response = check((yield from core.call(
-            "POST", self._path + "/" + quote_key(key), query, core.deadline(timeout),
-            f"send {self.name} {type} {answer}", headers, data, is_grouped=answer != "reply", wait=JOB_TIME)))
+        version, deadline = core.writes.version, core.deadline(timeout)
+        call = core.call("POST", self._path + "/" + quote_key(key), query, deadline,
+                         f"send {self.name} {type} {answer}", headers, data, is_grouped=answer != "reply",
+                         wait=JOB_TIME)
+        # Requests that wait for a reply are few. In the window, they could block the writes of their own handlers.
+        response = check((yield from call if answer == "reply" else self._in_window(key, 1, deadline, call)))
         if response.tag:
             core.writes.record(self.name, key, response.tag, version)
         if answer != "reply" or not response.body and codec.content_type == JSON_TYPE:

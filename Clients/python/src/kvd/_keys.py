@@ -1,5 +1,6 @@
 """Operations on single keys, and a map's settings."""
 
+import contextlib
 import json
 import operator
 from collections.abc import Mapping, Sequence
@@ -14,7 +15,9 @@ from ._http import Response
 from ._types import (
     Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, condition_field,
     format_duration, parameter, parse_duration, quote_key, ttl_parameters)
+from ._windows import Ticket
 
+T = TypeVar("T")
 V = TypeVar("V")
 
 # Seconds after which a write suggests that workers check the map's writes.
@@ -61,36 +64,50 @@ class KeyOperations(Generic[V]):
     def _write(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
                condition: Condition | None = None, body: bytes = b"", headers: str = "") -> Op[Response]:
         core = self._core
-        path = self._path + "/" + quote_key(key)
+        path, is_deletion = self._path + "/" + quote_key(key), method == "DELETE" and not query
         if condition is not None:
             headers += "%s: %s\r\n" % condition_field(condition)
-        is_checked = core.is_checked.get(self.name)
-        lane, is_deletion = "write " + self.name, method == "DELETE" and not query
-        is_grouped = not is_checked and concern in (None, "majority", 1)
-        version, began = core.writes.version, monotonic()
         if concern is not None:
             query += parameter("w", concern)
-        response = yield from core.call(
-            method, path, query, deadline, lane if is_grouped else lane + " waiting", headers + core.idempotency_key(),
-            body, is_grouped=is_grouped, wait=JOB_TIME if is_checked else FIRST_ATTEMPT)
+        is_checked = core.modes.get(self.name) == "checked"
+        is_grouped = not is_checked and concern in (None, "majority", 1)
+        version, began = core.writes.version, monotonic()
+        response = yield from self._in_window(key, 1, deadline, core.call(
+            method, path, query, deadline, self._path if is_grouped else self._path + " waiting",
+            headers + core.idempotency_key(), body, is_grouped=is_grouped,
+            wait=JOB_TIME if is_checked else FIRST_ATTEMPT))
         if response.status < 300 and response.tag:
             core.writes.record(self.name, key, response.tag + "!" if is_deletion else response.tag, version)
-        if is_checked is None and monotonic() - began > SLOW_WRITE:
+        # Writes that wait for workers must not be pipelined, or a slow check would delay those of other keys.
+        if monotonic() - began > SLOW_WRITE:
             yield from self._learn_mode(deadline)
         return response
 
+    def _in_window(self, key: str | None, writes: int, deadline: float, call: Op[T]) -> Op[T]:
+        """`key` is None for a batch."""
+        core = self._core
+        if core.modes.get(self.name) in (None, "atomic"):
+            return core.in_window(Ticket(self.name, key, writes, deadline), call, self._learn_mode)
+        return call if key is None else core.in_window(Ticket((self.name, key), key, 1, deadline), call)
+
     def _learn_mode(self, deadline: float) -> Op[None]:
-        """Writes that wait for workers must not be pipelined, or a slow check would delay those of other keys."""
-        self._note_mode("replicated")
+        modes = self._core.modes
+        if self.name in modes:
+            return
         try:
-            yield from self._settings(min(deadline, monotonic() + 2))
-        except KVError:
-            self._core.is_checked.pop(self.name, None)
+            modes[self.name] = None
+            with contextlib.suppress(KVError):
+                yield from self._settings(min(deadline, monotonic() + 2))
+        finally:
+            if not modes.get(self.name):
+                modes.pop(self.name, None)
 
     def _note_mode(self, mode: Mode) -> None:
-        if len(self._core.is_checked) >= MAX_KNOWN_MAPS:
-            self._core.is_checked.clear()
-        self._core.is_checked[self.name] = mode == "checked"
+        if len(self._core.modes) >= MAX_KNOWN_MAPS:
+            self._core.modes.clear()
+        self._core.modes[self.name] = mode
+        if mode != "atomic":
+            self._core.windows.split(self.name)
 
     def _put(self, key: str, value: V, query: str, deadline: float, concern: Concern | None,
              condition: Condition | None, headers: str = "") -> Op[Response]:

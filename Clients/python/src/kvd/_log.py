@@ -10,6 +10,7 @@ from ._core import Core, check
 from ._effects import Emit, Items, Op, Runtime, iteration, operation
 from ._errors import ClosedError
 from ._types import Concern, Duration, check_name, format_duration, parameter
+from ._windows import Ticket
 
 V = TypeVar("V")
 
@@ -58,9 +59,10 @@ class LogOperations(Generic[V]):
         """Appends a message and returns its position."""
         core, body = self._core, self._codec.encode(value)
         headers = f"Content-Type: {content_type(self._codec, body)}\r\n" + core.idempotency_key()
-        response = yield from core.call(
-            "POST", self._path, parameter("w", concern), core.deadline(timeout), f"append {self.name} {concern}",
-            headers, body, is_grouped=concern in (None, "majority", 1))
+        deadline = core.deadline(timeout)
+        response = yield from core.in_window(Ticket(self._path, None, 1, deadline), core.call(
+            "POST", self._path, parameter("w", concern), deadline, f"append {self.name} {concern}", headers, body,
+            is_grouped=concern in (None, "majority", 1)))
         return int(json.loads(check(response).body)["position"])
 
     @iteration
