@@ -49,7 +49,7 @@ deb: $(if $(KVD_BINARY),,build) ## make Debian packages in .build/deb: kvd, and 
 	@.ci/deb
 
 release: $(if $(KVD_BINARY),,build) ## make the tarball, Debian packages, Helm chart, client libraries and OpenAPI document in .build/dist
-	@.ci/install deb
+	@.ci/install release
 	@.ci/release "$(DIST)"
 
 publish-image: ## build the image for this architecture and push it: TAG=v0.4.0 REGISTRY=HOST/PATH

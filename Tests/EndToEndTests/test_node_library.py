@@ -11,6 +11,7 @@ import xxhash
 
 from drivers import NODE_LIBRARY, Driver, LocalCluster, address, build_node_library
 from node import Node, free_port, own_cluster, until
+from quick_start import assert_prints, blocks
 
 FILES = ["keys", "faults", "streams", "sessions"]
 NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
@@ -51,6 +52,16 @@ def test_sessions_with_express(lone):
     if run_node("-e", 'require("express"), require("express-session")').returncode != 0:
         pytest.skip("express-session is not in NODE_PATH, and Debian has no package of it")
     run_tests("sessions", lone, KVD_EXPRESS="1")
+
+
+def test_the_examples_of_the_manual_print_what_they_say(lone, tmp_path):
+    build_node_library()
+    (tmp_path / "node_modules").mkdir()
+    (tmp_path / "node_modules/kvd-client").symlink_to(NODE_LIBRARY)
+    first, streams, handlers, _ = blocks("docs/node.md", "js")
+    program = (first.replace("{ connect }", "{ connect, RefusedError }").replace("await kv.close();", "")
+               + streams + "while (!live.isStale) await users.get('42');" + handlers)
+    assert_prints(program, "node", tmp_path / "app.mjs", lone)
 
 
 def test_its_xxh3_agrees_with_the_reference():

@@ -1,13 +1,16 @@
 """What `make release` makes of the binary that is under test, used as by somebody who has downloaded it."""
 
 import os
+import shutil
 import subprocess
+import sys
 
 import pytest
 import yaml
 from helm_python.chart import Chart
 
 from node import BINARY, ROOT, Node
+from quick_start import assert_prints, blocks
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -37,7 +40,8 @@ def dist(tmp_path_factory, version):
 def test_every_file_is_there_with_its_checksum(dist, version):
     machine = run("dpkg", "--print-architecture", cwd=dist)
     names = {f"kvd-{version}-linux-{machine}.tar.gz", f"kvd_{version}_{machine}.deb", f"kvd-{version}.tgz",
-             f"kvd-dbgsym_{version}_{machine}.deb", f"kvd-{version}-openapi.yaml"}
+             f"kvd-dbgsym_{version}_{machine}.deb", f"kvd-{version}-openapi.yaml",
+             f"kvd-{version}-py3-none-any.whl", f"kvd-client-{version}.tgz"}
     assert set(os.listdir(dist)) == names | {"SHA256SUMS"}
     assert set(run("sha256sum", "--check", "SHA256SUMS", cwd=dist).splitlines()) == {f"{name}: OK" for name in names}
     assert yaml.safe_load((dist / f"kvd-{version}-openapi.yaml").read_text())["info"]["version"] == version
@@ -61,6 +65,42 @@ def test_the_unpacked_binary_serves_outside_the_checkout(dist, tmp_path, monkeyp
         assert page.body.startswith(b"<!doctype html>")
     finally:
         node.stop()
+
+
+@pytest.fixture
+def server():
+    node = Node(memory="64MiB")
+    yield node
+    node.stop()
+
+
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_the_python_library_installs_and_runs_its_quick_start(dist, server, tmp_path, monkeypatch, source):
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    wheel, = dist.glob("*.whl")
+    run(sys.executable, "-m", "venv", "venv", cwd=tmp_path)
+    run("venv/bin/pip", "install", "--quiet", "--disable-pip-version-check",
+        wheel if source == "wheel" else f"kvd @ git+{ROOT.as_uri()}#subdirectory=Clients/python", cwd=tmp_path)
+    assert list(tmp_path.glob("venv/lib/*/site-packages/kvd/py.typed"))
+    for page in ("docs/python.md", "README.md"):
+        assert_prints(blocks(page, "python")[0], tmp_path / "venv/bin/python", tmp_path / "app.py", server)
+
+
+def test_the_node_library_installs_and_runs_its_quick_start(dist, server, tmp_path, version):
+    (tmp_path / "package.json").write_text("{}")
+    run("npm", "install", "--offline", "--no-audit", "--cache", "cache", dist / f"kvd-client-{version}.tgz",
+        cwd=tmp_path)
+    for page in ("docs/node.md", "README.md"):
+        assert_prints(blocks(page, "js")[0], "node", tmp_path / "app.mjs", server)
+    assert run("node", "--print", 'require("kvd-client").Client.name', cwd=tmp_path) == "Client"
+    run(ROOT / ".ci/install", "node", cwd=tmp_path)
+    shutil.copytree(ROOT / ".build/node-types", tmp_path / "node_modules/@types")
+    for name in ("typed.cts", "typed.mts"):
+        shutil.copy(ROOT / "Tests/ReleaseTests/typed.ts", tmp_path / name)
+    done = subprocess.run(["tsc", "--strict", "--noEmit", "--target", "es2022", "--module", "node16", "typed.cts",
+                           "typed.mts"], cwd=tmp_path, capture_output=True, text=True)
+    # Debian's declarations of Node's API have errors of their own.
+    assert [line for line in done.stdout.splitlines() if line.startswith(("typed", "node_modules/kvd", "error"))] == []
 
 
 def test_helm_renders_the_chart(dist, version):

@@ -1,0 +1,17 @@
+// A program that test_release.py compiles against the installed package. Each marked line must be a type error.
+import { Client, RefusedError, sessionStore, text } from "kvd-client";
+
+export async function main(kv: Client): Promise<unknown[]> {
+  const users = kv.map<{ name: string }>("users");
+  const name: string | undefined = (await users.get("42"))?.name;
+  const sums: [number, bigint] = [await users.increment("n"), await users.increment("n", 1n)];
+  const note: string | undefined = await kv.map("notes", text).get("today");
+  for await (const change of users.changes()) if (change.type === "set") change.value.name.trim();
+  await users.handle<number>("add", (request) => request.body.toFixed());
+  kv.on("disconnect", (address, reason) => address.concat(reason));
+  // @ts-expect-error
+  await users.set("42", { name: 1 });
+  // @ts-expect-error
+  await users.get("42", { read: "newest" });
+  return [name, sums, note, new RefusedError(403, "No.").status, sessionStore({ Store: Map }, users).destroy];
+}
