@@ -6,7 +6,7 @@ import signal
 import socket
 import subprocess
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
 
@@ -162,8 +162,8 @@ class Workload:
         before = list(self.rounds)
 
         def has_advanced():
-            for task in self.tasks:
-                assert not task.done(), (self.name, task.exception())
+            for task in filter(Future.done, self.tasks):
+                raise AssertionError(f"{self.name}: {task.exception()!r}")
             return all(now > then + 1 for now, then in zip(self.rounds, before))
 
         until(has_advanced, f"{self.name} advances", 40)
@@ -285,6 +285,28 @@ def test_no_call_fails_when_the_node_of_the_clients_is_cut_off(network, cluster)
         for host in hosts[1:]:
             network.cut(hosts[0], host)
         advance()
+
+
+@pytest.mark.extended
+def test_workers_and_loops_that_only_wait_leave_a_node_that_is_cut_off(network, cluster):
+    *hosts, client = network.hosts
+    nodes = cluster.start(hosts, "--expect", "3")
+    cluster.until_one(nodes)
+    cluster.until_in_step(nodes)
+    with contextlib.ExitStack() as stack:
+        other = stack.enter_context(Driver("node", nodes[1:], client))
+        streams = []
+        for library in DRIVERS:
+            worker, follower, watcher = (stack.enter_context(Driver(library, nodes[:1], client)) for _ in range(3))
+            worker.start("handle", map=library, type="add")
+            streams.append((follower.start("follow", log=library, from_=1), watcher.start("watch", map=library)))
+        for value in "12":
+            for library, (messages, changes) in zip(DRIVERS, streams):
+                assert other.send(map=library, key="k", type="add", value="1") == value, library
+                other.append(log=library, value=value)
+                assert messages.next()["value"] == changes.next()["value"] == value, library
+            for host in hosts[1:]:
+                network.cut(hosts[0], host)
 
 
 @each_library

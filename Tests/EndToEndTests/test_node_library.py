@@ -9,7 +9,8 @@ import subprocess
 import pytest
 import xxhash
 
-from drivers import NODE_LIBRARY, Driver, LocalCluster, address, build_node_library
+from certificates import Authority
+from drivers import NODE_LIBRARY, Driver, Failure, LocalCluster, address, build_node_library
 from node import Node, free_port, own_cluster, until
 from quick_start import assert_prints, blocks
 
@@ -77,6 +78,20 @@ def test_its_xxh3_agrees_with_the_reference():
           console.log(String(new BigUint64Array(digest.buffer)[0]));
         }""", input=json.dumps([(data.hex(), *divmod(seed, 2**32)) for data, seed in cases]))
     assert done.stdout.split() == [str(xxhash.xxh3_64_intdigest(data, seed)) for data, seed in cases], done.stderr
+
+
+@pytest.mark.extended
+def test_discovered_nodes_are_verified_against_the_configured_name(tmp_path):
+    authority = Authority(tmp_path)
+    identity = authority.issue(extensions=["-addext", "subjectAltName=DNS:localhost"])
+    with LocalCluster(*identity.options, "--tls", "optional") as cluster:
+        first = cluster.nodes[0]
+        with Driver("node", peer=[f"localhost:{first.peer_address[1]}"], ca=str(authority.cert)) as kv:
+            kv.set(map="m", key="k", value="1")
+            cluster.kill(first)
+            assert kv.get(map="m", key="k") == "1"
+        with Driver("node", list(cluster), ca=str(authority.cert)) as kv, pytest.raises(Failure, match="altnames"):
+            kv.get(map="m", key="k")
 
 
 @pytest.mark.extended

@@ -80,7 +80,7 @@ def test_the_python_library_installs_and_runs_its_quick_start(dist, server, tmp_
     wheel, = dist.glob("*.whl")
     run(sys.executable, "-m", "venv", "venv", cwd=tmp_path)
     run("venv/bin/pip", "install", "--quiet", "--disable-pip-version-check",
-        wheel if source == "wheel" else f"kvd @ git+{ROOT.as_uri()}#subdirectory=Clients/python", cwd=tmp_path)
+        wheel if source == "wheel" else f"kvd @ git+file://localhost{ROOT}#subdirectory=Clients/python", cwd=tmp_path)
     assert list(tmp_path.glob("venv/lib/*/site-packages/kvd/py.typed"))
     for page in ("docs/python.md", "README.md"):
         assert_prints(blocks(page, "python")[0], tmp_path / "venv/bin/python", tmp_path / "app.py", server)

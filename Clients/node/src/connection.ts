@@ -53,9 +53,8 @@ export interface ConnectionListener {
 
 /** One connection to a node: the handshake, frames in both directions, and the detection of silence. */
 export class Connection {
-  /** Operations without a reply, and how many of them are long polls. */
-  inFlight = 0;
-  longPolls = 0;
+  /** The operations without a reply, by their `Traffic`. */
+  readonly inFlight = [0, 0, 0];
   isOpen = false;
   /** The id of the node. */
   node = "";
@@ -92,7 +91,7 @@ export class Connection {
     const buffer = Buffer.allocUnsafeSlow(64 << 10);
     const view = viewOf(buffer);
     const onread = { buffer, callback: (length: number) => this.onRead(buffer, view, length) };
-    const options = { host: address.host, port: address.port, onread };
+    const options = { host: address.host, port: address.port, autoSelectFamily: true, onread };
     this.socket = settings.tls
       ? tls.connect({ ...identity(address.node ? settings.firstHost : address.host, settings.tls), ...options })
       : net.connect(options);
@@ -107,6 +106,10 @@ export class Connection {
       .on("end", () => this.close("The node closed the connection."))
       .on("close", () => this.close("The connection was closed."));
     this.sendHello(settings.token ?? "");
+  }
+
+  get isIdle(): boolean {
+    return this.requests.size === 0;
   }
 
   get isCongested(): boolean {
@@ -134,8 +137,7 @@ export class Connection {
     const size = sizeBound(operation);
     if (frame.end + size > this.frameLimit) this.flush();
     operation.isInFlight = true;
-    this.inFlight++;
-    if (operation.isLongPoll) this.longPolls++;
+    this.inFlight[operation.traffic]++;
     if (HEAD + size > this.frameLimit) return this.sendAlone(operation);
     if (this.batch.length === 0) frame.end = HEAD;
     this.batch.push(operation);
@@ -239,9 +241,10 @@ export class Connection {
   }
 
   private onError(error: NodeJS.ErrnoException): void {
-    const reason = `${describe(error).trim()}.`;
+    const isPlain = error.message.includes("wrong version number");
+    const reason = isPlain ? "The node does not use TLS." : `${describe(error).trim()}.`;
     const isUntrusted = this.socket instanceof tls.TLSSocket && Boolean(this.socket.authorizationError);
-    const isFatal = !this.isOpen && (isUntrusted || error.code?.startsWith("ERR_SSL_"));
+    const isFatal = !this.isOpen && (isPlain || isUntrusted || error.code?.startsWith("ERR_SSL_"));
     this.close(reason, isFatal ? new UnavailableError(`TLS failed: ${reason}`, { cause: error }) : undefined);
   }
 
@@ -325,8 +328,7 @@ export class Connection {
       request.operations[index] = undefined;
       if (--request.remaining === 0) this.requests.delete(id);
       operation.isInFlight = false;
-      this.inFlight--;
-      if (operation.isLongPoll) this.longPolls--;
+      this.inFlight[operation.traffic]--;
       this.listener.onReply(this, operation, this.reply);
     }
   }

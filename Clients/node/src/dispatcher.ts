@@ -3,7 +3,7 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { Connection, ConnectionListener, ConnectionSettings, TICK, Welcome } from "./connection";
 import { describe, KVError, refusal, UnavailableError, UnknownOutcomeError } from "./errors";
 import type { Nodes } from "./nodes";
-import { Code, LINEARIZABLE, Operation } from "./operation";
+import { Code, LINEARIZABLE, Operation, Traffic } from "./operation";
 import type { CallOptions } from "./options";
 import type { Reply } from "./reply";
 import { WriteWindow } from "./window";
@@ -11,10 +11,8 @@ import { Written } from "./written";
 
 /** Calls without a result. Further calls fail at once. */
 const MAX_CALLS = 1_000_000;
-/** Operations in flight, apart from long polls. */
-const MAX_IN_FLIGHT = 2048;
-/** Long polls in flight. With 8192 operations in all, a node would stop reading from the connection. */
-const MAX_LONG_POLLS = 6000;
+/** Operations in flight, by `Traffic`. With 8192 in all, a node would stop reading from the connection. */
+const MAX_IN_FLIGHT = [2048, 4000, 2048];
 /** Milliseconds for which a long poll waits at the node. */
 export const POLL = 5000;
 /** Milliseconds that a node gets after the timeout of `send` to report that the request was not applied. */
@@ -64,6 +62,7 @@ export function checkTimeout(timeout: number): number {
 }
 
 const NO_OPTIONS: DispatchOptions = {};
+const hasAny = ({ size }: Set<Operation>): boolean => size > 0;
 
 /** Coalesces operations into frames, and handles retries, failover, deadlines and cancellation. */
 export class Dispatcher implements ConnectionListener {
@@ -84,8 +83,8 @@ export class Dispatcher implements ConnectionListener {
   private readonly signals = new Map<AbortSignal, { calls: Set<Call>; listener: () => void }>();
   private queue: Operation[] = [];
   private queueStart = 0;
-  /** Long polls beyond the limit, which must not block the queue. */
-  private readonly deferred = new Set<Operation>();
+  /** Operations beyond the limit of their `Traffic`, which must not block the queue. */
+  private readonly deferred = [new Set<Operation>(), new Set<Operation>(), new Set<Operation>()];
   private readonly window = new WriteWindow((operation) => this.written.partitionOf(operation));
   private isFlushScheduled = false;
 
@@ -127,7 +126,7 @@ export class Dispatcher implements ConnectionListener {
       this.onIdle = resolve;
       for (const call of this.calls) {
         const [first] = call.operations;
-        if (first.isLongPoll && !first.isWrite) this.fail(first, new UnavailableError("The client was closed."));
+        if (first.traffic === Traffic.poll) this.fail(first, new UnavailableError("The client was closed."));
       }
       if (this.calls.size === 0) resolve();
     }).then(() => {
@@ -191,6 +190,8 @@ export class Dispatcher implements ConnectionListener {
   }
 
   private release(operation: Operation): void {
+    const deferred = this.deferred[operation.traffic];
+    if (deferred.size > 0) deferred.delete(operation);
     this.window.release(operation);
     if (this.window.ready.length > 0) this.scheduleFlush();
   }
@@ -199,7 +200,6 @@ export class Dispatcher implements ConnectionListener {
     const { signal, isBackground } = call.options;
     this.calls.delete(call);
     if (!isBackground && --this.foregroundCalls === 0) this.timer?.unref();
-    if (this.deferred.size > 0) this.deferred.delete(call.operations[0]);
     if (signal) {
       const { calls, listener } = this.signals.get(signal)!;
       calls.delete(call);
@@ -238,7 +238,9 @@ export class Dispatcher implements ConnectionListener {
     const { status } = reply;
     const call = operation.call!;
     this.connectFailures = 0;
-    if (reply.isCutOff) this.leave(connection);
+    // A missing worker or an unmet write concern is the same on every node.
+    const isStuck = (status === 503 || status === 504) && operation.code !== Code.send;
+    if (reply.isCutOff || (isStuck && !operation.conditions?.concern)) this.leave(connection);
     if (status < 300 && operation.isWrite && reply.offset !== 0 && operation.isOnKey) {
       // A few keys of a call are enough to show the mode.
       if (operation.index < 4 && this.written.learnMode(operation.map, operation.key, reply.partition)) {
@@ -247,7 +249,7 @@ export class Dispatcher implements ConnectionListener {
       this.written.note(operation.map, reply, connection.node);
     }
     if (operation.isDone) return call.options.onLateReply?.(reply);
-    if (status >= 400 && status !== 404) return this.onFailure(connection, operation, reply);
+    if (status >= 400 && status !== 404) return this.onFailure(operation, reply);
     let value: unknown;
     try {
       value = call.decode(reply, operation);
@@ -257,13 +259,11 @@ export class Dispatcher implements ConnectionListener {
     this.finish(operation, value);
   }
 
-  private onFailure(connection: Connection, operation: Operation, reply: Reply): void {
+  private onFailure(operation: Operation, reply: Reply): void {
     const { status } = reply;
     if (status === 429 || status === 503 || status === 504) {
       if (status === 504 && operation.isWrite) operation.mayBeApplied = true;
       operation.call!.reason = reply.text();
-      // The node may be cut off. But a missing worker or an unmet write concern is the same on every node.
-      if (status !== 429 && operation.code !== Code.send && !operation.conditions?.concern) this.leave(connection);
       setTimeout(() => this.enqueue(operation), backOff(operation.attempts++)).unref();
     } else if (status === 400 && operation.minimum !== undefined) {
       // The map has a mode that puts the key into another partition. The owner has all writes.
@@ -302,22 +302,23 @@ export class Dispatcher implements ConnectionListener {
     const connection = this.current;
     if (connection === undefined) return this.connect();
     if (!connection.isOpen) return;
-    for (const operation of this.deferred) {
-      if (connection.longPolls >= MAX_LONG_POLLS) break;
-      this.deferred.delete(operation);
-      this.send(connection, operation);
+    for (const deferred of this.deferred) {
+      if (deferred.size === 0) continue;
+      for (const operation of deferred) {
+        if (connection.inFlight[operation.traffic] >= MAX_IN_FLIGHT[operation.traffic]) break;
+        deferred.delete(operation);
+        this.send(connection, operation);
+      }
     }
     for (const operation of this.window.ready.splice(0)) if (!operation.isDone) this.send(connection, operation);
     const queue = this.queue;
     while (this.queueStart < queue.length && !connection.isCongested) {
-      if (connection.inFlight - connection.longPolls >= MAX_IN_FLIGHT) break;
+      if (connection.inFlight[Traffic.ordinary] >= MAX_IN_FLIGHT[Traffic.ordinary]) break;
       const operation = queue[this.queueStart++];
       if (operation.isDone) continue;
       const error = connection.check(operation);
       if (error) this.fail(operation, error);
-      else if (!this.window.admit(operation)) continue;
-      else if (operation.isLongPoll && connection.longPolls >= MAX_LONG_POLLS) this.deferred.add(operation);
-      else this.send(connection, operation);
+      else if (this.window.admit(operation)) this.send(connection, operation);
     }
     connection.flush();
     if (2 * this.queueStart >= queue.length) this.compactQueue();
@@ -329,7 +330,8 @@ export class Dispatcher implements ConnectionListener {
   }
 
   private send(connection: Connection, operation: Operation): void {
-    const { code, conditions } = operation;
+    const { code, conditions, traffic } = operation;
+    if (connection.inFlight[traffic] >= MAX_IN_FLIGHT[traffic]) return void this.deferred[traffic].add(operation);
     if (code === Code.get || code === Code.getAt) {
       const { map, key } = operation;
       const isLinearizable = conditions?.read === LINEARIZABLE;
@@ -345,8 +347,8 @@ export class Dispatcher implements ConnectionListener {
 
   onCapacity(connection: Connection): void {
     if (connection !== this.current) {
-      if (connection.inFlight === 0) connection.close("The client moved to another node.");
-    } else if (this.queueStart < this.queue.length || this.deferred.size > 0 || this.window.ready.length > 0) {
+      if (connection.isIdle) connection.close("The client moved to another node.");
+    } else if (this.queueStart < this.queue.length || this.window.ready.length > 0 || this.deferred.some(hasAny)) {
       this.scheduleFlush();
     }
   }
@@ -377,17 +379,19 @@ export class Dispatcher implements ConnectionListener {
     this.emit("connect", connection.address.name);
   }
 
-  /** Sends further operations to another node. */
+  /** Sends further operations to another node, since this one may be cut off from its cluster. */
   private leave(connection: Connection): void {
     if (connection !== this.current || performance.now() < this.lastMove + MOVE_INTERVAL) return;
     this.lastMove = performance.now();
+    this.nodes.shunned = connection.node;
     this.current = undefined;
     this.scheduleFlush();
   }
 
   onClose(connection: Connection, reason: string, unanswered: Operation[], fatal?: KVError): void {
     this.connections.delete(connection);
-    this.requeue([...unanswered, ...this.window.ready.splice(0)]);
+    this.requeue(unanswered.concat(...this.deferred.map((set) => [...set]), this.window.ready.splice(0)));
+    for (const deferred of this.deferred) deferred.clear();
     if (connection.isOpen) this.emit("disconnect", connection.address.name, reason);
     if (connection !== this.current) return this.scheduleFlush();
     this.current = undefined;

@@ -118,6 +118,10 @@ async function serve<T>(
     const job = reply.status === 200 && parseJob(reply.copy());
     if (job) void finish(map, job, encodeResult(RETURNED, content(text, "")));
   };
+  // A node that is cut off has no jobs. The reply to a read says so, and makes the client move to another node.
+  const ignore = (): void => undefined;
+  const probe = (): Promise<void> =>
+    map.dispatcher.call(() => new Operation(Code.get, map.id, type), ignore, controller).catch(ignore);
   const work = async (): Promise<void> => {
     try {
       while (!map.dispatcher.isClosed) {
@@ -125,6 +129,7 @@ async function serve<T>(
         const page = await poll(map.dispatcher, operation, { signal: controller.signal, onLateReply });
         const job = page instanceof Error ? undefined : parseJob(page.data);
         if (job) await finish(map, job, await execute(job).catch(encodeFailure));
+        else await probe();
       }
     } catch (error) {
       if (controller.signal.aborted) return;
@@ -188,8 +193,7 @@ export function send<T, Result>(
 ): Promise<Result> {
   const make = (): Operation => {
     if (checkText(type, "type") === "") throw new TypeError("The type must not be empty.");
-    // The dispatcher sets `wait` for each attempt.
-    const operation = new Operation(Code.send, map.id, key).with({ pointer: type, wait: 0 }).withOptions({ concern });
+    const operation = new Operation(Code.send, map.id, key).withPointer(type).withOptions({ concern });
     if (answer === "ack") operation.with({ range: encodeRange(0, 1) });
     return body === undefined ? operation.withBytes(EMPTY) : operation.withValue(codec, body);
   };

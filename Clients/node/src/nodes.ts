@@ -11,7 +11,6 @@ export interface Address {
 }
 
 const NO_ID = "0".repeat(32);
-const DOWN = 3;
 
 function address(host: string, port: number, node?: string): Address {
   return { host, port, name: host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`, node };
@@ -30,6 +29,8 @@ export class Nodes {
   cluster = "";
   private nameHash = 0;
   private lastNode = "";
+  /** The id of a node that seemed cut off. It is used again only after every address has been tried. */
+  shunned = "";
   private learned: Address[] = [];
   /** The ids of the members, and by partition the index of its owner. */
   private members: string[] = [];
@@ -85,6 +86,7 @@ export class Nodes {
    */
   admit(address: Address, { cluster, node, nameHash }: Welcome): string | undefined {
     if (cluster === NO_ID) return "The node has not joined a cluster yet.";
+    if (node === this.shunned && !this.haveAllFailed) return "The node cannot reach its cluster.";
     if (this.cluster !== "" && cluster !== this.cluster) {
       const isRestart = nameHash === this.nameHash && address.node === undefined && this.haveAllFailed;
       if (!isRestart || !this.followsNewCluster) return "The node belongs to another cluster.";
@@ -92,6 +94,7 @@ export class Nodes {
     }
     [this.cluster, this.nameHash, this.lastNode] = [cluster, nameHash, node];
     this.failed.clear();
+    this.shunned = "";
     // Behind a load balancer, the next attempt should go to the balancer again.
     if (this.configured.length === 1) this.turn += this.turn % 2;
     return undefined;
@@ -106,7 +109,7 @@ export class Nodes {
       const node = ring.toString("hex", at, at + 16);
       this.members.push(node);
       const ip = ring.toString("hex", at + 16, at + 32);
-      if (!this.usesLearned || ip === NO_ID || ring[at + 34] === DOWN) continue;
+      if (!this.usesLearned || ip === NO_ID) continue;
       const isIPv4 = ip.startsWith("00000000000000000000ffff");
       const host = isIPv4 ? ring.subarray(at + 28, at + 32).join(".") : ip.replace(/(.{4})(?!$)/g, "$1:");
       this.learned.push(address(host, ring.readUInt16LE(at + 32), node));

@@ -13,6 +13,9 @@ export const enum Code {
   settings = 29, configure,
 }
 
+/** Long polls and requests for workers may wait for long, so they have limits of their own. */
+export const enum Traffic { ordinary, poll, send }
+
 const enum Flag {
   revision = 0x01, minimum = 0x02, idempotency = 0x04, ifNoneMatch = 0x10, pointer = 0x20, concern = 0x40,
   listing = 0x80, range = 0x100, bounds = 0x200,
@@ -86,9 +89,9 @@ export class Operation {
     return this.code <= Code.patch || this.code === Code.touch || this.code === Code.send;
   }
 
-  /** Whether it may wait for an event, such as a change or a worker. */
-  get isLongPoll(): boolean {
-    return this.conditions !== undefined && this.conditions.wait !== undefined;
+  get traffic(): Traffic {
+    if (this.code === Code.send) return Traffic.send;
+    return this.conditions?.wait === undefined ? Traffic.ordinary : Traffic.poll;
   }
 
   /** Makes retries safe. Touches and settings need no key, since repeating them does no harm. */

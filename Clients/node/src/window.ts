@@ -1,4 +1,4 @@
-import type { Operation } from "./operation";
+import { Operation, Traffic } from "./operation";
 
 // A node is only sure to remember the last 256 idempotency keys of a partition. If more writes to a partition had lost
 // their replies, the retries would be applied twice. These limits add up to that number.
@@ -38,7 +38,7 @@ export class WriteWindow {
     }
     const partition = this.partitionOf(operation);
     if (partition === undefined) return true;
-    const lane = 2 * partition + (operation.isLongPoll ? 1 : 0);
+    const lane = 2 * partition + (operation.traffic === Traffic.send ? 1 : 0);
     const backlog = this.backlogs.get(lane);
     if (backlog) backlog.operations.push(operation);
     else if (this.take(lane, operation)) return true;

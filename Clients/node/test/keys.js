@@ -184,4 +184,5 @@ test("bad arguments reject their call, and leave the connection open", async (t)
   assert.throws(() => kv.map("no spaces"), TypeError);
   assert.throws(() => new kvd.Client({ nodes: "http://localhost:3000" }), /HOST:PORT/);
   await assert.rejects(kvd.connect({ nodes: process.env.KVD_HTTP }), /not a kvd peer port/);
+  await assert.rejects(client(t, { tls: true }), /TLS failed: The node does not use TLS/);
 });

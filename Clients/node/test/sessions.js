@@ -50,7 +50,10 @@ if (process.env.KVD_EXPRESS) {
         .get("/renew", (request, response) => request.session.regenerate((error) => response.json(!error)))
         .listen(0, "127.0.0.1");
       await once(server, "listening");
-      t.after(() => server.close().closeAllConnections());
+      t.after(() => {
+        server.close();
+        server.closeAllConnections();
+      });
       return (path, cookie = "") => fetch(`http://127.0.0.1:${server.address().port}${path}`, { headers: { cookie } });
     };
     const [a, b] = [await serve(), await serve()];
