@@ -29,7 +29,7 @@ export class Nodes {
   cluster = "";
   private nameHash = 0;
   private lastNode = "";
-  /** The id of a node that seemed cut off. It is used again only after every address has been tried. */
+  /** The id of a node that seemed cut off. It is rejected once, so that another address gets a try. */
   shunned = "";
   private learned: Address[] = [];
   /** The ids of the members, and by partition the index of its owner. */
@@ -86,7 +86,10 @@ export class Nodes {
    */
   admit(address: Address, { cluster, node, nameHash }: Welcome): string | undefined {
     if (cluster === NO_ID) return "The node has not joined a cluster yet.";
-    if (node === this.shunned && !this.haveAllFailed) return "The node cannot reach its cluster.";
+    if (node === this.shunned) {
+      this.shunned = "";
+      return "The node cannot reach its cluster.";
+    }
     if (this.cluster !== "" && cluster !== this.cluster) {
       const isRestart = nameHash === this.nameHash && address.node === undefined && this.haveAllFailed;
       if (!isRestart || !this.followsNewCluster) return "The node belongs to another cluster.";
