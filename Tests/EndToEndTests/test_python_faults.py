@@ -193,9 +193,9 @@ def test_calls_that_wait_delay_no_others(node, space):
     asyncio.run(main())
 
 
-def test_a_client_learns_that_a_map_is_checked_and_stops_pipelining_its_writes(node, space):
+def test_a_client_learns_that_a_map_is_checked_and_stops_pipelining_its_writes(node, proxy, space):
     async def main():
-        async with kvd.AsyncClient(address(node)) as worker, kvd.AsyncClient(address(node)) as kv:
+        async with kvd.AsyncClient(address(node)) as worker, kvd.AsyncClient(proxy.address) as kv:
             values, may_finish = kv.map(space), asyncio.Event()
 
             async def checker(write):
@@ -205,12 +205,13 @@ def test_a_client_learns_that_a_map_is_checked_and_stops_pipelining_its_writes(n
             checking = asyncio.create_task(worker.map(space).check(checker))
             await values.set("first", 1)
             writes = [asyncio.create_task(values.set(key, 1)) for key in ("a", "slow", "b")]
-            await asyncio.wait_for(writes[2], 4)
+            await writes[2]
             may_finish.set()
             await asyncio.gather(*writes)
             checking.cancel()
 
     asyncio.run(main())
+    assert max(chunk.count(b"PUT ") for chunk in proxy.requests) == 1
 
 
 def test_an_asyncio_client_outlives_its_event_loop(node, space):
