@@ -47,13 +47,15 @@ def response(status, body):
 @pytest.mark.parametrize("size", [1, 2, 7, 1000])
 def test_responses_are_parsed_however_they_are_split(size):
     data = (b'HTTP/1.1 200 OK\r\ncontent-length:4\r\netag: W/"1-2-3"\r\n\r\n\r\n\r\n'
+            b'HTTP/1.1 200 OK\r\nContent-Length: 1\r\nETag: "4-5-6"\r\nDate: today\r\n\r\nx'
             b"HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n"
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;x\r\n\r\n\r\na\r\n0123456789\r\n0\r\nT: v\r\n\r\n"
             b"HTTP/1.1 201 Created\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
     parser = Parser()
     responses = [each for start in range(0, len(data), size) for each in parser.feed(data[start:start + size])]
     assert [(each.status, each.tag, each.body) for each in responses] == [
-        (200, "1-2-3", b"\r\n\r\n"), (304, "", b""), (200, "", b"\r\n0123456789"), (201, "", b"")]
+        (200, "1-2-3", b"\r\n\r\n"), (200, "4-5-6", b"x"), (304, "", b""), (200, "", b"\r\n0123456789"),
+        (201, "", b"")]
     assert parser.is_closing
 
 

@@ -78,7 +78,9 @@ class RecentWrites:
             if not other:
                 other = self._old.get(name, _NONE).get(slot)
                 self._count += 1
-            if not other or version == self.version or not is_before(revision, other):
+            # Usually only the offsets differ, and text of equal length compares like numbers.
+            if not other or version == self.version or len(revision) == len(other) and revision > other \
+                    or not is_before(revision, other):
                 known[slot] = revision
             self.version += 1
             if self._count > RECENT_WRITES:
@@ -145,7 +147,7 @@ class Core:
         return monotonic() + (self.timeout if timeout is None else seconds(timeout))
 
     def idempotency_key(self) -> str:
-        return f"Idempotency-Key: {self._key_prefix}{next(self._key_numbers):x}\r\n"
+        return f"Idempotency-Key: {self._key_prefix}{next(self._key_numbers)}\r\n"
 
     def call(self, method: str, path: str, query: str, deadline: float, lane: str | None, headers: str = "",
              body: bytes = b"", *, is_grouped: bool = False, is_read: bool = False, has_timeout: bool = True,
@@ -174,7 +176,8 @@ class Core:
             # Ends before the deadline, so that the node can still report that the write was not applied.
             limit = wait if wait < (deadline - now) * 0.8 else (deadline - now) * 0.8
             if has_timeout:
-                target = f"{path}?timeout={min(int(limit * 1000) + 1, 86_400_000)}ms{query}{minimum}"
+                milliseconds = "1000" if 1 <= limit < 1.01 else min(int(limit * 1000) + 1, 86_400_000)
+                target = f"{path}?timeout={milliseconds}ms{query}{minimum}"
             else:
                 target = f"{path}?{query[1:]}" if query else path
             data = f"{method} {target} HTTP/1.1\r\n{address.headers}{headers}\r\n".encode() + body
@@ -223,19 +226,21 @@ class Core:
 
     def in_window(self, ticket: Ticket, call: Op[T], when_full: Callable[[float], Op[None]] | None = None) -> Op[T]:
         """Runs a write when its window admits it."""
-        windows = self.windows
         try:
-            windows.enter(ticket)
-            if when_full and not ticket.is_admitted:
-                yield from when_full(ticket.deadline)
-            while not ticket.is_admitted:
-                remaining = ticket.deadline - monotonic()
-                if remaining <= 0 or self.is_closed:
-                    raise self._give_up(False, "An earlier write to the same key, log or atomic map is unfinished.")
-                yield Sleep(remaining, ticket.on_admission)
+            if not self.windows.enter(ticket):
+                yield from self.await_admission(ticket, when_full)
             return (yield from call)
         finally:
-            windows.leave(ticket)
+            self.windows.leave(ticket)
+
+    def await_admission(self, ticket: Ticket, when_full: Callable[[float], Op[None]] | None) -> Op[None]:
+        if when_full:
+            yield from when_full(ticket.deadline)
+        while not ticket.is_admitted:
+            remaining = ticket.deadline - monotonic()
+            if remaining <= 0 or self.is_closed:
+                raise self._give_up(False, "An earlier write to the same key, log or atomic map is unfinished.")
+            yield Sleep(remaining, ticket.on_admission)
 
     def _give_up(self, may_be_applied: bool, reason: str) -> KVError:
         if self.is_closed:

@@ -6,6 +6,10 @@ from typing import Protocol
 
 MAX_HEAD = 65536
 _TAG = re.compile(rb'\r\netag: *(?:w/)?"([\d-]+)')
+# The head of a node's usual successful response, which one match parses.
+_USUAL = re.compile(rb'HTTP/1\.1 (20[01]) \w+\r\nContent-Length: (\d+)\r\n'
+                    rb'(?:C(?:ontent-Type|ache-Control): [^\r]*\r\n)*'
+                    rb'ETag: "([\d-]+)"\r\n(?:(?:Date|Kvd-\w+): [^\r]*\r\n)*\r\n')
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)")
 
 
@@ -20,11 +24,10 @@ class Subscription(Protocol):
 class Response:
     __slots__ = ("status", "head", "body", "tag", "subscription", "is_repeated")
 
-    def __init__(self, status: int, head: bytes, tag: str) -> None:
+    def __init__(self, status: int, head: bytes, tag: str, body: bytes = b"") -> None:
         self.status = status
-        # In lower case: no header that the library reads is case-sensitive.
         self.head = head
-        self.body = b""
+        self.body = body
         # The ETag without its quotes.
         self.tag = tag
         # Of an event stream: where to read the body.
@@ -33,11 +36,13 @@ class Response:
         self.is_repeated = False
 
     def header(self, name: bytes) -> str | None:
-        start = self.head.find(b"\r\n" + name + b":")
+        """Name and value are in lower case: no header that the library reads is case-sensitive."""
+        head = self.head.lower()
+        start = head.find(b"\r\n" + name + b":")
         if start < 0:
             return None
         start += len(name) + 3
-        return self.head[start:self.head.find(b"\r", start)].strip().decode("latin-1")
+        return head[start:head.find(b"\r", start)].strip().decode("latin-1")
 
     @property
     def reason(self) -> str:
@@ -69,6 +74,12 @@ class Parser:
         index = 0
         try:
             while index < len(data):
+                if self._response is None and (match := _USUAL.match(data, index)):
+                    start = match.end()
+                    if (end := start + int(match[2])) <= len(data):
+                        responses.append(Response(int(match[1]), match[0], match[3].decode(), data[start:end]))
+                        index = end
+                        continue
                 step = self._read_head if self._response is None else self._read_body
                 if (end := step(data, index, responses)) < 0:
                     break

@@ -28,7 +28,8 @@ MAX_KNOWN_MAPS = 4096
 
 
 def revision_of(response: Response) -> Revision:
-    return Revision.parse(check(response).tag)
+    partition, epoch, offset = (response if response.status < 300 else check(response)).tag.split("-")
+    return tuple.__new__(Revision, (int(partition), int(epoch), int(offset)))
 
 
 def integer(name: str, value: int | None) -> str:
@@ -64,20 +65,27 @@ class KeyOperations(Generic[V]):
     def _write(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
                condition: Condition | None = None, body: bytes = b"", headers: str = "") -> Op[Response]:
         core = self._core
-        path, is_deletion = self._path + "/" + quote_key(key), method == "DELETE" and not query
+        path, mode = self._path + "/" + quote_key(key), core.modes.get(self.name)
+        suffix = "!" if method == "DELETE" and not query else ""
         if condition is not None:
             headers += "%s: %s\r\n" % condition_field(condition)
         if concern is not None:
             query += parameter("w", concern)
-        is_checked = core.modes.get(self.name) == "checked"
-        is_grouped = not is_checked and concern in (None, "majority", 1)
+        is_grouped = mode != "checked" and concern in (None, "majority", 1)
         version, began = core.writes.version, monotonic()
-        response = yield from self._in_window(key, 1, deadline, core.call(
-            method, path, query, deadline, self._path if is_grouped else self._path + " waiting",
-            headers + core.idempotency_key(), body, is_grouped=is_grouped,
-            wait=JOB_TIME if is_checked else FIRST_ATTEMPT))
+        # This is `_in_window` without its generator, since this is the hot path.
+        ticket = Ticket(self.name if mode in (None, "atomic") else (self.name, key), key, 1, deadline)
+        try:
+            if not core.windows.enter(ticket):
+                yield from core.await_admission(ticket, self._learn_mode)
+            response = yield from core.call(
+                method, path, query, deadline, self._path if is_grouped else self._path + " waiting",
+                headers + core.idempotency_key(), body, is_grouped=is_grouped,
+                wait=JOB_TIME if mode == "checked" else FIRST_ATTEMPT)
+        finally:
+            core.windows.leave(ticket)
         if response.status < 300 and response.tag:
-            core.writes.record(self.name, key, response.tag + "!" if is_deletion else response.tag, version)
+            core.writes.record(self.name, key, response.tag + suffix, version)
         # Writes that wait for workers must not be pipelined, or a slow check would delay those of other keys.
         if monotonic() - began > SLOW_WRITE:
             yield from self._learn_mode(deadline)
@@ -160,8 +168,8 @@ class KeyOperations(Generic[V]):
             condition: Condition | None = None, concern: Concern | None = None, timeout: Duration | None = None
             ) -> Op[Revision]:
         """Stores a value and returns its revision. With `renew=False` an existing key keeps its time to live."""
-        query, deadline = ttl_parameters(ttl, renew), self._core.deadline(timeout)
-        return revision_of((yield from self._put(key, value, query, deadline, concern, condition)))
+        query = "" if ttl is None and renew else ttl_parameters(ttl, renew)
+        return revision_of((yield from self._put(key, value, query, self._core.deadline(timeout), concern, condition)))
 
     @operation
     def exchange(self, key: str, value: V, *, ttl: Duration | None = None, condition: Condition | None = None,

@@ -21,7 +21,7 @@ class Revision(NamedTuple):
     def parse(cls, text: str) -> "Revision":
         """The inverse of `str`. It also accepts an ETag."""
         partition, epoch, offset = text.strip('"').split("-")
-        return tuple.__new__(cls, (int(partition), int(epoch), int(offset)))
+        return cls(int(partition), int(epoch), int(offset))
 
     def __str__(self) -> str:
         return f"{self.partition}-{self.epoch}-{self.offset}"

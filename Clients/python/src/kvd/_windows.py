@@ -45,27 +45,32 @@ class Windows:
         self._tickets: dict[Hashable, deque[Ticket]] = {}
         self._waiting: dict[Hashable, deque[Ticket]] = {}
 
-    def enter(self, ticket: Ticket) -> None:
+    def enter(self, ticket: Ticket) -> bool:
+        """Returns whether the write may start. If not, the ticket is admitted later."""
         with self._lock:
-            ticket.is_admitted = self._append(ticket)
-
-    def _append(self, ticket: Ticket) -> bool:
-        """Returns whether the ticket is within the window."""
-        if not (tickets := self._tickets.get(ticket.target)):
-            self._tickets[ticket.target] = deque((ticket,))
-            return True
-        ticket.start = tickets[-1].end
-        ticket.end += ticket.start
-        tickets.append(ticket)
-        if ticket.end - tickets[0].start <= WINDOW:
-            return True
-        self._waiting.setdefault(ticket.target, deque()).append(ticket)
-        return False
+            if not (tickets := self._tickets.get(ticket.target)):
+                self._tickets[ticket.target] = deque((ticket,))
+                return True
+            ticket.start = tickets[-1].end
+            ticket.end += ticket.start
+            tickets.append(ticket)
+            if ticket.end - tickets[0].start <= WINDOW:
+                return True
+            self._waiting.setdefault(ticket.target, deque()).append(ticket)
+            return False
 
     def leave(self, ticket: Ticket) -> None:
         ticket.is_done = True
         with self._lock:
-            self._advance(ticket.target)
+            tickets = self._tickets.get(ticket.target)
+            if self._waiting or not tickets or tickets[0] is not ticket:
+                self._advance(ticket.target)
+            elif len(tickets) == 1:
+                del self._tickets[ticket.target]
+            else:
+                tickets.popleft()
+                if tickets[0].is_done:
+                    self._advance(ticket.target)
 
     def _advance(self, target: Hashable) -> None:
         tickets = self._tickets.get(target)
@@ -89,7 +94,7 @@ class Windows:
             for ticket in tickets:
                 if ticket.key is not None:
                     ticket.target, ticket.start, ticket.end = (name, ticket.key), 0, 1
-                if ticket.key is None or self._append(ticket):
+                if ticket.key is None or self.enter(ticket):
                     ticket.admit()
             for ticket in tickets:
                 self._advance(ticket.target)
