@@ -32,7 +32,7 @@ async def main(blocking: kvd.Client, asynchronous: kvd.AsyncClient) -> None:
 
 @pytest.mark.parametrize("program", PROGRAMS, ids=range(len(PROGRAMS)))
 def test_a_program_prints_what_its_comments_say(node, program):
-    result = subprocess.run([sys.executable, "-X", "dev", "-c", program.replace("localhost:3000", address(node))],
+    result = subprocess.run([sys.executable, "-Werror", "-c", program.replace("localhost:3000", address(node))],
                             env={**os.environ, "PYTHONPATH": SOURCE}, capture_output=True, text=True, timeout=60)
     assert (result.returncode, result.stderr) == (0, "")
     assert result.stdout.splitlines() == re.findall(r"# prints: (.*)", program) != []
