@@ -37,7 +37,7 @@ def lone():
     node.stop()
 
 
-@pytest.mark.parametrize("file", FILES)
+@pytest.mark.parametrize("file", [*FILES, pytest.param("load", marks=pytest.mark.extended)])
 def test_on_one_node(lone, file):
     run_tests(file, lone)
 

@@ -4,9 +4,7 @@
 const assert = require("node:assert/strict");
 const { getEventListeners } = require("node:events");
 const { test } = require("node:test");
-const { client, kvd, newMap, program, proxy, unique, until } = require("./support");
-
-const times = (count, action) => Promise.all(Array.from({ length: count }, (_, index) => action(index)));
+const { client, kvd, newMap, program, proxy, times, unique } = require("./support");
 
 test("concurrent calls share a write, and each gets its own reply", async (t) => {
   const link = await proxy(t);
@@ -46,29 +44,6 @@ test("a damaged reply is detected on request, and the call is retried", async (t
     };
     assert.ok((await map.get("k")) === value);
   }
-});
-
-test("writes whose replies are lost are applied once", async (t) => {
-  const link = await proxy(t);
-  const kv = await client(t, link.options);
-  const [map, log] = [kv.map(unique()), kv.log(unique())];
-  const direct = (await client(t)).map(map.name);
-  await map.set("old", 1);
-  const atomic = kv.map(unique());
-  await atomic.configure({ mode: "atomic" });
-  // This uses up the space in which a node keeps more than the guaranteed results.
-  for (let round = 0; round < 4; round++) await times(12000, (index) => direct.increment(`busy-${index % 40}`));
-  const release = link.hold();
-  const first = Promise.all([map.set("new", 1, { if: "absent" }), map.delete("old")]);
-  const bursts = [() => map.increment("n"), () => log.append(0), (index) => atomic.increment(`${index}`)];
-  const results = Promise.all(bursts.map((action) => times(2000, action)));
-  await until(async () => (await direct.get("n")) > 100);
-  link.disconnect();
-  release();
-  assert.equal((await first)[1], true);
-  const [sums, positions, ones] = await results;
-  const expected = await times(2000, (index) => index + 1);
-  assert.deepEqual([sums, positions, new Set(ones)], [expected, expected, new Set([1])]);
 });
 
 test("calls on one key keep their order in a burst, and do not delay other keys", async (t) => {
@@ -147,17 +122,6 @@ test("a process exits by itself, but not before its calls are done", async () =>
     (await map.replica()).close();
     await map.handle("add", () => 1, { signal: AbortSignal.timeout(20) });
     map.increment("n", 1, { timeout: Infinity }).then(console.log);`);
-  assert.deepEqual(result, { code: 0, stdout: "1\n", stderr: "" });
-});
-
-test("a blocked event loop causes no timeout and no disconnect", async () => {
-  const result = await program(`
-    const kv = await kvd.connect({ nodes });
-    kv.on("disconnect", console.log);
-    const call = kv.map("${unique()}").increment("n", 1, { timeout: 500 });
-    await new Promise(setImmediate);
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
-    console.log(await call);`);
   assert.deepEqual(result, { code: 0, stdout: "1\n", stderr: "" });
 });
 

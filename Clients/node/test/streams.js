@@ -117,14 +117,6 @@ test("a handler changes, keeps or deletes the value, or rejects the request", as
   await assert.rejects(map.send("k", "other", 1, { timeout: 200 }), { name: "UnavailableError", message: /worker/ });
 });
 
-test("a burst of requests does not starve a worker of the same client", async (t) => {
-  const map = await newMap(t);
-  map.handle("count", (request) => (request.value = (request.value || 0) + 1), { concurrency: 64 });
-  assert.equal(await map.send("first", "count"), 1);
-  const replies = await Promise.all(Array.from({ length: 7000 }, (_, index) => map.send(`${index}`, "count")));
-  assert.deepEqual(new Set(replies), new Set([1]));
-});
-
 test("a stopped worker passes its requests on at once", async (t) => {
   const map = await newMap(t);
   const controller = new AbortController();

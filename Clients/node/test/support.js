@@ -35,6 +35,7 @@ async function collect(iterable) {
   return result;
 }
 
+const times = (count, action) => Promise.all(Array.from({ length: count }, (_, index) => action(index)));
 const next = async (iterator) => (await iterator.next()).value;
 
 /** A TCP proxy to the node. `onReply(chunk, socket)` forwards what the node sends; replace it to inject faults. */
@@ -81,4 +82,4 @@ function program(body) {
   });
 }
 
-module.exports = { client, collect, kvd, newMap, next, nodes, program, proxy, unique, until };
+module.exports = { client, collect, kvd, newMap, next, nodes, program, proxy, times, unique, until };
