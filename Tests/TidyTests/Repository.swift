@@ -3,7 +3,7 @@ import Foundation
 /// The entries that the repository's top level may have, dot files aside.
 let topLevel: Set<String> = [
   "Package.swift", "Makefile", "README.md", "Sources", "Tests", "Benchmarks", "docker", "CONTRIBUTING.md",
-  "CHANGELOG.md", "LICENSE", "docs", "packaging", "Examples", "ruff.toml",
+  "CHANGELOG.md", "LICENSE", "docs", "packaging", "Examples", "ruff.toml", "Clients",
 ]
 
 /// Tracked files that a build makes.
