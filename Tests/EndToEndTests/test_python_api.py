@@ -1,7 +1,9 @@
 """The calls of the Python library, with both APIs, against one node."""
 
+import asyncio
 import pickle
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
@@ -243,6 +245,14 @@ def test_a_replica_follows_changes_and_recovers_from_a_gap(kv, values, connect, 
         assert any(isinstance(change, kvd.Gap) for change in changes)
 
 
+def test_a_value_that_python_cannot_parse_ends_no_iteration(kv, values, node, map_path, space):
+    replica = values.replica()
+    for method, path in ("PUT", map_path + "/huge"), ("POST", f"/v1/logs/{space}"):
+        node.call(method, path, "9" * 5000, {"Content-Type": "application/json"})
+    until(lambda: replica.undecodable_keys == {"huge"}, "the replica omits the key")
+    assert [message.value for message in kv.log(space, kvd.TEXT).messages(follow=False)] == ["9" * 5000]
+
+
 def test_a_cache_cannot_be_watched(values):
     values.configure(mode="cache")
     assert status_of(values.replica) == status_of(next, values.changes()) == 400
@@ -278,6 +288,24 @@ def test_handlers(kv, values):
     until(lambda: not values.contains("k"), "the request is served")
     kv.close()
     assert worker.result(10) is None
+
+
+def test_a_handler_tells_json_strings_from_text(values, node, map_path):
+    background(values.handle, "t", lambda request: [request.value], concurrency=1)
+    for stored, label, value in [('"42"', "application/json", "42"), ("42", "text/plain", 42),
+                                 (r'"\"a\""', "application/json", '"a"')]:
+        node.call("PUT", map_path + "/k", stored, {"Content-Type": label})
+        assert values.send("k", "t") == [value]
+
+
+def test_a_handler_that_reports_a_bad_gateway_is_called_once(values):
+    def handler(request):
+        calls.append(request)
+        raise kvd.RefusedError(502, "upstream")
+
+    calls = []
+    background(values.handle, "t", handler, concurrency=1)
+    assert status_of(values.send, "k", "t") == 502 and len(calls) == 1
 
 
 def test_a_handler_gets_and_returns_bytes(kv, space):
@@ -334,6 +362,35 @@ def test_a_lock_notices_its_loss_and_is_taken_over_when_it_expires(values):
     values.set("door", "a holder that has crashed", ttl=0.3)
     until(lambda: not lock.is_held, "the loss is noticed")
     assert values.lock("door").acquire(timeout=10)
+
+
+def test_a_thread_that_lost_a_shared_lock_cannot_use_its_successor(node, space):
+    with kvd.Client(address(node)) as kv, ThreadPoolExecutor(1) as successor:
+        lock = kv.map(space).lock("door")
+        lock.acquire()
+        token = lock.token
+        kv.map(space).delete("door")
+        successor.submit(lock.acquire).result()
+        assert lock.token == token and not lock.is_held
+        with pytest.raises(kvd.LockLostError):
+            lock.release()
+        assert successor.submit(lambda: lock.is_held and int(lock.token) > int(token)).result()
+        # As with threading.Lock, any thread may release it.
+        lock.release()
+        assert not kv.map(space).contains("door") and not successor.submit(lambda: lock.is_held).result()
+
+
+def test_a_task_that_lost_a_shared_lock_cannot_release_its_successor(node, space):
+    async def main():
+        async with kvd.AsyncClient(address(node)) as kv:
+            lock = kv.map(space).lock("door")
+            with pytest.raises(kvd.LockLostError):
+                async with lock:
+                    await kv.map(space).delete("door")
+                    await asyncio.create_task(lock.acquire())
+            assert await kv.map(space).contains("door")
+
+    asyncio.run(main())
 
 
 def test_closing_a_client_ends_what_waits(kv, values, space):

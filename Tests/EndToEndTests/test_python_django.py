@@ -12,7 +12,7 @@ from django.core.cache import CacheHandler
 
 import kvd
 from node import ROOT, free_port, until
-from python_client import address
+from python_client import Proxy, address
 
 
 @pytest.fixture
@@ -76,6 +76,15 @@ def test_clear_empties_only_the_map_of_the_cache(cache, stored, node, key):
     cache.set_many({number: number for number in range(1500)})
     cache.clear()
     assert not list(stored.keys()) and node.call("GET", key).body == b"kept"
+
+
+@pytest.mark.parametrize("options, level", [({}, b"linearizable"), ({"read": "local"}, b"local")])
+def test_reads_see_the_writes_of_other_processes_unless_that_is_turned_off(node, space, options, level):
+    with Proxy(node) as proxy:
+        cache = CacheHandler({"default": {"BACKEND": "kvd.django.KVCache", "LOCATION": proxy.address,
+                                          "OPTIONS": {"map": space, **options}}})["default"]
+        assert (cache.get("k"), cache.has_key("k"), cache.get_many(["k"])) == (None, False, {})
+        assert b"".join(proxy.requests).count(b"read=" + level) == 3
 
 
 def test_the_servers_of_the_example_share_their_sessions(node):

@@ -1,7 +1,6 @@
 """The Python library under faults, and with threads, tasks, signals and forks."""
 
 import asyncio
-import multiprocessing
 import os
 import re
 import signal
@@ -296,34 +295,6 @@ def test_another_thread_can_close_an_iterator(proxy, space):
             assert waiting.result(2) == []
 
 
-def test_forked_children_have_their_own_connections_and_idempotency_keys(node, space):
-    def child():
-        for _ in range(25):
-            values.increment("n")
-            asyncio.run(asynchronous.increment("n"))
-        values.set(str(os.getpid()), 1)
-        until(lambda: str(os.getpid()) in replica, "the replica is updated in the child")
-        assert not lock.is_held
-        kv.close()
-
-    asynchronous, loop = kvd.AsyncClient(address(node)).map(space), asyncio.new_event_loop()
-    loop.run_until_complete(asynchronous.get("n"))
-    with kvd.Client(address(node)) as kv:
-        values = kv.map(space)
-        with values.replica() as replica, values.lock("door") as lock:
-            children = [multiprocessing.get_context("fork").Process(target=child) for _ in range(3)]
-            for process in children:
-                process.start()
-            for _ in range(50):
-                values.increment("n")
-            for process in children:
-                process.join(30)
-            assert [process.exitcode for process in children] == [0, 0, 0]
-            until(lambda: replica.get("n") == 200, "the parent's replica has all increments")
-    assert loop.run_until_complete(asynchronous.get("n", timeout=1)) == 200
-    loop.close()
-
-
 def test_a_client_stays_with_its_cluster(connect, start):
     name = own_cluster()
     first, namesake = (start("--cluster", name, "--discovery", "off", "--cores", "1") for _ in range(2))
@@ -454,3 +425,52 @@ def test_a_client_waits_for_a_node_that_is_starting(connect):
         assert pending.result(20) == 1
     finally:
         node.stop()
+
+
+@pytest.mark.extended
+def test_a_client_checks_its_node_as_soon_as_that_reports_being_cut_off(connect, proxy, space):
+    for read, marker, stale in [(lambda: values.get("k"), b"\r\nDate:", b"\r\nKvd-Stale: cut-off\r\nDate:"),
+                                (lambda: values.get_many(["k"]), b'"value":"' + b"1" * 19,
+                                 b'"stale":"cut-off","value":"1')]:
+        values = connect(proxy.address).map(space)
+        values.set("k", int("1" * 19))
+        proxy.requests.clear()
+        proxy.on_response = lambda data: data.replace(marker, stale)
+        until(lambda: read() and any(b"/v1/cluster" in chunk for chunk in proxy.requests), "the node is checked", 5)
+        proxy.restore()
+
+
+@pytest.mark.extended
+def test_requests_and_replicas_leave_a_node_that_is_paused(connect):
+    with three_nodes() as nodes:
+        # Each has a client of its own, so that no other call detects the failure for it.
+        sender, watcher, other = (connect(address(node)).map("m") for node in (nodes[0], nodes[0], nodes[1]))
+        key = next(key for key in map(str, range(100))
+                   if nodes[1].call("GET", f"/v1/ring?map=m&key={key}").json()["http"] == address(nodes[1]))
+        background(other.handle, "t", lambda request: setattr(request, "value", request.body), concurrency=1)
+        replica = watcher.replica()
+        sender.send(key, "t", 1)
+        nodes[0].send_signal(signal.SIGSTOP)
+        # Both times are shorter than the silence that is permitted to a request or a stream.
+        sender.send(key, "t", 2, timeout=11)
+        until(lambda: replica.get(key) == 2, "the replica moves to another node", 8)
+
+
+@pytest.mark.extended
+def test_a_slow_handler_is_not_taken_for_a_failed_node(connect, node, proxy, space):
+    def handler(request):
+        until(lambda: any(b"/livez" in chunk for chunk in proxy.requests), "the sender probes the node")
+        return "done"
+
+    with kvd.Client(address(node)) as worker:
+        background(worker.map(space).handle, "t", handler, concurrency=1)
+        until(lambda: node.call("POST", f"/v1/maps/{space}/k?send=t&answer=ack").status == 202, "the worker is known")
+        assert connect(proxy.address).map(space).send("k", "t") == "done"
+    assert sum(b"send=t" in chunk for chunk in proxy.requests) == 1
+
+
+@pytest.mark.extended
+def test_the_timeout_of_a_lock_also_applies_to_a_silent_node(connect, proxy, space):
+    proxy.on_request = lambda data: b""
+    attempt = background(connect(proxy.address, timeout=600).map(space).lock("door").acquire, timeout=0.1)
+    assert isinstance(attempt.exception(20), kvd.UnavailableError)

@@ -17,7 +17,8 @@ from typing import Any, TypeVar
 from ._cluster import TIMED_OUT, Address, logger
 from ._core import Core
 from ._effects import (
-    GROUP_REQUESTS, MAX_CONNECTIONS, MAX_IDLE, Emit, Failure, Invoke, Items, Op, Read, Request, Sleep, group_size)
+    GROUP_REQUESTS, LONG_SILENCE, MAX_CONNECTIONS, MAX_IDLE, PROBE_INTERVAL, Emit, Failure, Invoke, Items, Op, Read,
+    Request, Sleep, group_size, probe)
 from ._http import Parser, ProtocolError
 
 T = TypeVar("T")
@@ -108,7 +109,7 @@ class Connection(asyncio.BufferedProtocol):
             self.silence = max([request.silence for request, _ in self.calls])
         self.transport.write(data)
         self.unsent = self.transport.get_write_buffer_size()
-        self.pool.check_at(self.active_at + self.silence)
+        self.pool.check_at(self.active_at + min(self.silence, PROBE_INTERVAL))
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self.pool.buffer
@@ -156,7 +157,7 @@ class Connection(asyncio.BufferedProtocol):
             self.transport.resume_reading()
             self.active_at = monotonic()
             self.silence = min(silence, deadline - self.active_at)
-            self.pool.check_at(self.active_at + self.silence)
+            self.pool.check_at(self.active_at + min(self.silence, PROBE_INTERVAL))
             self.reader = self.pool.loop.create_future()
             try:
                 await self.reader
@@ -175,9 +176,15 @@ class Connection(asyncio.BufferedProtocol):
         if self.unsent and self.transport and self.transport.get_write_buffer_size() != self.unsent:
             self.unsent, self.active_at = self.transport.get_write_buffer_size(), now
         due = [request.deadline for request, _ in self.calls]
-        if now >= self.active_at + self.silence or due and now >= max(due):
+        needs_probes = self.was_sent and self.silence > LONG_SILENCE
+        if now >= self.active_at + self.silence or due and now >= max(due) \
+                or needs_probes and self.address.probe_failed_at > self.active_at + PROBE_INTERVAL:
             self.fail(TIMED_OUT)
             return math.inf
+        if needs_probes:
+            if now >= self.active_at + PROBE_INTERVAL:
+                self.pool.probe(self.address, now)
+            due.append(now + PROBE_INTERVAL)
         for request, future in self.calls:
             if now >= request.deadline:
                 _finish(future, Failure(TIMED_OUT, self.was_sent))
@@ -251,6 +258,15 @@ class Pool:
         if request.deadline < self._due:
             self.check_at(request.deadline)
         return future
+
+    def probe(self, address: Address, now: float) -> None:
+        def finish(future: "asyncio.Future[Any]") -> None:
+            if isinstance(future.result(), Failure) and not self.core.is_closed:
+                address.probe_failed_at = monotonic()
+                self.check_at(address.probe_failed_at)
+
+        if request := probe(address, now):
+            self.submit(request).add_done_callback(finish)
 
     def abandon(self, future: "asyncio.Future[Any]") -> None:
         """Closes the connection of a cancelled call that has it to itself, so that the node stops waiting."""
@@ -372,6 +388,7 @@ class AsyncRuntime:
         self._pools = {}
 
     async def close(self) -> None:
+        self._core.check_process()
         self._core.is_closed = True
         own = self._pools.pop(asyncio.get_running_loop(), None)
         for pool in list(self._pools.values()):
@@ -392,6 +409,7 @@ class AsyncRuntime:
 
     async def run(self, operation: Op[Any] | Items[Any]) -> Any:
         """Performs effects until the operation emits an item or returns. Returns the `Emit` or the result."""
+        self._core.check_process()
         try:
             effect = next(operation)
             while not isinstance(effect, Emit):

@@ -19,9 +19,10 @@ from typing import Any, TypeVar
 from ._cluster import TIMED_OUT, Address, logger
 from ._core import Core
 from ._effects import (
-    GROUP_REQUESTS, MAX_CONNECTIONS, MAX_IDLE, Emit, Failure, Invoke, Items, Op, Read, Request, Sleep, group_size)
+    GROUP_REQUESTS, LONG_SILENCE, MAX_CONNECTIONS, MAX_IDLE, PROBE_INTERVAL, Emit, Failure, Invoke, Items, Op, Read,
+    Request, Sleep, group_size, probe)
 from ._http import ProtocolError, Response
-from ._sockets import Connection, Interruption, Scope, open_socket
+from ._sockets import Connection, Interruption, Scope, SilenceError, open_socket
 
 T = TypeVar("T")
 
@@ -119,6 +120,7 @@ class BlockingRuntime:
         self._reset()
 
     def close(self) -> None:
+        self._core.check_process()
         self._core.is_closed = True
         self._root.cancel()
         self._close_idle(math.inf)
@@ -127,6 +129,7 @@ class BlockingRuntime:
                 scope.cancel()
 
     def scope(self) -> Scope:
+        self._core.check_process()
         with self._root.lock:
             self._scopes.add(scope := Scope())
         return scope
@@ -135,6 +138,7 @@ class BlockingRuntime:
 
     def run(self, operation: Op[Any] | Items[Any], scope: Scope | None = None) -> Any:
         """Performs effects until the operation emits an item or returns. Returns the `Emit` or the result."""
+        self._core.check_process()
         try:
             effect = next(operation)
             while not isinstance(effect, Emit):
@@ -249,7 +253,8 @@ class BlockingRuntime:
             connection.parser.expects_stream = first.is_stream
             connection.send(data, silence, first.deadline)
             while count < len(group):
-                for response in connection.receive(silence, first.deadline):
+                for response in (connection.receive(silence, first.deadline) if silence <= LONG_SILENCE
+                                 else self._receive_with_probes(connection, silence, first.deadline)):
                     if count == len(group):
                         raise ProtocolError("A response arrived without a request.")
                     group[count].finish(response)
@@ -272,6 +277,21 @@ class BlockingRuntime:
             if connection:
                 connection.close()
 
+    def _receive_with_probes(self, connection: Connection, silence: float, deadline: float) -> list[Response]:
+        address, began = connection.address, monotonic()
+        deadline = min(deadline, began + silence)
+        while address.probe_failed_at < began:
+            try:
+                return connection.receive(PROBE_INTERVAL, deadline)
+            except SilenceError:
+                if (now := monotonic()) >= deadline:
+                    raise
+            request = probe(address, now)
+            if request and request.deadline < deadline and isinstance(self._request(request, None), Failure):
+                address.probe_failed_at = monotonic()
+        # The response may have arrived during the probe.
+        return connection.receive(0.001, deadline)
+
     def _read(self, effect: Read, scope: Scope | None) -> bytes | Failure:
         connection = effect.subscription
         assert isinstance(connection, Connection)
@@ -282,7 +302,7 @@ class BlockingRuntime:
             while not (data := connection.parser.take_chunks()):
                 if not connection.parser.is_in_body:
                     raise ProtocolError("The node ended the stream.")
-                connection.receive(effect.silence, effect.deadline)
+                self._receive_with_probes(connection, effect.silence, effect.deadline)
             return data
         except OSError as error:
             if not (scope or self._root).cancelled.is_set():

@@ -101,6 +101,8 @@ class BulkOperations(KeyOperations[V]):
                 previous.items = [_combine(old, old, isinstance(error, UnknownOutcomeError)) for old in previous.items]
                 return previous
             results = Results(response.body.decode(), count, is_write)
+            if not is_write and response.body.find(b'"stale":"cut-off"', 0, 256) >= 0:
+                core.suspect_node()
             if results.is_plain:
                 return results
             if previous or response.is_repeated:

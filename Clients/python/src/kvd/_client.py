@@ -100,8 +100,9 @@ class BaseClient:
             tls = ssl.create_default_context()
         self._core = Core(cluster, timeout, tls or None, server_name, discover)
         self._runtime = self._runtime_type(self._core)
-        # Maps and logs keep the runtime alive, but not the client.
-        _runtimes.add(self._runtime)
+        # A reference cycle would keep the sockets of an abandoned client open until the garbage collector runs.
+        self._core.on_fork = weakref.WeakMethod(self._runtime.after_fork)
+        _cores.add(self._core)
 
     def __repr__(self) -> str:
         return f"<kvd.{type(self).__name__} {self._core.cluster.current.name}>"
@@ -177,13 +178,12 @@ class AsyncClient(BaseClient):
         await self.close()
 
 
-_runtimes: weakref.WeakSet[BlockingRuntime | AsyncRuntime] = weakref.WeakSet()
+_cores: weakref.WeakSet[Core] = weakref.WeakSet()
 
 
 def _after_fork() -> None:
-    for runtime in list(_runtimes):
-        runtime._core.after_fork()
-        runtime.after_fork()
+    for core in list(_cores):
+        core.after_fork()
 
 
 if hasattr(os, "register_at_fork"):

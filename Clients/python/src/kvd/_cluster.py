@@ -1,5 +1,6 @@
 """Chooses the node that a client uses, and keeps the client with its cluster."""
 
+import ipaddress
 import json
 import logging
 import random
@@ -22,6 +23,14 @@ FAILURES_BEFORE_LEARNED = 2
 FAILURES_BEFORE_NEW_CLUSTER = 3
 
 
+def is_ip_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
 class Address:
     def __init__(self, text: str, token: str | None, is_configured: bool) -> None:
         url = urlsplit(text if "://" in text else "//" + text)
@@ -38,6 +47,8 @@ class Address:
         self.headers = f"Host: {self.name}\r\n" + (f"Authorization: Bearer {token}\r\n" if token else "")
         self.failures = 0
         self.failed_at = -1e9
+        # When the last probe started, and when one last failed.
+        self.probed_at = self.probe_failed_at = -1e9
         # Connections of an earlier generation are not reused.
         self.generation = 0
 

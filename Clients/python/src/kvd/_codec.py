@@ -17,6 +17,8 @@ TEXT_TYPE = "text/plain; charset=utf-8"
 dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 quote_json: Callable[[str], str] = json.encoder.encode_basestring
 _scan = json.JSONDecoder().raw_decode
+# Leaves integers unconverted, since Python refuses to convert very long ones.
+_scan_value = json.JSONDecoder(parse_int=len).raw_decode
 _SEPARATORS = re.compile(r"[\s,:]*")
 
 
@@ -88,14 +90,18 @@ def stored_bytes(item: dict[str, Any]) -> bytes:
 
 def scan_object(text: str, index: int = 0) -> tuple[dict[str, Any], int]:
     """Parses the JSON object at `index`, and returns it and its end. The members `value` and `body` are returned as
-    pairs of their value and their source text, so that stored JSON reaches the codec unchanged."""
+    pairs, so that stored JSON reaches the codec unchanged: the value, which is only meaningful if it is a string or
+    None, and its source text."""
     members: dict[str, Any] = {}
     index += 1
     while text[index := skip_separators(text, index)] != "}":
         name, index = _scan(text, index)
         start = skip_separators(text, index)
-        value, index = _scan(text, start)
-        members[name] = (value, text[start:index]) if name in ("value", "body") else value
+        if name in ("value", "body"):
+            value, index = _scan_value(text, start)
+            members[name] = value, text[start:index]
+        else:
+            members[name], index = _scan(text, start)
     return members, index + 1
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable
 from time import monotonic
 from typing import TypeVar
 
-from ._cluster import Cluster, logger
+from ._cluster import Cluster, is_ip_address, logger
 from ._effects import Failure, Op, Request, Sleep
 from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, refusal
 from ._http import Response
@@ -29,7 +29,7 @@ MAX_GROUPED_BYTES = 16 << 10
 MAX_BACKOFF = 0.5
 REFRESH_INTERVAL = 10.0
 RECENT_WRITES = 16384
-# 408 and 502 come from proxies.
+# 408 and 502 come from proxies. A node's own 502 is the final response of a handler.
 RETRYABLE = frozenset((408, 429, 502, 503, 504))
 _NONE: dict[int, str] = {}
 
@@ -125,23 +125,44 @@ class Core:
         self.windows = Windows()
         # The modes of maps, as far as they are known. None while one is being looked up.
         self.modes: dict[str, Mode | None] = {}
-        # Changes in the child of a fork.
-        self.process = object()
+        # Returns the runtime's function that drops its connections in the child of a fork.
+        self.on_fork: Callable[[], Callable[[], None] | None] = lambda: None
+        self._process = object()
+        self._pid = os.getpid()
+        # By process id, since a fork may copy a lock while it is held.
+        self._fork_locks: dict[int, threading.RLock] = {}
         self._server_name = server_name
         self._discover = discover
-        self._refresh_at = 0.0
+        self._refresh_at = self._refreshed_at = 0.0
         self._key_prefix = os.urandom(12).hex()
         self._key_numbers = itertools.count()
 
+    @property
+    def process(self) -> object:
+        """Changes in the child of a fork."""
+        self.check_process()
+        return self._process
+
+    def check_process(self) -> None:
+        """Notices a fork that did not run Python's hooks. Servers that are written in C, such as uWSGI, fork so."""
+        if self._pid != (pid := os.getpid()):
+            with self._fork_locks.setdefault(pid, threading.RLock()):
+                if self._pid != pid:
+                    self.after_fork()
+
     def after_fork(self) -> None:
-        self.process = object()
+        self._process = object()
         self._key_prefix = os.urandom(12).hex()
         self.writes.lock = threading.RLock()
         self.windows = Windows()
         self.modes = {name: mode for name, mode in self.modes.items() if mode}
+        if reset_runtime := self.on_fork():
+            reset_runtime()
+        self._pid = os.getpid()
 
     def server_name(self, host: str, is_configured: bool) -> str:
-        return self._server_name or (host if is_configured else self.cluster.first.host)
+        """A discovered node has a DNS name only if it advertises one."""
+        return self._server_name or (host if is_configured or not is_ip_address(host) else self.cluster.first.host)
 
     def deadline(self, timeout: Duration | None) -> float:
         return monotonic() + (self.timeout if timeout is None else seconds(timeout))
@@ -191,10 +212,9 @@ class Core:
                 if now < deadline or not reason:
                     reason = f"{address.name}: {result.reason}"
                 refusals += refusals > 0
-            elif result.status in RETRYABLE:
+            elif result.status in RETRYABLE and not (result.status == 502 and result.is_from_node):
                 reason = result.reason
-                is_from_node = result.header(b"content-type") == "application/problem+json"
-                may_be_applied |= is_write and (result.status == 504 or not is_from_node)
+                may_be_applied |= is_write and (result.status == 504 or not result.is_from_node)
                 refusals += 1
                 if refusals > 1:
                     # Behind a load balancer, a new connection may reach a node that can serve the call.
@@ -203,6 +223,8 @@ class Core:
                 address.failures, cluster.succeeded_at = 0, now
                 if refusals and address.is_configured:
                     cluster.current = address
+                if not is_write and result.head.find(b"cut-off") >= 0:
+                    self.suspect_node()
                 # Nodes do not remember these responses, so they say nothing about an earlier attempt.
                 if may_be_applied and (result.status >= 500 or result.status in (401, 403)):
                     raise UnknownOutcomeError(f"An earlier attempt may have been applied. {result.reason}")
@@ -242,6 +264,10 @@ class Core:
                 raise self._give_up(False, "An earlier write to the same key, log or atomic map is unfinished.")
             yield Sleep(remaining, ticket.on_admission)
 
+    def suspect_node(self) -> None:
+        """Checks the current node before the next call, but at most once per second."""
+        self._refresh_at = min(self._refresh_at, self._refreshed_at + 1)
+
     def _give_up(self, may_be_applied: bool, reason: str) -> KVError:
         if self.is_closed:
             reason = "The client is closed."
@@ -251,7 +277,7 @@ class Core:
 
     def _refresh(self, now: float, deadline: float) -> Op[None]:
         """Checks that the current node is still in the cluster's majority, and learns the other members."""
-        self._refresh_at = now + REFRESH_INTERVAL
+        self._refresh_at, self._refreshed_at = now + REFRESH_INTERVAL, now
         address = self.cluster.current
         data = f"GET /v1/cluster HTTP/1.1\r\n{address.headers}\r\n".encode()
         result = yield Request(address, data, None, False, GRACE, (now + deadline) / 2)

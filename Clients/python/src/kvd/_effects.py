@@ -27,6 +27,10 @@ GROUP_BYTES = 64 << 10
 MAX_CONNECTIONS = 64
 # Seconds for which an idle connection is reused. Proxies commonly close them after 30 or 60.
 MAX_IDLE = 25.0
+# While a connection that may be silent for more than LONG_SILENCE seconds is silent, its node is probed on another
+# connection, at this interval. The probe has as many seconds to connect, and again to get a response.
+LONG_SILENCE = 5.0
+PROBE_INTERVAL = 1.0
 
 
 @dataclass(slots=True, eq=False)
@@ -160,6 +164,15 @@ def iteration(function: Callable[Concatenate[Any, P], Items[T]]) -> Iteration[P,
         return self._runtime.iterate(function(self, *args, **kwargs))
 
     return cast("Iteration[P, T]", method)
+
+
+def probe(address: Address, now: float) -> Request | None:
+    """Returns a request that shows whether the node is alive, unless another one has just been sent."""
+    if now < address.probed_at + PROBE_INTERVAL:
+        return None
+    address.probed_at = now
+    data = f"GET /livez HTTP/1.1\r\n{address.headers}\r\n".encode()
+    return Request(address, data, "probe", False, PROBE_INTERVAL, now + 2 * PROBE_INTERVAL)
 
 
 def group_size(requests: Sequence[Request]) -> int:

@@ -53,5 +53,8 @@ class LockLostError(KVError):
     """The lock expired or was removed before it was released."""
 
 
-def refusal(status: int, reason: str) -> RefusedError:
+def refusal(status: int, reason: str) -> KVError:
+    # Only the message distinguishes this from a condition that failed.
+    if status == 412 and reason.startswith("An earlier attempt applied"):
+        return UnknownOutcomeError("The write was applied, but its result is unknown: the key has expired or changed.")
     return (ConditionFailedError if status == 412 else RefusedError)(status, reason)

@@ -1,5 +1,6 @@
 """Requests for workers: sending them, serving them, and checking writes."""
 
+import json
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, TypeVar
@@ -17,8 +18,8 @@ V = TypeVar("V")
 Job = dict[str, Any]
 
 POLL_SECONDS = 3
-# The error statuses that a worker may give to a sender, except 502, which the sender would retry.
-STATUSES = frozenset((400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501))
+# The error statuses that a worker may give to a sender.
+STATUSES = frozenset((400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502))
 
 
 @dataclass
@@ -45,8 +46,9 @@ def _job_value(codec: Codec[V], job: Job, name: str) -> V | None:
     if value is None:
         return None
     try:
-        return decode(codec, scanned_bytes({**job, "type": None}, name), job["key"])
-    except DecodeError:
+        label = job.get("value_type") if name == "value" else None
+        return decode(codec, scanned_bytes({**job, "type": label}, name), job["key"])
+    except (DecodeError, UnicodeError):
         # A job does not say whether a string was stored as text or as JSON.
         if codec.content_type != JSON_TYPE or "base64" in job:
             raise
@@ -151,13 +153,14 @@ class HandlerOperations(KeyOperations[V]):
                 continue
             job, _ = scan_object(response.body.decode())
             try:
-                result = (yield from serve(job)).encode()
-            except RefusedError as error:
-                result = _rejection(error.status, error.reason).encode()
-            except Exception as error:
-                logger.exception("The handler for %r of %s failed.", type, self.name)
-                result = _rejection(500, f"The handler failed: {error!r}").encode()
-            try:
+                yield from self._look_up_value_type(job)
+                try:
+                    result = (yield from serve(job)).encode()
+                except RefusedError as error:
+                    result = _rejection(error.status, error.reason).encode()
+                except Exception as error:
+                    logger.exception("The handler for %r of %s failed.", type, self.name)
+                    result = _rejection(500, f"The handler failed: {error!r}").encode()
                 response = yield from self._finish(job, result)
                 if response.status in (400, 413):
                     # No other worker would do better.
@@ -165,6 +168,20 @@ class HandlerOperations(KeyOperations[V]):
                     yield from self._finish(job, _rejection(response.status, reason).encode())
             except KVError as error:
                 logger.info("A job of %s could not be completed, and will be dispatched again: %s", self.name, error)
+
+    def _look_up_value_type(self, job: Job) -> Op[None]:
+        """In a job, the JSON string "1" looks like the text 1. Only the stored value tells them apart."""
+        value, _ = job["value"]
+        if not isinstance(value, str) or "base64" in job or self._codec.content_type != JSON_TYPE:
+            return
+        try:
+            json.loads(value)
+        except ValueError:
+            return
+        # If the key has changed in the meantime, the node rejects the job's result.
+        response = yield from self._read(job["key"], "linearizable", self._core.deadline(JOB_TIME))
+        if response.status == 200:
+            job["value_type"] = response.header(b"content-type")
 
     def _finish(self, job: Job, result: bytes) -> Op[Any]:
         return self._core.call("POST", self._path, parameter("done", job["ticket"]), self._core.deadline(JOB_TIME),

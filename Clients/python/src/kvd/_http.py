@@ -45,6 +45,11 @@ class Response:
         return head[start:head.find(b"\r", start)].strip().decode("latin-1")
 
     @property
+    def is_from_node(self) -> bool:
+        """Whether an error comes from a node, and not from a proxy."""
+        return self.header(b"content-type") == "application/problem+json"
+
+    @property
     def reason(self) -> str:
         """The explanation of an error, which may come from a proxy."""
         try:

@@ -1,8 +1,11 @@
 """A lock with a lease that is renewed in the background."""
 
+import asyncio
 import math
 import os
 import socket
+import threading
+import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from time import monotonic
@@ -17,6 +20,8 @@ from ._keys import KeyOperations, revision_of
 from ._types import Duration, Revision, quote_key, seconds, ttl_parameters
 
 POLL_SECONDS = 3.0
+# Seconds that a request gets even if the timeout of `acquire` ends sooner.
+MIN_REQUEST_TIME = 1.0
 
 
 @dataclass
@@ -28,6 +33,15 @@ class Lease:
     cancel_renewal: Callable[[], object] = lambda: None
 
 
+def _caller() -> object:
+    """Returns the current task, or else the current thread."""
+    try:
+        task = asyncio.current_task()
+    except RuntimeError:
+        task = None
+    return task or threading.current_thread()
+
+
 class LockOperations:
     def __init__(self, keys: KeyOperations[Any], key: str, ttl: Duration) -> None:
         self._keys = keys
@@ -37,6 +51,9 @@ class LockOperations:
         self._path = keys._path + "/" + quote_key(key)
         self._ttl = seconds(ttl)
         self._lease: Lease | None = None
+        self._holder: object = None
+        # Threads or tasks that share this object, and lost the lock to another of them, must not see its lease.
+        self._lost: weakref.WeakKeyDictionary[object, Lease] = weakref.WeakKeyDictionary()
 
     @property
     def token(self) -> Revision:
@@ -46,11 +63,27 @@ class LockOperations:
     @property
     def is_held(self) -> bool:
         """False once the lock may have expired."""
-        lease = self._lease
+        lease = self._own()
         return lease is not None and lease.process is self._core.process and monotonic() < lease.valid_until
 
-    def _held(self) -> Lease:
+    def _own(self) -> Lease | None:
         lease = self._lease
+        return self._lost.get(_caller(), lease)
+
+    def _take_over(self, lease: Lease) -> None:
+        with self._core.writes.lock:
+            if previous := self._lease:
+                previous.cancel_renewal()
+                self._lost[self._holder] = Lease(previous.revision, 0, previous.process)
+            self._lease, self._holder = lease, _caller()
+            self._lost.pop(self._holder, None)
+
+    def _deadline(self, give_up_at: float) -> float:
+        deadline = self._core.deadline(None)
+        return min(deadline, max(give_up_at, monotonic() + MIN_REQUEST_TIME)) if give_up_at else deadline
+
+    def _held(self) -> Lease:
+        lease = self._own()
         if lease is None or lease.process is not self._core.process:
             raise RuntimeError(f"The lock {self._key!r} has not been acquired.")
         return lease
@@ -66,23 +99,23 @@ class LockOperations:
         while True:
             began = monotonic()
             response = yield from self._keys._write(
-                "PUT", self._key, ttl_parameters(self._ttl), self._core.deadline(None), None, "absent", holder,
+                "PUT", self._key, ttl_parameters(self._ttl), self._deadline(give_up_at), None, "absent", holder,
                 f"Content-Type: {TEXT_TYPE}\r\n")
             if response.status != 412:
                 lease = Lease(revision_of(response), began + self._ttl, self._core.process)
                 # After a slow attempt, little of the lease may be certain.
                 while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
-                    yield from self._renew(lease, self._core.deadline(None))
+                    yield from self._renew(lease, self._deadline(give_up_at))
                 if lease.valid_until:
                     lease.cancel_renewal = self._runtime.spawn(self._keep(lease))
-                    self._lease = lease
+                    self._take_over(lease)
                     return True
             if monotonic() >= give_up_at:
                 return False
             yield from self._await_change(give_up_at)
 
     def _await_change(self, give_up_at: float) -> Op[None]:
-        response = yield from self._keys._read(self._key, None, self._core.deadline(None))
+        response = yield from self._keys._read(self._key, None, self._deadline(give_up_at))
         if response.status == 404:
             # This node's copy may lag.
             yield backoff(0)
@@ -90,7 +123,7 @@ class LockOperations:
         ttl = check(response).header(b"kvd-ttl")
         wait = max(0.001, min(POLL_SECONDS, give_up_at - monotonic(), int(ttl[:-2]) / 1000 if ttl else math.inf))
         yield from self._core.call(
-            "GET", self._path, f"&wait={math.ceil(wait * 1000)}ms", self._core.deadline(None) + wait, None,
+            "GET", self._path, f"&wait={math.ceil(wait * 1000)}ms", self._deadline(give_up_at) + wait, None,
             f'If-None-Match: "{revision_of(response)}"\r\n', has_timeout=False, wait=wait)
 
     def _renew(self, lease: Lease, deadline: float) -> Op[None]:
@@ -117,7 +150,10 @@ class LockOperations:
     @operation
     def release(self) -> Op[None]:
         """Releases the lock. Raises `LockLostError` if it was lost in the meantime."""
-        lease, self._lease = self._held(), None
+        with self._core.writes.lock:
+            lease = self._held()
+            if not self._lost.pop(_caller(), None):
+                self._lease = self._holder = None
         lease.cancel_renewal()
         response = yield from self._keys._write(
             "DELETE", self._key, "", self._core.deadline(None), None, lease.revision)

@@ -1,7 +1,6 @@
 """Blocking connections that have deadlines, and that another thread can interrupt."""
 
 import contextlib
-import ipaddress
 import socket
 import threading
 import weakref
@@ -10,7 +9,7 @@ from concurrent import futures
 from time import monotonic
 from typing import Any, TypeVar
 
-from ._cluster import TIMED_OUT, Address
+from ._cluster import TIMED_OUT, Address, is_ip_address
 from ._effects import MAX_IDLE
 from ._http import Parser, ProtocolError, Response
 
@@ -19,6 +18,10 @@ T = TypeVar("T")
 # A connection that was idle for longer (seconds) is checked before it is used.
 TRUSTED_IDLE = 0.1
 SEND_BYTES = 256 << 10
+
+
+class SilenceError(ProtocolError):
+    """Nothing was sent or received in time."""
 
 
 class Scope:
@@ -91,7 +94,7 @@ class Connection:
             except TimeoutError as error:
                 if error.errno is None and monotonic() < now + timeout - 0.002:
                     raise Interruption(error) from None
-        raise ProtocolError(TIMED_OUT)
+        raise SilenceError(TIMED_OUT)
 
     def is_usable(self, now: float) -> bool:
         if self.generation != self.address.generation or now > self.idle_since + MAX_IDLE:
@@ -128,8 +131,8 @@ def open_socket(address: Address, deadline: float) -> socket.socket:
 
 def _resolve(host: str, deadline: float) -> list[str]:
     """Looks up a name on another thread, because getaddrinfo has no timeout."""
-    with contextlib.suppress(ValueError):
-        return [str(ipaddress.ip_address(host))]
+    if is_ip_address(host):
+        return [host]
     future: futures.Future[list[str]] = futures.Future()
 
     def look_up() -> None:

@@ -23,6 +23,10 @@ class Revision(NamedTuple):
         partition, epoch, offset = text.strip('"').split("-")
         return cls(int(partition), int(epoch), int(offset))
 
+    def __int__(self) -> int:
+        """Orders the revisions of a key. It is the fencing token of the Node.js library, and needs 80 bits."""
+        return self.epoch << 48 | self.offset
+
     def __str__(self) -> str:
         return f"{self.partition}-{self.epoch}-{self.offset}"
 

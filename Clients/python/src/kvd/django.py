@@ -9,6 +9,7 @@ from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 
 from . import BYTES, Client, Codec, ConditionFailedError, RefusedError
+from ._types import ReadLevel
 
 # Django creates a backend for each thread and each asynchronous request. They share their clients.
 _clients: dict[object, Client] = {}
@@ -24,12 +25,14 @@ def _decode(data: bytes) -> Any:
 
 
 class KVCache(BaseCache):  # type: ignore[misc, unused-ignore]
-    """`LOCATION` has the addresses. `OPTIONS` has `map`, by default "django", and the arguments of `kvd.Client`."""
+    """`LOCATION` has the addresses. `OPTIONS` has `map`, `read`, and the arguments of `kvd.Client`."""
 
     def __init__(self, location: str | Iterable[str], params: dict[str, Any]) -> None:
         super().__init__(params)
         options = dict(params.get("OPTIONS", {}))
         name = options.pop("map", "django")
+        # A user's last request, such as a logout, may have gone to another process and node.
+        self._read: ReadLevel = options.pop("read", "linearizable")
         nodes = (location if isinstance(location, str) else ",".join(location)).replace(";", ",") or "localhost:3000"
         identity = nodes, frozenset(options.items())
         client = _clients.get(identity) or _clients.setdefault(identity, Client(nodes, **options))
@@ -46,11 +49,11 @@ class KVCache(BaseCache):  # type: ignore[misc, unused-ignore]
         return None if timeout is None else max(0.0, float(timeout))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        entry = self._map.entry(self._key(key, version))
+        entry = self._map.entry(self._key(key, version), read=self._read)
         return default if entry is None else entry.value
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
-        return self._map.contains(self._key(key, version))
+        return self._map.contains(self._key(key, version), read=self._read)
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         if (ttl := self._ttl(timeout)) == 0:
@@ -97,7 +100,7 @@ class KVCache(BaseCache):  # type: ignore[misc, unused-ignore]
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = {self._key(key, version): key for key in keys}
-        return {names[name]: value for name, value in self._map.get_many(names).items()}
+        return {names[name]: value for name, value in self._map.get_many(names, read=self._read).items()}
 
     def set_many(self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
                  ) -> list[Any]:
