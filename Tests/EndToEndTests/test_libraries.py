@@ -12,7 +12,8 @@ import pytest
 
 from certificates import Authority
 from drivers import DRIVERS, Driver, Failure, LocalCluster
-from node import Node, free_port, lasts, until
+from node import Node, free_port, lasts, own_cluster, until
+from python_client import Proxy
 
 HOSTS = 4
 each_library = pytest.mark.parametrize("library", DRIVERS)
@@ -324,6 +325,66 @@ def test_errors_tell_not_applied_from_unknown(library):
         nowhere = [f"127.0.0.1:{closed.getsockname()[1]}"]
         with Driver(library, http=nowhere, peer=nowhere, timeout=200) as kv:
             assert failure(kv.increment, map="m", key="k", by="1")[0] == "unavailable"
+
+
+@contextlib.contextmanager
+def behind_proxy(library, node):
+    """Yields a proxy to the port that the library uses, and a driver that only knows this proxy."""
+    with Proxy(node, node.peer_address if library == "node" else node.address) as proxy:
+        with Driver(library, http=[proxy.address], peer=[proxy.address]) as kv:
+            kv.get(map="m", key="k")
+            yield proxy, kv
+
+
+@each_library
+def test_a_write_that_expired_before_its_retry_is_not_reported_as_refused(library, trio, space):
+    def lose_response(data):
+        if not any(b"brief" in chunk for chunk in proxy.requests):
+            return data
+        proxy.restore()
+        lasts(0.6)
+
+    with behind_proxy(library, trio.nodes[0]) as (proxy, kv):
+        proxy.on_response = lose_response
+        assert failure(kv.set, map=space, key="brief", value="1", if_="absent", ttl=1)[0] == "unknown"
+        # A lock is acquired anew.
+        proxy.requests.clear()
+        proxy.on_response = lose_response
+        assert kv.lock(map=space, key="brief-lock", ttl=500)
+
+
+@pytest.mark.extended
+@each_library
+def test_one_stray_node_behind_a_load_balancer_does_not_take_over(library):
+    def restore_target(data):
+        proxy.target = target
+        return data
+
+    options = "--cluster", own_cluster(), "--discovery", "off"
+    with running(*options) as node, running(*options) as stray, behind_proxy(library, node) as (proxy, kv):
+        kv.set(map="m", key="k", value="1")
+        target, proxy.target = proxy.target, stray.peer_address if library == "node" else stray.address
+        proxy.on_response = restore_target
+        proxy.disconnect()
+        assert kv.get(map="m", key="k") == "1"
+
+
+@pytest.mark.extended
+@each_library
+def test_discovered_nodes_are_reached_and_verified_by_their_advertised_name(library, tmp_path):
+    authority = Authority(tmp_path)
+    by_address, by_name = (authority.issue(extensions=["-addext", f"subjectAltName={name}"]).options
+                           for name in ("IP:127.0.0.1", "DNS:localhost"))
+    options = "--cluster", own_cluster(), "--expect", "3", "--tls", "optional"
+    with contextlib.ExitStack() as stack:
+        first, _, _ = (stack.enter_context(running(*options, *own, is_ready=False, memory="64MiB")) for own in (
+            by_address, [*by_name, "--advertise", "localhost"], [*by_name, "--advertise", "localhost"]))
+        until(lambda: first.is_ready() and first.call("GET", "/v1/cluster").body.count(b'"http":"localhost:') == 2,
+              "the addresses are advertised", 30)
+        with Driver(library, [first], ca=str(authority.cert)) as kv:
+            kv.set(map="m", key="k", value="1")
+            first.stop()
+            assert kv.get(map="m", key="k") == "1"
 
 
 @pytest.mark.extended

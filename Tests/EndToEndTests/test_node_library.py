@@ -9,9 +9,11 @@ import subprocess
 import pytest
 import xxhash
 
+import kvd
 from certificates import Authority
 from drivers import NODE_LIBRARY, Driver, Failure, LocalCluster, address, build_node_library
 from node import Node, free_port, own_cluster, until
+from python_client import background
 from quick_start import assert_prints, blocks
 
 FILES = ["keys", "faults", "streams", "sessions"]
@@ -63,6 +65,19 @@ def test_the_examples_of_the_manual_print_what_they_say(lone, tmp_path):
     program = (first.replace("{ connect }", "{ connect, RefusedError }").replace("await kv.close();", "")
                + streams + "while (!live.isStale) await users.get('42');" + handlers)
     assert_prints(program, "node", tmp_path / "app.mjs", lone)
+
+
+def test_a_python_worker_gets_the_json_values_that_node_sends(lone, space):
+    values = ["1234", "true", "null", '"quoted"', "text", "", 1234, None, {"a": "1"}]
+    with kvd.Client(address(lone.address)) as kv:
+        background(kv.map(space).handle, "t", lambda request: [request.body, request.value], concurrency=1)
+        done = run_node("-e", f"""
+            const map = new (require(".").Client)({{ nodes: "{address(lone.peer_address)}" }}).map("{space}");
+            Promise.all({json.dumps(values)}.map(async (value, index) => {{
+              await map.set(`${{index}}`, value);
+              return map.send(`${{index}}`, "t", value);
+            }})).then((replies) => console.log(JSON.stringify(replies)));""")
+    assert json.loads(done.stdout or "null") == [[value, value] for value in values], done.stderr
 
 
 def test_its_xxh3_agrees_with_the_reference():

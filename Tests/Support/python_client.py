@@ -117,8 +117,8 @@ def three_nodes(*arguments):
 class Proxy:
     """A TCP proxy. `on_request` and `on_response` get each chunk, and return what to forward; None disconnects."""
 
-    def __init__(self, node):
-        self.target = node.address
+    def __init__(self, node, target=None):
+        self.target = target or node.address
         self.on_request = self.on_response = lambda data: data
         self.requests = []
         self._sockets = []

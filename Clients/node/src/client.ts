@@ -17,7 +17,7 @@ export interface ClientOptions {
   /** The default timeout of calls, including retries: 10,000 ms unless set. */
   timeout?: number;
   token?: string;
-  /** Enables TLS. All nodes are verified against `servername`, or else learned nodes against the first host. */
+  /** Enables TLS. Nodes are verified against `servername`, or else their DNS name, or else the first host. */
   tls?: boolean | ConnectionOptions;
   /** With `false`, the client only uses the addresses in `nodes`. */
   discovery?: boolean;

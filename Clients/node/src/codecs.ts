@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { DecodeError } from "./errors";
+import { checkText } from "./operation";
 
 /** Converts values to what is stored, and back. */
 export interface Codec<T> {
@@ -13,11 +14,8 @@ export interface Codec<T> {
 /** Strings, stored as UTF-8. */
 export const text: Codec<string> = {
   contentType: "text/plain; charset=utf-8",
-  encode(value) {
-    if (typeof value !== "string") throw new TypeError(`Expected a string, but got ${typeof value}.`);
-    return value;
-  },
-  decode: (data) => data.toString(),
+  encode: (value) => checkText(value, "value"),
+  decode: (data) => utf8(data, 0, data.length),
 };
 
 /** Bytes, stored as they are. Reads return a `Buffer`. */
@@ -34,11 +32,20 @@ export const bytes: Codec<Uint8Array> = {
 export const json: Codec<any> = {
   contentType: "application/json",
   encode: stringify,
-  decode: (data) => parse(data.toString()),
+  decode: (data) => parse(utf8(data, 0, data.length)),
 };
 
 const MAY_HAVE_LARGE_INTEGER = /(?:^|[\s,:[])-?\d{16}/;
 const INTEGER = /^-?\d+$/;
+
+/** Throws for invalid UTF-8, which `toString` silently replaces. */
+function utf8(buffer: Buffer, start: number, end: number): string {
+  const result = buffer.toString(undefined, start, end);
+  if (result.includes("\ufffd") && !Buffer.from(result).equals(buffer.subarray(start, end))) {
+    throw new TypeError("The value is not valid UTF-8.");
+  }
+  return result;
+}
 
 function stringify(value: unknown): string {
   let result: string | undefined;
@@ -46,12 +53,20 @@ function stringify(value: unknown): string {
     result = JSON.stringify(value);
   } catch {
     // Probably a bigint. Any other error occurs again.
-    const marker = randomUUID();
-    result = JSON.stringify(value, (_, part) => (typeof part === "bigint" ? marker + part : part));
-    result = result.replace(new RegExp(`"${marker}(-?\\d+)"`, "g"), "$1");
+    return stringifyExactly(value);
   }
   if (result === undefined) throw new TypeError(`JSON cannot represent a value of type ${typeof value}.`);
-  return result;
+  return MAY_HAVE_LARGE_INTEGER.test(result) ? stringifyExactly(value) : result;
+}
+
+/** Writes a bigint as an integer, and a large number with an exponent, so that each is read back as it was. */
+function stringifyExactly(value: unknown): string {
+  const marker = randomUUID();
+  const marked = JSON.stringify(value, (_, part) => {
+    if (typeof part === "bigint") return marker + part;
+    return Number.isInteger(part) && !Number.isSafeInteger(part) ? marker + part.toExponential() : part;
+  });
+  return marked.replace(new RegExp(`"${marker}([^"]+)"`, "g"), "$1");
 }
 
 function parse(source: string): unknown {
@@ -72,8 +87,8 @@ function parse(source: string): unknown {
 /** @internal Decodes a part of a buffer that may be reused afterwards. */
 export function decode<T>(codec: Codec<T>, key: string, buffer: Buffer, start = 0, end = buffer.length): T {
   try {
-    if ((codec as Codec<unknown>) === text) return buffer.toString(undefined, start, end) as T;
-    if (codec === json) return parse(buffer.toString(undefined, start, end)) as T;
+    if ((codec as Codec<unknown>) === text) return utf8(buffer, start, end) as T;
+    if (codec === json) return parse(utf8(buffer, start, end)) as T;
     return codec.decode(Buffer.from(buffer.subarray(start, end)));
   } catch (error) {
     throw new DecodeError(key, error);

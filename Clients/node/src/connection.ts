@@ -38,7 +38,7 @@ export interface ConnectionSettings {
   verifyReplies: boolean;
   token?: string;
   tls?: tls.ConnectionOptions;
-  /** The name against which learned nodes are verified. */
+  /** The name against which learned nodes are verified, unless they advertise one. */
   firstHost: string;
 }
 
@@ -92,9 +92,8 @@ export class Connection {
     const view = viewOf(buffer);
     const onread = { buffer, callback: (length: number) => this.onRead(buffer, view, length) };
     const options = { host: address.host, port: address.port, autoSelectFamily: true, onread };
-    this.socket = settings.tls
-      ? tls.connect({ ...identity(address.node ? settings.firstHost : address.host, settings.tls), ...options })
-      : net.connect(options);
+    const name = address.node && net.isIP(address.host) ? settings.firstHost : address.host;
+    this.socket = settings.tls ? tls.connect({ ...identity(name, settings.tls), ...options }) : net.connect(options);
     if (!net.isIP(address.host)) this.silentTicks = -LOOKUP_TICKS;
     this.socket
       .setNoDelay()

@@ -44,8 +44,20 @@ export class DecodeError extends KVError {
 }
 
 /** @internal */
-export function refusal(status: number, message: string): RefusedError {
-  return status === 412 ? new ConditionFailedError(message) : new RefusedError(status, message);
+export function refusal(status: number, message: string): KVError {
+  if (status !== 412) return new RefusedError(status, message);
+  const cause = new ConditionFailedError(message);
+  // Only the message distinguishes this from a condition that failed.
+  if (!message.startsWith("An earlier attempt applied")) return cause;
+  const reason = "The write was applied, but its result is unknown: the key has expired or changed.";
+  return new UnknownOutcomeError(reason, { cause });
+}
+
+/** @internal Returns false if a condition failed, or if the write was applied but is no longer in effect. */
+export function falseIfConflict(error: unknown): false {
+  const cause = error instanceof UnknownOutcomeError ? error.cause : error;
+  if (cause instanceof ConditionFailedError) return false;
+  throw error;
 }
 
 /** @internal The message of anything that was thrown. Errors of dual-stack connections only have a code. */

@@ -84,7 +84,9 @@ function encodeResult(status: number, reply: Operation, change?: Operation | "de
 function encodeFailure(error: unknown): Buffer {
   const isRefusal = error instanceof RefusedError && STATUSES.includes(error.status);
   const message = isRefusal ? error.message : `The handler failed: ${describe(error)}`;
-  return encodeResult(isRefusal ? error.status : 500, content(text, message.slice(0, 1000)));
+  // The cut may split a surrogate pair, which the round trip through UTF-8 replaces.
+  const reason = Buffer.from(message.slice(0, 1000)).toString();
+  return encodeResult(isRefusal ? error.status : 500, content(text, reason));
 }
 
 function parseJob(page: Buffer): Job | undefined {
@@ -195,7 +197,10 @@ export function send<T, Result>(
     if (checkText(type, "type") === "") throw new TypeError("The type must not be empty.");
     const operation = new Operation(Code.send, map.id, key).withPointer(type).withOptions({ concern });
     if (answer === "ack") operation.with({ range: encodeRange(0, 1) });
-    return body === undefined ? operation.withBytes(EMPTY) : operation.withValue(codec, body);
+    if (body === undefined) return operation.withBytes(EMPTY);
+    // Labelled as JSON, the string "1" would reach a worker that uses HTTP in the same form as the text 1.
+    const isString = codec === json && typeof body === "string";
+    return isString ? operation.withValue(text, json.encode(body) as string) : operation.withValue(codec, body);
   };
   const toResult = (reply: Reply): Result =>
     answer === "ack" ? (undefined as Result) : decodeMessage(codec, key, found(reply).copy());

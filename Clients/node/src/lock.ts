@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
-import { ConditionFailedError, KVError } from "./errors";
+import { ConditionFailedError, falseIfConflict, KVError } from "./errors";
 import type { KVMap } from "./map";
 import { checkInteger, Code, encodeRange, Operation, parseRevision } from "./operation";
 import type { CallOptions, Revision } from "./options";
@@ -69,11 +69,6 @@ export class Lock {
       }
     }
   }
-}
-
-function falseIfConflict(error: unknown): false {
-  if (error instanceof ConditionFailedError) return false;
-  throw error;
 }
 
 /** @internal */

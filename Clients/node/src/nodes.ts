@@ -11,6 +11,11 @@ export interface Address {
 }
 
 const NO_ID = "0".repeat(32);
+/**
+ * Connections that must reach a new cluster, with none to the old one in between, before the client follows it. Behind
+ * a load balancer, a node that has just restarted may be a cluster of its own for a moment.
+ */
+const SIGHTINGS_BEFORE_NEW_CLUSTER = 3;
 
 function address(host: string, port: number, node?: string): Address {
   return { host, port, name: host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`, node };
@@ -29,6 +34,7 @@ export class Nodes {
   cluster = "";
   private nameHash = 0;
   private lastNode = "";
+  private sightings = 0;
   /** The id of a node that seemed cut off. It is rejected once, so that another address gets a try. */
   shunned = "";
   private learned: Address[] = [];
@@ -86,14 +92,17 @@ export class Nodes {
    */
   admit(address: Address, { cluster, node, nameHash }: Welcome): string | undefined {
     if (cluster === NO_ID) return "The node has not joined a cluster yet.";
+    if (cluster === this.cluster) this.sightings = 0;
     if (node === this.shunned) {
       this.shunned = "";
       return "The node cannot reach its cluster.";
     }
     if (this.cluster !== "" && cluster !== this.cluster) {
       const isRestart = nameHash === this.nameHash && address.node === undefined && this.haveAllFailed;
-      if (!isRestart || !this.followsNewCluster) return "The node belongs to another cluster.";
-      this.learned = [];
+      if (!isRestart || !this.followsNewCluster || ++this.sightings < SIGHTINGS_BEFORE_NEW_CLUSTER) {
+        return "The node belongs to another cluster.";
+      }
+      [this.learned, this.sightings] = [[], 0];
     }
     [this.cluster, this.nameHash, this.lastNode] = [cluster, nameHash, node];
     this.failed.clear();
@@ -106,17 +115,24 @@ export class Nodes {
   /** Takes the members and owners from a reply to the ring operation. */
   learn(ring: Buffer): void {
     if (ring.readUInt16LE(10) === 0 || ring.toString("hex", 16, 32) !== this.cluster) return;
-    [this.learned, this.members, this.member] = [[], [], { node: "", index: -1 }];
+    [this.members, this.member] = [[], { node: "", index: -1 }];
+    const addresses: (Address | undefined)[] = [];
     let at = 32;
     for (let count = ring.readUInt16LE(8); count > 0; count--, at += padded(36 + ring[at + 35])) {
       const node = ring.toString("hex", at, at + 16);
       this.members.push(node);
       const ip = ring.toString("hex", at + 16, at + 32);
-      if (!this.usesLearned || ip === NO_ID) continue;
       const isIPv4 = ip.startsWith("00000000000000000000ffff");
       const host = isIPv4 ? ring.subarray(at + 28, at + 32).join(".") : ip.replace(/(.{4})(?!$)/g, "$1:");
-      this.learned.push(address(host, ring.readUInt16LE(at + 32), node));
+      addresses.push(ip === NO_ID ? undefined : address(host, ring.readUInt16LE(at + 32), node));
     }
     this.owners = Uint16Array.from({ length: 1024 }, (_, partition) => ring.readUInt16LE(at + 2 * partition));
+    // Advertised addresses follow if any node has one.
+    at += 2 * 1024;
+    for (let index = 0; index < addresses.length && at < ring.length; index++, at += 1 + ring[at]) {
+      const match = /^\[?(.+?)\]?:(\d+)$/.exec(ring.toString("utf8", at + 1, at + 1 + ring[at]));
+      if (match) addresses[index] = address(match[1], Number(match[2]), this.members[index]);
+    }
+    this.learned = this.usesLearned ? addresses.flatMap((known) => known ?? []) : [];
   }
 }

@@ -1,4 +1,4 @@
-import { ConditionFailedError } from "./errors";
+import { falseIfConflict } from "./errors";
 import type { KVMap } from "./map";
 
 /** The part of a session that the store looks at. */
@@ -66,11 +66,7 @@ export function sessionStore<Base extends object>(
 
 /** Stores the cookie's new expiry, without overwriting concurrent changes or reviving a destroyed session. */
 async function extend(map: KVMap<unknown>, id: string, { cookie }: StoredSession, ttl: number): Promise<void> {
-  try {
-    await map.setAt(id, "/cookie", cookie ?? {}, { ttl, if: "present" });
-  } catch (error) {
-    if (!(error instanceof ConditionFailedError)) throw error;
-  }
+  await map.setAt(id, "/cookie", cookie ?? {}, { ttl, if: "present" }).catch(falseIfConflict);
 }
 
 /** Calls back outside the promise chain, so that an exception of the callback does not become a rejection. */

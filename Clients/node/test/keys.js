@@ -69,6 +69,28 @@ test("large integers stay exact", async (t) => {
   assert.equal(await map.increment("n", BigInt(2)), -large);
 });
 
+test("large numbers stay numbers", async (t) => {
+  const map = await newMap(t);
+  const value = [2 ** 53, 2 ** 60, -1e20, { both: [BigInt(2 ** 60), 2 ** 60] }, ",12345678901234567890"];
+  for (const part of [value, ...value]) {
+    await map.set("k", part);
+    assert.deepEqual(await map.get("k"), part);
+  }
+});
+
+test("text that UTF-8 cannot represent is rejected instead of being altered", async (t) => {
+  const kv = await client(t);
+  const map = kv.map(unique(), kvd.text);
+  await assert.rejects(map.set("k", "\ud83d"), TypeError);
+  await kv.map(map.name, kvd.bytes).set("k", Buffer.from([0x22, 0xff, 0x22]));
+  await assert.rejects(map.get("k"), kvd.DecodeError);
+  await assert.rejects(kv.map(map.name).get("k"), kvd.DecodeError);
+  await map.set("k", "\ufeff\ufffd");
+  assert.equal(await map.get("k"), "\ufeff\ufffd");
+  map.handle("t", () => Promise.reject(new kvd.RefusedError(409, `a${"😀".repeat(600)}`)), { concurrency: 1 });
+  await assert.rejects(map.send("k", "t"), { status: 409 });
+});
+
 test("times to live are set, kept and extended", async (t) => {
   const map = await newMap(t);
   const minutes = async (key) => Math.round(((await map.entry(key)).expires - Date.now()) / 60000);
