@@ -144,6 +144,8 @@ def test_a_bulk_write_that_was_applied_in_part_is_completed(connect, proxy, spac
 def test_a_client_reads_its_writes_on_a_node_that_lags(connect, proxy, space):
     values = connect(proxy.address).map(space)
     old, new = values.set("k", "old"), values.set("k", "new")
+    with pytest.raises(kvd.RefusedError):
+        values.get_at("k", "not a pointer")
     assert values.get("k") == "new" and f"min-revision={new}".encode() in proxy.requests[-1]
     for lagging in f'{{"status":200,"etag":"{old}","value":"0"}}', '{"status":404,"detail":"None"}':
         proxy.on_response = replace_once(b'[{"status"', response(200, f"[{lagging}]".encode()))

@@ -58,9 +58,11 @@ class KeyOperations(Generic[V]):
                                             minimum="&min-revision=" + written.rstrip("!"))
             if response.status != 400:
                 return response
+        response = yield from core.call("GET", path, query, deadline, lane, headers, is_grouped=True)
+        if written and response.status != 400:
             # A new mode has moved the key to another partition.
             core.writes.forget(self.name, key)
-        return (yield from core.call("GET", path, query, deadline, lane, headers, is_grouped=True))
+        return response
 
     def _write(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
                condition: Condition | None = None, body: bytes = b"", headers: str = "") -> Op[Response]:
