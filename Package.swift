@@ -23,6 +23,10 @@ let tested: [SwiftSetting] =
 let inlined =
   tested + [.unsafeFlags(["-enable-cmo-everything"], isTested ? nil : .when(configuration: .release))]
 
+/// With that option, Swift 6.3 emits identical specializations of standard library functions as strong symbols in each
+/// module. Every product that links one of these modules also links ServerWire, which passes this on.
+let inlinedLinking: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--allow-multiple-definition"])]
+
 /// For modules that are not on the path of a request: optimizing for size compiles faster.
 let cold: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
@@ -61,7 +65,7 @@ let rest: [Target] = [
       .target(name: "TLS", condition: .when(traits: ["TLSSupport"])),
     ],
     swiftSettings: settings + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
-  .target(name: "ServerWire", dependencies: ["Wire"], swiftSettings: inlined),
+  .target(name: "ServerWire", dependencies: ["Wire"], swiftSettings: inlined, linkerSettings: inlinedLinking),
   .target(name: "Basics", dependencies: ["ServerWire", "Wire"], swiftSettings: inlined),
   .target(name: "Topology", dependencies: ["Basics", "ServerWire", "Wire"], swiftSettings: inlined),
   .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested + cold),
