@@ -24,18 +24,19 @@ extension Keyspace {
     }
   }
 
-  /// Starts a new or replaced log at the chunk's position. Returns the resulting settings.
+  /// Starts an empty or replaced log at the chunk's position. Returns the resulting settings.
   private mutating func begin(_ chunk: LogPiece, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> LogSettings
   {
     let old = logSettings(key, shard)
-    let isNew = old == LogSettings() && shard.store.messageLog(key.name, in: key.partition) == nil
-    guard isNew || chunk.replaces else { return old }
     let end = end(of: key, old, shard)
-    var settings = LogSettings()
-    // Stored positions continue after those of the replaced messages.
-    settings.base = max(chunk.base, end > chunk.position ? end - chunk.position : 0)
+    // No message was appended since the log was created or deleted. It may have settings.
+    let isEmpty = end == old.base + 1
+    guard isEmpty || chunk.replaces else { return old }
+    var settings = old
+    // Stored positions continue after those of earlier messages.
+    settings.base = max(chunk.base, chunk.replaces ? end - min(end, chunk.position) : old.base)
     settings.first = settings.base + chunk.position
-    (settings.messages, settings.age, settings.bytes) = chunk.limits
+    if chunk.replaces || !old.hasLimits { (settings.messages, settings.age, settings.bytes) = chunk.limits }
     // This may be a retry after the replaced messages were freed.
     guard settings != old else { return old }
     try put(settings, key, &shard)
