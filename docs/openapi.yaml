@@ -2041,10 +2041,11 @@ components:
       name: ttl
       in: query
       description: |
-        Time to live: a positive integer with the unit ms, s (the default), m, h or d. At most 10^15 ms.
+        Time to live: a positive integer with the unit ms, s (the default), m, h or d. At most 10^15 ms. With `none`,
+        a new value doesn't get its map's default.
       schema:
         type: string
-        pattern: '^0*[1-9][0-9]*([mM][sS]|[smhdSMHD])?$'
+        pattern: '^(none|0*[1-9][0-9]*([mM][sS]|[smhdSMHD])?)$'
     w:
       name: w
       in: query

@@ -171,7 +171,11 @@ package enum KeyRequest {
       words.answer = level
       return
     }
-    if name.equals("ttl") {
+    if name.equals("ttl"), value.equals("none") {
+      guard operation.pointee.kind.takesTimeToLive else { throw .needlessTimeToLive }
+      try read(bound: name, value, operation, &shard)
+      words.hasTimeToLive = true
+    } else if name.equals("ttl") {
       guard let milliseconds = value.asDuration, milliseconds > 0 else {
         throw .badTimeToLive
       }
@@ -212,14 +216,16 @@ package enum KeyRequest {
     }
   }
 
-  /// Parses a counter's bounds, or whether an existing key's time to live is renewed.
+  /// Parses a counter's bounds, `ttl=none`, or whether an existing key's time to live is renewed.
   private static func read(
     bound name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>,
     _ shard: inout Shard
   ) throws(Problem) {
     guard shard.cluster.permits(.bounds) else { throw .needs(.bounds) }
     var bounds = operation.pointee.options.bounds ?? FrameBounds()
-    if name.equals("renew") {
+    if name.equals("ttl") {
+      bounds.isLasting = true
+    } else if name.equals("renew") {
       guard let flag = value.asBoolean else { throw .badRenewal }
       bounds.keepsExpiry = !flag
     } else {
