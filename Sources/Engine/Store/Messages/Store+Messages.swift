@@ -252,5 +252,7 @@ extension Store {
 
 extension RecordView {
   /// Of a message: its position in its log.
-  package var messagePosition: UInt64 { UInt64(littleEndian: key.baseAddress!.loadUnaligned(as: UInt64.self)) }
+  @inlinable package var messagePosition: UInt64 {
+    UInt64(littleEndian: key.baseAddress!.loadUnaligned(as: UInt64.self))
+  }
 }
