@@ -16,6 +16,8 @@ struct ZoneOutages {
   var phase = Phase.settling
   /// When the cluster was last seen unsettled.
   var unsettled: UInt64 = 0
+  /// When a node was last told to leave.
+  var lastLeave: UInt64 = 0
   /// When each partition last accepted writes during the current outage.
   var writable: [UInt64] = []
 
@@ -104,6 +106,7 @@ extension World {
     guard staying.count > 1, staying.contains(number) else { return }
     report.faults.leaves += 1
     trace.add(now, name(number), "wants to leave")
+    outages.lastLeave = now
     hosts[number].control!.leave()
   }
 
@@ -111,10 +114,13 @@ extension World {
     let zone = options.zones[chance.below(options.hosts)]
     let lost = hosts.indices.filter { options.zones[$0] == zone }
     // Voters change one at a time, so for a moment their number is even, and one zone may have half of them.
+    // It has more if a voter has just left, and the newcomer that is to replace it has not caught up yet.
+    let isReplacing = now < outages.lastLeave + World.second / 2
     let ids = lost.compactMap { hosts[$0].control?.id }
     for number in running {
       let voters = hosts[number].control!.voters
-      if !voters.isEmpty, 2 * voters.count(where: ids.contains) == voters.count { return }
+      let share = 2 * voters.count(where: ids.contains)
+      if !voters.isEmpty, share == voters.count || share > voters.count && isReplacing { return }
     }
     report.faults.zoneLosses += 1
     if isMoving { report.faults.zoneLossesInMoves += 1 }
