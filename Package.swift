@@ -19,13 +19,14 @@ let tested: [SwiftSetting] =
   ]
 
 /// For the small modules that the engine calls per request: other modules may inline and specialize all their code, as
-/// if it were their own. KVClient depends on none of them.
-let inlined =
-  tested + [.unsafeFlags(["-enable-cmo-everything"], isTested ? nil : .when(configuration: .release))]
+/// if it were their own. KVClient depends on none of them. Together with `-enable-testing` this does not link.
+let inlined = tested + [.unsafeFlags(["-enable-cmo-everything"], .when(configuration: .release))]
 
 /// With that option, Swift 6.3 emits identical specializations of standard library functions as strong symbols in each
 /// module. Every product that links one of these modules also links ServerWire, which passes this on.
-let inlinedLinking: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--allow-multiple-definition"])]
+let inlinedLinking: [LinkerSetting] = [
+  .unsafeFlags(["-Xlinker", "--allow-multiple-definition"], .when(configuration: .release))
+]
 
 /// For modules that are not on the path of a request: optimizing for size compiles faster.
 let cold: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
@@ -71,8 +72,9 @@ let rest: [Target] = [
   .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested + cold),
   .target(name: "Engine", dependencies: foundation, swiftSettings: tested),
   .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: tested),
+  .target(name: "Node", dependencies: foundation + ["ControlPlane", "KVClientCore"], swiftSettings: tested + cold),
   .target(
-    name: "Simulator", dependencies: foundation + ["ControlPlane", "Endpoints", "Engine", "KVClientCore"],
+    name: "Simulator", dependencies: foundation + ["ControlPlane", "Endpoints", "Engine", "KVClientCore", "Node"],
     swiftSettings: tested),
   .executableTarget(
     name: "simulate", dependencies: foundation + ["ControlPlane", "Engine", "Reactor", "Simulator"],
@@ -94,8 +96,8 @@ let rest: [Target] = [
   .target(
     name: "Server",
     dependencies: foundation + [
-      "CDashboard", "CSodium", "CommandSupport", "ControlPlane", "Endpoints", "Engine", "Reactor", "TLS",
-      argumentParser,
+      "CDashboard", "CSodium", "CommandSupport", "ControlPlane", "Endpoints", "Engine", "KVClientCore", "Node",
+      "Reactor", "TLS", argumentParser,
       .product(name: "Logging", package: "swift-log"),
     ],
     swiftSettings: settings),
@@ -114,6 +116,7 @@ let rest: [Target] = [
   .testTarget(name: "TLSTests", dependencies: ["TLS"], swiftSettings: settings),
   .testTarget(name: "CommandSupportTests", dependencies: ["CommandSupport"], swiftSettings: settings),
   .testTarget(name: "CommandsTests", dependencies: ["Commands"], swiftSettings: settings),
+  .testTarget(name: "NodeTests", dependencies: ["Node"], swiftSettings: settings),
   .testTarget(name: "ServerTests", dependencies: ["Server"], swiftSettings: settings),
   .testTarget(name: "ClusterTestSupport", dependencies: ["ControlPlane"], swiftSettings: settings),
   .testTarget(name: "BasicsTests", dependencies: ["Basics"], swiftSettings: settings),

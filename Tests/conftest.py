@@ -8,6 +8,7 @@ import pytest
 
 import timing
 from cluster import Cluster
+from data_directories import Site, kill
 from namespaces import Network, require_network
 from node import BACKENDS, BINARY, Node, io_uring_refusal
 from programs import build
@@ -128,6 +129,13 @@ def cluster(network, io):
 
 
 _numbers = itertools.count(1)
+
+
+@pytest.fixture
+def site(io, tmp_path):
+    site = Site(io, tmp_path)
+    yield site
+    kill(site.started)
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import KVClientCore
 import Reactor
+import ServerWire
 import Wire
 
 /// A command that reports its errors on standard error and exits with 1.
@@ -64,9 +65,4 @@ extension HTTPResponse {
       return try read(document)
     }
   }
-}
-
-/// The explanation in the body of an error.
-package func problemDetail(_ body: [UInt8]) -> String {
-  body.withUnsafeBytes { JSONValue.string("detail", in: $0) } ?? String(decoding: body, as: UTF8.self)
 }

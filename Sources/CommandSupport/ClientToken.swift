@@ -23,12 +23,9 @@ package enum ClientToken {
   /// The environment variable that holds the token.
   package static let variable = "KVD_TOKEN"
   package static let fileVariable = "KVD_TOKEN_FILE"
-  /// What a node sends to itself instead. It is set before the thread starts that reads it.
-  package nonisolated(unsafe) static var ofNode: [UInt8]?
 
   /// The token; empty if there is none.
   package static func current() throws(ClientFailure) -> [UInt8] {
-    if let ofNode { return ofNode }
     if let text = getenv(variable).map({ String(cString: $0) }), !text.isEmpty { return try checked(Array(text.utf8)) }
     guard let path = getenv(fileVariable).map({ String(cString: $0) }), !path.isEmpty else { return [] }
     guard let bytes = readFile(path, limit: TokenFile.maximumCount + 1) else {

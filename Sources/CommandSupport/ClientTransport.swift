@@ -8,8 +8,6 @@ import Wire
 package enum ClientTLS {
   /// The environment variables that configure TLS.
   package static let variables = ["KVD_CA_FILE", "KVD_CERT_FILE", "KVD_KEY_FILE", "KVD_SERVER_NAME"]
-  /// What a node with a certificate uses for requests to itself. Set before the threads start that read it.
-  package nonisolated(unsafe) static var ofNode: TLSContext?
 
   /// The certificate files that the variables name.
   package static let files = ClientFiles(
@@ -67,7 +65,6 @@ final class ClientTransport {
 
   private static func makeSession(_ address: String, usesTLS: Bool) throws -> TLSSession? {
     do throws(TLSError) {
-      if let context = ClientTLS.ofNode { return try TLSSession(connecting: context) }
       guard usesTLS else { return nil }
       return try TLSSession(connecting: ClientTLS.files.context(), serverName: ClientTLS.name(for: address))
     } catch {

@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import KVClientCore
 import Reactor
+import ServerWire
 
 /// The URL of an HTTP request.
 package struct Target {
@@ -18,7 +19,7 @@ package struct Target {
     let slash = rest.firstIndex(of: "/") ?? rest.endIndex
     let authority = String(rest[..<slash])
     address = authority.contains(":") ? authority : authority + (usesTLS ? ":443" : ":80")
-    path = slash == rest.endIndex ? "/" : Target.encode(rest[slash...].utf8) { $0 > 32 && $0 < 127 }
+    path = slash == rest.endIndex ? "/" : URLText.encode(rest[slash...].utf8) { $0 > 32 && $0 < 127 }
   }
 
   /// What follows `http://`, in letters of any case; nil if the text doesn't begin with it.
@@ -31,27 +32,6 @@ package struct Target {
     guard let rest = withoutScheme(text) else { return text }
     let authority = String(rest.prefix { $0 != "/" })
     return authority.contains(":") ? authority : authority + ":80"
-  }
-
-  /// Percent-encodes what a path can't hold, or a word of a query; slashes stay.
-  package static func encode(_ key: String, inQuery: Bool = false) -> String {
-    let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-    let plain = Swift.Set((letters + "0123456789-._~/:@!$'()*," + (inQuery ? "" : "&+;=")).utf8)
-    return encode(key.utf8) { plain.contains($0) }
-  }
-
-  /// Percent-encodes all bytes but the plain ones.
-  package static func encode(_ bytes: some Sequence<UInt8>, isPlain: (UInt8) -> Bool) -> String {
-    let digits = Array("0123456789ABCDEF".utf8)
-    var encoded: [UInt8] = []
-    for byte in bytes {
-      if isPlain(byte) {
-        encoded.append(byte)
-      } else {
-        encoded += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
-      }
-    }
-    return String(decoding: encoded, as: UTF8.self)
   }
 
   /// Sends one request over a connection of its own, and reads the response to its end.

@@ -2,6 +2,7 @@ import CommandSupport
 import Glibc
 import KVClientCore
 import Reactor
+import ServerWire
 import Wire
 
 /// Sends idempotent operations on distinct keys with `POST /v1/batch`, and retries those that fail temporarily.

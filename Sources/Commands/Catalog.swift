@@ -1,6 +1,7 @@
 import ArgumentParser
 import CommandSupport
 import KVClientCore
+import ServerWire
 import Wire
 
 /// The arguments of `kvd maps` and `kvd logs`.
@@ -14,7 +15,7 @@ struct CatalogOptions: ParsableArguments {
   /// - Parameter cells: returns the table's row for an element.
   func print(_ resource: String, header: [String], cells: (JSONValue) -> [String]) throws {
     let node = try connection.address()
-    let path = "/v1/\(resource)?prefix=" + Target.encode(prefix ?? "", inQuery: true)
+    let path = "/v1/\(resource)?prefix=" + URLText.encode(prefix ?? "", inQuery: true)
     var rows = [header]
     var warnings: [String] = []
     var query: String? = ""
@@ -31,7 +32,7 @@ struct CatalogOptions: ParsableArguments {
         while let warning = notices?.next()?.plainText {
           if !warnings.contains(warning) { warnings.append(warning) }
         }
-        return page["next"]?.plainText.map { "&after=" + Target.encode($0, inQuery: true) }
+        return page["next"]?.plainText.map { "&after=" + URLText.encode($0, inQuery: true) }
       }
     }
     if !json { try StandardOutput.show(Array(CatalogOptions.table(rows).utf8)) }

@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandSupport
 import Glibc
 import KVClientCore
+import ServerWire
 import Wire
 
 /// The arguments that select one key.
@@ -24,9 +25,9 @@ struct KeyOptions: ParsableArguments {
     guard !isURL || connection.node == nil else {
       throw ValidationError("--node cannot be combined with a URL. If \"\(key)\" is a key, add --map default.")
     }
-    var url = try isURL ? key : connection.address().url + (map.map(mapPath) ?? "") + "/" + Target.encode(key)
+    var url = try isURL ? key : connection.address().url + (map.map(mapPath) ?? "") + "/" + URLText.encode(key)
     for case (let name, let value?) in query {
-      url += "\(url.contains("?") ? "&" : "?")\(name)=\(Target.encode(value, inQuery: true))"
+      url += "\(url.contains("?") ? "&" : "?")\(name)=\(URLText.encode(value, inQuery: true))"
     }
     let target = try Target(url)
     let response = try target.request(method, body: body, fields: fields)

@@ -1,6 +1,7 @@
 import ArgumentParser
 import CommandSupport
 import KVClientCore
+import ServerWire
 import Wire
 
 /// Lists the keys of a map page by page, in no particular order.
@@ -13,7 +14,7 @@ struct KeyListing {
 
   init(_ node: NodeAddress, map: String, prefix: String, pageSize: Int = 10_000) throws {
     self.node = node
-    path = try mapPath(map) + "?prefix=" + Target.encode(prefix, inQuery: true)
+    path = try mapPath(map) + "?prefix=" + URLText.encode(prefix, inQuery: true)
     options = "&order=hash&limit=\(pageSize)"
   }
 
@@ -21,7 +22,7 @@ struct KeyListing {
   mutating func nextPage() throws -> [[UInt8]]? {
     guard let after = cursor else { return nil }
     let target = try node.target(
-      path + options + (after.isEmpty ? "" : "&after=" + Target.encode(after, inQuery: true)))
+      path + options + (after.isEmpty ? "" : "&after=" + URLText.encode(after, inQuery: true)))
     let response = try Retry.untilAnswered(wasReached: !after.isEmpty) { try target.request("GET") }
     if response.status == 400, after.isEmpty, !options.isEmpty {
       // The node is older than 0.3.0, or its limits.listingKeys is lower.

@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandSupport
 import Glibc
 import Reactor
+import ServerWire
 import Wire
 
 /// `kvd log`: appends to ordered logs and follows them.
@@ -149,7 +150,7 @@ extension Target {
   /// A log of a node.
   static func log(_ name: String, _ query: String, at node: NodeAddress) throws -> Target {
     // The node refuses a name with any other character, which must not become a part of the path or query instead.
-    let encoded = Target.encode(name.utf8) { $0 > 32 && $0 < 127 && !"/?#%".utf8.contains($0) }
+    let encoded = URLText.encode(name.utf8) { $0 > 32 && $0 < 127 && !"/?#%".utf8.contains($0) }
     return try node.target("/v1/logs/\(encoded)\(query)")
   }
 }

@@ -3,6 +3,7 @@ import CommandSupport
 import Glibc
 import KVClientCore
 import Reactor
+import ServerWire
 
 /// `kvd watch`: prints the keys of a map, and then its changes.
 struct Watch: ClientCommand {
@@ -22,8 +23,8 @@ struct Watch: ClientCommand {
 
   func execute() throws {
     let node = try connection.address()
-    var path = "/v1/watch?map=" + Target.encode(name ?? map ?? "default", inQuery: true)
-    path += "&prefix=" + Target.encode(prefix ?? "", inQuery: true)
+    var path = "/v1/watch?map=" + URLText.encode(name ?? map ?? "default", inQuery: true)
+    path += "&prefix=" + URLText.encode(prefix ?? "", inQuery: true)
     if now { path += "&from=now" }
     if keys { path += "&values=false" }
     var last: String?

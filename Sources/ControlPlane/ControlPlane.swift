@@ -349,7 +349,7 @@ package final class ControlPlane {
     switch beacon.body {
     case .hello(let hello):
       let before = discovery.outdatedBy?.level
-      if beacon.cluster != .none, let choice = hello.notes.offer { discovery.snapshots.note(ranksOf: choice, address) }
+      if beacon.cluster != .none, let choice = hello.notes.offer { discovery.snapshots.note(choice: choice, address) }
       discovery.receive(hello: hello, from: beacon.source, address, cluster: beacon.cluster, now, &chance)
       if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster {
         follow(hello, from: beacon.source, now)

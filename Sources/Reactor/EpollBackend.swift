@@ -376,6 +376,14 @@ struct EpollBackend: ~Copyable {
     }
   }
 
+  mutating func adopt(_ descriptor: Int32) -> SocketID? {
+    guard let index = common.sockets.insert(descriptor, flags: []) else { return nil }
+    let slot = common.sockets.slot(at: Int(index))
+    _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
+    watch(slot, index)
+    return SocketID(index: index, generation: slot.pointee.generation)
+  }
+
   mutating func connect(_ descriptor: Int32, _ address: SocketAddress) -> SocketID? {
     guard let index = common.sockets.insert(descriptor, flags: .connecting) else { return nil }
     let slot = common.sockets.slot(at: Int(index))

@@ -174,6 +174,13 @@ package struct Loop: ~Copyable {
     epoll!.pointee.common.setTarget(open(socket), memory, count)
   }
 
+  /// Takes over a connected stream socket and starts to receive. Closes it and returns nil if no slot is left.
+  package mutating func adopt(_ descriptor: Int32) -> SocketID? {
+    let socket = if let uring { uring.pointee.adopt(descriptor) } else { epoll!.pointee.adopt(descriptor) }
+    if socket == nil { Glibc.close(descriptor) }
+    return socket
+  }
+
   /// Starts a TCP connection with TCP_NODELAY. `.connected` or `.failed` follows, even if it is refused at once.
   ///
   /// - Parameters:

@@ -405,6 +405,13 @@ struct UringBackend: ~Copyable {
     }
   }
 
+  mutating func adopt(_ descriptor: Int32) -> SocketID? {
+    guard let index = common.sockets.insert(descriptor, flags: []) else { return nil }
+    let slot = common.sockets.slot(at: Int(index))
+    armReceive(slot, index)
+    return SocketID(index: index, generation: slot.pointee.generation)
+  }
+
   mutating func connect(_ descriptor: Int32, _ address: SocketAddress) -> SocketID? {
     guard let index = common.sockets.insert(descriptor, flags: .connecting) else { return nil }
     let slot = common.sockets.slot(at: Int(index))

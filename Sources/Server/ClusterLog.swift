@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Node
 import Reactor
 import ServerWire
 import Topology
@@ -15,33 +16,8 @@ struct ClusterLog {
     self.identity = identity
   }
 
-  /// This node has asked to leave.
-  func leaving() { line(.info, "leaving the cluster", "LEAVING", []) }
-
-  /// It waits for others to take what it has.
-  func waits(_ departure: Departure, hasLeader: Bool) {
-    line(
-      hasLeader ? .notice : .warning, departure.sentence(hasLeader: hasLeader), "LEAVING",
-      ClusterLog.fields(departure) + [("rate", "\(departure.rate)")])
-  }
-
-  /// It ends before they have; `departure` is nil if nobody knows what they lack.
-  func gaveUp(_ departure: Departure?) {
-    line(
-      .error, "stopped before other nodes had all of this node's data: the rest is lost", "GIVENUP",
-      departure.map(ClusterLog.fields) ?? [])
-  }
-
-  private static func fields(_ departure: Departure) -> [(String, String)] {
-    [
-      ("partitions", "\(departure.partitions)"), ("keys", "\(departure.keys)"), ("bytes", "\(departure.bytes)"),
-    ]
-  }
-
-  /// It was cut off for as long as the operator said.
-  func isolated(milliseconds: UInt64) {
-    line(.error, "cut off from the cluster for too long", "ISOLATED", [("seconds", "\(milliseconds / 1000)")])
-  }
+  /// Writes a line of the node.
+  func write(_ entry: LogLine) { line(entry.level, entry.message, entry.type, entry.fields) }
 
   /// Writes an event of the control plane.
   func write(_ event: ClusterEvent, _ control: borrowing ControlPlane) {

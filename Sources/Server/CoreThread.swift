@@ -3,6 +3,7 @@ import ControlPlane
 import Endpoints
 import Engine
 import Glibc
+import Node
 import Reactor
 import Synchronization
 import Topology
@@ -24,8 +25,8 @@ struct CoreThread: ~Copyable {
   private var stopRequest = StopRequest()
   /// The node leaves its cluster: it wants to know what this core has at stake.
   private var isLeaving = false
-  /// The control plane; of core 0 alone.
-  private var cluster: ClusterNode?
+  /// The node with its control plane; of core 0 alone.
+  private var cluster: NodeDriver?
   /// When the control plane wants its turn (monotonic nanoseconds): 0 once it took something in, `.max` on other cores.
   private var clusterDeadline = UInt64.max
   /// Since when it has been left for a turn without answers; 0 once it had one. And for how long it may be.
@@ -63,11 +64,11 @@ struct CoreThread: ~Copyable {
   mutating func add(_ signals: borrowing SignalSource) { loop.add(signals) }
 
   /// Has this core run the control plane.
-  mutating func take(_ control: ControlPlane, _ datagrams: consuming DatagramSocket) throws {
+  mutating func take(_ node: Node, disk: DiskThread?, _ datagrams: consuming DatagramSocket) throws {
     let sockets = try ClusterSockets(datagrams, shared.settings.cluster.discovery, &loop) { [shared] in
       shared.log.write(.notice, $0, [])
     }
-    cluster = ClusterNode(control, shared, sockets)
+    cluster = NodeDriver(node, disk: disk, shared, sockets)
     clusterDeadline = 0
   }
 
@@ -113,10 +114,10 @@ struct CoreThread: ~Copyable {
     if now >= monitor.earliest { checkHealth(now) }
     if abs(core.storedBytes - storedBytes) >= 1 << 20 { tellStoredBytes() }
     if let partitionRequests = core.takePartitionRequests() {
-      shared.setPartitionRequests(partitionRequests, core: index)
+      shared.report(.partitionRequests(partitionRequests), core: index)
     }
-    if isLeaving, let departure = core.takeDeparture() { shared.setDeparture(departure, core: index) }
-    if now >= clusterDeadline || (cluster != nil && shared.hasClusterWork) { turnClusterUnlessAnswering(now) }
+    if isLeaving, let departure = core.takeDeparture() { shared.report(.departure(departure), core: index) }
+    if now >= clusterDeadline || (cluster != nil && shared.hasReports) { turnClusterUnlessAnswering(now) }
     if post.count > 1 { sendMail() }
     if now >= forgetsAt {
       forgetsAt = .max
@@ -156,8 +157,8 @@ struct CoreThread: ~Copyable {
 
   @inline(never)
   private mutating func tellStoredBytes() {
-    shared.storedBytes.add(core.storedBytes - storedBytes, ordering: .relaxed)
     storedBytes = core.storedBytes
+    shared.report(.storedBytes(storedBytes), core: index)
   }
 
   /// Sends this core's heartbeat, and tells the control plane about failed links and stalled cores.
@@ -205,11 +206,25 @@ struct CoreThread: ~Copyable {
     case .datagram:
       clusterDeadline = 0
       cluster?.receive(event, &loop, now: Clock.monotonic())
-    case .woken:
-      if cluster != nil { clusterDeadline = 0 }
-      cluster?.woken()
+    case .woken: if cluster != nil { woken() }
     case .connected: core.connected(id)
     case .stale, .readable: break
+    }
+  }
+
+  /// Another thread has something for core 0.
+  @inline(never)
+  private mutating func woken() {
+    clusterDeadline = 0
+    cluster?.woken()
+    for descriptor in shared.takeInternalConnections() {
+      guard !isStopping else {
+        close(descriptor)
+        continue
+      }
+      guard let socket = loop.adopt(descriptor) else { continue }
+      shared.connections.add(1, ordering: .relaxed)
+      core.opened(ConnectionID(index: UInt32(socket.index), generation: socket.generation), isInternal: true)
     }
   }
 
@@ -276,11 +291,12 @@ struct CoreThread: ~Copyable {
       case .pause(let id): loop.pause(SocketID(id))
       case .resume(let id): loop.resume(SocketID(id))
       case .probe(let id): if loop.hasHungUp(SocketID(id)) { core.ended(id, hasUnread: true) }
-      case .askForWrites:
-        shared.wantsWrites.store(true, ordering: .releasing)
-        shared.wakers[0].wake()
-      case .setMap(let bytes, let count): shared.ask(for: Array(UnsafeRawBufferPointer(start: bytes, count: count)))
-      case .giveUp(let node): shared.ask(for: TopologyCommand.removeMember(node).encoded())
+      case .askForWrites: shared.report(.firstWrite, core: index)
+      case .setMap(let bytes, let count):
+        guard let command = try? TopologyCommand(decoding: Array(UnsafeRawBufferPointer(start: bytes, count: count)))
+        else { continue }
+        shared.report(.command(command), core: index)
+      case .giveUp(let node): shared.report(.command(.removeMember(node)), core: index)
       case .receive(let id, let memory, let count): loop.receive(SocketID(id), into: memory, count)
       case .discard(let range): shared.discard(range)
       case .populate(let range): shared.populator.ask(for: range)
@@ -332,9 +348,9 @@ struct CoreThread: ~Copyable {
     case .nothing: break
     case .leave:
       clusterDeadline = 0
-      cluster?.leave(&loop, now: now)
+      cluster?.leave(now: now)
     case .end:
-      cluster?.giveUp()
+      cluster?.abort()
       shared.isHurried.store(true, ordering: .releasing)
       shared.stop(core: index)
       shared.wakeOthers(than: index)

@@ -2,7 +2,9 @@ import ArgumentParser
 import Basics
 import CommandSupport
 import Glibc
+import Node
 import Reactor
+import ServerWire
 
 /// `kvd serve`: runs a node until it is told to stop.
 struct Serve: ParsableCommand {
@@ -48,11 +50,13 @@ struct Serve: ParsableCommand {
       throw ValidationError(error.sentence)
     }
     do {
-      switch try Server(settings).run() {
+      let (ending, http, peer) = try Server(settings).run()
+      switch ending {
       case .stopped: break
+      case .failed(let reason): throw StorageError(reason)
       case .gaveUp: throw ExitCode(Serve.gaveUpExitCode)
       case .isolated: throw ExitCode(Serve.isolatedExitCode)
-      case .beginsAnew(let http, let peer): try Restart.begin(http: http, peer: peer)
+      case .restart: try Restart.begin(http: http, peer: peer)
       }
     } catch let code as ExitCode {
       throw code

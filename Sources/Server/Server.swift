@@ -3,8 +3,11 @@ import CommandSupport
 import ControlPlane
 import Glibc
 import Logging
+import Node
 import Reactor
+import ServerWire
 import Topology
+import Wire
 
 /// One node: everything that is shared by its cores, made before the first of them starts.
 struct Server {
@@ -13,7 +16,7 @@ struct Server {
   init(_ settings: ServerSettings) { self.settings = settings }
 
   /// Runs until a signal says stop; returns after what was in flight is finished.
-  func run() throws -> ServerEnding {
+  func run() throws -> (ending: Node.Ending, http: SocketAddress, peer: SocketAddress) {
     let log = LogSink(level: settings.logLevel, isJSON: settings.logsJSON)
     LoggingSystem.bootstrap { _ in LineLogHandler(sink: log) }
     let logger = Logger(label: "kvd")
@@ -33,7 +36,8 @@ struct Server {
     let peerAddress = peers.listener.address
     let shared = SharedState(settings: settings, log: log, backend: backend.backend, connectionLimit: connections)
     try shared.prepare(plan, base: memory.base)
-    let control = ClusterNode.control(shared, http: address, peer: peerAddress)
+    let id = NodeID(high: shared.nodeID.0, low: shared.nodeID.1)
+    let control = settings.controlPlane(id: id, http: address, peer: peerAddress)
     shared.publish(ClusterView(control))
     for core in 1..<max(1, settings.cores) {
       let another = try Listener.another(like: listener)
@@ -55,35 +59,22 @@ struct Server {
     }
     try TokenWatch.start(shared)
     try CertificateWatch.start(shared)
-    ClientTLS.ofNode = settings.tls.ownContext
-    try DataThread.start(shared, control, http: address)
-    try ServiceNotifier.start(shared, http: address)
+    let disk = try DiskThread(shared, node: id)
+    let node = Node(
+      control, settings: settings.node, disk: disk?.inventory, seed: .random(in: 0 ... .max), now: Clock.monotonic())
+    try ServiceNotifier.start(shared)
     logger.info("listening", metadata: ["http": "\(address)", "peer": "\(peerAddress)"])
-    try shared.runFirst(http: listener, peers: peers, control, signals)
+    try shared.runFirst(http: listener, peers: peers, node, disk: disk, signals)
     shared.join()
     let discarded = shared.keysAtEnd.load(ordering: .acquiring)
-    if shared.endsUnsaved.load(ordering: .acquiring), discarded > 0 {
+    if node.ending == .stopped(discardsData: true), discarded > 0 {
       logger.warning(
         "this is the cluster's last node, so its keys are lost: --data-dir would keep them",
         metadata: ["type": "DISCARDED", "keys": "\(discarded)"])
     }
     logger.info("stopped")
-    if shared.beginsAnew.load(ordering: .acquiring) { return .beginsAnew(http: address, peer: peerAddress) }
-    if shared.hasGivenUp.load(ordering: .acquiring) { return .gaveUp }
-    return shared.isIsolated.load(ordering: .acquiring) ? .isolated : .stopped
+    return (node.ending!, address, peerAddress)
   }
-}
-
-/// Why a node's run ended, in good order.
-enum ServerEnding {
-  /// A signal said so.
-  case stopped
-  /// It was told to end before others had all that it held.
-  case gaveUp
-  /// It was cut off from its cluster for as long as `--exit-when-isolated` says.
-  case isolated
-  /// Its cluster goes on without it: it is to be a new node, on the same addresses.
-  case beginsAnew(http: SocketAddress, peer: SocketAddress)
 }
 
 /// What a node has on its `--peer` address: connections and datagrams.

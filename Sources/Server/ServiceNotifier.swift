@@ -1,6 +1,7 @@
 import Basics
 import CommandSupport
 import Glibc
+import KVClientCore
 import Reactor
 import Topology
 
@@ -10,14 +11,13 @@ enum ServiceNotifier {
   private static var timeout: UInt64 { 300_000_000_000 }
 
   /// Does nothing unless the service manager has named a socket.
-  static func start(_ shared: SharedState, http: SocketAddress) throws {
+  static func start(_ shared: SharedState) throws {
     guard let socket = getenv("NOTIFY_SOCKET").map({ String(cString: $0) }), !socket.isEmpty else { return }
-    let probe = try Target("http://\(http)/readyz")
     let deadline = Clock.monotonic() + timeout
     try Thread.start(name: "kvd-notify") {
       // A node that waits for others must not hold up whoever is about to start them.
-      while shared.newestView()?.view.waiting == nil, Clock.monotonic() < deadline,
-        (try? probe.request("GET", patience: 2, sendsToken: false))?.status != 200
+      while [nil, .verifyingSnapshot].contains(shared.newestView()?.view.waiting), Clock.monotonic() < deadline,
+        !isReady(shared)
       {
         usleep(50_000)
       }
@@ -25,6 +25,17 @@ enum ServiceNotifier {
         shared.log.write(.warning, "can't notify the service manager", [("type", "SETTING"), ("socket", socket)])
       }
     }.detach()
+  }
+
+  private static func isReady(_ shared: SharedState) -> Bool {
+    let request = HTTPRequest("GET", "/readyz", host: "localhost").bytes()
+    guard let connection = InternalConnection(shared, sending: request) else { return false }
+    var response = HTTPResponse()
+    while !response.isComplete {
+      let bytes = connection.receive()
+      guard !bytes.isEmpty, (try? response.receive(bytes)) != nil else { return false }
+    }
+    return response.status == 200
   }
 
   /// - Parameter path: of a datagram socket; a leading `@` stands for the abstract namespace.

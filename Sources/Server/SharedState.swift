@@ -3,6 +3,7 @@ import CommandSupport
 import ControlPlane
 import Engine
 import Glibc
+import Node
 import Reactor
 import Synchronization
 import TLS
@@ -34,35 +35,14 @@ final class SharedState: @unchecked Sendable {
   let leaseEnd = Atomic<UInt64>(0)
   /// What the monotonic clock, in milliseconds, lacks to the cluster's time.
   let clockOffset = Atomic<Int64>(Int64((Clock.realtime() - Clock.monotonic()) / 1_000_000))
-  /// A core has writes that wait for the cluster to note that it takes some.
-  let wantsWrites = Atomic<Bool>(false)
-  /// Settings of maps that clients asked for, and lost members that operators gave up, encoded, at
-  /// most `ClusterLimits.mapRequests`, and whether there are any.
-  private let mapRequests = Mutex<[[UInt8]]>([])
-  let hasMapRequests = Atomic<Bool>(false)
-  /// What each core's partitions want of the control plane, and whether any of it is news.
-  private let partitionRequests = Mutex<[[PartitionRequest]]>([])
-  let hasPartitionRequests = Atomic<Bool>(false)
+  let reports: CoreReports
   let health: CoreHealth
-  /// Bytes of memory that the data of all cores takes, to a mebibyte each.
-  let storedBytes = Atomic<Int>(0)
-  /// What each core has at stake while the node leaves.
-  private let departures: Mutex<[Departure?]>
+  /// Core 0's ends of new internal connections.
+  private let internalConnections = Mutex<[Int32]>([])
   /// The node ends at once: what is in flight isn't finished.
   let isHurried = Atomic<Bool>(false)
-  /// It ended before others had all that it held.
-  let hasGivenUp = Atomic<Bool>(false)
-  /// No member stays, and none has saved a final snapshot; and the keys that the cores had when they ended.
-  let endsUnsaved = Atomic<Bool>(false)
+  /// The keys that the cores had when they ended.
   let keysAtEnd = Atomic<Int>(0)
-  /// How the node's snapshots fare, if it has a data directory.
-  let saving = Mutex<SavingStatus?>(nil)
-  /// See `ControlPlane.restoreObstacle`.
-  let restoreObstacle = Mutex<String?>(nil)
-  /// Once stopped, the process starts again as a new node.
-  let beginsAnew = Atomic<Bool>(false)
-  /// The node stops since it was cut off for too long.
-  let isIsolated = Atomic<Bool>(false)
 
   // Written before the first thread starts, taken by the thread that owns them.
   private var posts: [CorePost] = []
@@ -76,7 +56,7 @@ final class SharedState: @unchecked Sendable {
     tls = TLSState(settings.tls.certificates?.context)
     self.backend = backend
     self.connectionLimit = connectionLimit
-    departures = Mutex([Departure?](repeating: nil, count: settings.cores))
+    reports = CoreReports(cores: settings.cores)
     health = CoreHealth(cores: settings.cores)
     var random = SystemRandomNumberGenerator()
     nodeID = (random.next(), random.next())
@@ -140,12 +120,13 @@ final class SharedState: @unchecked Sendable {
 
   /// Runs the first core on this thread; it also gets the signals.
   func runFirst(
-    http: consuming Listener, peers: consuming PeerSockets, _ control: ControlPlane, _ signals: borrowing SignalSource
+    http: consuming Listener, peers: consuming PeerSockets, _ node: Node, disk: DiskThread?,
+    _ signals: borrowing SignalSource
   ) throws {
     var thread = try coreThread(0)
     thread.add(signals)
     let peer = peers.listener
-    try thread.take(control, peers.datagrams)
+    try thread.take(node, disk: disk, peers.datagrams)
     thread.run(http: http, peer: peer)
   }
 
@@ -189,63 +170,27 @@ final class SharedState: @unchecked Sendable {
     view.withLock { view in view.map { ($0, viewNumber.load(ordering: .acquiring)) } }
   }
 
-  /// Takes what a core's partitions want, all of it, for core 0.
-  func setPartitionRequests(_ new: [PartitionRequest], core: Int) {
-    partitionRequests.withLock { partitionRequests in
-      while partitionRequests.count <= core { partitionRequests.append([]) }
-      partitionRequests[core] = new
-    }
-    hasPartitionRequests.store(true, ordering: .releasing)
-    if core != 0 { wakers[0].wake() }
+  /// Passes a report of a core to the node.
+  func report(_ report: CoreReport, core: Int) {
+    reports.add(report, core: core)
+    if core != 0, report.isUrgent { wakers[0].wake() }
   }
 
-  /// Has core 0 ask the cluster for a map's settings, a step of a restore, or that it goes on without a member.
-  func ask(for command: [UInt8]) {
-    mapRequests.withLock { if $0.count < ClusterLimits.mapRequests { $0.append(command) } }
-    hasMapRequests.store(true, ordering: .releasing)
+  /// Whether a core has something urgent for the node.
+  @inline(__always) var hasReports: Bool {
+    reports.isUrgent.load(ordering: .relaxed) || health.hasNews.load(ordering: .relaxed)
+  }
+
+  /// What the cores have reported since the last call.
+  func takeReports() -> [CoreReport] { reports.take() + (health.take().map { [.faults($0)] } ?? []) }
+
+  /// Has core 0 serve a connected socket.
+  func connectInternally(_ descriptor: Int32) {
+    internalConnections.withLock { $0.append(descriptor) }
     wakers[0].wake()
   }
 
-  /// Takes what a core has at stake.
-  func setDeparture(_ departure: Departure, core: Int) { departures.withLock { $0[core] = departure } }
-
-  /// What all cores have at stake; nil until each has said it.
-  var departure: Departure? {
-    departures.withLock { all in
-      var sum = Departure()
-      for departure in all {
-        guard let departure else { return nil }
-        sum = sum + departure
-      }
-      return sum
-    }
-  }
-
-  /// Whether a core has something for the control plane.
-  @inline(__always) var hasClusterWork: Bool {
-    wantsWrites.load(ordering: .relaxed) || hasPartitionRequests.load(ordering: .relaxed)
-      || hasMapRequests.load(ordering: .relaxed)
-  }
-
-  /// What was asked for since the last time.
-  func takeMapRequests() -> [[UInt8]] {
-    guard hasMapRequests.load(ordering: .relaxed), hasMapRequests.exchange(false, ordering: .acquiringAndReleasing)
-    else { return [] }
-    return mapRequests.withLock { requests in
-      defer { requests = [] }
-      return requests
-    }
-  }
-
-  /// What all cores' partitions want; nil if that is no news.
-  func takePartitionRequests() -> [PartitionRequest]? {
-    guard hasPartitionRequests.load(ordering: .relaxed),
-      hasPartitionRequests.exchange(false, ordering: .acquiringAndReleasing)
-    else {
-      return nil
-    }
-    return partitionRequests.withLock { $0.flatMap { $0 } }
-  }
+  func takeInternalConnections() -> [Int32] { internalConnections.withLock { exchange(&$0, with: []) } }
 
   /// Has all cores finish what is in flight and end; for core 0, in whose turn they are told.
   func stop(core: Int) {

@@ -53,7 +53,8 @@ extension Checker {
 
   /// A host sends an operation on to another, which only those do that a client asked.
   mutating func sentOn(_ operation: OperationView, by host: Int, _ now: UInt64) {
-    guard let name = Checker.name(operation) else { return }
+    // A node that restores a snapshot sends operations of its own.
+    guard let name = Checker.name(operation), !options.restartsCluster else { return }
     hops.count += 1
     if !hops.asked.contains(HopRecords.Hop(operation: name, host: host)) {
       violate(.twoHops, "n\(host) sends \(name) on, which no client asked it for", now)

@@ -4,6 +4,8 @@ struct Event {
     case deliver, wake, start, fate
     /// The first segment of a connection's direction arrives; a core has a turn; a client does something.
     case stream, turn, client
+    /// A disk thread takes a step.
+    case disk
   }
 
   let time: UInt64

@@ -69,6 +69,7 @@ package struct FaultCounts: Equatable, Sendable {
   package var zoneLossesInMoves = 0
   package var zoneLossesWithLeader = 0
   package var partialFaults = 0
+  package var diskFaults = 0
 
   /// Adds another run's.
   package static func += (a: inout FaultCounts, b: FaultCounts) {
@@ -130,6 +131,7 @@ package struct FaultCounts: Equatable, Sendable {
       ("losses of a zone during a move", \.zoneLossesInMoves),
       ("losses of the leader's zone", \.zoneLossesWithLeader),
       ("lasting partial faults", \.partialFaults),
+      ("slow, full or hung disks", \.diskFaults),
     ]
   }
 }

@@ -2,16 +2,17 @@ import Basics
 import ControlPlane
 import Endpoints
 import Engine
+import Node
 import ServerWire
 import Topology
 import Wire
 
-/// What the cores of one simulated process are, beside its control plane: what `CoreThread`, `SharedState` and
-/// `ClusterNode` are in the real one, with the same order of steps.
+/// One simulated process: its `Node`, its cores, and what the server's threads share, with the same order of steps.
 final class Machine {
   /// What a core's next turn is told, in order; the bytes are those of the kernel's buffer.
   enum Input {
     case opened(ConnectionID, isPeer: Bool)
+    case openedInternally(ConnectionID)
     case bytes(ConnectionID, [UInt8])
     case sent(ConnectionID)
     case ended(ConnectionID)
@@ -23,6 +24,7 @@ final class Machine {
   /// A connection's place in the world.
   struct Socket {
     var generation: UInt32
+    /// -1 for an internal connection.
     var pipe: Int
     var side: Int
     /// The core gave it up; its name is free once it has heard that nothing is in flight any more.
@@ -43,8 +45,6 @@ final class Machine {
     var turn = UInt64.max
     /// It takes no turn before this time.
     var busyUntil: UInt64 = 0
-    /// What it has at stake while the node leaves.
-    var departure: Departure?
     var monitor = CoreMonitor()
     /// When it last ran its monitor.
     var heartbeat: UInt64 = 0
@@ -52,11 +52,13 @@ final class Machine {
     /// By index of the connection; nil where none is.
     var sockets: [Socket?] = []
     var free: [UInt32] = []
-    var partitionRequests: [PartitionRequest] = []
     /// Messages from each other core.
     var mail: [[[UInt8]]]
   }
 
+  let node: Node
+  let disk: DiskDriver?
+  var exchanges: [Exchange] = []
   let cores: UnsafeMutablePointer<Core>
   let count: Int
   var seats: [Seat]
@@ -69,58 +71,30 @@ final class Machine {
   /// What the cores are told of the cluster, as it was published last.
   var view: ClusterView
   var viewNumber = 1
-  var told: Told
-  var nextNews: UInt64 = 0
   var leaseEnd: UInt64 = 0
-  var wantsWrites = false
-  /// Settings of maps that clients asked for.
-  var maps: [MapEntry] = []
-  var hasPartitionRequests = false
+  var reports: ReportInbox
+  var hasUrgentReports = false
   var hasNewFaults = false
   /// The process ends when its cores have drained, or at this time.
   var isStopping = false
-  var reason = RestartReason.left
   var stopDeadline = UInt64.max
   var generation: UInt32 = 0
   /// Connections that stand or are being made.
   var connections = 0
 
-  /// What decides what a node may do; see `ClusterView.isDecisive`.
-  struct Told {
-    private let cluster: ClusterID
-    private let version: UInt64?
-    private let term: Term
-    private let role: RaftRole
-    private let leader: NodeID?
-    private let isLeaving: Bool
-
-    init(_ control: borrowing ControlPlane) {
-      cluster = control.cluster
-      version = control.topologyVersion
-      term = control.standing.term
-      role = control.standing.role
-      leader = control.standing.leader
-      isLeaving = control.isLeaving
-    }
-
-    func agrees(_ standing: ControlPlane.Standing, version: UInt64?, cluster: ClusterID, isLeaving: Bool) -> Bool {
-      self.version == version && term == standing.term && role == standing.role && leader == standing.leader
-        && self.cluster == cluster && self.isLeaving == isLeaving
-    }
-  }
-
   init(
-    _ control: borrowing ControlPlane, _ options: SimulationOptions, key: BeaconKey?, wall: UInt64,
-    pool: MemoryPool
+    _ node: Node, disk: DiskDriver?, _ options: SimulationOptions, key: BeaconKey?, wall: UInt64, pool: MemoryPool
   ) {
+    (self.node, self.disk) = (node, disk)
+    let control = node.control
     let count = options.cores
     self.count = count
     self.pool = pool
     memory = pool.take()
     cores = .allocate(capacity: count)
     seats = (0..<count).map { _ in Seat(mail: [[[UInt8]]](repeating: [], count: count)) }
-    view = ClusterView(control)
-    told = Told(control)
+    view = node.view
+    reports = ReportInbox(cores: count)
     let share = MemoryBlock.count / (2 * count)
     for core in 0..<count {
       var configuration = CoreConfiguration(
@@ -146,6 +120,12 @@ final class Machine {
   /// The core that has a partition.
   func core(of partition: Int) -> Int {
     count == 1 ? 0 : (0..<count).first { cores[$0].executes(partition) }!
+  }
+
+  /// Queues a core's report for the node.
+  func report(_ report: CoreReport, core: Int) {
+    reports.add(report, core: core)
+    if report.isUrgent { hasUrgentReports = true }
   }
 
   /// Runs a core's monitor.

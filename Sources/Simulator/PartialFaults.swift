@@ -55,7 +55,6 @@ package struct PartialFault: Sendable {
   /// How often a member has been marked down since the fault began.
   var failovers = 0
   /// Of a run that stops all nodes.
-  var watches: [Int: LeaveWatch] = [:]
   var stoppedBy = UInt64.max
 
   /// How long a failover may take.
@@ -90,7 +89,9 @@ extension SimulationOptions {
     case .creepingIsolation: (options.hosts, options.seconds) = (3, 55)
     case .blackHole: options.longValues = 200
     case .unreplicatedCut: options.settings.copies = 1
-    case .slowLinks: (options.hosts, options.clients, options.longValues, options.limits.linkChunk) = (3, 6, 300, 4096)
+    case .slowLinks:
+      (options.hosts, options.clients, options.longValues) = (3, 6, 300)
+      if chance.permille(700) { options.limits.linkChunk = PartialFault.slowBuffer }
     case .flapping: options.seconds = 70
     default: break
     }
@@ -176,7 +177,10 @@ extension World {
       partial.culprit = leader
       partial.nextStep = now + options.settings.evictAfter + 6 * World.second
     case .flapping: (partial.culprit, partial.nextStep) = (victim, now)
-    case .slowLinks: (partial.recoveredBy, partial.excused) = (now, [workload.keys[0].partition])
+    case .slowLinks:
+      // With the default chunk size the values are sent whole, as to a node of 0.3.0, and delay other requests.
+      partial.recoveredBy = options.limits.linkChunk == PartialFault.slowBuffer ? now : .max
+      partial.excused = [workload.keys[0].partition]
     case .overload:
       partial.recoveredBy = .max
       for number in all { (hosts[number].slowUntil, hosts[number].slowness) = (faultsEnd, 60_000_000) }
@@ -208,7 +212,8 @@ extension World {
       trace.add(now, "", "all nodes but n\(culprit) are told to stop")
       (partial.culprit, partial.recoveredBy) = (culprit, .max)
       for number in all where hosts[number].isUp && number != culprit {
-        partial.watches[number] = LeaveWatch(now: hosts[number].clock(now), delay: 0)
+        hosts[number].machine!.node.leave(now: hosts[number].clock(now))
+        afterStep(number)
       }
       // A node that is merely silent may still come back and take the data over.
       partial.stoppedBy = now + 10 * World.second + (partial.cut == nil ? 0 : options.settings.evictAfter)
@@ -216,11 +221,9 @@ extension World {
     }
   }
 
-  /// Does what the server does after a signal, until all nodes but the culprit have stopped. If that one is running, it
-  /// must have all the data by then.
+  /// All nodes but the culprit must stop in time. If that one is running, it must have all the data by then.
   private mutating func watchStop(_ kind: PartialFault.Kind) {
-    let running = partial.watches.keys.sorted().filter { hosts[$0].isUp }
-    guard let first = running.first else {
+    guard let first = hosts.indices.first(where: { hosts[$0].isUp && $0 != partial.culprit }) else {
       trace.add(now, "", "the nodes have stopped")
       guard kind == .handOver else {
         report.convergence = 0
@@ -235,21 +238,7 @@ extension World {
       faultsEnd = now
       return
     }
-    if now > partial.stoppedBy { return checker.violate(.stops, "\(name(first)) is still running", now) }
-    for number in running where !hosts[number].machine!.isStopping {
-      let (control, clock) = (hosts[number].control!, hosts[number].clock(now))
-      let departures = hosts[number].machine!.seats.compactMap(\.departure)
-      if departures.count == options.cores {
-        partial.watches[number]!.note(departures.reduce(Departure(), +), now: clock)
-      }
-      if partial.watches[number]!.begins(now: clock) {
-        control.leave()
-        control.tick(clock, &chances[number])
-        afterStep(number)
-      } else if partial.watches[number]!.isOver(control, now: clock) {
-        beginStop(number, hosts[number].machine!, .left)
-      }
-    }
+    if now > partial.stoppedBy { checker.violate(.stops, "\(name(first)) is still running", now) }
   }
 
   // MARK: The network

@@ -2,6 +2,7 @@ import Basics
 import ControlPlane
 import Engine
 import KVClientCore
+import Node
 import ServerWire
 import Topology
 import Wire
@@ -70,6 +71,9 @@ package struct SimulationOptions: Sendable {
   /// Cores of each node; 0 for nodes that are a control plane and nothing else.
   package var cores = 0
   package var limits = SimulationOptions.limits
+  package var node = NodeSettings()
+  /// Whether the run stops and starts a cluster with data directories, instead of drawing faults.
+  package var restartsCluster = false
   /// The sizes at which stores split their tables, indexes and segments.
   package var storeGeometry = StoreGeometry.standard
   /// Clients, the milliseconds one of them rests on the mean, and keys that they use.
@@ -401,6 +405,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case failsOver = "ready nodes serve within five seconds of a partial fault, and slowness causes no failover"
     case truthfulProbes = "probes tell whether a node can serve"
     case stops = "nodes that are told to stop do so, and leave the data with one that stays"
+    case keepsSavedData = "a cluster with data directories stops, starts and keeps what it has saved"
   }
 
   /// Which one.

@@ -1,6 +1,7 @@
 import Basics
 import ControlPlane
 import Engine
+import Node
 import Topology
 import Wire
 
@@ -70,16 +71,15 @@ extension World {
     }
     carryOut(number, core, machine)
     departure = 0
-    if let partitionRequests = machine.cores[core].takePartitionRequests() {
-      machine.seats[core].partitionRequests = partitionRequests
-      machine.hasPartitionRequests = true
+    if let requests = machine.cores[core].takePartitionRequests() {
+      machine.report(.partitionRequests(requests), core: core)
     }
-    if partial.watches[number] != nil, let departure = machine.cores[core].takeDeparture() {
-      machine.seats[core].departure = departure
+    if machine.view.isLeaving, let departure = machine.cores[core].takeDeparture() {
+      machine.report(.departure(departure), core: core)
     }
     if clock >= machine.seats[core].monitor.earliest { machine.checkHealth(core, clock) }
-    if machine.wantsWrites || machine.hasPartitionRequests || machine.hasNewFaults || !machine.maps.isEmpty {
-      press(number, machine, clock)
+    if machine.hasUrgentReports || machine.hasNewFaults, !machine.isStopping, now >= hosts[number].controlPausedUntil {
+      afterStep(number)
     }
     guard hosts[number].machine === machine else { return }
     sendMail(number, core, machine)
@@ -121,6 +121,7 @@ extension World {
         used += (bytes.count + 63) & ~63
         machine.cores[core].receive(id, room, bytes.count)
       case .opened(let id, let isPeer): machine.cores[core].opened(id, isPeer: isPeer)
+      case .openedInternally(let id): machine.cores[core].opened(id, isInternal: true)
       case .sent(let id):
         guard machine.socket(id, core) != nil else { continue }
         machine.seats[core].sockets[Int(id.index)]!.isSending = false
@@ -139,7 +140,7 @@ extension World {
   /// What waited for room in the receive buffer arrives.
   private mutating func unblock(_ machine: Machine, _ core: Int) {
     machine.seats[core].isFull = false
-    for case let socket? in machine.seats[core].sockets where !socket.isClosing {
+    for case let socket? in machine.seats[core].sockets where !socket.isClosing && socket.pipe >= 0 {
       schedule(socket.pipe, 1 - socket.side)
     }
   }
@@ -183,8 +184,10 @@ extension World {
       case .connect(let link, let address): dial(number, core, machine, link, address)
       case .abort(let id): side(id, number, core, machine) { world, place, side in world.push(place, side, .reset, []) }
       case .shutdownWrite(let id):
+        if core == 0 { deliver(nil, toExchange: id, number, machine) }
         side(id, number, core, machine) { world, place, side in world.push(place, side, .finish, []) }
       case .close(let id):
+        if core == 0 { deliver(nil, toExchange: id, number, machine) }
         side(id, number, core, machine) { world, place, side in
           world.push(place, side, .finish, [])
           world.pipes[place]!.ends[side].isOpen = false
@@ -201,11 +204,11 @@ extension World {
           world.pipes[place]!.ends[side].isPaused = false
           world.schedule(place, 1 - side)
         }
-      case .askForWrites: machine.wantsWrites = true
+      case .askForWrites: machine.report(.firstWrite, core: core)
       case .setMap(let bytes, let count):
-        let command = [UInt8](UnsafeRawBufferPointer(start: bytes, count: count))
-        if case .setMap(let entry)? = try? TopologyCommand(decoding: command) { machine.maps.append(entry) }
-      case .giveUp(let node): hosts[number].control!.giveUp(node, now: hosts[number].clock(now))
+        let command = try! TopologyCommand(decoding: [UInt8](UnsafeRawBufferPointer(start: bytes, count: count)))
+        machine.report(.command(command), core: core)
+      case .giveUp(let node): machine.report(.command(.removeMember(node)), core: core)
       case .receive, .discard, .populate, .probe: break
       case .log(let level, let bytes, let count):
         let text = String(decoding: UnsafeRawBufferPointer(start: bytes, count: count), as: UTF8.self)
@@ -222,7 +225,7 @@ extension World {
     guard let socket = machine.socket(id, core) else {
       return checker.violate(.obeysReactor, "\(name(number)) names connection \(id.index), which isn't open", now)
     }
-    body(&self, socket.pipe, socket.side)
+    if socket.pipe >= 0 { body(&self, socket.pipe, socket.side) }
   }
 
   private mutating func send(
@@ -231,6 +234,7 @@ extension World {
   ) {
     var bytes = [UInt8](head)
     if let tail { bytes += tail }
+    if machine.socket(id, core)?.pipe == -1 { return deliver(bytes, toExchange: id, number, machine) }
     side(id, number, core, machine) { world, place, side in
       let pipe = world.pipes[place]!
       if machine.seats[core].sockets[Int(id.index)]!.isSending {
@@ -275,66 +279,36 @@ extension World {
     machine.cores[core].dialed(link, id)
   }
 
-  // MARK: The control plane
+  // MARK: The node
 
-  /// Gives the control plane what the cores want of it.
-  private mutating func press(_ number: Int, _ machine: Machine, _ clock: UInt64) {
-    guard !machine.isStopping, now >= hosts[number].controlPausedUntil else { return }
-    if machine.hasNewFaults {
-      machine.hasNewFaults = false
-      hosts[number].control!.setFaults(LocalFaults(merging: machine.seats.map(\.monitor.faults)))
-      hosts[number].control!.tick(clock, &chances[number])
-    }
-    if machine.wantsWrites {
-      machine.wantsWrites = false
-      hosts[number].control!.markWritten()
-      hosts[number].control!.tick(clock, &chances[number])
-    }
-    for entry in machine.maps {
-      hosts[number].control!.setMap(entry, now: clock)
-      hosts[number].control!.tick(clock, &chances[number])
-    }
-    machine.maps = []
-    if machine.hasPartitionRequests {
-      machine.hasPartitionRequests = false
-      hosts[number].control!.setPartitionRequests(machine.seats.flatMap(\.partitionRequests), now: clock)
-      hosts[number].control!.tick(clock, &chances[number])
-    }
-    afterStep(number)
-  }
-
-  /// Tells the cores what changed in the control plane: at once what decides what they may do.
-  mutating func publish(_ number: Int, _ machine: Machine) {
-    guard !machine.isStopping else { return }
+  /// Gives the node the reports of its cores, and lets it do what is due.
+  func tickNode(_ number: Int, _ machine: Machine) {
     let clock = World.clock(hosts[number].offset, hosts[number].drift, now)
-    machine.leaseEnd = hosts[number].control!.leaseEnd(clock)
-    // Read in place: a copy of a control plane costs more than the step.
-    let standing = hosts[number].control!.standing
-    let isDecisive = !machine.told.agrees(
-      standing, version: hosts[number].control!.topologyVersion, cluster: hosts[number].control!.cluster,
-      isLeaving: hosts[number].control!.isLeaving)
-    guard isDecisive || clock >= machine.nextNews else { return }
-    let told = Machine.Told(hosts[number].control!)
-    let view = ClusterView(hosts[number].control!, after: machine.view)
-    machine.nextNews = clock + 100_000_000
-    guard isDecisive || view.differs(from: machine.view) else { return }
-    machine.told = told
-    machine.view = view
-    machine.viewNumber += 1
-    guard isDecisive else { return }
-    for core in 0..<machine.count { wake(number, core, at: now + 1_000 + chance.below(options.turn)) }
+    if exchange(&machine.hasNewFaults, with: false) {
+      machine.node.handle(.faults(LocalFaults(merging: machine.seats.map(\.monitor.faults))), now: clock)
+    }
+    machine.hasUrgentReports = false
+    for report in machine.reports.take() { machine.node.handle(report, now: clock) }
+    machine.node.tick(now: clock, wall: wall(number))
   }
 
-  // MARK: The way down
-
-  /// The node has left, or has to begin anew: what is in flight is finished first.
-  mutating func beginStop(_ number: Int, _ machine: Machine, _ reason: RestartReason) {
-    guard !machine.isStopping else { return }
-    machine.reason = reason
-    machine.isStopping = true
-    machine.stopDeadline = now + 10 * World.second
-    hosts[number].wake = .max
-    for core in 0..<machine.count { wake(number, core, at: now + 1_000) }
+  /// Does what the node asks for, apart from the effects of its control plane.
+  mutating func carryOutNode(_ number: Int, _ machine: Machine) {
+    let output = machine.node.takeOutput()
+    for line in output.lines { trace.add(now, name(number), "\(line.message) \(line.fields.map(\.1))") }
+    if !output.disk.isEmpty {
+      machine.disk!.commands += output.disk
+      wakeDisk(number, at: now + 1_000)
+    }
+    if let view = output.view { (machine.view, machine.viewNumber) = (view, machine.viewNumber + 1) }
+    if let leaseEnd = output.leaseEnd { machine.leaseEnd = leaseEnd }
+    if machine.node.ending != nil, !machine.isStopping {
+      // What is in flight is finished first.
+      (machine.isStopping, machine.stopDeadline, hosts[number].wake) = (true, now + 10 * World.second, .max)
+      for core in 0..<machine.count { wake(number, core, at: now + 1_000) }
+    } else if output.isViewUrgent {
+      for core in 0..<machine.count { wake(number, core, at: now + 1_000 + chance.below(options.turn)) }
+    }
   }
 
   private func stop(_ machine: Machine, _ core: Int) {
@@ -344,7 +318,10 @@ extension World {
 
   private mutating func endIfDrained(_ number: Int, _ machine: Machine) {
     let isDrained = (0..<machine.count).allSatisfy { machine.cores[$0].openConnections == 0 }
-    if isDrained { return end(number, machine.reason) }
+    if isDrained {
+      guard case .restart(let reason) = machine.node.ending else { return end(number, .left) }
+      return end(number, reason)
+    }
     for core in 0..<machine.count {
       wake(number, core, at: min(max(machine.stopDeadline, now + 1000), now + 50_000_000))
     }

@@ -1,6 +1,7 @@
 import Basics
 import ControlPlane
 import Engine
+import Node
 import Topology
 import Wire
 
@@ -40,8 +41,12 @@ struct Host {
   var clientsCutUntil: UInt64 = 0
   /// It doesn't come back by itself.
   var isRetired = false
-  /// What its nodes find in their data directory, if they have one.
+  /// The disk with its nodes' data directory. A control plane without cores is only told what is `saved`.
+  var disk: SimulatedDisk?
   var saved: SavedState?
+  /// Options of its next node that differ from those of the run.
+  var expect: Int?
+  var clusterName: String?
 
   /// What its clock reads at a time of the world.
   func clock(_ time: UInt64) -> UInt64 { World.clock(offset, drift, time) }
@@ -74,6 +79,7 @@ package struct World {
   var ambushes: [Ambush] = []
   var outages = ZoneOutages()
   var partial = PartialFault()
+  var restarts = RestartRecord()
   /// The version of each cluster's topology from which on it is promised never to depend on a single node.
   var replicatedSince: [ClusterID: UInt64] = [:]
   /// Datagrams of the past that may come again.
@@ -179,6 +185,7 @@ package struct World {
 
   private mutating func run() {
     let start = now
+    if options.restartsCluster { runRestarts() }
     while checker.violation == nil, report.convergence == nil, let event = queue.pop() {
       if event.time > faultsEnd, !isHealing {
         now = faultsEnd
@@ -230,8 +237,9 @@ package struct World {
       hosts[number].isLate = false
       hosts[number].wake = .max
       hosts[number].waiting = 0
-      let clock = World.clock(hosts[number].offset, hosts[number].drift, now)
-      hosts[number].control!.tick(clock, &chances[number])
+      if hosts[number].machine == nil {
+        hosts[number].control!.tick(World.clock(hosts[number].offset, hosts[number].drift, now), &chances[number])
+      }
       afterStep(number)
     case .start:
       if isInFailedZone(number) {
@@ -242,6 +250,7 @@ package struct World {
     case .stream: arrive(event)
     case .turn: takeTurn(event)
     case .client: act(event)
+    case .disk: runDisk(event)
     }
   }
 
@@ -263,7 +272,7 @@ package struct World {
     chances[number] = Chance(seed: chance.next())
     let drawn = chance.drawID()
     var identity = NodeIdentity(
-      id: identity(number, drawn), name: "n\(number)",
+      id: identity(number, drawn), name: "n\(number)", clusterName: hosts[number].clusterName ?? "kvd",
       http: PeerAddress(v4: 0x0A00_0000 + UInt32(number) + 1, port: 3000))
     // A leader with zones waits until a newcomer has described itself, as every real node does.
     if !options.zones.isEmpty { (identity.zone, identity.version) = (options.zones[number], "0.0.0") }
@@ -272,14 +281,19 @@ package struct World {
       report.faults.joins += 1
       if isJoining { report.faults.joinsInJoins += 1 }
     }
+    var settings = options.settings
+    settings.expect = hosts[number].expect ?? settings.expect
     hosts[number].control = ControlPlane(
-      identity, settings: options.settings, key: key, now: hosts[number].clock(now), wall: wall(number))
+      identity, settings: settings, key: key, now: hosts[number].clock(now), wall: wall(number))
     hosts[number].isUp = true
     if let saved = hosts[number].saved { hosts[number].control!.offer(saved, now: hosts[number].clock(now)) }
     if options.namesAll { hideNames(number) }
     if options.cores > 0 {
-      hosts[number].machine = Machine(
-        hosts[number].control!, options, key: key, wall: wall(number), pool: pool)
+      let disk = hosts[number].disk.map { DiskDriver($0, identity, bug: options.node.bug) }
+      let node = Node(
+        hosts[number].control!, settings: options.node, disk: disk?.worker.inventory, seed: chances[number].next(),
+        now: hosts[number].clock(now))
+      hosts[number].machine = Machine(node, disk: disk, options, key: key, wall: wall(number), pool: pool)
       for core in 0..<options.cores { wake(number, core, at: now + 1_000) }
     }
     checker.started(number, identity.id)
@@ -329,13 +343,17 @@ package struct World {
   func name(_ number: Int) -> String { "n\(number).\(hosts[number].incarnation)" }
 
   private mutating func deliver(_ datagram: [UInt8], to number: Int, from: Int) {
-    guard hosts[number].isUp else { return }
+    guard hosts[number].isUp, hosts[number].machine?.isStopping != true else { return }
     let clock = World.clock(hosts[number].offset, hosts[number].drift, now)
     let control = hosts[number].control!
     let isHostile = options.isHostile || hosts[number].incarnation > 1
     let before = isHostile ? control.ignored : IgnoredDatagrams()
     if !control.hasCluster { checker.heard(datagram, number, key, now) }
-    control.receive(datagram, from: World.address(from), clock, &chances[number])
+    if let node = hosts[number].machine?.node {
+      datagram.withUnsafeBytes { node.receive($0, from: World.address(from), now: clock) }
+    } else {
+      control.receive(datagram, from: World.address(from), clock, &chances[number])
+    }
     if isHostile, control.restart == nil {
       checker.delivered(
         datagram, number, control.id, control.ignored, before: before, isOutsiders: from == hosts.count, key, now)
@@ -345,6 +363,8 @@ package struct World {
 
   /// Carries out what a node wants, looks at it, and sets its alarm.
   mutating func afterStep(_ number: Int) {
+    let machine = hosts[number].machine
+    if let machine { tickNode(number, machine) }
     if !ambushes.isEmpty { watchAmbushes(number) }
     let control = hosts[number].control!
     swap(&scratch, &control.effects)
@@ -370,13 +390,13 @@ package struct World {
     }
     checker.look(at: number, hosts, hasChanged: hasChanged, now)
     if hasChanged, options.losesZones, control.standing.role == .leader { checkSpread(number) }
-    if let restart {
-      if let machine = hosts[number].machine { return beginStop(number, machine, restart) }
+    if let machine {
+      carryOutNode(number, machine)
+    } else if let restart {
       return end(number, restart)
     }
-    if let machine = hosts[number].machine { publish(number, machine) }
-    let wake = max(
-      World.time(hosts[number].offset, hosts[number].drift, control.deadline), now + 1)
+    let deadline = machine?.node.deadline ?? control.deadline
+    let wake = max(World.time(hosts[number].offset, hosts[number].drift, deadline), now + 1)
     if wake < hosts[number].wake {
       hosts[number].wake = wake
       queue.push(.wake, at: wake, host: number)
@@ -386,7 +406,7 @@ package struct World {
   /// A node that stopped by itself is gone, or begins anew.
   mutating func end(_ number: Int, _ reason: RestartReason) {
     stop(number)
-    if reason == .left, isHealing || options.partialFault != nil || chance.permille(300) {
+    if reason == .left, isHealing || options.partialFault != nil || options.restartsCluster || chance.permille(300) {
       hosts[number].isRetired = true
       return
     }

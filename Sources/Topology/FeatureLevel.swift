@@ -48,6 +48,8 @@ package enum Feature: CaseIterable, Sendable {
   case advertisedAddresses
   /// Long values cross links in chunks. Two nodes of this level use it whatever the cluster's level is.
   case interleavedValues
+  /// A node whose disk hangs lets another one restore: a step of the restore.
+  case restoreRelease
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -57,7 +59,7 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
-    case .faultReports, .advertisedAddresses, .interleavedValues: 3
+    case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease: 3
     }
   }
 }

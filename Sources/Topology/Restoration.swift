@@ -39,6 +39,8 @@ package struct Restoration: Equatable, Sendable {
     case finish(NodeID, isComplete: Bool)
     /// An operator lets the cluster go on with what it has.
     case abandon
+    /// The restoring node cannot continue, so another one may take over.
+    case release(NodeID)
   }
 
   /// Only moves forward.
@@ -96,6 +98,8 @@ extension Topology {
       guard restorer?.id == node else { return false }
       restoration?.phase = .restored
       restoration?.isComplete = isComplete
+    case .release(let node):
+      if restorer?.id == node { restoration?.restorer = .none }
     case .abandon:
       guard awaitsRestorer else { return false }
       restoration?.phase = .written
@@ -138,6 +142,9 @@ extension BeaconWriter {
       id(node)
       u8(isComplete ? 1 : 0)
     case .abandon: u8(4)
+    case .release(let node):
+      u8(5)
+      id(node)
     }
   }
 
@@ -167,6 +174,7 @@ extension BeaconReader {
     case 2: return .progress(try id(), percent: try u8())
     case 3: return .finish(try id(), isComplete: try flag())
     case 4: return .abandon
+    case 5: return .release(try id())
     default: throw .malformed
     }
   }

@@ -20,6 +20,8 @@ struct Form: Sendable {
   var losesZones = false
   /// Whether one partial fault lasts for long; see `--partial`.
   var isPartial = false
+  /// Whether clusters with data directories stop and start; see `--restarts`.
+  var restarts = false
   /// Whether hosts are in random zones; see `--zones`.
   var hasZones = false
   /// Whether the seed selects one of `modes`; see `--all-modes`.
@@ -30,7 +32,7 @@ struct Form: Sendable {
     "", "--control", "--bulk", "--harsh", "--library 3", "", "--control", "--plain", "--atomic", "--ambush 0",
     "", "--control", "--bulk", "--ambush 1", "--library 3 --harsh", "", "--control", "--ambush 2", "--atomic --harsh",
     "", "--control", "--bulk", "--ambush 3", "--ambush 4", "--plain",
-    "--zone-outages", "--zones", "--zones --control", "--partial", "--partial",
+    "--zone-outages", "--zones", "--zones --control", "--partial", "--partial", "--restarts", "--restarts",
   ].map { flags in
     var words = flags.split(separator: " ").map(String.init)
     return Form(&words)
@@ -47,6 +49,7 @@ struct Form: Sendable {
     if let ambush { options = .ambushed(ambush, seed) }
     if losesZones { options = .zoneOutages(seed) }
     if isPartial { options = .partialFaults(seed) }
+    if restarts { options = .restarts(seed) }
     if hasZones { options.addZones() }
     if isAtomic { options.transfers = 700 }
     options.libraries = libraries
@@ -57,6 +60,7 @@ struct Form: Sendable {
   var flags: String {
     if losesZones { return "--zone-outages " }
     if isPartial { return "--partial " }
+    if restarts { return "--restarts " }
     let start =
       (hasZones ? "--zones " : "") + (libraries > 0 ? "--library \(libraries) " : "") + (isAtomic ? "--atomic " : "")
     if let ambush { return start + "--ambush \(ambush) " }
@@ -78,6 +82,11 @@ struct Form: Sendable {
     }
     if words.first == "--partial" {
       isPartial = true
+      words.removeFirst()
+      return
+    }
+    if words.first == "--restarts" {
+      restarts = true
       words.removeFirst()
       return
     }

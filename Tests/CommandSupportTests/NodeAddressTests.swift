@@ -1,3 +1,4 @@
+import ServerWire
 import Testing
 
 @testable import CommandSupport
@@ -16,7 +17,7 @@ import Testing
 
   @Test("keys are percent-encoded for paths and for queries")
   func encodes() {
-    #expect(Target.encode("a b/ü&?") == "a%20b/%C3%BC&%3F")
-    #expect(Target.encode("a&b=c", inQuery: true) == "a%26b%3Dc")
+    #expect(URLText.encode("a b/ü&?") == "a%20b/%C3%BC&%3F")
+    #expect(URLText.encode("a&b=c", inQuery: true) == "a%26b%3Dc")
   }
 }

@@ -32,6 +32,23 @@ import Wire
 
   private let rank = SnapshotRank(generation: 7, time: 9)
 
+  @Test(
+    "the newest snapshot wins only if it may descend from the other one",
+    arguments: [
+      ([9, 7, 0], [], true), ([9, 8, 7], [], true), ([9, 0], [1], false), ([9, 5, 0], [1], false),
+      ([9], [1], true), ([9, 8], [1], true), ([9], [], false), ([9, 8], [], false),
+    ] as [([UInt32], [Int], Bool)])
+  func lineage(newest: [UInt32], keepersOfOlder: [Int], wins: Bool) {
+    var group = ControlGroup()
+    let newer = SnapshotRank(generation: 9, time: .max)
+    var states = [state(0, rank, known: rank, keepers: keepersOfOlder), state(1, newer, known: newer, keepers: [1])]
+    (states[0].lineage, states[1].lineage) = ([7, 5, 0], newest)
+    for state in states { start(state, in: &group) }
+    group.run(milliseconds: 10_000)
+    #expect(group.nodes.allSatisfy { $0.hasCluster == wins })
+    if !wins { #expect(group.nodes[0].waiting?.sentence.contains("different history") == true) }
+  }
+
   /// Three nodes with the same file, in a cluster that none of them has started to restore.
   private func foundedToRestore() -> ControlGroup {
     var group = ControlGroup()

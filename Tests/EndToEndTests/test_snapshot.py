@@ -144,6 +144,33 @@ def test_a_restore_of_the_same_again_changes_nothing(io, tmp_path):
         assert node.call("GET", "/v1/logs/orders").json()["last"] == 40
 
 
+@pytest.mark.parametrize("is_prepared", [False, True])
+def test_a_long_value_gets_no_time_to_live_from_its_map(start, tmp_path, is_prepared):
+    source, target = start(), start()
+    put(source, "/v1/maps/files/long", LONG)
+    assert (target if is_prepared else source).call("PUT", "/v1/maps/files", b'{"ttl":"1h"}').status == 200
+    save(source, tmp_path / "all.kvds")
+    restore(target, tmp_path / "all.kvds")
+    put(target, "/v1/maps/files/new", b"v")
+    assert [bool(target.call("GET", f"/v1/maps/files/{key}").header("kvd-ttl")) for key in ("long", "new")] == [
+        False, True]
+
+
+@pytest.mark.parametrize("was_deleted", [False, True])
+def test_a_log_that_has_only_settings_is_filled(start, tmp_path, was_deleted):
+    source, target = start(), start()
+    assert source.call("PUT", "/v1/logs/l", b'{"keep":{"messages":3}}').status == 200
+    assert source.call("POST", "/v1/logs/l?split=lines", b"1\n2\n3\n4\n5\n").status == 201
+    save(source, tmp_path / "all.kvds")
+    if was_deleted:
+        assert target.call("POST", "/v1/logs/l?split=lines", b"old\n" * 9).status == 201
+        assert target.call("DELETE", "/v1/logs/l").status == 204
+    assert target.call("PUT", "/v1/logs/l", b'{"keep":{"messages":4}}').status == 200
+    restore(target, tmp_path / "all.kvds")
+    assert target.call("POST", "/v1/logs/l", b"6").json()["position"] == 6
+    assert [message["value"] for message in target.call("GET", "/v1/logs/l").json()["messages"]] == list("3456")
+
+
 @pytest.mark.parametrize("victim", range(3))
 def test_a_log_gives_way_on_all_nodes(io, tmp_path, victim):
     """Its positions go on from the snapshot's, also when a copy of it takes over."""

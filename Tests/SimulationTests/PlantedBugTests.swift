@@ -248,7 +248,7 @@
       let caught =
         Self.plants.flatMap(\.catchers) + (Self.rules + Self.promises).flatMap(\.catchers)
         + LibraryTests.plants.flatMap(\.catchers) + ZoneOutageTests.catchers
-        + PartialFaultTests.bugs.map(\.catcher)
+        + PartialFaultTests.bugs.map(\.catcher) + [RestartTests.catcher]
       #expect(Set(Violation.Invariant.allCases).subtracting(caught) == [])
     }
 

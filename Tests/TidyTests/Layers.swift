@@ -15,13 +15,16 @@ let permittedImports: [String: Set<String>] = [
   "ControlPlane": ["Basics", "ServerWire", "Topology", "Wire"],
   "Engine": ["Basics", "ServerWire", "Topology", "Wire", "CXXHash"],
   "Endpoints": ["Basics", "Engine", "ServerWire", "Topology", "Wire"],
+  "Node": ["Basics", "ControlPlane", "KVClientCore", "ServerWire", "Topology", "Wire"],
   "KVClientCore": ["Wire"],
   "TLS": ["COpenSSL", "KVClientCore", "Wire", "Glibc", "Synchronization"],
   "KVClient": [
     "KVClientCore", "Wire", "Logging", "Metrics", "ServiceLifecycle", "Foundation", "FoundationEssentials", "Glibc",
     "Musl", "Darwin", "Synchronization", "TLS",
   ],
-  "Simulator": ["Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "Wire", "Engine", "KVClientCore"],
+  "Simulator": [
+    "Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "Wire", "Engine", "KVClientCore", "Node",
+  ],
   "simulate": [
     "Basics", "ControlPlane", "ServerWire", "Topology", "Engine", "Reactor", "Simulator", "Glibc", "Musl",
     "Synchronization",
@@ -38,7 +41,7 @@ let permittedImports: [String: Set<String>] = [
   ],
   "Server": [
     "Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "CDashboard", "CSodium", "CommandSupport",
-    "Engine", "Reactor",
+    "Engine", "KVClientCore", "Node", "Reactor",
     "Wire", "ArgumentParser", "Logging", "Glibc",
     "Synchronization", "TLS",
   ],
@@ -131,7 +134,8 @@ func replicatorStateFindings(_ path: String, _ text: String) -> [Finding] {
 
 /// The targets that do no system calls, read no clock, draw no random numbers and start no threads.
 let pureTargets: Set<String> = [
-  "Wire", "ServerWire", "Basics", "Topology", "ControlPlane", "Engine", "Endpoints", "KVClientCore", "Simulator",
+  "Wire", "ServerWire", "Basics", "Topology", "ControlPlane", "Engine", "Endpoints", "KVClientCore", "Node",
+  "Simulator",
 ]
 
 /// Words of the standard library that would make a pure target impure.

@@ -87,15 +87,25 @@ package struct DraftFile: ~Copyable {
     }
   }
 
-  /// Gives it its name, or another one in the same folder, so that it survives a power cut.
-  package borrowing func finish(as name: String? = nil) throws(ClientFailure) {
+  /// Waits until all that was written is on the disk.
+  package borrowing func sync() throws(ClientFailure) {
     guard fsync(descriptor) == 0 || errno == EINVAL else { throw DraftFile.failure(path) }
-    try DraftFile.rename(path, to: name ?? target)
+  }
+
+  /// Gives it its name, so that it survives a power cut.
+  package borrowing func finish() throws(ClientFailure) {
+    try sync()
+    try DraftFile.rename(path, to: target)
   }
 
   /// Renames a file within its folder, and syncs the folder (fsync(2)).
   package static func rename(_ path: String, to name: String) throws(ClientFailure) {
     guard Glibc.rename(path, name) == 0 else { throw failure(name) }
+    try syncFolder(of: name)
+  }
+
+  /// Makes the names in a file's folder durable.
+  package static func syncFolder(of name: String) throws(ClientFailure) {
     let folder = open(folder(of: name), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     // A folder that may be written but not read can't be synced.
     guard folder >= 0 || errno != EACCES else { return }

@@ -23,19 +23,31 @@ struct RestoreCommand: ClientCommand {
     var progress = ProgressLine()
     defer { progress.clear() }
     let snapshot = try SnapshotFile(checking: file) { progress.show("checking: \($0) %") }
-    if snapshot.origin.isPartial {
+    if snapshot.info.origin.isPartial {
       progress.clear()
-      printNotice("\(snapshot.name) is a partial snapshot: it may lack keys and recent writes.")
+      printNotice("\(snapshot.info.name) is a partial snapshot: it may lack keys and recent writes.")
     }
-    let restorer = Restorer(snapshot, address: node.description, replaces: replace)
-    restorer.onProgress = { progress.show("restoring: \($0) %") }
-    restorer.onWarning = {
-      progress.clear()
-      printNotice($0)
+    var loader = try SnapshotLoader(snapshot, above: snapshot.info.highestEpoch, replaces: replace, isFounding: false)
+    var wasReached = false
+    while let request = try loader.request(now: Clock.realtime() / 1_000_000) {
+      let target = try node.target(request.target)
+      let response = try Retry.untilAnswered(wasReached: wasReached) {
+        try target.request(request.method, body: request.body, fields: request.fields)
+      }
+      wasReached = true
+      guard loader.handle(status: response.status, body: response.body) else {
+        let remedy =
+          [401, 403].contains(response.status) ? " with a token that permits this (KVD_TOKEN or --token-file)" : ""
+        throw ClientFailure(
+          description: "\(node): \(problemDetail(response.body))\n\(loader.summary) before the error. "
+            + "Run the command again\(remedy) to restore the rest.")
+      }
+      if !loader.warnings.isEmpty { progress.clear() }
+      for warning in exchange(&loader.warnings, with: []) { printNotice(warning) }
+      progress.show("restoring: \(loader.percent) %")
     }
-    try restorer.restore(above: snapshot.highestEpoch)
     progress.clear()
-    print(restorer.summary)
-    guard restorer.failed == 0 else { throw ExitCode.failure }
+    print(loader.summary)
+    guard loader.failed == 0 else { throw ExitCode.failure }
   }
 }

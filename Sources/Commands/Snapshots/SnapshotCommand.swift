@@ -36,11 +36,11 @@ struct SnapshotCommand: ClientCommand {
   private func describe(_ progress: inout ProgressLine) throws -> String {
     let snapshot = try SnapshotFile(checking: file) { progress.show("checking: \($0) %") }
     return """
-      \(snapshot.name): \(snapshot.summary)
-      taken: \(timestamp(snapshot.origin.machineTime))
+      \(snapshot.info.name): \(snapshot.info.summary)
+      taken: \(timestamp(snapshot.info.origin.machineTime))
       bytes: \(snapshot.size)
-      logs: \(snapshot.logCount)
-      maps with settings: \(snapshot.modes.count)
+      logs: \(snapshot.info.logCount)
+      maps with settings: \(snapshot.info.modes.count)
       """
   }
 
@@ -69,16 +69,17 @@ struct SnapshotCommand: ClientCommand {
     let snapshot = try SnapshotFile(checking: draft.path) { progress.show("checking: \($0) %") }
     if !force { try protectOldFile(from: snapshot) }
     try draft.finish()
-    return "\(file): \(snapshot.summary)"
+    return "\(file): \(snapshot.info.summary)"
   }
 
   /// A cluster that has just lost its data must not destroy its own backup.
   private func protectOldFile(from new: SnapshotFile) throws(ClientFailure) {
-    guard new.isEmpty || new.origin.isPartial, let old = try? SnapshotFile(checking: file), !old.isEmpty,
-      new.isEmpty || !old.origin.isPartial
+    guard new.info.isEmpty || new.info.origin.isPartial, let old = try? SnapshotFile(checking: file), !old.info.isEmpty,
+      new.info.isEmpty || !old.info.origin.isPartial
     else { return }
     throw ClientFailure(
-      description: "the new snapshot is \(new.isEmpty ? "empty" : "partial"), and \(file) has \(old.summary). It was "
+      description:
+        "the new snapshot is \(new.info.isEmpty ? "empty" : "partial"), and \(file) has \(old.info.summary). It was "
         + "not replaced. Choose another file, or use --force.")
   }
 }

@@ -210,7 +210,7 @@ final class EntryWriter {
 
   private func put(_ entry: Entry, line: Int) throws {
     let query = entry.ttl.map { "?ttl=\($0 == 0 ? Self.longestTTL : $0)ms" } ?? ""
-    let target = try node.target("\(mapPath(entry.map.string))/\(Target.encode(entry.key.string))\(query)")
+    let target = try node.target("\(mapPath(entry.map.string))/\(URLText.encode(entry.key.string))\(query)")
     let fields = ["Content-Type: \(entry.contentType.string)"] + (replaces ? [] : ["If-None-Match: *"])
     let body = [UInt8](entry.value)
     let response = try Retry.untilAnswered(wasReached: true) { try target.request("PUT", body: body, fields: fields) }

@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandSupport
 import Glibc
 import KVClientCore
+import ServerWire
 import Wire
 
 /// `kvd export`: writes keys as JSON Lines or CSV.
@@ -142,7 +143,7 @@ private struct ExportSource {
   }
 
   private func read(_ key: [UInt8], in map: String, hasDefaultTTL: Bool, _ emit: (Entry) throws -> Void) throws {
-    let name = Target.encode(String(decoding: key, as: UTF8.self))
+    let name = URLText.encode(String(decoding: key, as: UTF8.self))
     let target = try node.target("\(mapPath(map))/\(name)?read=committed")
     let response = try Retry.untilAnswered(wasReached: true) { try target.request("GET") }
     // The key was deleted or has expired since it was listed.

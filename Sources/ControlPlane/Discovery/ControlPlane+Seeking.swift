@@ -10,8 +10,8 @@ extension ControlPlane {
     if !hasCluster { discovery.update(list, now) }
   }
 
-  /// Tells what this node has on its disk, before the first `tick`.
-  package func offer(_ saved: SavedState, now: UInt64) { discovery.snapshots = SnapshotChoice(saved, now: now) }
+  /// Tells what this node has on its disk, before the first `tick`, and again when that is verified.
+  package func offer(_ saved: SavedState, now: UInt64) { discovery.snapshots.update(saved, now: now) }
 
   /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.
   package func stopWaitingForData(now: UInt64) {
@@ -22,7 +22,7 @@ extension ControlPlane {
   }
 
   /// What keeps this node from having a cluster, where that is for people to know.
-  package var waiting: Waiting? { hasCluster ? nil : discovery.waiting }
+  package var waiting: Waiting? { hasCluster ? nil : discovery.reportedWaiting }
 
   /// Where a node of this cluster's name was heard lately that has another key, or only one of both has any.
   package var outsider: PeerAddress? { hasCluster ? discovery.outsiders.address : nil }

@@ -109,6 +109,8 @@ package struct Discovery: Sendable {
   /// Since when, and what was told of it last.
   private var waitingSince: UInt64?
   private var told: Waiting?
+  /// Every node with a snapshot verifies it, so that is only worth reporting if it takes long.
+  var reportedWaiting: Waiting? { waiting == .verifyingSnapshot && told != waiting ? nil : waiting }
 
   var output: [Message] = []
   /// A cluster was founded of which this node is a founder; the owner takes it and ends discovery.

@@ -3,13 +3,15 @@ import Basics
 // What happens to connections, as the reactor tells it, and what is asked of it.
 extension Core {
   /// A connection was accepted, on the `--peer` port or on that for HTTP. One beyond the node's limit is told so and
-  /// closed.
-  package mutating func opened(_ id: ConnectionID, isPeer: Bool = false, isBeyondLimit: Bool = false) {
+  /// closed, unless the node has opened it itself.
+  package mutating func opened(
+    _ id: ConnectionID, isPeer: Bool = false, isBeyondLimit: Bool = false, isInternal: Bool = false
+  ) {
     let connection = occupy(id)
     if isPeer { becomePeer(connection) }
     if isShuttingDown, isPeer || !shutdown.servesNewClients {
       fail(connection, .goingDown, route: .other)
-    } else if isBeyondLimit || connections.open > limits.connections {
+    } else if !isInternal, isBeyondLimit || connections.open > limits.connections {
       fail(connection, .tooManyConnections, route: .other)
     }
     connections.schedule(monotonicMilliseconds + UInt64(limits.idleTimeout))

@@ -62,8 +62,6 @@ struct TLSOptions {
   private(set) var certificates: (paths: CertificatePaths, content: CertificatePaths.Content, context: TLSContext)?
   /// For links; nil without a cluster key.
   private(set) var linkContext: TLSContext?
-  /// For the node's requests to its own HTTP port, with a random key; nil without `--tls-cert`.
-  private(set) var ownContext: TLSContext?
   private(set) var rejectsPlainClients = false
   /// These two apply once all members support encrypted links.
   let encryptsLinks: Bool
@@ -93,7 +91,6 @@ struct TLSOptions {
       guard let paths else { return }
       let content = try paths.read()
       certificates = (paths, content, try content.makeContext())
-      ownContext = try .sharing([(0..<32).map { _ in UInt8.random(in: 0 ... .max) }])
     } catch {
       throw SettingError(sentence: "TLS cannot be enabled: \(error).")
     }

@@ -81,8 +81,7 @@ extension TLSTransport {
   // MARK: Handshakes
 
   private func context(for connection: TLSConnection) -> TLSContext? {
-    !connection.usesSharedKey
-      ? serverContext : connection.origin == .httpPort ? options.ownContext : options.linkContext
+    !connection.usesSharedKey ? serverContext : connection.origin == .httpPort ? nil : options.linkContext
   }
 
   /// Queues a handshake step. Links and handshakes in progress go first: a link must be up within a second, and under

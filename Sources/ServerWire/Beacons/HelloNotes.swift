@@ -34,6 +34,8 @@ package struct HelloNotes: Equatable, Sendable {
   private static let offerDirectory: UInt64 = 5
   private static let newestGeneration: UInt64 = 6
   private static let newestTime: UInt64 = 7
+  /// Two generations each; `UInt32.max` pads an odd number.
+  private static let lineage: UInt64 = 8
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -42,13 +44,18 @@ package struct HelloNotes: Equatable, Sendable {
       HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8 | (hasOnlyRestoredData ? 1 << 16 : 0))
     let common = [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
     guard let offer else { return common }
-    let flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
+    var flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
+    flags |= (offer.isForeign ? 8 : 0) | UInt64(offer.run) << 8
+    let generations = offer.lineage.map(UInt64.init) + [UInt64(UInt32.max)]
+    let lineage = stride(from: 0, to: offer.lineage.count, by: 2).map {
+      HelloNotes.id(HelloNotes.lineage, generations[$0] | generations[$0 + 1] << 32)
+    }
     return common + [
       HelloNotes.id(HelloNotes.offerHead, UInt64(offer.file.generation) | flags << 32),
       HelloNotes.id(HelloNotes.offerTime, offer.file.time), HelloNotes.id(HelloNotes.offerDirectory, offer.directory),
       HelloNotes.id(HelloNotes.newestGeneration, UInt64(offer.newest.generation) | (offer.isConfirmed ? 1 << 32 : 0)),
       HelloNotes.id(HelloNotes.newestTime, offer.newest.time),
-    ]
+    ] + lineage
   }
 
   private static func id(_ kind: UInt64, _ content: UInt64) -> NodeID {
@@ -69,6 +76,7 @@ package struct HelloNotes: Equatable, Sendable {
       head.file.generation = UInt32(truncatingIfNeeded: id.low)
       let flags = id.low >> 32
       (head.isWaiting, head.isOutdated, head.isForced) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+      (head.isForeign, head.run) = (flags & 8 != 0, UInt32(flags >> 8))
       offer = head
     case HelloNotes.offerTime: offer?.file.time = id.low
     case HelloNotes.offerDirectory: offer?.directory = id.low
@@ -76,6 +84,8 @@ package struct HelloNotes: Equatable, Sendable {
       offer?.newest.generation = UInt32(truncatingIfNeeded: id.low)
       offer?.isConfirmed = id.low >> 32 & 1 != 0
     case HelloNotes.newestTime: offer?.newest.time = id.low
+    case HelloNotes.lineage:
+      offer?.lineage += [UInt32(truncatingIfNeeded: id.low), UInt32(id.low >> 32)].filter { $0 != .max }
     default: break
     }
     return true

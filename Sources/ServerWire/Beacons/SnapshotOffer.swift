@@ -38,5 +38,24 @@ package struct SnapshotOffer: Equatable, Sendable {
   /// An operator has told it to stop waiting.
   package var isForced = false
 
+  /// The generation of its newest snapshot, verified or not, and those that this descends from, as far as they are
+  /// known. 0 ends a complete list. Empty without a snapshot, and before 0.4.0.
+  package var lineage: [UInt32] = []
+  /// Tells apart clusters that have the same generation; 0 if it is unknown.
+  package var run: UInt32 = 0
+  /// Its snapshot was saved under another cluster name.
+  package var isForeign = false
+
+  /// The generations that fit into a HELLO, and the highest `run`.
+  package static var maximumLineage: Int { 4 }
+  package static var maximumRun: UInt32 { 0xFF_FFFF }
+
   package init() {}
+
+  /// Whether this node's snapshot comes from the data of another one's, which is not newer; nil if it is unknown.
+  package func descends(from other: SnapshotOffer) -> Bool? {
+    guard let own = lineage.first, let oldest = lineage.last, let generation = other.lineage.first else { return nil }
+    if own == generation { return run == other.run || run == 0 || other.run == 0 }
+    return lineage.contains(generation) ? true : oldest < generation ? false : nil
+  }
 }

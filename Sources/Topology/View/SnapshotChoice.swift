@@ -18,9 +18,14 @@ package struct SavedState: Equatable, Sendable {
 
   /// Identifies its data directory; 0 if it has none.
   package var directory: UInt64 = 0
-  /// Its newest intact snapshot, and a newer one that is damaged or missing.
+  /// Its newest intact snapshot, and a newer one that is damaged, missing or not verified yet.
   package var file = SnapshotRank.none
-  package var damaged = SnapshotRank.none
+  package var unusable = SnapshotRank.none
+  package var isVerifying = false
+  /// See `SnapshotOffer`.
+  package var lineage: [UInt32] = []
+  package var run: UInt32 = 0
+  package var isForeign = false
   /// The keepers as it knew them last, and when that was.
   package var keepers: [Keeper] = []
   package var known = SnapshotRank.none
@@ -34,6 +39,9 @@ package struct SavedState: Equatable, Sendable {
 /// keepers that it knows of, unless some file is newer than that knowledge: then the node with that file knows better,
 /// and has to confirm that it waits for nobody. That node may crash, so all pass on the highest rank, and never
 /// forget it. Members do so until the restore begins, since a node that joins has heard no seeker.
+///
+/// The highest rank wins only if it descends from all other files; otherwise an operator has to decide. The exception
+/// is a file from a cluster of another name, which is not offered if any node has one of this name.
 package struct SnapshotChoice: Sendable {
   private struct Heard {
     let id: NodeID
@@ -52,11 +60,18 @@ package struct SnapshotChoice: Sendable {
     var address = PeerAddress.none
   }
 
+  /// What this node offers, and what it has found but holds back because it is foreign.
   private var own: SavedState?
+  private var foreign: SavedState?
+  /// Whether a foreign file is offered; nil until that is decided.
+  private var offersForeign: Bool?
+  /// The generation that is known to contain this node's data.
+  private var successor: UInt32?
   private var started: UInt64 = 0
   private var heard: [Heard] = []
   private var newest = Newest()
   private var isForced = false
+  private var forcedChoice = SnapshotRank.none
 
   /// Nanoseconds for which an offer counts, and for which a node with a final snapshot waits for the other keepers.
   private static var memory: UInt64 { 3_000 * ClusterLimits.millisecond }
@@ -64,15 +79,21 @@ package struct SnapshotChoice: Sendable {
 
   package init() {}
 
-  package init(_ own: SavedState, now: UInt64) {
+  /// Sets what this node has on its disk.
+  package mutating func update(_ saved: SavedState, now: UInt64) {
+    if own == nil { started = now }
+    var own = saved
+    if saved.isForeign, offersForeign != true {
+      (foreign, own) = (saved, SavedState())
+      (own.directory, own.isForeign) = (saved.directory, true)
+    }
     self.own = own
-    started = now
     note(Newest(rank: own.file, isConfirmed: false, isOutdated: own.known.generation > own.file.generation))
   }
 
   /// The snapshot to restore. Once an operator has ended the wait, only the nodes that are there count.
   package var best: SnapshotRank {
-    isForced ? heard.reduce(own?.file ?? .none) { max($0, $1.offer.file) } : newest.rank
+    isForced ? heard.reduce(max(own?.file ?? .none, forcedChoice)) { max($0, $1.offer.file) } : newest.rank
   }
 
   /// Whether that snapshot has all writes: it is final, and nobody knows of a cluster that came after it.
@@ -90,8 +111,13 @@ package struct SnapshotChoice: Sendable {
     note(ranksOf: offer, address)
   }
 
-  /// Notes the files that an offer speaks of, which may be a member's `choice`.
-  package mutating func note(ranksOf offer: SnapshotOffer, _ address: PeerAddress) {
+  /// Notes a member's `choice`. If an operator has made it, files that are only hearsay no longer count.
+  package mutating func note(choice: SnapshotOffer, _ address: PeerAddress) {
+    if choice.isForced { (isForced, forcedChoice) = (true, max(forcedChoice, choice.file)) }
+    note(ranksOf: choice, address)
+  }
+
+  private mutating func note(ranksOf offer: SnapshotOffer, _ address: PeerAddress) {
     note(Newest(rank: offer.file, isConfirmed: false, isOutdated: offer.isOutdated, address: address))
     note(Newest(rank: offer.newest, isConfirmed: offer.isConfirmed, address: address))
   }
@@ -106,6 +132,15 @@ package struct SnapshotChoice: Sendable {
   /// Forgets seekers that have fallen silent, and confirms this node's snapshot if nobody may have a newer one.
   package mutating func tick(_ now: UInt64) {
     heard.removeAll { $0.time + Self.memory < now }
+    if let foreign, offersForeign == nil {
+      if heard.contains(where: { !$0.offer.isForeign && ($0.offer.file.generation > 0 || !$0.offer.lineage.isEmpty) }) {
+        offersForeign = false
+      } else if now >= started + Self.grace {
+        offersForeign = true
+        update(foreign, now: now)
+      }
+    }
+    if !holders.isEmpty, lineageObstacle == nil { successor = best.generation }
     if own?.file == newest.rank, currentObstacle(now) == nil { newest.isConfirmed = true }
   }
 
@@ -115,8 +150,8 @@ package struct SnapshotChoice: Sendable {
   /// What this node announces as a seeker.
   package func offer(_ now: UInt64) -> SnapshotOffer? {
     guard let own else { return nil }
-    var offer = SnapshotOffer()
-    (offer.directory, offer.file, offer.isForced) = (own.directory, own.file, isForced)
+    var offer = SnapshotOffer(own)
+    offer.isForced = isForced
     (offer.newest, offer.isConfirmed) = (newest.rank, newest.isConfirmed)
     offer.isWaiting = ownObstacle(now) != nil
     offer.isOutdated = own.known.generation > own.file.generation
@@ -127,12 +162,14 @@ package struct SnapshotChoice: Sendable {
   package var choice: SnapshotOffer {
     var choice = SnapshotOffer()
     (choice.file, choice.newest, choice.isConfirmed, choice.isOutdated) = (best, best, true, !isLossless)
+    choice.isForced = isForced
     return choice
   }
 
   /// What must change before a cluster is founded, if anything.
   package func obstacle(_ now: UInt64) -> Waiting? {
-    guard !isForced else { return nil }
+    // The node with the best remaining file must learn of the operator's decision, or it would never claim the restore.
+    guard !isForced else { return heard.first { !$0.offer.isForced }.map { .snapshot($0.address) } }
     return currentObstacle(now) ?? (newest.isConfirmed || own?.file == newest.rank ? nil : .snapshot(newest.address))
   }
 
@@ -142,12 +179,50 @@ package struct SnapshotChoice: Sendable {
 
   private func ownObstacle(_ now: UInt64) -> Waiting? {
     guard let own, !isForced else { return nil }
-    if own.damaged > best { return .damagedSnapshot }
+    if foreign != nil, offersForeign == nil { return .verifyingSnapshot }
+    if own.unusable > best { return own.isVerifying ? .verifyingSnapshot : .damagedSnapshot }
+    if let lineageObstacle { return lineageObstacle }
     guard best <= max(own.known, own.file) else { return nil }
     if own.file.isFinal, own.file >= own.known, now >= started + Self.grace { return nil }
     let missing = own.keepers.filter { keeper in
       keeper.directory != own.directory && !heard.contains { $0.offer.directory == keeper.directory }
     }
     return missing.isEmpty ? nil : .keepers(missing.map(\.name))
+  }
+
+  // MARK: Lineage
+
+  /// The other nodes that have a file of the newest generation.
+  private var holders: [Heard] { heard.filter { $0.offer.file.generation == best.generation } }
+
+  /// Why the newest snapshot may lack the data of another one.
+  private var lineageObstacle: Waiting? {
+    guard let own, best.generation > 0 else { return nil }
+    let (mine, holders) = (SnapshotOffer(own), holders)
+    let newestOffers = holders.map(\.offer) + (own.file.generation == best.generation ? [mine] : [])
+    /// Nil if no node can tell.
+    func isContained(_ offer: SnapshotOffer) -> Bool? {
+      guard let generation = offer.lineage.first, generation <= best.generation else { return true }
+      let verdicts = newestOffers.compactMap { $0.descends(from: offer) }
+      if generation == best.generation { return !verdicts.contains(false) }
+      return verdicts.isEmpty ? nil : verdicts.contains(true)
+    }
+    if let other = heard.first(where: { isContained($0.offer) == false }) {
+      return .otherData(
+        newest: own.file.generation == best.generation ? nil : holders.first?.address, older: other.address)
+    }
+    guard successor != best.generation, isContained(mine) != true else { return nil }
+    guard let holder = holders.first else { return .snapshot(newest.address) }
+    // Without a lineage, a keeper of this node's last cluster is trusted to have continued it.
+    let isKeeper = holders.contains { holder in own.keepers.contains { $0.directory == holder.offer.directory } }
+    return isContained(mine) == nil && isKeeper ? nil : .otherData(newest: holder.address, older: nil)
+  }
+}
+
+extension SnapshotOffer {
+  fileprivate init(_ saved: SavedState) {
+    self.init()
+    (directory, file, isForeign) = (saved.directory, saved.file, saved.isForeign)
+    (lineage, run) = (Array(saved.lineage.prefix(SnapshotOffer.maximumLineage)), saved.run)
   }
 }

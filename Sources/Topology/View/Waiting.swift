@@ -22,13 +22,17 @@ package enum Waiting: Equatable, Sendable {
   case keepers([String])
   /// This node's newest snapshot is damaged, and nobody has one that is as new.
   case damagedSnapshot
-  /// A node there waits for one of these two reasons.
+  /// This node is still reading a snapshot that may be the newest.
+  case verifyingSnapshot
+  /// The newest snapshot does not descend from an older one. These nodes have them; nil stands for this one.
+  case otherData(newest: PeerAddress?, older: PeerAddress?)
+  /// A node there waits for one of these reasons.
   case snapshot(PeerAddress)
 
   /// Whether `kvd recover` ends it.
   package var concernsSnapshots: Bool {
     switch self {
-    case .keepers, .damagedSnapshot, .snapshot: true
+    case .keepers, .damagedSnapshot, .verifyingSnapshot, .otherData, .snapshot: true
     default: false
     }
   }
@@ -78,11 +82,21 @@ package enum Waiting: Equatable, Sendable {
       The newest snapshot in --data-dir is damaged or missing: start the nodes that have another copy, or run kvd \
       recover to continue with older data.
       """
+    case .verifyingSnapshot:
+      "This node is verifying its snapshot. If its disk does not respond, run kvd recover to continue with older data."
+    case .otherData(let newest, let older):
+      """
+      The newest snapshot, on \(Waiting.node(newest)), has a different history than the one on \(Waiting.node(older)), \
+      and may lack its data. Restart the nodes whose data you don't want with an empty --data-dir, and run kvd \
+      recover. It restores the newest snapshot of the running nodes, and sets the others aside.
+      """
     case .snapshot(let address):
       "The node at \(address) knows of a newer snapshot, and its /readyz?verbose says where. If that node is down, "
         + "start it, or run kvd recover to continue without it."
     }
   }
+
+  private static func node(_ address: PeerAddress?) -> String { address.map { "\($0)" } ?? "this node" }
 
   private static func words(_ names: [UnresolvedName]) -> String {
     let known = names.first { $0.reason != nil } ?? names[0]

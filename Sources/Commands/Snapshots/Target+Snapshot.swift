@@ -1,3 +1,4 @@
+import CommandSupport
 import ServerWire
 import Wire
 
@@ -5,11 +6,11 @@ extension Target {
   /// Gets a snapshot piece by piece, to its end.
   ///
   /// - Throws: `ReactorError` or `ClientFailure`, also if the snapshot breaks off, and what `receive` throws.
-  package func downloadSnapshot(fields: [String] = [], _ receive: ([UInt8]) throws -> Void) throws {
+  func downloadSnapshot(_ receive: ([UInt8]) throws -> Void) throws {
     var framing = SnapshotFraming()
     let response = try withoutActuallyEscaping(receive) { receive in
       // Longer than a node looks for the owner of a partition.
-      try request("GET", fields: fields, patience: 90) { bytes in
+      try request("GET", patience: 90) { bytes in
         framing.consume(bytes)
         try receive(bytes)
       }

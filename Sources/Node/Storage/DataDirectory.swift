@@ -1,0 +1,204 @@
+import Basics
+import ControlPlane
+import ServerWire
+import Topology
+import Wire
+
+/// The files of `--data-dir`: the two newest snapshots, `state` and `lineage`.
+///
+/// A snapshot is deleted only when a newer one is known to contain its data. Any other is renamed, and left to the
+/// operator: `.damaged`, `.ignored` if the cluster does not descend from it, or `.before-loss`.
+final class DataDirectory {
+  /// A snapshot in it: `snapshot-GENERATION-TIME.kvd`, or `snapshot-GENERATION-TIME-final.kvd`.
+  struct Entry: Equatable {
+    let generation: UInt32
+    let time: UInt64
+    var isFinal: Bool
+
+    var rank: SnapshotRank { SnapshotRank(generation: generation, time: isFinal ? .max : time) }
+    var name: String { "snapshot-\(generation)-\(time)\(isFinal ? "-final" : "").kvd" }
+  }
+
+  private let path: String
+  private let files: any FileSystem
+  private let clusterName: UInt64
+  private let bug: StorageBug?
+  private let log: (LogLine) -> Void
+  private var state = DirectoryState()
+  private var lineage = Lineage()
+  private var hasStoredID = false
+  /// The snapshots that are not known to be damaged, the newest first.
+  private var entries: [Entry] = []
+  private var damaged: [Entry] = []
+  /// The highest rank that should be there and cannot be read.
+  private var lost = SnapshotRank.none
+
+  /// Opens the directory, or creates it, and locks it until the process ends.
+  ///
+  /// - Throws: `StorageError` if it cannot be written, or if another node uses it.
+  init(_ path: String, _ options: DiskWorker.Options, _ files: any FileSystem, log: @escaping (LogLine) -> Void)
+    throws(StorageError)
+  {
+    (self.path, self.files, self.log, bug) = (path, files, log, options.bug)
+    clusterName = Array(options.clusterName.utf8).withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
+    state.directory = options.newDirectoryID
+    let names = try files.open(directory: path)
+    entries = names.compactMap(Entry.init).sorted { ($0.rank, $0.time) > ($1.rank, $1.time) }
+    if names.contains(Lineage.name) {
+      lineage = files.read("\(path)/\(Lineage.name)").flatMap(Lineage.init) ?? Lineage()
+      if lineage.runs.isEmpty { warn("\(path)/\(Lineage.name) is damaged, and will be replaced.") }
+    }
+    guard names.contains(DirectoryState.name) else { return }
+    if let stored = files.read("\(path)/\(DirectoryState.name)").flatMap(DirectoryState.init) {
+      (state, hasStoredID) = (stored, true)
+      if stored.newest > entries.first?.rank ?? .none { lost = stored.newest }
+    } else {
+      warn("\(path)/state is damaged: this node can't tell whether other nodes have newer snapshots.")
+      lost = SnapshotRank(generation: .max, time: .max)
+    }
+  }
+
+  private func warn(_ message: String, file: String? = nil) {
+    log(LogLine(level: .error, message: message, type: "SNAPSHOT", fields: file.map { [("file", $0)] } ?? []))
+  }
+
+  private func path(of entry: Entry) -> String { "\(path)/\(entry.name)" }
+
+  // MARK: Starting
+
+  /// What the node announces to other nodes that seek a cluster.
+  func saved(isVerified: Bool) -> SavedState {
+    var saved = SavedState()
+    (saved.directory, saved.keepers, saved.known) = (state.directory, state.keepers, state.known)
+    let newest = entries.first?.rank ?? .none
+    (saved.file, saved.unusable) = isVerified ? (newest, lost) : (.none, max(newest, lost))
+    saved.isVerifying = !isVerified
+    guard newest > .none else { return saved }
+    let runs = lineage.ancestry(of: newest.generation)
+    (saved.lineage, saved.run) = (runs.map(\.generation), runs[0].id)
+    saved.isForeign = runs[0].id != 0 && lineage.cluster != clusterName
+    return saved
+  }
+
+  /// Verifies the snapshots, and returns the newest one that is intact.
+  func openNewest(_ verify: (String) throws(StorageError) -> SnapshotFile) -> SnapshotFile? {
+    while let entry = entries.first {
+      do { return try verify(path(of: entry)) } catch {
+        warn("\(error)")
+        lost = max(lost, entry.rank)
+        damaged.append(entries.removeFirst())
+      }
+    }
+    return nil
+  }
+
+  /// Writes the state of a new directory, and returns whether the id is on the disk. A damaged state stays until the
+  /// node is in a cluster, and a failure is reported by then too.
+  func storeID() -> Bool {
+    guard !hasStoredID, lost.generation != .max else { return hasStoredID }
+    hasStoredID = (try? store(&state, force: true) { $0.newest = max(lost, entries.first?.rank ?? .none) }) != nil
+    return hasStoredID
+  }
+
+  // MARK: Following the cluster
+
+  /// Records the cluster that the node is in. The order of the steps keeps the directory valid after a crash.
+  ///
+  /// - Parameter time: the cluster's.
+  func follow(_ record: RunRecord, time: UInt64) throws(StorageError) {
+    while let entry = damaged.last {
+      try files.rename(path(of: entry), to: path(of: entry) + ".damaged")
+      damaged.removeLast()
+    }
+    while let entry = entries.first, !isContained(entry, in: record) {
+      // First, so that the state never names a missing file.
+      try store(&state) { $0.newest = entries.dropFirst().first?.rank ?? .none }
+      try files.rename(path(of: entry), to: path(of: entry) + ".ignored")
+      entries.removeFirst()
+      warn(
+        "the cluster was not founded with this node's snapshot, which is set aside", file: path(of: entry) + ".ignored")
+    }
+    let now = SnapshotRank(generation: record.run.generation, time: time)
+    try store(&lineage) {
+      $0.enter(record.run, source: record.source.generation)
+      if $0.losses != record.losses { $0.lastLoss = now }
+      ($0.cluster, $0.losses) = (clusterName, record.losses)
+    }
+    if record.revokesFinal { try revokeFinal(of: record.run.generation) }
+    try store(&state, force: !hasStoredID) {
+      if $0.keepers != record.keepers || $0.known.generation != now.generation { $0.known = now }
+      ($0.directory, $0.keepers, $0.newest) = (record.directory, record.keepers, entries.first?.rank ?? .none)
+    }
+    hasStoredID = true
+  }
+
+  /// Whether the cluster's data includes or supersedes that of a snapshot. Then it does for all older ones too, since
+  /// this was checked before any later snapshot was saved here.
+  private func isContained(_ entry: Entry, in record: RunRecord) -> Bool {
+    if entry.generation == record.run.generation {
+      return lineage.ancestry(of: entry.generation)[0].isCompatible(with: record.run)
+    }
+    if entry.generation >= record.source.generation { return entry.rank <= record.source }
+    // The node took part in the run that was restored, or in this one, without saving.
+    let runs = lineage.runs.map(\.generation) + [state.known.generation]
+    return runs.contains(record.source.generation) || state.known.generation == record.run.generation
+  }
+
+  /// A cluster that was closing has got a new member and continues, so its final snapshot is an ordinary one.
+  private func revokeFinal(of generation: UInt32) throws(StorageError) {
+    while let entry = entries.first(where: { $0.isFinal && $0.generation == generation }) {
+      let ordinary = Entry(generation: generation, time: entry.time, isFinal: false)
+      try store(&state) { $0.newest = ordinary.rank }
+      try files.rename(path(of: entry), to: path(of: ordinary))
+      entries = entries.map { $0 == entry ? ordinary : $0 }
+    }
+  }
+
+  /// Replaces a file atomically, if `change` makes a difference.
+  private func store<File: DirectoryFile>(_ file: inout File, force: Bool = false, _ change: (inout File) -> Void)
+    throws(StorageError)
+  {
+    var next = file
+    change(&next)
+    guard next != file || force else { return }
+    let draft = try files.createDraft("\(path)/\(File.name)")
+    try draft.write(next.bytes)
+    try draft.sync()
+    try files.rename(draft.path, to: "\(path)/\(File.name)")
+    file = next
+  }
+
+  // MARK: Saving
+
+  func createDraft() throws(StorageError) -> any Draft { try files.createDraft("\(path)/snapshot") }
+
+  /// Makes a verified draft the newest snapshot, and only then retires the oldest one.
+  func commit(_ draft: any Draft, as entry: Entry) throws(StorageError) {
+    if !bug.is(.skipsSync) { try draft.sync() }
+    try files.rename(draft.path, to: path(of: entry))
+    entries.removeAll { $0 == entry }
+    entries.insert(entry, at: 0)
+    try store(&state) { $0.newest = entry.rank }
+    while entries.count > 2, let oldest = entries.last {
+      if SnapshotRank(generation: oldest.generation, time: oldest.time) > lineage.lastLoss || bug.is(.rotatesAfterLoss)
+      {
+        files.remove(path(of: oldest))
+      } else {
+        try files.rename(path(of: oldest), to: path(of: oldest) + ".before-loss")
+        warn(
+          "this snapshot may have data that the cluster has lost, and is set aside",
+          file: path(of: oldest) + ".before-loss")
+      }
+      entries.removeLast()
+    }
+  }
+}
+
+extension DataDirectory.Entry {
+  fileprivate init?(_ name: String) {
+    let parts = name.dropLast(4).split(separator: "-")
+    guard parts.count >= 3, let generation = UInt32(parts[1]), let time = UInt64(parts[2]) else { return nil }
+    self.init(generation: generation, time: time, isFinal: parts.count > 3)
+    guard self.name == name else { return nil }
+  }
+}

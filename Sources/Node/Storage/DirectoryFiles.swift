@@ -1,0 +1,129 @@
+import Basics
+import ControlPlane
+import ServerWire
+import Topology
+import Wire
+
+/// A small text file of a data directory. Each line is a keyword, a number and further words. The last one has a
+/// checksum of the others.
+protocol DirectoryFile: Equatable {
+  static var name: String { get }
+  var lines: [String] { get }
+  init()
+  mutating func read(_ keyword: String, _ number: UInt64, _ words: ArraySlice<String>)
+}
+
+extension DirectoryFile {
+  var bytes: [UInt8] {
+    let text = Array(lines.map { $0 + "\n" }.joined().utf8)
+    return text + "checksum \(text.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) })\n".utf8
+  }
+
+  /// Nil unless the bytes are exactly what some value writes.
+  init?(_ bytes: [UInt8]) {
+    self.init()
+    for line in bytes.split(separator: UInt8(ascii: "\n")) {
+      let words = line.split(separator: UInt8(ascii: " "), omittingEmptySubsequences: false)
+        .map { String(decoding: $0, as: UTF8.self) }
+      guard words.count >= 2, let number = UInt64(words[1]) else { return nil }
+      read(words[0], number, words[2...])
+    }
+    guard self.bytes == bytes else { return nil }
+  }
+}
+
+extension SnapshotRank {
+  fileprivate init(_ generation: UInt64, _ words: ArraySlice<String>) {
+    self.init(generation: UInt32(clamping: generation), time: words.first.flatMap { UInt64($0) } ?? 0)
+  }
+
+  fileprivate var words: String { "\(generation) \(time)" }
+}
+
+/// The file `state`. Version 0.3.0 takes any other line in it for damage.
+struct DirectoryState: DirectoryFile {
+  static var name: String { "state" }
+
+  var directory: UInt64 = 0
+  /// The rank of the newest snapshot, so that it is missed if it disappears.
+  var newest = SnapshotRank.none
+  /// See `SavedState`.
+  var known = SnapshotRank.none
+  var keepers: [SavedState.Keeper] = []
+
+  var lines: [String] {
+    ["kvd-state 1", "directory \(directory)", "newest \(newest.words)", "known \(known.words)"]
+      + keepers.map { "keeper \($0.directory) \($0.name)" }
+  }
+
+  mutating func read(_ keyword: String, _ number: UInt64, _ words: ArraySlice<String>) {
+    switch keyword {
+    case "directory": directory = number
+    case "newest": newest = SnapshotRank(number, words)
+    case "known": known = SnapshotRank(number, words)
+    case "keeper": keepers.append(SavedState.Keeper(directory: number, name: words.joined(separator: " ")))
+    default: break
+    }
+  }
+}
+
+/// The file `lineage`: where the directory's data comes from. Directories of 0.3.0 have none.
+struct Lineage: DirectoryFile {
+  /// The life of one cluster, from its founding to the end of its last node.
+  struct Run: Equatable, Sendable {
+    /// 0 stands for the beginning of the data: an empty cluster, or a file that an operator named.
+    let generation: UInt32
+    /// Tells clusters of the same generation apart; 0 if it is unknown.
+    let id: UInt32
+
+    func isCompatible(with other: Run) -> Bool {
+      generation == other.generation && (id == other.id || id == 0 || other.id == 0)
+    }
+  }
+
+  static var name: String { "lineage" }
+  private static var maximumRuns: Int { 16 }
+
+  /// The hash of the name that `--cluster` had; 0 if it is unknown.
+  var cluster: UInt64 = 0
+  /// The newest first. Each was founded with a snapshot of the next one.
+  private(set) var runs: [Run] = []
+  /// The `RunRecord.losses` of the newest run.
+  var losses: UInt64 = 0
+  /// Snapshots that began up to this time have data that the cluster lost afterwards.
+  var lastLoss = SnapshotRank.none
+
+  var lines: [String] {
+    ["kvd-lineage 1", "cluster \(cluster)", "losses \(losses)", "last-loss \(lastLoss.words)"]
+      + runs.map { "run \($0.generation) \($0.id)" }
+  }
+
+  mutating func read(_ keyword: String, _ number: UInt64, _ words: ArraySlice<String>) {
+    switch keyword {
+    case "cluster": cluster = number
+    case "losses": losses = number
+    case "last-loss": lastLoss = SnapshotRank(number, words)
+    case "run": runs.append(Run(generation: UInt32(clamping: number), id: words.first.flatMap { UInt32($0) } ?? 0))
+    default: break
+    }
+  }
+
+  /// The run of a generation and those that it descends from, as far as they are known.
+  func ancestry(of generation: UInt32) -> [Run] {
+    let known = runs.drop { $0.generation != generation }
+    return known.isEmpty ? [Run(generation: generation, id: 0)] : Array(known)
+  }
+
+  /// Makes a run the newest one.
+  mutating func enter(_ run: Run, source: UInt32) {
+    guard runs.first != run else { return }
+    runs = Array(([run] + ancestry(of: source)).prefix(Self.maximumRuns))
+    losses = 0
+  }
+}
+
+extension Lineage.Run {
+  init(generation: UInt32, cluster: ClusterID) {
+    self.init(generation: generation, id: UInt32(truncatingIfNeeded: cluster.low) % SnapshotOffer.maximumRun + 1)
+  }
+}

@@ -1,0 +1,181 @@
+import Basics
+import ControlPlane
+import ServerWire
+import Topology
+import Wire
+
+/// Keeps a node's data directory up to date. It records the cluster's keepers and, while the node is one, saves the
+/// cluster in its turn and when the cluster closes.
+struct SnapshotKeeper {
+  private(set) var status = SavingStatus()
+  private var directory: UInt64
+  /// The id that is on the disk, and so survives a restart; 0 if none is. The others would wait in vain for any other.
+  private var storedID: UInt64 = 0
+  private let interval: UInt64
+  private var finalSnapshot = MemberStorage.FinalSnapshot.none {
+    didSet { status.hasFinal = finalSnapshot == .saved }
+  }
+  /// Whether the directory may have a final snapshot after which the cluster has continued.
+  private var mustRevokeFinal = false
+  /// The last period of `--snapshot-every` that was handled. The keepers take the periods in turn.
+  private var period: UInt64?
+  private var startedAt: UInt64 = 0
+  /// When a failed snapshot is retried, and when a failed record is.
+  private var saveRetryAt: UInt64?
+  private var recordRetryAt: UInt64?
+  /// What the directory reflects.
+  private var recorded: RunRecord?
+  /// Since when another running member has had a directory with the same id.
+  private var clonedSince: UInt64?
+
+  /// Nanoseconds between two attempts at a periodic snapshot, and at everything else.
+  private static var periodicRetryInterval: UInt64 { 30_000_000_000 }
+  private static var retryInterval: UInt64 { 2_000_000_000 }
+  /// Longer than it takes to notice that the previous process of a directory has died.
+  private static var cloneDelay: UInt64 { 5_000_000_000 }
+  private static var hungDisk: String { "the disk does not respond" }
+
+  /// - Parameter interval: `--snapshot-every`, in milliseconds.
+  init(directory: UInt64, interval: UInt64) {
+    self.directory = directory
+    self.interval = interval
+  }
+
+  /// - Parameter newest: when the directory's newest intact snapshot began.
+  mutating func verified(newest: UInt64?, hasStoredID: Bool) {
+    (status.newest, status.failure, storedID) = (newest, nil, hasStoredID ? directory : 0)
+  }
+
+  mutating func step(_ topology: Topology, _ context: inout StorageContext) {
+    guard topology.permits(.restarts) else { return }
+    if !topology.isClosing {
+      if finalSnapshot == .saved { mustRevokeFinal = true }
+      finalSnapshot = .none
+    }
+    // A periodic snapshot yields to the final one, and a final one is void once the cluster continues.
+    if case .save(_, _, let isFinal) = context.disk.job, isFinal != topology.isClosing { context.disk.cancel() }
+    separateFromClone(topology, &context)
+    let storage = MemberStorage(directory: storedID, finalSnapshot: finalSnapshot)
+    let isAnnounced = topology.member(context.node)?.storage == storage
+    if !isAnnounced { context.commands.append(.setStorage(context.node, storage)) }
+    guard context.disk.isIdle, topology.isWritten, !topology.isRestoring else { return }
+    guard isAnnounced, let turn = topology.keepers.firstIndex(where: { $0.id == context.node }),
+      isSnapshotDue(topology, turn: turn, context)
+    else {
+      _ = record(topology, &context)
+      return
+    }
+    if topology.isClosing { context.output.log(.notice, "saving the final snapshot", type: "SNAPSHOT") }
+    startedAt = context.now
+    let job = DiskJob.save(runRecord(topology, context.view), time: context.time, isFinal: topology.isClosing)
+    context.disk.start(job, now: context.now)
+  }
+
+  private mutating func isSnapshotDue(_ topology: Topology, turn: Int, _ context: StorageContext) -> Bool {
+    let isRetryDue = saveRetryAt.map { context.now >= $0 } ?? false
+    if topology.isClosing {
+      return finalSnapshot == .none || finalSnapshot == .failed && isRetryDue
+    }
+    guard topology.takesWrites, !context.view.isLeaving else { return false }
+    let current = context.time / interval
+    guard let previous = exchange(&period, with: current) else { return status.newest == nil }
+    return isRetryDue || current != previous && current % UInt64(topology.keepers.count) == turn
+  }
+
+  // MARK: The record
+
+  enum RecordState { case recorded, pending, failed }
+
+  /// Brings the directory in line with the cluster.
+  mutating func record(_ topology: Topology, _ context: inout StorageContext) -> RecordState {
+    let record = runRecord(topology, context.view)
+    guard record != recorded else { return .recorded }
+    if context.disk.isIdle, context.now >= recordRetryAt ?? 0 {
+      context.disk.start(.record(record, time: context.time), now: context.now)
+    }
+    return recordRetryAt != nil || context.disk.isHung(now: context.now) ? .failed : .pending
+  }
+
+  private func runRecord(_ topology: Topology, _ view: ClusterView) -> RunRecord {
+    let isIncomplete = topology.restoration.map { !$0.isComplete && !topology.isRestoring } ?? false
+    let remnants = view.remnants.reduce(0) { $0 + UInt64($1.before.rawValue) }
+    return RunRecord(
+      run: Lineage.Run(generation: topology.generation, cluster: topology.cluster),
+      source: topology.restoration?.source?.rank ?? .none,
+      keepers: topology.recentKeepers.map { SavedState.Keeper(directory: $0.storage.directory, name: $0.name) },
+      losses: UInt64(topology.lossCount) + remnants + (isIncomplete ? 1 : 0), directory: directory,
+      revokesFinal: mustRevokeFinal || !topology.isClosing)
+  }
+
+  /// Gives the directory a new id if it is a copy of another member's. Otherwise one could stand in for the other at
+  /// the next start, although it lacks that one's snapshots.
+  private mutating func separateFromClone(_ topology: Topology, _ context: inout StorageContext) {
+    let twin = topology.members.lazy.compactMap { $0 }.first { [directory, context] member in
+      member.storage.directory == directory && member.id < context.node && member.state == .active
+        && context.view.health.contains { $0.id == member.id && $0.state == .healthy }
+    }
+    clonedSince = twin == nil ? nil : clonedSince ?? context.now
+    guard let twin, context.now >= clonedSince! + Self.cloneDelay else { return }
+    // Node ids are random, and their first half is never 0.
+    (directory, clonedSince) = (context.node.high, nil)
+    context.output.log(
+      .warning, "--data-dir is a copy of another node's directory, and gets an id of its own", type: "SNAPSHOT",
+      [("node", twin.label)])
+  }
+
+  // MARK: Results
+
+  mutating func finished(
+    _ job: DiskJob, _ event: DiskEvent, wasCancelled: Bool, _ output: inout NodeOutput, now: UInt64
+  ) {
+    if status.failure == Self.hungDisk { status.failure = nil }
+    switch (job, event) {
+    case (.record, .failed(let reason)):
+      recordRetryAt = now + Self.retryInterval
+      fail(reason, &output)
+    case (.record(let record, _), _):
+      if recordRetryAt != nil, saveRetryAt == nil { status.failure = nil }
+      didRecord(record)
+    case (.save(let record, _, let isFinal), .saved(let snapshot)):
+      didRecord(record)
+      (status.newest, status.failure, saveRetryAt) = (snapshot.origin.machineTime, nil, nil)
+      if isFinal, wasCancelled { (mustRevokeFinal, recorded) = (true, nil) } else if isFinal { finalSnapshot = .saved }
+      output.log(
+        isFinal ? .notice : .info, "saved \(isFinal ? "the final" : "a") snapshot: \(snapshot.summary)",
+        type: "SNAPSHOT", [("milliseconds", "\((now - startedAt) / 1_000_000)")])
+    case (.save(_, _, let isFinal), .failed(let reason)):
+      guard !wasCancelled else {
+        saveRetryAt = now
+        return
+      }
+      saveRetryAt = now + (isFinal ? Self.retryInterval : Self.periodicRetryInterval)
+      fail(reason, isFinal: isFinal, &output)
+    default: break
+    }
+  }
+
+  private mutating func didRecord(_ record: RunRecord) {
+    (recorded, recordRetryAt, storedID) = (record, nil, record.directory)
+    if record.revokesFinal { mustRevokeFinal = false }
+  }
+
+  /// The other keepers must not wait for this one's final snapshot.
+  mutating func noteHungDisk(_ context: inout StorageContext) {
+    let isFinal = context.view.topology?.isClosing == true && finalSnapshot == .none
+    if isFinal { saveRetryAt = context.now }
+    fail(Self.hungDisk, isFinal: isFinal, &context.output)
+  }
+
+  private mutating func fail(_ reason: String, isFinal: Bool = false, _ output: inout NodeOutput) {
+    defer { if isFinal { finalSnapshot = .failed } }
+    guard status.failure != reason || isFinal && finalSnapshot == .none else { return }
+    status.failure = reason
+    let advice = isFinal ? "; kvd snapshot can save it elsewhere, and a second signal stops the node without it" : ""
+    output.log(.error, "a snapshot could not be saved\(advice)", type: "SNAPSHOT", [("reason", reason)])
+  }
+}
+
+extension Topology {
+  /// How often partitions have restarted empty.
+  var lossCount: Int { partitions.reduce(0) { $0 + Int($1.losses) } }
+}

@@ -1,0 +1,58 @@
+import CommandSupport
+import Glibc
+import Node
+import Reactor
+import ServerWire
+
+/// The machine's file system.
+final class SystemFiles: FileSystem {
+  private final class SystemDraft: Draft {
+    private let file: DraftFile
+
+    init(_ file: consuming DraftFile) { self.file = file }
+
+    var path: String { file.path }
+
+    func write(_ bytes: [UInt8]) throws(StorageError) {
+      do { try file.write(bytes) } catch { throw StorageError(error.description) }
+    }
+
+    func sync() throws(StorageError) {
+      do { try file.sync() } catch { throw StorageError(error.description) }
+    }
+  }
+
+  func open(directory path: String) throws(StorageError) -> [String] {
+    let isNew = mkdir(path, 0o700) == 0
+    guard isNew || errno == EEXIST, access(path, W_OK | X_OK) == 0, let folder = opendir(path) else {
+      throw StorageError("--data-dir: \(DraftFile.failure(path))")
+    }
+    // Otherwise a power failure could remove the directory with everything that was synced in it.
+    do { if isNew { try DraftFile.syncFolder(of: path + "/../.") } } catch {
+      throw StorageError("--data-dir: \(error)")
+    }
+    // The descriptor stays open, and holds the lock.
+    guard flock(dirfd(folder), LOCK_EX | LOCK_NB) == 0 else {
+      throw StorageError("--data-dir: another node is using \(path). Each node needs its own directory.")
+    }
+    var names: [String] = []
+    while let item = readdir(folder) {
+      names.append(withUnsafeBytes(of: item.pointee.d_name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) })
+    }
+    return names
+  }
+
+  func read(_ path: String) -> [UInt8]? { readFile(path, limit: 1 << 16) }
+
+  func map(_ path: String) throws(StorageError) -> any FileContents { try MappedFile(path) }
+
+  func createDraft(_ path: String) throws(StorageError) -> any Draft {
+    do { return SystemDraft(try DraftFile(path)) } catch { throw StorageError(error.description) }
+  }
+
+  func rename(_ path: String, to name: String) throws(StorageError) {
+    do { try DraftFile.rename(path, to: name) } catch { throw StorageError(error.description) }
+  }
+
+  func remove(_ path: String) { unlink(path) }
+}

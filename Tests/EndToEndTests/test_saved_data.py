@@ -1,0 +1,168 @@
+"""No decision of kvd loses saved data: directories of different origins, busy nodes, and slow or full disks."""
+
+import resource
+import shutil
+import signal
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from data_directories import awaited, get, is_serving, kill, put, stop, until_saved
+from node import BINARY, run_kvd, until
+
+
+def run_alone(site, number, key, **options):
+    node, = site.start(number, **options)
+    put(node, key, b"v")
+    stop([node])
+
+
+def start_all(site, *numbers, **options):
+    return site.start(*numbers, arguments=("--expect", str(len(numbers))), is_ready=False, **options)
+
+
+def recover(node):
+    assert run_kvd("recover", node.url, "--yes").returncode == 0
+
+
+def until_serving(nodes):
+    until(lambda: all(map(is_serving, nodes)), "the nodes are ready", 40)
+
+
+def traced(folder, paths, injection):
+    """A binary whose mappings of these files are delayed."""
+    wrapper = folder / "traced"
+    options = " ".join(f"-P {path}" for path in paths)
+    wrapper.write_text(f"#!/bin/sh\nexec strace -D -f -qq --seccomp-bpf -o /dev/null {options} -e trace=mmap "
+                       f'-e inject=mmap:{injection} {BINARY} "$@"\n')
+    wrapper.chmod(0o700)
+    return wrapper
+
+
+def limit_file_size(size):
+    def confine():
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
+
+    return confine
+
+
+@pytest.mark.parametrize("origin", ["unrelated", "copied"])
+def test_the_operator_decides_between_two_histories(site, origin):
+    run_alone(site, 0, "/shared")
+    if origin == "copied":
+        shutil.copytree(site.folder / "0", site.folder / "1")
+    run_alone(site, 0, "/wanted")
+    run_alone(site, 1, "/other")
+    wanted, other = start_all(site, 0, 1)
+    until(lambda: "different history" in awaited(wanted), "the node asks")
+    assert not is_serving(wanted) and not is_serving(other)
+    kill([other])
+    fresh, = site.start(2, is_ready=False)
+    until(lambda: "newer snapshot" in awaited(wanted), "it has forgotten the other node", 20)
+    recover(wanted)
+    until_serving([wanted, fresh])
+    assert [get(fresh, key) for key in ("/shared", "/wanted", "/other")] == [b"v", b"v", 404]
+
+
+def test_data_of_another_cluster_name_loses_and_is_kept(site):
+    run_alone(site, 0, "/wanted")
+    name, site.cluster = site.cluster, site.cluster + "-trial"
+    run_alone(site, 1, "/trial")
+    site.cluster = name
+    nodes = start_all(site, 0, 1)
+    until_serving(nodes)
+    assert (get(nodes[1], "/wanted"), get(nodes[1], "/trial")) == (b"v", 404)
+    until(lambda: site.files(1, "*-final.kvd.ignored"), "the file is set aside")
+
+
+def test_a_renamed_cluster_keeps_its_data(site):
+    run_alone(site, 0, "/k")
+    site.cluster += "-renamed"
+    assert get(site.start(0)[0], "/k") == b"v"
+
+
+@pytest.mark.extended
+def test_a_copy_of_a_directory_gets_an_id_of_its_own(site):
+    def ids():
+        return {(site.folder / name / "state").read_text().splitlines()[1] for name in "01"}
+
+    run_alone(site, 0, "/k")
+    shutil.copytree(site.folder / "0", site.folder / "1")
+    until_serving(start_all(site, 0, 1))
+    until(lambda: len(ids()) == 2, "the ids differ", 30)
+
+
+def test_an_empty_node_waits_for_one_that_verifies_its_snapshot(site):
+    run_alone(site, 0, "/k")
+    slow, = site.start(0, is_ready=False, binary=traced(site.folder, site.files(0), "delay_enter=3000000:when=1"))
+    assert "verifying" in awaited(slow)
+    empty, = site.start(1)
+    assert get(empty, "/k") == b"v"
+
+
+@pytest.mark.extended
+def test_a_hung_disk_blocks_no_other_node_and_is_reported(site):
+    nodes = site.start(0, 1)
+    put(nodes[0], "/k", b"v")
+    site.until_keepers(0, 1)
+    stop(nodes)
+    hung, = site.start(0, is_ready=False, binary=traced(site.folder, site.files(0), "delay_enter=25000000:when=1"))
+    sound, = site.start(1)
+    assert get(sound, "/k") == b"v"
+    until(lambda: is_serving(hung) and b"disk does not respond" in hung.call("GET", "/readyz?verbose").body,
+          "the disk is reported", 20)
+
+
+def test_a_full_disk_blocks_no_other_node_and_is_reported(site):
+    nodes = site.start(0, 1)
+    put(nodes[0], "/k", b"v")
+    site.until_keepers(0, 1)
+    stop(nodes)
+    full, = site.start(0, is_ready=False, confine=limit_file_size(0))
+    until(lambda: any(event["message"].startswith("restored") for event in full.events), "it has loaded its file", 20)
+    sound, = site.start(1)
+    put(sound, "/later", b"v")
+    assert b"\nkvd_snapshot_failed 1\n" in full.call("GET", "/metrics").body
+    stop([full, sound])
+    nodes = start_all(site, 0, 1)
+    until_serving(nodes)
+    assert (get(nodes[0], "/k"), get(nodes[0], "/later")) == (b"v", b"v")
+
+
+def test_a_node_saves_at_its_connection_limit(site):
+    node, = site.start(0, every="1s", limits={"connections": 20})
+    with node.connect() as writer, ExitStack() as stack:
+        assert writer.call("PUT", "/k", b"v").status == 201
+        for _ in range(30):
+            stack.enter_context(socket.create_connection(node.address))
+        with node.connect() as excess:
+            assert excess.response("GET").status == 503
+        until_saved(node)
+        assert writer.call("PUT", "/last", b"v").status == 201
+        stop([node])
+    assert get(site.start(0)[0], "/last") == b"v"
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_snapshots_with_lost_partitions_are_never_deleted(site):
+    nodes = start_all(site, *range(5), every="1s", limits={"abandonAfter": 3000})
+    until_serving(nodes)
+    keys = [f"order-{number:03}" for number in range(100)]
+    for key in keys:
+        put(nodes[0], f"/{key}", b"v")
+    keepers = until(lambda: len(found := [number for number in range(5) if site.files(number)]) >= 3 and found,
+                    "the keepers have saved", 30)
+    survivors = keepers[-2:]
+    node = nodes[survivors[0]]
+    until_saved(node)
+    kill([each for number, each in enumerate(nodes) if number not in survivors])
+    until(lambda: not is_serving(node), "it has lost its majority")
+    until(lambda: run_kvd("recover", node.url, "--yes").returncode == 0 and is_serving(node), "it continues", 60)
+    until(lambda: len(site.files(survivors[0], "*.before-loss")) >= 2, "both files are set aside", 60)
+    until_saved(node)
+    assert 404 in {get(node, f"/{key}") for key in keys}
+    kept = b"".join(path.read_bytes() for path in site.files(survivors[0], "*.before-loss"))
+    assert [key for key in keys if key.encode() not in kept] == []

@@ -1,0 +1,29 @@
+import Node
+import Testing
+
+@testable import Simulator
+
+/// Whole clusters with data directories stop, crash and start again.
+@Suite struct RestartTests {
+  @Test(
+    "saved data survives stops, power failures, disk faults and other clusters' files",
+    arguments: 1...8 as ClosedRange<UInt64>)
+  func promises(seed: UInt64) {
+    let report = World.run(.restarts(seed))
+    #expect(report.violation == nil)
+    #expect(report.convergence != nil)
+  }
+
+  #if DEBUG
+    static let catcher = Violation.Invariant.keepsSavedData
+
+    @Test("a bug in saving or in choosing a file is found", arguments: StorageBug.allCases)
+    func planted(bug: StorageBug) {
+      expectCaught("\(bug)", by: [Self.catcher], seeds: 1..<200) { seed in
+        var options = SimulationOptions.restarts(seed)
+        options.node.bug = bug
+        return options
+      }
+    }
+  #endif
+}
