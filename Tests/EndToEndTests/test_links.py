@@ -129,6 +129,8 @@ def test_pipelined_answers_keep_their_order(three):
 @pytest.mark.parametrize("together", [True, False])
 def test_a_read_in_frames_sees_the_write_before_it(three, together):
     with three[0].frames() as connection:
+        # A read that arrives after the write was answered is served by the node's own copy, and labelled so.
+        connection.takes_stale = True
         for value in (b"old", b"new"):
             pairs = [(operation(PUT, b"own-%d" % number, value), operation(GET, b"own-%d" % number))
                      for number in range(90)]
