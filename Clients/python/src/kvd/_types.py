@@ -64,9 +64,10 @@ _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
 def check_name(name: str) -> str:
-    if not _NAME.fullmatch(name):
+    """Returns a plain str: a member of a string enum would be formatted as "Class.MEMBER"."""
+    if not (match := _NAME.fullmatch(name)):
         raise ValueError(f"Invalid name {name!r}: use letters, digits and ._-, and start with a letter or digit.")
-    return name
+    return match[0]
 
 
 def check_key(key: str) -> str:
