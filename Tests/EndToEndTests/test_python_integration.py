@@ -5,7 +5,7 @@ import enum
 import pytest
 
 import kvd
-from python_client import address
+from python_client import address, background
 
 
 @pytest.fixture
@@ -19,3 +19,14 @@ def test_a_member_of_a_string_enum_stands_for_its_value(kv, space):
     values = kv.map(Name.MAP, kvd.TEXT)
     values.set_many({Name.KEY: Name.KEY})
     assert values.get(Name.KEY) == kv.map(space, kvd.TEXT).get("key") == "key"
+
+
+def test_a_blocking_client_accepts_no_write_that_its_checker_has_not_seen(kv, space):
+    async def reject(write):
+        raise kvd.RefusedError(403, "no")
+
+    values = kv.map(space)
+    values.configure(mode="checked")
+    background(values.check, reject, concurrency=1)
+    with pytest.raises(kvd.RefusedError, match="AsyncClient"):
+        values.set("k", 1)

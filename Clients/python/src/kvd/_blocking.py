@@ -14,6 +14,7 @@ import threading
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from time import monotonic
+from types import CoroutineType
 from typing import Any, TypeVar
 
 from ._cluster import TIMED_OUT, Address, logger
@@ -198,7 +199,10 @@ class BlockingRuntime:
         if isinstance(effect, Sleep):
             return (scope or self._root).cancelled.wait(effect.seconds)
         if isinstance(effect, Invoke):
-            return effect.function(effect.argument)
+            if isinstance(result := effect.function(effect.argument), CoroutineType):
+                result.close()
+                raise TypeError("A blocking client cannot call a coroutine function. Use AsyncClient.")
+            return result
         ended: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
         with contextlib.ExitStack() as stack:
             for operation in effect.operations:
