@@ -1,5 +1,6 @@
 """The Python library together with features of the language and its runtime."""
 
+import asyncio
 import enum
 
 import pytest
@@ -30,3 +31,13 @@ def test_a_blocking_client_accepts_no_write_that_its_checker_has_not_seen(kv, sp
     background(values.check, reject, concurrency=1)
     with pytest.raises(kvd.RefusedError, match="AsyncClient"):
         values.set("k", 1)
+
+
+def test_async_with_closes_a_replica(node, space):
+    async def main():
+        async with kvd.AsyncClient(address(node)) as kv:
+            async with await kv.map(space).replica() as replica:
+                assert not replica.is_stale
+            assert replica.is_stale
+
+    asyncio.run(main())

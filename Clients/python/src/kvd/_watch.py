@@ -163,6 +163,12 @@ class Replica(Mapping[str, V]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    async def __aenter__(self) -> "Replica[V]":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
     def __getitem__(self, key: str) -> V:
         return self._current()[key]
 
