@@ -2,6 +2,9 @@
 
 import asyncio
 import enum
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -41,3 +44,47 @@ def test_async_with_closes_a_replica(node, space):
             assert replica.is_stale
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+def test_asyncio_connects_while_the_default_executor_is_busy(node, space, host):
+    async def main():
+        loop, done = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        loop.run_in_executor(None, done.wait)
+        try:
+            async with kvd.AsyncClient(f"{host}:{node.address[1]}") as kv:
+                return await kv.map(space).increment("n")
+        finally:
+            done.set()
+
+    assert asyncio.run(main()) == 1
+
+
+def test_a_client_connects_when_no_thread_can_be_started(node, space, monkeypatch):
+    """As in an atexit function with Python 3.12."""
+    def refuse(thread):
+        raise RuntimeError("can't create new thread at interpreter shutdown")
+
+    with monkeypatch.context() as patch, kvd.Client(f"localhost:{node.address[1]}") as kv:
+        patch.setattr(threading.Thread, "start", refuse)
+        assert kv.map(space).increment("n") == 1
+
+
+def test_calls_share_a_name_lookup_that_hangs(node, space, monkeypatch):
+    def hang(*args, **kwargs):
+        lookups.append(args)
+        resumed.wait()
+        return resolve(*args, **kwargs)
+
+    lookups, resumed, resolve = [], threading.Event(), socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", hang)
+    with kvd.Client(f"localhost:{node.address[1]}") as kv:
+        try:
+            for _ in range(3):
+                with pytest.raises(kvd.UnavailableError):
+                    kv.map(space).get("k", timeout=0.02)
+            assert len(lookups) <= 1
+        finally:
+            resumed.set()
+        assert kv.map(space).get("k") is None

@@ -8,7 +8,6 @@ import contextlib
 import inspect
 import itertools
 import math
-import socket
 from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from time import monotonic
@@ -20,6 +19,7 @@ from ._effects import (
     GROUP_REQUESTS, LONG_SILENCE, MAX_CONNECTIONS, MAX_IDLE, PROBE_INTERVAL, Emit, Failure, Invoke, Items, Op, Read,
     Request, Sleep, group_size, probe)
 from ._http import Parser, ProtocolError
+from ._sockets import resolve
 
 T = TypeVar("T")
 Call = tuple[Request, "asyncio.Future[Any]"]
@@ -70,16 +70,17 @@ class Connection(asyncio.BufferedProtocol):
     async def connect(self) -> None:
         loop, core, address = self.pool.loop, self.pool.core, self.address
         try:
-            infos = await loop.getaddrinfo(address.host, None, type=socket.SOCK_STREAM)
+            # The loop's own getaddrinfo would wait for the default executor, which the application may keep busy.
+            hosts = await asyncio.wrap_future(resolve(address))
             # After a failure, starts with another of the name's addresses.
-            start = address.failures % len(infos)
+            start = address.failures % len(hosts)
             name = core.server_name(address.host, address.is_configured) if core.tls else None
-            for left, info in zip(reversed(range(len(infos))), infos[start:] + infos[:start]):
+            for left, host in zip(reversed(range(len(hosts))), hosts[start:] + hosts[:start]):
                 self.active_at, self.silence = monotonic(), address.connect_timeout
                 self.pool.check_at(self.active_at + self.silence)
                 try:
                     transport, _ = await loop.create_connection(
-                        lambda: self, str(info[4][0]), address.port, ssl=core.tls, server_hostname=name)
+                        lambda: self, host, address.port, ssl=core.tls, server_hostname=name)
                     break
                 except OSError:
                     if not left:

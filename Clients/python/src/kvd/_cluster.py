@@ -6,6 +6,7 @@ import logging
 import random
 import re
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future
 from time import monotonic
 from urllib.parse import urlsplit
 
@@ -51,6 +52,8 @@ class Address:
         self.probed_at = self.probe_failed_at = -1e9
         # Connections of an earlier generation are not reused.
         self.generation = 0
+        # The latest name lookup, after the id of the process whose thread performs it.
+        self.lookup: tuple[int, Future[list[str]]] | None = None
 
     @property
     def connect_timeout(self) -> float:

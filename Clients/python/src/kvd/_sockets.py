@@ -1,6 +1,7 @@
 """Blocking connections that have deadlines, and that another thread can interrupt."""
 
 import contextlib
+import os
 import socket
 import threading
 import weakref
@@ -114,7 +115,10 @@ class Interruption(BaseException):
 
 
 def open_socket(address: Address, deadline: float) -> socket.socket:
-    hosts = _resolve(address.host, deadline)
+    try:
+        hosts = resolve(address).result(max(0, deadline - monotonic()))
+    except futures.TimeoutError:
+        raise ProtocolError("The name lookup timed out.") from None
     error = OSError("No address was found.")
     # After a failure, starts with another of the name's addresses.
     start = address.failures % len(hosts)
@@ -129,11 +133,17 @@ def open_socket(address: Address, deadline: float) -> socket.socket:
     raise error
 
 
-def _resolve(host: str, deadline: float) -> list[str]:
-    """Looks up a name on another thread, because getaddrinfo has no timeout."""
-    if is_ip_address(host):
-        return [host]
+def resolve(address: Address) -> futures.Future[list[str]]:
+    """Looks up the host on another thread, because getaddrinfo has no timeout. Concurrent callers share the lookup."""
+    pending = address.lookup
+    if pending and pending[0] == os.getpid() and not pending[1].done():
+        return pending[1]
     future: futures.Future[list[str]] = futures.Future()
+    # One caller must not cancel it for the others.
+    future.set_running_or_notify_cancel()
+    if is_ip_address(host := address.host):
+        future.set_result([host])
+        return future
 
     def look_up() -> None:
         try:
@@ -141,8 +151,10 @@ def _resolve(host: str, deadline: float) -> list[str]:
         except Exception as error:
             future.set_exception(error)
 
-    threading.Thread(target=look_up, name="kvd resolver", daemon=True).start()
     try:
-        return future.result(max(0, deadline - monotonic()))
-    except futures.TimeoutError:
-        raise ProtocolError("The name lookup timed out.") from None
+        threading.Thread(target=look_up, name="kvd resolver", daemon=True).start()
+    except RuntimeError:
+        # Python 3.12 starts no threads in atexit functions.
+        look_up()
+    address.lookup = os.getpid(), future
+    return future
