@@ -61,10 +61,12 @@ function toOperation<T>(map: KVMap<T>, step: BatchStep<T>): Operation {
 /** @internal */
 export async function executeBatch<T>(
   map: KVMap<T>,
-  steps: readonly BatchStep<T>[],
+  given: readonly BatchStep<T>[],
   options: WriteOptions | undefined,
 ): Promise<BatchResult<T>[]> {
-  if (steps.length === 0) return [];
+  if (given.length === 0) return [];
+  // The caller may change its steps before the reply arrives.
+  const steps = given.map((step) => ({ ...step }));
   const operations = steps.map((step) => toOperation(map, step));
   if (operations.some(({ key }) => Buffer.byteLength(key) > 0xffff)) throw new RangeError("A key is too long.");
   const writer = new Writer(Buffer.allocUnsafe(operations.reduce((size, operation) => size + sizeBound(operation), 0)));

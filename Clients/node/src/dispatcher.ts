@@ -43,6 +43,8 @@ export interface Call {
   readonly resolve: (value: any) => void;
   readonly reject: (error: unknown) => void;
   readonly options: DispatchOptions;
+  /** The signal at the start of the call, since the caller may change its options. */
+  readonly signal: AbortSignal | undefined;
   readonly deadline: number;
   /** Undefined for a call with a single result. */
   readonly results: Results<unknown> | undefined;
@@ -146,14 +148,17 @@ export class Dispatcher implements ConnectionListener {
   ): void {
     const options = given ?? NO_OPTIONS;
     const timeout = options.timeout === undefined ? this.timeout : checkTimeout(options.timeout);
-    if (options.signal?.aborted) throw options.signal.reason;
+    const { signal } = options;
+    if (signal?.aborted) throw signal.reason;
     if (this.isClosed) throw new UnavailableError("The client was closed.");
     if (this.calls.size >= MAX_CALLS) throw new UnavailableError(`Not applied: ${MAX_CALLS} calls are pending.`);
     const now = performance.now();
     const deadline = now + timeout + (operations[0].code === Code.send ? SEND_GRACE : 0);
     const remaining = operations.length;
-    const call: Call = { operations, decode, resolve, reject, options, deadline, results, remaining, reason: "" };
-    if (options.signal) this.listen(options.signal, call);
+    const call: Call = {
+      operations, decode, resolve, reject, options, signal, deadline, results, remaining, reason: "",
+    };
+    if (signal) this.listen(signal, call);
     this.calls.add(call);
     for (let index = 0; index < remaining; index++) {
       const operation = operations[index];
@@ -197,9 +202,9 @@ export class Dispatcher implements ConnectionListener {
   }
 
   private remove(call: Call): void {
-    const { signal, isBackground } = call.options;
+    const { signal, options } = call;
     this.calls.delete(call);
-    if (!isBackground && --this.foregroundCalls === 0) this.timer?.unref();
+    if (!options.isBackground && --this.foregroundCalls === 0) this.timer?.unref();
     if (signal) {
       const { calls, listener } = this.signals.get(signal)!;
       calls.delete(call);

@@ -138,3 +138,11 @@ test("a listener that throws does not stop the client or a replica", async () =>
     await map.set("k", 1);`);
   assert.deepEqual(result, { code: 0, stdout: "connect\nchange 1\nchange 2\n", stderr: "" });
 });
+
+test("the options of a call can be reused while it is pending", async (t) => {
+  const map = await newMap(t);
+  const options = {};
+  const sum = map.increment("n", 1, options);
+  options.signal = new AbortController().signal;
+  assert.equal(await sum, 1);
+});

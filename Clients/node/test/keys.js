@@ -208,3 +208,12 @@ test("bad arguments reject their call, and leave the connection open", async (t)
   await assert.rejects(kvd.connect({ nodes: process.env.KVD_HTTP }), /not a kvd peer port/);
   await assert.rejects(client(t, { tls: true }), /TLS failed: The node does not use TLS/);
 });
+
+test("the steps of a batch can be reused while it is pending", async (t) => {
+  const map = await newMap(t);
+  await map.configure({ mode: "atomic" });
+  const steps = [{ op: "increment", key: "n" }];
+  const results = map.batch(steps);
+  steps.pop().op = "get";
+  assert.equal((await results)[0].sum, 1);
+});
