@@ -37,6 +37,7 @@ export interface ClientEvents {
 
 /** Milliseconds for which the client waits for a change of the members. It also keeps an idle connection open. */
 const RING_POLL = 20_000;
+const OPTIONS = ["nodes", "timeout", "token", "tls", "discovery", "followsNewCluster", "verifyReplies"];
 
 export interface Client {
   on<E extends keyof ClientEvents>(event: E, listener: ClientEvents[E]): this;
@@ -50,7 +51,7 @@ export class Client extends EventEmitter {
   /** Connects in the background. Calls wait for the connection. */
   constructor(options: ClientOptions = {}) {
     super();
-    if (typeof options !== "object") throw new TypeError('Pass the address as an option: { nodes: "HOST:PORT" }.');
+    checkOptions(options);
     const { nodes = "localhost", timeout = 10_000, token, tls } = options;
     const { discovery = true, followsNewCluster = true, verifyReplies = false } = options;
     const addresses = (typeof nodes === "string" ? nodes.split(",") : nodes).map(parseAddress);
@@ -117,6 +118,15 @@ export async function connect(options?: ClientOptions): Promise<Client> {
     await client.close();
     throw error;
   }
+}
+
+/** Ignoring an option such as `host` or `ssl` would connect to localhost, or send the token in plain text. */
+function checkOptions(options: ClientOptions): void {
+  if (typeof options !== "object" || Array.isArray(options)) {
+    throw new TypeError('Pass the address as an option: { nodes: "HOST:PORT" }.');
+  }
+  const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
+  if (unknown) throw new TypeError(`Unknown option "${unknown}". The options are ${OPTIONS.join(", ")}.`);
 }
 
 function ring(version: number): Operation {

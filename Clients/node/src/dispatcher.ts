@@ -147,6 +147,7 @@ export class Dispatcher implements ConnectionListener {
     results: Call["results"],
   ): void {
     const options = given ?? NO_OPTIONS;
+    if (typeof options !== "object") throw new TypeError(`The options must be an object, not a ${typeof options}.`);
     const timeout = options.timeout === undefined ? this.timeout : checkTimeout(options.timeout);
     const { signal } = options;
     if (signal?.aborted) throw signal.reason;

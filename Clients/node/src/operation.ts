@@ -1,6 +1,7 @@
 // Operations and their encoding. Sources/Wire/Wire.docc/Frames.md specifies every byte.
 
 import { randomBytes } from "node:crypto";
+import { types } from "node:util";
 import type { Codec } from "./codecs";
 import type { Call } from "./dispatcher";
 import type { IncrementOptions, ReadOptions } from "./options";
@@ -106,7 +107,7 @@ export class Operation {
 
   withValue<T>(codec: Codec<T>, value: T): this {
     this.value = codec.encode(value);
-    if (typeof this.value !== "string" && !ArrayBuffer.isView(this.value)) {
+    if (typeof this.value !== "string" && !types.isUint8Array(this.value)) {
       throw new TypeError("A codec must encode values as a string or a Uint8Array.");
     }
     this.contentType = encodeContentType(codec.contentType);

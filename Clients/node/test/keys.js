@@ -217,3 +217,20 @@ test("the steps of a batch can be reused while it is pending", async (t) => {
   steps.pop().op = "get";
   assert.equal((await results)[0].sum, 1);
 });
+
+test("a time to live in place of the options is rejected", async (t) => {
+  const map = await newMap(t);
+  await assert.rejects(map.set("k", 1, 60), /options must be an object/);
+  await assert.rejects(map.set("k", 1, "EX", 60), /options must be an object/);
+  assert.equal(await map.get("k"), undefined);
+});
+
+test("a client rejects options that it does not know", () => {
+  assert.throws(() => new kvd.Client({ url: process.env.KVD_PEER }).close(), /Unknown option "url"/);
+  assert.throws(() => new kvd.Client([process.env.KVD_PEER]).close(), /nodes:/);
+});
+
+test("a codec that returns wider elements than bytes is rejected", async (t) => {
+  const map = await newMap(t, { encode: (value) => Float32Array.from(value), decode: (data) => data });
+  await assert.rejects(map.set("k", [1.5]), /Uint8Array/);
+});
