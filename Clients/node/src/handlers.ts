@@ -6,6 +6,7 @@ import { bytesOf, checkInteger, checkText, Code, EMPTY, encodeRange, headBound, 
 import type { WriteOptions } from "./options";
 import { found, poll, sharedController } from "./polling";
 import { readRecords, Reply } from "./reply";
+import { onAbort } from "./signals";
 
 /** A request for a key. Its changes apply only if the handler returns, and the key has not changed meanwhile. */
 export interface Request<T, Body> {
@@ -140,9 +141,9 @@ async function serve<T>(
     }
   };
   if (signal?.aborted) return;
-  signal?.addEventListener("abort", stop);
+  const unsubscribe = onAbort(signal, stop);
   const workers = await Promise.allSettled(Array.from({ length: concurrency }, work));
-  signal?.removeEventListener("abort", stop);
+  unsubscribe();
   for (const worker of workers) if (worker.status === "rejected") throw worker.reason;
 }
 

@@ -4,6 +4,7 @@ import { checkInteger, Code, COMMITTED, EMPTY, encodeRange, Operation } from "./
 import type { CallOptions, IterationOptions, WriteOptions } from "./options";
 import { body, decodeOrSkip, found, poll, SKIPPED } from "./polling";
 import { readRecords, readU64 } from "./reply";
+import { interruptible } from "./signals";
 
 export interface Message<T> {
   position: number;
@@ -47,7 +48,11 @@ export class KVLog<T> {
   }
 
   /** Yields the messages, and waits for more. It resumes after failures, and ends when the client is closed. */
-  async *messages(options: MessageOptions = {}): AsyncGenerator<Message<T>, void> {
+  messages(options: MessageOptions = {}): AsyncGenerator<Message<T>, void> {
+    return interruptible(options.signal, (signal) => this.follow({ ...options, signal }));
+  }
+
+  private async *follow(options: MessageOptions): AsyncGenerator<Message<T>, void> {
     const { from = 0, signal } = options;
     let next = from === "now" ? Infinity : checkInteger(from, "from", 0, Number.MAX_SAFE_INTEGER);
     let generation: string | undefined;

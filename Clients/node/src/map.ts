@@ -12,6 +12,7 @@ import type {
 import { found } from "./polling";
 import { Replica, ReplicaOptions } from "./replica";
 import type { Reply } from "./reply";
+import { interruptible } from "./signals";
 import { Change, changes, ChangeOptions } from "./watch";
 
 /** A value with its metadata. */
@@ -183,7 +184,7 @@ export class KVMap<T> {
 
   /** Yields the existing values, then `synced`, and then every change. It resumes by itself after failures. */
   changes(options: ChangeOptions = {}): AsyncGenerator<Change<T>, void> {
-    return changes(this, options);
+    return interruptible(options.signal, (signal) => changes(this, { ...options, signal }));
   }
 
   /** Loads a copy of the map into memory, and keeps it up to date until it is closed. */

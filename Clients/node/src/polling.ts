@@ -36,7 +36,7 @@ export async function poll(
   try {
     return await dispatcher.call(() => operation, toPage, { ...options, timeout });
   } catch (error) {
-    if (!(error instanceof UnavailableError)) throw error;
+    if (!(error instanceof UnavailableError) || error === options.signal?.reason) throw error;
     // Some of these errors come at once.
     if (!dispatcher.isClosed) await pause(100, options);
     return error;

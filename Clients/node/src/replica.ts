@@ -7,6 +7,7 @@ import type { KVMap } from "./map";
 import type { CallOptions, Revision } from "./options";
 import { decodeOrSkip, isolated, pause, SKIPPED } from "./polling";
 import type { StoredRecord } from "./reply";
+import { onAbort } from "./signals";
 
 export interface ReplicaOptions extends CallOptions {
   /** Only keys that start with this are copied. */
@@ -94,7 +95,7 @@ export class Replica<T> extends EventEmitter {
       clearTimeout(timer);
       onLoad();
     };
-    signal?.addEventListener("abort", abort);
+    const unsubscribe = onAbort(signal, abort);
     try {
       while (!this.controller.signal.aborted && !this.map.dispatcher.isClosed) {
         try {
@@ -109,7 +110,7 @@ export class Replica<T> extends EventEmitter {
       if (!this.isLoaded) throw new UnavailableError("The client was closed.");
     } finally {
       clearTimeout(timer);
-      signal?.removeEventListener("abort", abort);
+      unsubscribe();
       this.close();
     }
   }

@@ -2,6 +2,7 @@
 "use strict";
 
 const assert = require("node:assert/strict");
+const { getEventListeners } = require("node:events");
 const { test } = require("node:test");
 const { client, collect, kvd, newMap, next, proxy, unique, until } = require("./support");
 
@@ -169,4 +170,37 @@ test("a holder learns that its lock is lost, and cannot release the next holder'
   link.isRefusing = false;
   assert.deepEqual([await taken.release(), await cutOff.release()], [false, false]);
   assert.deepEqual([await map.get("a"), await successor.release()], ["another holder", true]);
+});
+
+test("a loop can be aborted with the error of another call", async (t) => {
+  const controller = new AbortController();
+  const message = next((await client(t)).log(unique()).messages({ signal: controller.signal }));
+  controller.abort(new kvd.UnavailableError("Another call failed."));
+  await assert.rejects(message, /Another call/);
+});
+
+test("return and throw end a loop that is waiting", async (t) => {
+  const kv = await client(t);
+  const ends = [(loop) => loop.return(), (loop) => assert.rejects(loop.throw(new Error("gone")), /gone/)];
+  for (const end of ends) {
+    const changes = kv.map(unique()).changes();
+    assert.deepEqual(await next(changes), { type: "synced" });
+    for (const loop of [changes, kv.log(unique()).messages()]) {
+      const pending = loop.next();
+      await kv.ping();
+      await end(loop);
+      assert.deepEqual(await pending, { done: true, value: undefined });
+    }
+  }
+});
+
+test("loops, replicas and workers share one listener of a signal", async (t) => {
+  const kv = await client(t);
+  const [map, { signal }] = [kv.map(unique()), new AbortController()];
+  const loops = [map.changes({ signal }), kv.log(unique()).messages({ signal })].map(collect);
+  const worker = map.handle("type", () => 1, { signal });
+  await map.replica({ signal });
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  await Promise.all([kv.close(), worker, ...loops]);
+  await until(() => getEventListeners(signal, "abort").length === 0);
 });
