@@ -66,8 +66,8 @@ def test_counters_are_atomic_and_keep_their_timeout(cache, stored):
 
     assert asyncio.run(count()) == {"n": 20} and cache.decr("n", 25) == -5 and stored.entry(":1:n").ttl
     cache.set("text", "1")
-    for key in "missing", "text":
-        with pytest.raises(ValueError):
+    for key, error in ("missing", ValueError), ("text", TypeError):
+        with pytest.raises(error):
             cache.incr(key)
 
 

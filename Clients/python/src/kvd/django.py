@@ -95,7 +95,7 @@ class KVCache(BaseCache):  # type: ignore[misc, unused-ignore]
             if error.status in (404, 412):
                 raise ValueError(f"Key '{key}' not found") from None
             if error.status == 409:
-                raise ValueError(f"Cannot increment key '{key}': {error.reason}") from None
+                raise TypeError(f"Cannot increment key '{key}': {error.reason}") from None
             raise
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
