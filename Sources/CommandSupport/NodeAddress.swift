@@ -1,5 +1,7 @@
 import ArgumentParser
 import Glibc
+import KVClientCore
+import Reactor
 
 /// The options of every command that connects to a node.
 package struct NodeOptions: ParsableArguments {
@@ -22,6 +24,19 @@ package struct NodeOptions: ParsableArguments {
     }
     if let text = node ?? alternative { return try NodeAddress(text) }
     return try NodeAddress(variable: NodeAddress.variable) ?? NodeAddress(variable: "KVD_HTTP") ?? .local
+  }
+
+  /// The node that holds the keys, and to which the token belongs. Nil if none is selected and none runs at the default
+  /// address, so that only a URL can name one.
+  package func homeAddress() throws -> NodeAddress? {
+    if let selected = try explicitAddress() ?? NodeAddress(variable: "KVD_HTTP") { return selected }
+    do {
+      // Port 3000 is also popular with web applications.
+      let response = try NodeAddress.local.target("/livez").request("GET", patience: 2, sendsToken: false)
+      return response.status == 503 || response.body.elementsEqual("ok\n".utf8) ? .local : nil
+    } catch {
+      return (error as? ReactorError)?.errno == ECONNREFUSED ? nil : .local
+    }
   }
 
   /// The node that was selected by `--node` or `KVD_NODE`, if any.
@@ -86,6 +101,17 @@ package struct NodeAddress: CustomStringConvertible {
 
   /// Another node of the same cluster, reached with the same scheme.
   package func member(at authority: String) -> NodeAddress { NodeAddress(authority: authority, usesTLS: usesTLS) }
+
+  /// Whether a URL has this node's host and port, and uses TLS if this address does. Names are not resolved: whoever
+  /// chose the URL may also control its DNS records.
+  package func isOrigin(of target: Target) -> Bool {
+    func normalized(_ authority: String) -> String {
+      let text = authority.lowercased()
+      let alias = ["localhost:", "[::1]:", "[::]:"].first(where: text.hasPrefix)
+      return alias.map { "127.0.0.1:" + text.dropFirst($0.count) } ?? text
+    }
+    return (target.usesTLS || !usesTLS) && normalized(target.address) == normalized(authority)
+  }
 
   /// - Parameter path: with its query, percent-encoded.
   package func target(_ path: String) throws -> Target { try Target(url + path) }

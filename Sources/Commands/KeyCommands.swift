@@ -12,6 +12,29 @@ struct KeyOptions: ParsableArguments {
 
   static var help: ArgumentHelp { "Key, or a URL such as http://host:3000/key. With --map, it is never read as a URL." }
 
+  /// Whether the argument is read as a URL: it starts with a scheme (RFC 3986, section 3.1), and no map is given.
+  func isURL(_ key: String) -> Bool {
+    map == nil && key.drop { $0.isLetter || $0.isNumber || "+-.".contains($0) }.hasPrefix("://")
+  }
+
+  /// If the argument looks like a URL or a path of the API, deletes the key of that name, which `kvd keys` may have
+  /// printed. Returns whether there was one.
+  func deleteAmbiguousKey(_ key: String) throws -> Bool {
+    let isURL = isURL(key)
+    guard isURL || map == nil && key.hasPrefix("v1/"),
+      let home = try isURL ? connection.homeAddress() : connection.address()
+    else { return false }
+    do {
+      let response = try home.target("/v1/maps/default/" + URLText.encode(key)).request("DELETE")
+      guard response.status < 500 else { throw response.failure(from: home.authority) }
+      return response.status < 300
+    } catch {
+      // A URL of another node must work while this one is down.
+      guard isURL, try !home.isOrigin(of: Target(key)) else { throw error }
+      return false
+    }
+  }
+
   /// Sends a request for a key and returns the response.
   ///
   /// - Parameter query: parameters; those without a value are omitted.
@@ -21,7 +44,7 @@ struct KeyOptions: ParsableArguments {
     fields: [String] = []
   ) throws -> HTTPResponse {
     guard !key.isEmpty else { throw ValidationError("The key is empty.") }
-    let isURL = map == nil && key.contains("://")
+    let isURL = isURL(key)
     guard !isURL || connection.node == nil else {
       throw ValidationError("--node cannot be combined with a URL. If \"\(key)\" is a key, add --map default.")
     }
@@ -30,8 +53,15 @@ struct KeyOptions: ParsableArguments {
       url += "\(url.contains("?") ? "&" : "?")\(name)=\(URLText.encode(value, inQuery: true))"
     }
     let target = try Target(url)
-    let response = try target.request(method, body: body, fields: fields)
+    let home = try isURL && !ClientToken.current().isEmpty ? connection.homeAddress() : nil
+    let sendsToken = home?.isOrigin(of: target) ?? true
+    let response = try target.request(method, body: body, fields: fields, sendsToken: sendsToken)
     guard response.status >= 300 else { return response }
+    if response.status == 401, !sendsToken, let home {
+      throw ClientFailure(
+        description: "\(target.address) requires a token, but yours is sent only to the selected node, \(home). "
+          + "Select the other node with KVD_NODE.")
+    }
     throw response.failure(from: target.address, message: message(response.status, key, isURL: isURL))
   }
 
@@ -66,7 +96,7 @@ struct Get: ClientCommand {
     }
     var object = JSONObjectWriter()
     response.withEntry(map: options.map ?? "default", key: Array(key.utf8)) { entry in
-      object.add(entry, includingMap: options.map != nil || !key.contains("://"))
+      object.add(entry, includingMap: !options.isURL(key))
     }
     object.add("revision", response.revision)
     try StandardOutput.show(object.line(), isLast: true)
@@ -153,7 +183,11 @@ struct Delete: ClientCommand {
 
   func execute() throws {
     var count = 1
-    if let key { _ = try options.request("DELETE", key) } else { count = try deleteMatchingKeys() }
+    if let key {
+      if try !options.deleteAmbiguousKey(key) { _ = try options.request("DELETE", key) }
+    } else {
+      count = try deleteMatchingKeys()
+    }
     if json {
       try StandardOutput.write("{\"\(dryRun ? "matched" : "deleted")\":\(count)}\n")
     } else if key == nil {
