@@ -37,23 +37,37 @@ package struct Target {
   /// Sends one request over a connection of its own, and reads the response to its end.
   ///
   /// - Parameters:
-  ///   - patience: seconds that each step may take; 0 for as long as it takes.
+  ///   - patience: seconds that each step may take; nil for those of `ClientTimeout`.
   ///   - receive: gets the body of a 200 in pieces as they come, which is then not kept.
   /// - Throws: `ReactorError` or `ClientFailure`, also where the answer breaks off, and what `receive` throws.
   package func request(
-    _ method: String, body: [UInt8] = [], fields: [String] = [], patience: Int = 0, sendsToken: Bool = true,
+    _ method: String, body: [UInt8] = [], fields: [String] = [], patience: Int? = nil, sendsToken: Bool = true,
     receive: (([UInt8]) throws -> Void)? = nil
   ) throws -> HTTPResponse {
     var request = HTTPRequest(method, path, host: address, token: sendsToken ? try ClientToken.current() : [])
     request.fields += fields + ["Connection: close"]
-    let connection = try ClientTransport(address: address, usesTLS: usesTLS, timeout: patience)
+    let timeout = try patience ?? ClientTimeout.seconds(path: path, bodyCount: body.count)
     do {
-      let hasBody = ["PUT", "POST"].contains(method)
+      let connection = try ClientTransport(address: address, usesTLS: usesTLS, timeout: timeout)
+      return try send(request, body: ["PUT", "POST"].contains(method) ? body : nil, over: connection, receive)
+    } catch let error as ReactorError where error.errno == ETIMEDOUT {
+      let caveat = method == "GET" ? "" : " The request may still be applied."
+      throw ReactorError(.system, "timed out after \(timeout) s waiting for \(address).\(caveat)", errno: ETIMEDOUT)
+    }
+  }
+
+  private func send(
+    _ request: HTTPRequest, body: [UInt8]?, over connection: ClientTransport, _ receive: (([UInt8]) throws -> Void)?
+  ) throws -> HTTPResponse {
+    do {
       // A long body is not worth a copy.
-      let isLong = hasBody && body.count > 64 << 10
-      try connection.write(isLong ? request.head(bodyCount: body.count) : request.bytes(body: hasBody ? body : nil))
-      if isLong { try connection.write(body) }
-    } catch {
+      if let body, body.count > 64 << 10 {
+        try connection.write(request.head(bodyCount: body.count))
+        try connection.write(body)
+      } else {
+        try connection.write(request.bytes(body: body))
+      }
+    } catch let error where (error as? ReactorError)?.errno != ETIMEDOUT {
       // A node that refuses a value says why before it has all of it, and takes no more.
       if let refusal = try? response(from: connection, receive) { return refusal }
       throw error

@@ -154,6 +154,7 @@ struct Bench: ClientCommand {
   /// Runs one plan after another; prints each report as soon as it is there.
   private func run(_ plans: [LoadPlan], _ signals: borrowing SignalSource) throws {
     var rows: [String] = []
+    var hasFailed = false
     var filled: (keys: Int, valueBytes: Int)?
     let owners = asksOwners ? try KeyOwners(asking: plans[0].target) : nil
     for var plan in plans {
@@ -172,12 +173,16 @@ struct Bench: ClientCommand {
         let report = LoadReport(plan: plan, result: try generator.measure())
         try StandardOutput.write(json ? report.json : report.text)
         rows.append(report.row)
+        hasFailed = hasFailed || report.hasFailed
         if plan.wire == .http, let status = report.rejection { explainRejection(status, by: plan.target) }
       }
       if generator.isInterrupted { throw ExitCode(130) }
     }
     if !json && rows.count > 1 { try StandardOutput.write("\n" + LoadReport.tableHead + rows.joined()) }
+    if hasFailed { throw Self.noSuccess }
   }
+
+  private static var noSuccess: LoadFailure { LoadFailure(description: "every request of a run failed") }
 
   /// Prints the reason if the server rejects every request. The load generator does not read response bodies.
   private func explainRejection(_ status: Int, by target: LoadTarget) {
@@ -188,15 +193,19 @@ struct Bench: ClientCommand {
 
   /// Runs one plan after another with the client library.
   private func runLibrary(_ plans: [LoadPlan]) throws {
+    var hasFailed = false
     for plan in plans {
       let load = LibraryLoad(plan)
       let report = LoadReport(plan: plan, result: try load.measure())
       try StandardOutput.write(json ? report.json : report.text)
+      hasFailed = hasFailed || report.hasFailed
     }
+    if hasFailed { throw Self.noSuccess }
   }
 
   /// Runs every plan on as many fresh servers as each count says, once for each level of answer that the protocol has.
   private func run(_ plans: [LoadPlan], servers counts: [Int], _ signals: borrowing SignalSource) throws {
+    var hasFailed = false
     for var plan in plans {
       for count in counts {
         let servers = try LocalServers(count)
@@ -215,8 +224,10 @@ struct Bench: ClientCommand {
           if generator.isInterrupted { throw ExitCode(130) }
         }
         try StandardOutput.write(json ? report.json : report.text)
+        hasFailed = hasFailed || report.hasFailed
       }
     }
+    if hasFailed { throw Self.noSuccess }
   }
 }
 

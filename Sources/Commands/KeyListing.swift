@@ -1,5 +1,6 @@
 import ArgumentParser
 import CommandSupport
+import Glibc
 import KVClientCore
 import ServerWire
 import Wire
@@ -9,6 +10,8 @@ struct KeyListing {
   private let node: NodeAddress
   private let path: String
   private var options: String
+  /// Whether to accept the listing of a node without a majority, which may lack any number of keys.
+  var acceptsOutdatedKeys = false
   /// Empty before the first page, nil after the last.
   private var cursor: String? = ""
 
@@ -23,7 +26,7 @@ struct KeyListing {
     guard let after = cursor else { return nil }
     let target = try node.target(
       path + options + (after.isEmpty ? "" : "&after=" + URLText.encode(after, inQuery: true)))
-    let response = try Retry.untilAnswered(wasReached: !after.isEmpty) { try target.request("GET") }
+    let response = try request(target, wasReached: !after.isEmpty)
     if response.status == 400, after.isEmpty, !options.isEmpty {
       // The node is older than 0.3.0, or its limits.listingKeys is lower.
       options = ""
@@ -39,6 +42,24 @@ struct KeyListing {
       return page["next"]?.plainText
     }
     return keys
+  }
+
+  /// Waits for the node to have a majority, which it may lack briefly during an election.
+  private func request(_ target: Target, wasReached: Bool) throws -> HTTPResponse {
+    var window = RetryWindow()
+    var progress = ProgressLine()
+    defer { progress.clear() }
+    while true {
+      let response = try Retry.untilAnswered(wasReached: wasReached) { try target.request("GET") }
+      if acceptsOutdatedKeys || response["kvd-stale"] != "cut-off" { return response }
+      guard window.allowsRetry() else {
+        throw ClientFailure(
+          description: "\(node) cannot reach a majority of its cluster, so its data may be outdated. "
+            + "Use another node, or save its remaining data with `kvd snapshot --partial`.")
+      }
+      progress.show(Retry.waitingMessage)
+      usleep(250_000)
+    }
   }
 }
 
@@ -65,6 +86,7 @@ struct Keys: ClientCommand {
 
   func execute() throws {
     var listing = try KeyListing(connection.address(), map: map, prefix: prefix ?? "")
+    listing.acceptsOutdatedKeys = true
     if count {
       var total = 0
       while let page = try listing.nextPage() { total += page.count }

@@ -28,16 +28,17 @@ struct Watch: ClientCommand {
     if now { path += "&from=now" }
     if keys { path += "&values=false" }
     var last: String?
-    var failures = 0
+    var window = RetryWindow()
+    // Streams send a heartbeat every 15 s.
+    let timeout = try 15 + (ClientTimeout.configured() ?? ClientTimeout.standard)
     while true {
       do {
         let target = try node.target(path)
-        let begun = last
         // Without Accept, a node that isn't ready responds with 503 and its reason instead of an empty stream.
         let fields = last.map { ["Last-Event-ID: \($0)"] } ?? []
         var events = EventStream()
-        // Streams say every 15 s that they are alive.
-        let response = try target.request("GET", fields: fields, patience: 40) { bytes in
+        let response = try target.request("GET", fields: fields, patience: timeout) { bytes in
+          if !bytes.isEmpty { window = RetryWindow() }
           for event in events.read(bytes) {
             if let id = event.id { last = id }
             try Watch.print(event)
@@ -45,12 +46,11 @@ struct Watch: ClientCommand {
         }
         if response.status != 200 { report(response.failure(from: node.authority)) }
         if response.status != 200 && response.status != 503 { throw ExitCode.failure }
-        failures = last == begun ? failures + 1 : 0
+        guard window.allowsRetry() else { throw ClientFailure(description: "\(node) is still unavailable.") }
       } catch let failure as ExitCode {
         throw failure
       } catch {
-        failures += 1
-        guard last != nil, failures < Retry.patience else { throw error }
+        guard last != nil, window.allowsRetry() else { throw error }
       }
       // The node ended the stream, or can't be reached: it goes on behind the last mark.
       usleep(1_000_000)

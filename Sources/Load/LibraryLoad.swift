@@ -59,17 +59,17 @@ package final class LibraryLoad: Sendable {
     for _ in 0..<plan.connections { clients.append(try await KVClient(configuration: configuration)) }
     defer { for client in clients { client.close() } }
     if plan.fills {
-      let filled = await run(clients, count: plan.keys, duration: .max / 4, depth: plan.fillPipeline, isFill: true)
+      let filled = try await run(clients, count: plan.keys, duration: .max / 4, depth: plan.fillPipeline, isFill: true)
       let lost = filled.tally.refused + filled.tally.unanswered
       guard lost == 0 else { throw LoadFailure(description: "\(lost) of \(plan.keys) keys could not be written") }
     }
-    if plan.warmup > 0 { _ = await run(clients, count: .max / 2, duration: plan.warmup, depth: plan.pipeline) }
-    return await run(clients, count: plan.records ?? .max / 2, duration: plan.duration, depth: plan.pipeline)
+    if plan.warmup > 0 { _ = try await run(clients, count: .max / 2, duration: plan.warmup, depth: plan.pipeline) }
+    return try await run(clients, count: plan.records ?? .max / 2, duration: plan.duration, depth: plan.pipeline)
   }
 
   private func run(
     _ clients: [KVClient], count: Int, duration: UInt64, depth: Int, isFill: Bool = false
-  ) async -> LoadResult {
+  ) async throws -> LoadResult {
     tally.withLock { $0 = LoadTally() }
     let server = ProcessUsage.cpuSeconds(plan.serverPIDs)
     let (began, cpu) = (Clock.monotonic(), clock())
@@ -81,9 +81,14 @@ package final class LibraryLoad: Sendable {
         let client = clients[number % clients.count]
         // On the client's own thread, as its manual advises for many small operations.
         group.addTask(executorPreference: client.executor) {
-          await self.work(LibraryTask(client, self.plan, self.keys, number: number), of: count, isFill: isFill)
+          await self.work(
+            LibraryTask(client, self.plan, self.keys, number: number), of: count, isFill: isFill,
+            watchdog: LoadWatchdog(start: began, duration: duration))
         }
       }
+    }
+    guard end.load(ordering: .relaxed) > 0 else {
+      throw LoadFailure(description: "\(plan.target.name) has stopped responding")
     }
     let used = ProcessUsage.cpuSeconds(plan.serverPIDs)
     return LoadResult(
@@ -95,12 +100,16 @@ package final class LibraryLoad: Sendable {
   /// One operation after another; of a fill, each key once.
   ///
   /// - Parameter total: operations of all tasks.
-  private func work(_ task: consuming LibraryTask, of total: Int, isFill: Bool) async {
+  private func work(_ task: consuming LibraryTask, of total: Int, isFill: Bool, watchdog: LoadWatchdog) async {
+    var watchdog = watchdog
     let batch = isFill ? 1 : self.batch
     while true {
       let rest = left.subtract(batch, ordering: .relaxed).oldValue
       let began = Clock.monotonic()
       guard rest > 0, began < end.load(ordering: .relaxed) else { return }
+      if began >= watchdog.deadline, watchdog.isStalled(completed: tally.withLock { $0.served }, at: began) {
+        return end.store(0, ordering: .relaxed)
+      }
       task.resume(after: total - rest)
       let (isWrite, status, count) =
         batch > 1

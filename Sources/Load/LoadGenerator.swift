@@ -199,6 +199,7 @@ package struct LoadGenerator: ~Copyable {
     toIssue = isInterrupted ? 0 : count
     progress.start(name, at: began)
     if interval == 0 { for index in 0..<plan.connections { refill(index) } }
+    var watchdog = LoadWatchdog(start: began, duration: duration)
     while toIssue > 0 {
       if now >= end || isInterrupted {
         countUnsent(until: min(now, end))
@@ -206,7 +207,8 @@ package struct LoadGenerator: ~Copyable {
         break
       }
       if interval > 0 { issueDue() }
-      turn(deadline: wakeUp(end))
+      turn(deadline: wakeUp(min(end, watchdog.deadline)))
+      if now >= watchdog.deadline { try check(&watchdog) }
       if let failure { throw failure }
       progress.show(tally, at: now)
     }

@@ -13,6 +13,9 @@ package struct LoadReport {
   /// The status of all responses if it was 400 or 401, as from a node that requires TLS or a token.
   package var rejection: Int? { [400, 401].first { result.tally.statusCounts.map(\.status) == [$0] } }
 
+  /// Whether no request succeeded, so that the figures describe only errors.
+  package var hasFailed: Bool { result.tally.hasOnlyFailures }
+
   private var seconds: Double { Double(result.elapsed) / 1e9 }
   private var rate: Double { Double(result.tally.completed) / seconds }
 

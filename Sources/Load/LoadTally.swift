@@ -46,6 +46,15 @@ struct LoadTally {
     statusCounts.reduce(0) { $0 + ($1.status / 100 == 2 ? 0 : $1.count) }
   }
 
+  /// Replies other than 5xx, which is also how the client library reports its own timeouts.
+  var served: UInt64 { counts[..<500].reduce(0, +) }
+
+  /// Whether requests were made and none succeeded. A read of a missing key is a success.
+  var hasOnlyFailures: Bool {
+    let misses = min(counts[404], reads.totalCount)
+    return completed + unanswered > 0 && refused == completed && misses == 0
+  }
+
   /// Latencies of reads and writes together.
   var latencies: Histogram<UInt64> {
     var all = reads

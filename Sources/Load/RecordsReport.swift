@@ -26,6 +26,9 @@ package struct RecordsReport {
 
   private static func milliseconds(_ nanoseconds: UInt64) -> String { decimal(Double(nanoseconds) / 1e6, places: 2) }
 
+  /// Whether there was a run in which no request succeeded.
+  package var hasFailed: Bool { runs.contains { $0.result.tally.hasOnlyFailures } }
+
   private var connected: UInt64 { runs.map(\.connected).max() ?? 0 }
 
   /// A few lines for people.

@@ -56,7 +56,7 @@ struct Environment {
     guard !isOfAnOrchestrator(variable, value), ![ClientToken.variable, NodeAddress.variable].contains(variable) else {
       return nil
     }
-    guard !ClientTLS.variables.contains(variable) else { return nil }
+    guard !ClientTLS.variables.contains(variable), variable != ClientTimeout.variable else { return nil }
     if variable == "KVD_PORT" {
       return "KVD_PORT is not a setting: use KVD_HTTP=0.0.0.0:\(value) to set the client port"
     }

@@ -47,7 +47,7 @@ struct RestoreCommand: ClientCommand {
       progress.show("restoring: \(loader.percent) %")
     }
     progress.clear()
-    print(loader.summary)
+    try StandardOutput.write(loader.summary + "\n")
     guard loader.failed == 0 else { throw ExitCode.failure }
   }
 }

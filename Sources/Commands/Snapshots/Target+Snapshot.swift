@@ -10,7 +10,7 @@ extension Target {
     var framing = SnapshotFraming()
     let response = try withoutActuallyEscaping(receive) { receive in
       // Longer than a node looks for the owner of a partition.
-      try request("GET", patience: 90) { bytes in
+      try request("GET", patience: ClientTimeout.configured() ?? 90) { bytes in
         framing.consume(bytes)
         try receive(bytes)
       }

@@ -131,7 +131,7 @@ private struct ExportSource {
     let response = try withoutActuallyEscaping(emit) { emit in
       try withoutActuallyEscaping(onProgress) { onProgress in
         // The timeout is longer than a node waits for the owner of a partition.
-        try node.target("/v1/snapshot").request("GET", patience: 90) { bytes in
+        try node.target("/v1/snapshot").request("GET", patience: ClientTimeout.configured() ?? 90) { bytes in
           try stream.consume(bytes, emit: emit)
           onProgress(Double(stream.partition) / Double(partitionCount))
         }
@@ -144,7 +144,8 @@ private struct ExportSource {
 
   private func read(_ key: [UInt8], in map: String, hasDefaultTTL: Bool, _ emit: (Entry) throws -> Void) throws {
     let name = URLText.encode(String(decoding: key, as: UTF8.self))
-    let target = try node.target("\(mapPath(map))/\(name)?read=committed")
+    // A node that was just cut off does not know it yet, and would serve committed but outdated values.
+    let target = try node.target("\(mapPath(map))/\(name)?read=linearizable")
     let response = try Retry.untilAnswered(wasReached: true) { try target.request("GET") }
     // The key was deleted or has expired since it was listed.
     if response.status == 404 { return }
