@@ -60,26 +60,6 @@ static void initialize(void) {
   BIO_meth_set_ctrl(bio_method, bio_control);
 }
 
-// A TLS 1.3 server accepts any key share that it supports, and P-384 makes a handshake eight times as expensive. If the
-// client also supports a cheap group, an extra round trip to ask for that is better.
-static int prefer_cheap_groups(SSL *ssl, int *alert, void *argument) {
-  const unsigned char *list;
-  size_t count;
-  if (!SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_key_share, &list, &count) ||
-      !SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_supported_groups, &list, &count)) {
-    return SSL_CLIENT_HELLO_SUCCESS;
-  }
-  // A length, and then two bytes per group (RFC 8446, section 4.2.7).
-  enum { secp256r1 = 23, x25519 = 29 };
-  for (size_t at = 2; at + 1 < count; at += 2) {
-    if (list[at] == 0 && (list[at + 1] == x25519 || list[at + 1] == secp256r1)) {
-      SSL_set1_groups_list(ssl, "X25519:P-256");
-      break;
-    }
-  }
-  return SSL_CLIENT_HELLO_SUCCESS;
-}
-
 SSL_CTX *kvd_tls_context_new(int minimum_version) {
   static pthread_once_t once = PTHREAD_ONCE_INIT;
   pthread_once(&once, initialize);
@@ -93,13 +73,7 @@ SSL_CTX *kvd_tls_context_new(int minimum_version) {
   SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
   // An intermediate authority may be trusted without its root.
   X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
-  SSL_CTX_set_client_hello_cb(context, prefer_cheap_groups, NULL);
-  if (SSL_CTX_set_min_proto_version(context, minimum_version) &&
-      SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521") &&
-      SSL_CTX_set_cipher_list(context, "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20") &&
-      SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256")) {
-    return context;
-  }
+  if (kvd_tls_restrict(context, minimum_version)) return context;
   SSL_CTX_free(context);
   return NULL;
 }
@@ -115,6 +89,29 @@ SSL *kvd_tls_new(SSL_CTX *context, kvd_tls_buffers *buffers) {
   BIO_set_init(bio, 1);
   SSL_set_bio(ssl, bio, bio);
   return ssl;
+}
+
+bool kvd_tls_try_handshake(SSL_CTX *context) {
+  SSL *ends[2] = {SSL_new(context), SSL_new(context)};
+  BIO *bios[2];
+  bool is_done = false;
+  if (ends[0] && ends[1] && BIO_new_bio_pair(&bios[0], 0, &bios[1], 0)) {
+    for (int index = 0; index < 2; index++) {
+      SSL_set_bio(ends[index], bios[index], bios[index]);
+      SSL_set_verify(ends[index], SSL_VERIFY_NONE, NULL);
+    }
+    SSL_set_connect_state(ends[0]);
+    SSL_set_accept_state(ends[1]);
+    // A step moves up to 17 KiB, and clients accept chains of 100 KiB.
+    for (int step = 0; step < 32 && !is_done; step++) {
+      SSL *ssl = ends[step % 2];
+      if (SSL_get_error(ssl, SSL_do_handshake(ssl)) == SSL_ERROR_SSL) break;
+      is_done = SSL_is_init_finished(ends[0]) && SSL_is_init_finished(ends[1]);
+    }
+  }
+  SSL_free(ends[0]);
+  SSL_free(ends[1]);
+  return is_done;
 }
 
 bool kvd_tls_add_to_chain(SSL_CTX *context, X509 *certificate) {

@@ -158,6 +158,13 @@ package struct Loop: ~Copyable {
     return TransferProgress(descriptor: slot.pointee.descriptor)
   }
 
+  /// Sends a delayed TCP acknowledgement now (TCP_QUICKACK in tcp(7)). A system call.
+  package func acknowledge(_ socket: SocketID) {
+    guard let slot = find(socket), !slot.pointee.flags.contains(.closing) else { return }
+    var on: Int32 = 1
+    setsockopt(slot.pointee.descriptor, Int32(IPPROTO_TCP), TCP_QUICKACK, &on, socklen_t(MemoryLayout<Int32>.size))
+  }
+
   /// Reads again.
   package mutating func resume(_ socket: SocketID) {
     if let uring { return uring.pointee.resume(socket) }

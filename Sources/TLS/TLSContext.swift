@@ -16,6 +16,10 @@ package final class TLSContext: @unchecked Sendable {
   let handle: OpaquePointer
   /// The period in which all certificates of the own chain are valid; nil without an identity.
   package private(set) var validity: Validity?
+  /// That of the first certificate alone. Clients may not need the others.
+  package private(set) var leafValidity: Validity?
+  /// Whether the context uses `sharedKeyCipher` although the system's configuration excludes it.
+  package private(set) var usesExcludedCipher = false
   /// When the last of the trusted authorities expires, in seconds since 1970; nil if none were given.
   package private(set) var authoritiesExpiry: Int64?
   private var authorityKeys: Set<[UInt8]> = []
@@ -24,6 +28,9 @@ package final class TLSContext: @unchecked Sendable {
 
   /// The start of every pre-shared key's identity. It is visible in the ClientHello.
   package static let sharedKeyPrefix = Array("kvd-psk-1:".utf8)
+
+  /// A pre-shared key is bound to the hash of one cipher, so all nodes must use the same.
+  package static let sharedKeyCipher = "TLS_AES_128_GCM_SHA256"
 
   var usesSharedKey: Bool { !sharedKeys.isEmpty }
 
@@ -44,6 +51,9 @@ package final class TLSContext: @unchecked Sendable {
       ERR_clear_error()
       throw TLSError("the key usage of the certificate in \"\(identity.chain.path)\" excludes server authentication")
     }
+    guard kvd_tls_try_handshake(context.handle) else {
+      throw .pending("the certificate in \"\(identity.chain.path)\" cannot complete a handshake")
+    }
     if let clientAuthorities {
       // Browsers choose their certificate by these names.
       for authority in try context.trust(clientAuthorities) { SSL_CTX_add_client_CA(context.handle, authority.x509) }
@@ -53,13 +63,15 @@ package final class TLSContext: @unchecked Sendable {
       context.handle,
       { _, selected, selectedCount, offered, offeredCount, _ in
         // A list of names, each preceded by its length (RFC 7301).
-        var rest = UnsafeBufferPointer(start: offered, count: Int(offeredCount))[...]
-        while let count = rest.popFirst() {
-          if rest.prefix(Int(count)).elementsEqual("http/1.1".utf8) {
-            (selected!.pointee, selectedCount!.pointee) = (offered! + rest.startIndex, count)
-            return SSL_TLSEXT_ERR_OK
+        for name in ["http/1.1", "http/1.0"] {
+          var rest = UnsafeBufferPointer(start: offered, count: Int(offeredCount))[...]
+          while let count = rest.popFirst() {
+            if rest.prefix(Int(count)).elementsEqual(name.utf8) {
+              (selected!.pointee, selectedCount!.pointee) = (offered! + rest.startIndex, count)
+              return SSL_TLSEXT_ERR_OK
+            }
+            rest = rest.dropFirst(Int(count))
           }
-          rest = rest.dropFirst(Int(count))
         }
         return SSL_TLSEXT_ERR_ALERT_FATAL
       }, nil)
@@ -88,7 +100,8 @@ package final class TLSContext: @unchecked Sendable {
     precondition(!secrets.isEmpty, "a shared key requires a secret")
     let context = try TLSContext(minimumVersion: TLS1_3_VERSION)
     for secret in secrets { context.sharedKeys.append(try SharedKey(secret)) }
-    SSL_CTX_set_ciphersuites(context.handle, "TLS_AES_128_GCM_SHA256")
+    context.usesExcludedCipher = !kvd_tls_has_cipher(context.handle, sharedKeyCipher)
+    SSL_CTX_set_ciphersuites(context.handle, sharedKeyCipher)
     SSL_CTX_set_ex_data(context.handle, 0, Unmanaged.passUnretained(context).toOpaque())
     SSL_CTX_set_psk_use_session_callback(context.handle) { ssl, _, identity, identityCount, session in
       let key = TLSContext.of(ssl).sharedKeys[0]
@@ -130,6 +143,7 @@ package final class TLSContext: @unchecked Sendable {
     guard SSL_CTX_use_certificate(handle, chain[0].x509) == 1, SSL_CTX_use_PrivateKey(handle, key) == 1,
       chain.dropFirst().allSatisfy({ kvd_tls_add_to_chain(handle, $0.x509) })
     else { throw .pending("the certificate in \"\(identity.chain.path)\" cannot be used") }
+    leafValidity = chain[0].validity
     validity = Validity(start: chain.map(\.validity.start).max()!, end: chain.map(\.validity.end).min()!)
   }
 

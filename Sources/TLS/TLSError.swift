@@ -44,7 +44,7 @@ package struct TLSError: Error, CustomStringConvertible, Equatable {
     switch reason.code {
     case SSL_R_WRONG_VERSION_NUMBER, SSL_R_PACKET_LENGTH_TOO_LONG: self.init("the \(peer) does not use TLS")
     case SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
-      self.init("the \(peer) supports neither TLS 1.2 nor TLS 1.3")
+      self.init("the \(peer) supports no permitted TLS version")
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE: self.init("the \(peer) sent no certificate")
     case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED: self.init("the \(peer) requires a client certificate")
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA: self.init("the \(peer) does not trust the authority of our certificate")

@@ -27,7 +27,7 @@ struct HTTPViolationTests {
       ("M-SEARCH * HTTP/1.1\r\n", .unknownMethod), ("CONNECT h:1 HTTP/1.1\r\n", .connect),
       ("GET\n", .bareLineFeed),
       ("GET  / HTTP/1.1\r\n", .badTarget), ("GET key HTTP/1.1\r\n", .badTarget), ("GET h:80 HTTP/1.1\r\n", .badTarget),
-      ("GET https://h/ HTTP/1.1\r\n", .badTarget), ("GET http:///p HTTP/1.1\r\n", .badTarget),
+      ("GET httpx://h/ HTTP/1.1\r\n", .badTarget), ("GET http:///p HTTP/1.1\r\n", .badTarget),
       ("GET http://u@h/ HTTP/1.1\r\n", .badTarget), ("GET http:/h HTTP/1.1\r\n", .badTarget),
       ("GET ? HTTP/1.1\r\n", .badTarget), ("GET http://h#f HTTP/1.1\r\n", .badTarget),
       ("OPTIONS *x HTTP/1.1\r\n", .badTarget), ("OPTIONS */ HTTP/1.1\r\n", .badTarget),

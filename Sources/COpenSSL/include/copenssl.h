@@ -22,8 +22,17 @@ typedef struct {
 // Makes room for `count` more bytes of output. Returns false if memory is exhausted.
 bool kvd_tls_reserve(kvd_tls_buffers *buffers, size_t count);
 
-// Returns a context with kvd's protocol settings, which override those of the system; NULL on failure.
+// Returns a context with kvd's protocol settings; NULL on failure.
 SSL_CTX *kvd_tls_context_new(int minimum_version);
+
+// Limits a new context to the versions, ciphers and groups that both kvd and the system's configuration permit.
+bool kvd_tls_restrict(SSL_CTX *context, int minimum_version);
+
+// Whether the context may use the cipher with this OpenSSL name.
+bool kvd_tls_has_cipher(const SSL_CTX *context, const char *name);
+
+// Runs a handshake in memory, with the context at both ends and without verification. Errors stay in the queue.
+bool kvd_tls_try_handshake(SSL_CTX *context);
 
 // Returns a connection that reads and writes `buffers`, which must outlive it; NULL on failure.
 SSL *kvd_tls_new(SSL_CTX *context, kvd_tls_buffers *buffers);

@@ -16,6 +16,7 @@ struct CertificateWatch {
   /// What was last logged, so that it is logged once.
   private var reloadFailure: TLSError?
   private var violation: String?
+  private var chainViolation: String?
 
   /// Microseconds between polls.
   private static var interval: UInt32 { 500_000 }
@@ -43,9 +44,13 @@ struct CertificateWatch {
 
   /// An invalid certificate does not stop the node: its data and links do not depend on it.
   private mutating func checkValidity() {
-    let current = context.validity?.violation(at: now)
+    let current = context.leafValidity?.violation(at: now)
     if let current, current != violation { log(.error, "the certificate \(current); clients will reject it") }
-    violation = current
+    let chain = current == nil ? context.validity?.violation(at: now) : nil
+    if let chain, chain != chainViolation {
+      log(.warning, "a certificate in the chain \(chain); clients that need it will reject the chain")
+    }
+    (violation, chainViolation) = (current, chain)
   }
 
   private mutating func poll() {
@@ -65,7 +70,7 @@ struct CertificateWatch {
 
   private mutating func activate(_ content: CertificatePaths.Content) throws(TLSError) {
     let new = try content.makeContext()
-    if violation == nil, let reason = new.validity?.violation(at: now) {
+    if violation == nil, let reason = new.leafValidity?.violation(at: now) {
       throw TLSError("the certificate in \"\(paths.certificate)\" \(reason)")
     }
     (active, context) = (content, new)

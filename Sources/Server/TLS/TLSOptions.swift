@@ -88,6 +88,9 @@ struct TLSOptions {
     let paths = try Self.paths(values, hasClusterKey: !secrets.isEmpty)
     do throws(TLSError) {
       if !secrets.isEmpty { linkContext = try .sharing(secrets) }
+      if linkContext?.usesExcludedCipher == true, encryptsLinks {
+        warnings.append("links use \(TLSContext.sharedKeyCipher), although the system's OpenSSL policy excludes it")
+      }
       guard let paths else { return }
       let content = try paths.read()
       certificates = (paths, content, try content.makeContext())

@@ -158,6 +158,8 @@ extension TLSTransport {
     shared.tls.handshakes.add(1, ordering: .relaxed)
     count(
       connection, in: connection.usesSharedKey && connection.origin != .httpPort ? .encryptedLinks : .encryptedClients)
+    // TLS 1.3 has no reply to the client's Finished, and Nagle's algorithm holds the request until it is acknowledged.
+    if let session = connection.session, !session.hasInput, !session.hasOutput { loop.acknowledge(connection.socket) }
     if !connection.isKnownToEngine {
       open(connection, &core)
       core.connections.markEncrypted(connection.id)

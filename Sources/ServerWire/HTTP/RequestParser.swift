@@ -213,7 +213,7 @@ struct HeadParser {
       head.path = slice(at, at + 1)
       return at + 2
     }
-    let scheme: StaticString = "http://"
+    let scheme: StaticString = at + 4 < end && bytes[at + 4] | 0x20 == UInt8(ascii: "s") ? "https://" : "http://"
     for i in 0..<scheme.utf8CodeUnitCount {
       guard at + i < end else { return HeadParser.incomplete }
       let byte = bytes[at + i]
