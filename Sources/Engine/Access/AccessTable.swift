@@ -18,7 +18,8 @@ package struct AccessGrant: Sendable {
 
   /// Whether it permits all that another does.
   func includes(_ other: AccessGrant) -> Bool {
-    role >= other.role && (prefixes.isEmpty || prefixes == other.prefixes)
+    guard role >= other.role else { return false }
+    return other.prefixes.isEmpty ? prefixes.isEmpty : other.prefixes.allSatisfy { $0.withUnsafeBytes(covers) }
   }
 }
 
