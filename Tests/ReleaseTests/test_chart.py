@@ -1,7 +1,9 @@
 """The values of the Helm chart. What depends on installed objects is in AcceptanceTests/test_kubernetes_manual.py."""
 
 import json
+import os
 import shutil
+import subprocess
 
 import kubernetes_validate
 import pytest
@@ -10,6 +12,7 @@ from helm_python import HelmError
 from helm_python.chart import Chart
 
 from kubernetes import MANIFESTS, find
+from node import ROOT
 
 CHART = MANIFESTS / "chart"
 SELECTOR = {"app.kubernetes.io/name": "kvd", "app.kubernetes.io/instance": "kvd"}
@@ -91,6 +94,19 @@ def test_the_defaults_of_the_first_chart_give_the_same_objects(tmp_path):
 def test_the_image_is_pulled_only_from_a_registry_that_was_chosen(image, reference, policy):
     container = container_of(render({"image": image}))
     assert (container["image"], container.get("imagePullPolicy")) == (reference, policy)
+
+
+@pytest.mark.parametrize("affinity", [{}, {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}])
+def test_pods_prefer_different_machines_without_relying_on_zone_labels(affinity):
+    term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": SELECTOR}}
+    apart = {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}]}
+    assert pod_of(render({"affinity": affinity}))["affinity"] == affinity | {"podAntiAffinity": apart}
+
+
+def test_the_packaged_chart_pulls_the_published_image(tmp_path):
+    subprocess.run([ROOT / ".ci/chart", tmp_path / "kvd"], env=os.environ | {"REGISTRY": "r.test:5000/a"}, check=True)
+    container = container_of(render(folder=tmp_path / "kvd"))
+    assert container["image"].startswith("r.test:5000/a/kvd:") and container.get("imagePullPolicy") != "Never"
 
 
 def test_the_usual_values_reach_the_pod():

@@ -57,6 +57,7 @@ def test_prometheus_scrapes_with_tls():
     assert endpoint()["tlsConfig"] == {"serverName": "kvd.shop.svc", "ca": default}
     own = {"configMap": {"name": "roots", "key": "all.crt"}}
     assert endpoint(tlsConfig={"ca": own})["tlsConfig"] == {"serverName": "kvd.shop.svc", "ca": own}
+    assert endpoint(tlsConfig={"caFile": "/ca"})["tlsConfig"] == {"serverName": "kvd.shop.svc", "caFile": "/ca"}
 
 
 @pytest.mark.parametrize("values, message", [

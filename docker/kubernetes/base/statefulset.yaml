@@ -20,6 +20,17 @@ spec:
         fsGroup: 10001
         seccompProfile:
           type: RuntimeDefault
+      # The scheduler ignores both spread constraints on machines without a zone label.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: kvd
+                    app.kubernetes.io/instance: kvd
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

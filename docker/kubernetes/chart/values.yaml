@@ -11,7 +11,7 @@ commonLabels: {}
 
 # The image, as you pushed it.
 image:
-  # The default is for an image that you loaded into the machines, as with kind or minikube. It is never pulled.
+  # "kvd" stands for an image that you loaded into the machines, as with kind or minikube. It is never pulled.
   repository: kvd
   # By default the chart's version of kvd.
   tag: ""
@@ -145,13 +145,14 @@ readinessProbe: {}
 
 # Replaces the default, which prefers different machines and zones. The labelSelector may be omitted.
 topologySpreadConstraints: []
+# The pod's affinity. Unless you set podAntiAffinity or topologySpreadConstraints, pods also prefer different machines.
+affinity: {}
 
 # These go into the pod as they are.
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
-affinity: {}
 priorityClassName: ""
 serviceAccountName: ""
 initContainers: []

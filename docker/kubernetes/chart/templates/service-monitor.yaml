@@ -24,6 +24,9 @@ spec:
       {{- end }}
       {{- with (.Values.tls).secret }}
       {{- $defaults := dict "serverName" (include "kvd.serverName" $) "ca" (dict "secret" (dict "name" . "key" "ca.crt")) }}
+      {{- if ($monitor.tlsConfig).caFile }}
+      {{- $_ := unset $defaults "ca" }}
+      {{- end }}
       scheme: https
       tlsConfig:
         {{- /* Not a deep merge: "ca" may name a ConfigMap instead, or be empty for the system's authorities. */}}

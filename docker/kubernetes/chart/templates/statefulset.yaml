@@ -9,6 +9,13 @@
 {{- if ne (toString .Values.fixedUser) "false" }}
 {{- $security = merge $security (dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001) }}
 {{- end }}
+{{- $affinity := deepCopy (.Values.affinity | default dict) }}
+{{- if not (or .Values.topologySpreadConstraints (hasKey $affinity "podAntiAffinity")) }}
+{{- /* The scheduler ignores all spread constraints on machines that lack the label of one, such as the zone. */}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
+{{- $preferred := list (dict "weight" 100 "podAffinityTerm" $term) }}
+{{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" $preferred) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -40,10 +47,14 @@ spec:
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 600 | int }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      {{- range $field := list "serviceAccountName" "priorityClassName" "affinity" "tolerations" "initContainers" }}
+      {{- range $field := list "serviceAccountName" "priorityClassName" "tolerations" "initContainers" }}
       {{- with index $.Values $field }}
       {{- dict $field . | toYaml | nindent 6 }}
       {{- end }}
+      {{- end }}
+      {{- with $affinity }}
+      affinity:
+        {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
