@@ -89,6 +89,7 @@ extension Bench {
       throw wrong("url", "a URL without a path for the binary protocol", url ?? "")
     }
     var plan = LoadPlan(target: target, wire: wire, backend: try ReactorProbe.choose(io).backend)
+    plan.allowsFallback = io == .auto
     plan.duration = try nanoseconds(duration ?? (records == nil && servers == nil ? "10s" : "365d"), "duration")
     plan.serverPIDs = try optionals(serverPID, "server-pid", 1...(1 << 30)).compactMap { $0 }
     plan.distribution = try keyDistribution()

@@ -85,7 +85,8 @@ package struct LoadGenerator: ~Copyable {
     var options = LoopOptions(backend: plan.backend)
     options.connections = plan.connections + 8
     options.overflow = 0
-    var loop = try Loop(options, waker: try Waker())
+    options.allowsFallback = plan.allowsFallback
+    var loop = try Loop.make(options, waker: try Waker())
     loop.add(signals)
     self.loop = .allocate(capacity: 1)
     self.loop.initialize(to: loop)

@@ -161,6 +161,8 @@ package struct LoadPlan: Sendable {
   package var token: [UInt8] = []
   /// Who is asked for which key, where all connections of the target's addresses aren't asked for any.
   package var owners: KeyOwners?
+  /// Whether to use epoll if io_uring cannot be set up.
+  package var allowsFallback = false
 
   package init(target: LoadTarget, wire: LoadProtocol, backend: Backend) {
     self.target = target

@@ -11,6 +11,8 @@ package enum Backend: String, Sendable, CaseIterable {
 package struct LoopOptions: Sendable, Equatable {
   /// The kernel interface to use; it must be one that `ReactorProbe` found.
   package var backend: Backend
+  /// Whether `Loop.make` uses epoll if io_uring cannot be set up.
+  package var allowsFallback = false
   /// How many sockets there may be before `accepted` says `isOverflow`. Outgoing connections count too.
   package var connections = 65_536
   /// Further sockets, so that clients beyond the limit can be told so. After these, connections are closed without an

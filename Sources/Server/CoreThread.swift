@@ -55,7 +55,9 @@ struct CoreThread: ~Copyable {
     self.post = post
     index = configuration.index
     forgetsAt = index == 0 ? Clock.monotonic() + CoreThread.startTime : .max
-    loop = try Loop(options, waker: waker)
+    loop = try Loop.make(options, waker: waker) {
+      shared.log.write(.warning, "falling back to epoll", [("core", "\(configuration.index)"), ("reason", "\($0)")])
+    }
     tls = TLSTransport(shared)
     core = Core(configuration, wall: Clock.realtime() / 1_000_000)
   }

@@ -204,6 +204,7 @@ final class SharedState: @unchecked Sendable {
 
   private func coreThread(_ core: Int) throws -> CoreThread {
     var options = LoopOptions(backend: backend)
+    options.allowsFallback = settings.io == .auto
     options.connections = connectionLimit
     return try CoreThread(
       shared: self, post: posts[core], configuration: configurations[core], options: options, waker: wakers[core])

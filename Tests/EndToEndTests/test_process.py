@@ -1,5 +1,6 @@
 """The process: starting, options, idling, memory, stopping."""
 
+import errno
 import json
 import re
 import resource
@@ -208,6 +209,14 @@ class TestStart:
         assert node.call("GET", "/k").body == b"v"
         node.stop()
         assert started["io"] == "epoll" and "seccomp" in started["reason"]
+
+    def test_where_only_the_probe_gets_a_ring_nodes_and_bench_take_epoll(self, start):
+        def confine():
+            forbid_io_uring(above_entries=8, error=errno.ENOMEM)
+
+        node = start("--cores", "2", io="auto", confine=confine)
+        assert run_kvd("bench", "--url", node.url, "-r", "20", "-l", "2", "-w", "put", confine=confine).returncode == 0
+        until(lambda: any("epoll" in line for line in node.lines), "the log names the backend")
 
     def test_where_io_uring_is_forbidden_asking_for_it_is_refused(self):
         arguments = ["--io", "io_uring", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]
