@@ -23,10 +23,8 @@ struct SnapshotEntryStream {
   private let startTime = Clock.monotonic()
   /// The maps that have settings, by the hash of their names.
   private var maps: [UInt64: (modeMark: UInt8, hasDefaultTTL: Bool)] = [:]
-  /// The selected records of the current partition, and where the blocks that they came from start.
-  private var records: [UInt8] = []
-  private var blockStarts: [(inSnapshot: Int, inRecords: Int)] = []
-  private var hasAmendments = false
+  /// The selected records of the current partition.
+  private var records = PartitionRecords()
 
   /// Selects keys by map and prefix.
   init(map: String?, prefix: String) {
@@ -82,16 +80,12 @@ struct SnapshotEntryStream {
   ) throws {
     switch kind {
     case .map: try readSettings(payload)
-    case .records, .longRecord: try add(payload, emit)
+    case .records, .longRecord: try add(payload, isAmendment: false, emit)
     case .changes:
       guard payload.count >= 8 else { throw Self.damaged }
       let voidStart = payload.word(0)
-      while voidStart > 0, let block = blockStarts.last, block.inSnapshot >= voidStart {
-        records.removeLast(records.count - block.inRecords)
-        blockStarts.removeLast()
-      }
-      try add(payload.part(8..<payload.count), emit)
-      hasAmendments = true
+      if voidStart > 0 { records.discard(from: Int(clamping: voidStart)) }
+      try add(payload.part(8..<payload.count), isAmendment: true, emit)
     case .end:
       try flush(emit)
       isComplete = true
@@ -115,42 +109,31 @@ struct SnapshotEntryStream {
   }
 
   /// Buffers the selected records of a block, which all belong to one partition.
-  private mutating func add(_ payload: UnsafeRawBufferPointer, _ emit: (Entry) throws -> Void) throws {
+  private mutating func add(
+    _ payload: UnsafeRawBufferPointer, isAmendment: Bool, _ emit: (Entry) throws -> Void
+  ) throws {
     var cursor = RecordCursor(payload)
-    var next = cursor.next()
-    if let first = next, case let current = Int(PartitionID(hash: first.hash).rawValue), current != partition {
+    if let first = cursor.next(), case let current = Int(PartitionID(hash: first.hash).rawValue), current != partition {
       try flush(emit)
       partition = current
     }
-    blockStarts.append((offset, records.count))
-    while let record = next {
-      if map.map({ record.plainMap.name.isEqual(to: $0) }) ?? true, prefix.withUnsafeBytes(record.key.hasPrefix) {
-        records.append(contentsOf: UnsafeRawBufferPointer(start: record.base, count: record.room))
-      }
-      next = cursor.next()
+    let isIntact = records.add(payload, at: offset, isAmendment: isAmendment) { [map, prefix] record in
+      (map.map { record.plainMap.name.isEqual(to: $0) } ?? true) && prefix.withUnsafeBytes(record.key.hasPrefix)
     }
-    guard cursor.isAtEnd else { throw Self.damaged }
+    guard isIntact else { throw Self.damaged }
   }
 
   private mutating func flush(_ emit: (Entry) throws -> Void) throws {
     let now = clusterTime + (Clock.monotonic() - startTime) / 1_000_000
-    try records.withUnsafeBytes { bytes in
-      var latest: [[UInt8]: UnsafeRawPointer] = [:]
-      var cursor = RecordCursor(hasAmendments ? bytes : .empty)
-      while let record = cursor.next() { latest[record.identity] = record.base }
-      cursor = RecordCursor(bytes)
-      while let record = cursor.next() {
-        guard record.isPut, !record.isExpired(at: now), !hasAmendments || latest[record.identity] == record.base
-        else { continue }
-        let settings = maps.isEmpty ? nil : maps[Self.hash(record.plainMap.name)]
-        // A map that has changed its mode may still store the hidden keys of the old one.
-        if let settings, settings.modeMark != record.plainMap.modeMark { continue }
-        let ttl = record.hasExpiry ? record.expiry - now : settings?.hasDefaultTTL == true ? 0 : nil
-        try emit(Entry(record, ttl: ttl))
-      }
+    try records.forEachLatest { record in
+      guard record.isPut, !record.isExpired(at: now) else { return }
+      let settings = maps.isEmpty ? nil : maps[Self.hash(record.plainMap.name)]
+      // A map that has changed its mode may still store the hidden keys of the old one.
+      if let settings, settings.modeMark != record.plainMap.modeMark { return }
+      let ttl = record.hasExpiry ? record.expiry - now : settings?.hasDefaultTTL == true ? 0 : nil
+      try emit(Entry(record, ttl: ttl))
     }
-    records.removeAll(keepingCapacity: true)
-    (blockStarts, hasAmendments) = ([], false)
+    records.discard(from: 0)
   }
 }
 
@@ -168,9 +151,6 @@ extension RecordView {
     guard let first = map.first else { return (UnsafeRawBufferPointer(literal: "default"), 0) }
     return first < 32 ? (map.part(1..<mapCount), first) : (map, 0)
   }
-
-  /// Equal for records of the same map and key.
-  fileprivate var identity: [UInt8] { [UInt8(mapCount)] + [UInt8](map) + [UInt8](key) }
 }
 
 extension UnsafeRawBufferPointer {

@@ -1,0 +1,57 @@
+"""`kvd export` of partitions that don't fit into its memory."""
+
+import json
+import struct
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from commands import Commands
+from node import BINARY
+from scripted import Scripted, http_answer
+from snapshots import MAGIC, PUT, padded, xxh3
+
+pytestmark = pytest.mark.extended
+
+
+def record(key, value):
+    """Of an atomic map, whose keys share a partition."""
+    head = bytes(16) + struct.pack("<HBB", len(key), 2, PUT) + b"\4m" + key
+    length = 8 + len(head) + len(value)
+    checksum = xxh3(head, xxh3(value)) & 0xFFFF_FFFF
+    return (struct.pack("<II", length, checksum) + head + value).ljust(padded(length), b"\0")
+
+
+class Snapshot:
+    def __init__(self):
+        self.data = bytearray(MAGIC + struct.pack("<QQ", 1, 0))
+        self.checksum = xxh3(self.data)
+        self.data += struct.pack("<Q", self.checksum)
+
+    def add(self, kind, payload):
+        """Returns the offset of the block."""
+        offset, first = len(self.data), kind << 32 | 16 + len(payload)
+        self.checksum = xxh3(payload, first ^ self.checksum)
+        self.data += struct.pack("<QQ", first, self.checksum) + payload
+        return offset
+
+
+@pytest.mark.parametrize("has_folder", [True, False])
+def test_a_large_partition_with_amendments(tmp_path, has_folder):
+    snapshot, large = Snapshot(), b"x" * (1 << 20)
+    offsets = [snapshot.add(2, record(b"%d" % number, large)) for number in range(150)]
+    snapshot.add(6, struct.pack("<Q", offsets[3]) + record(b"1", b"older"))
+    snapshot.add(6, bytes(8) + record(b"1", b"newer") + record(b"new", b"v"))
+    snapshot.add(5, bytes(24))
+    with Scripted(lambda _: http_answer(snapshot.data)) as server:
+        kvd = Commands(server, TMPDIR=str(tmp_path if has_folder else tmp_path / "missing"))
+        with subprocess.Popen([BINARY, "export"], env=kvd.environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                              bufsize=0) as process:
+            first = process.stdout.read(1)
+            peak = int(Path(f"/proc/{process.pid}/status").read_text().partition("VmHWM:")[2].split()[0])
+            rest, errors = process.communicate()
+    rows = [(row["key"], row["value"].encode()) for row in map(json.loads, (first + rest).splitlines())]
+    assert process.returncode == 0 and sorted(rows) == [("0", large), ("1", b"newer"), ("2", large), ("new", b"v")]
+    assert (peak < 100 << 10 and not errors) if has_folder else b"TMPDIR" in errors
+    assert list(tmp_path.iterdir()) == []
