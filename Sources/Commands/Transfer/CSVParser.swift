@@ -3,14 +3,19 @@ import CommandSupport
 /// Reads CSV (RFC 4180), and the dialects that spreadsheets write.
 struct CSVParser: RowParser {
   private(set) var line = 1
-  /// The field of each column; empty until the header is found.
-  private var columns: [RowField?]
+  /// Nil until the header is found.
+  private var layout: TableLayout?
+  private let keyColumn: String?
   /// Whether the delimiter and the columns are known.
   private var hasLayout = false
   /// The delimiters that the file may use.
   private var delimiters = Array(",;\t|".utf8)
   private var scanner = CSVScanner()
-  private let removesApostrophes: Bool
+  private var removesApostrophes: Bool?
+  /// The decoded cells of the current row.
+  private var texts: [UnsafeRawBufferPointer?] = []
+  /// Whether the format was guessed, so that a file with tabs may be in the format of `CopyParser` instead.
+  var mayBeCopy = false
   /// Lines with text before the header.
   private var skippedLines = 0
   private let buffer = RowBuffer()
@@ -19,10 +24,11 @@ struct CSVParser: RowParser {
   private static var maximumSkippedLines: Int { 20 }
 
   /// - Parameters:
-  ///   - columns: of a file without a header; otherwise empty.
-  ///   - removesApostrophes: whether to undo `SpreadsheetText`.
-  init(columns: [RowField?], removesApostrophes: Bool) {
-    self.columns = columns
+  ///   - layout: of a file without a header.
+  ///   - removesApostrophes: whether to undo `SpreadsheetText`; nil to do so only for an export.
+  init(layout: TableLayout?, keyColumn: String?, removesApostrophes: Bool?) {
+    self.layout = layout
+    self.keyColumn = keyColumn
     self.removesApostrophes = removesApostrophes
   }
 
@@ -32,22 +38,18 @@ struct CSVParser: RowParser {
       guard let (end, next) = input.lineEnd(from: position, isLast: isLast) else { return position }
       if try readLayout(input.part(position..<end), importer) { (position, line) = (next, line + 1) }
     }
-    if isLast, !hasLayout, skippedLines > 0 { throw Self.missingHeader }
+    if isLast, !hasLayout, skippedLines > 0 { throw TableLayout.missingHeader(keyColumn: keyColumn) }
+    guard let layout else { return position }
+    if removesApostrophes == nil, layout.isExport { removesApostrophes = true }
     while position < input.count, let next = scanner.scan(input, from: position, isLast: isLast) {
       do {
-        if let row = try row(input, size: next - position) { try importer.add(row, line: line) }
+        try addRow(input, size: next - position, layout, importer)
       } catch let error as RowError {
         importer.reject(line: line, through: line + scanner.innerLineBreaks, error.reason)
       }
       (position, line) = (next, line + 1 + scanner.innerLineBreaks)
     }
     return position
-  }
-
-  private static var missingHeader: ClientFailure {
-    ClientFailure(
-      description: "no header with the columns \"key\" and \"value\" was found. "
-        + "Add one, or name the columns with --columns key,value.")
   }
 
   /// Examines a line before the first row. Returns false if it is that row.
@@ -57,23 +59,26 @@ struct CSVParser: RowParser {
       delimiters = [text[4]]
       return true
     }
-    guard columns.isEmpty else {
+    if let columns = layout?.fields {
       let counts = [UInt8](delimiters).map { names(text, delimiter: $0).count }
       scanner.delimiter = delimiters[counts.firstIndex(of: columns.count) ?? counts.firstIndex { $0 > 1 } ?? 0]
       hasLayout = true
       return false
     }
     for delimiter in delimiters {
-      let names = names(text, delimiter: delimiter)
-      let fields = names.map(RowField.init(name:))
-      guard fields.contains(.key), fields.contains(.value) else { continue }
-      try useHeader(names, fields, importer)
+      guard let header = TableLayout(names: names(text, delimiter: delimiter), keyColumn: keyColumn),
+        // With the wrong delimiter, the first quoted name looks like the only column.
+        keyColumn == nil || scanner.error == nil
+      else { continue }
+      if skippedLines > 0 { importer.warn("ignoring \(counted(skippedLines, "line")) before the header.") }
+      try header.check(header: text, line: line, importer)
+      (layout, hasLayout) = (header, true)
       // A file whose header is padded was aligned by hand, and so are its rows.
       scanner.trimsCells = scanner.cells.contains { $0.isPadded }
       return true
     }
     skippedLines += 1
-    guard skippedLines <= Self.maximumSkippedLines else { throw Self.missingHeader }
+    guard skippedLines <= Self.maximumSkippedLines else { throw TableLayout.missingHeader(keyColumn: keyColumn) }
     return true
   }
 
@@ -81,43 +86,46 @@ struct CSVParser: RowParser {
     (scanner.delimiter, scanner.trimsCells) = (delimiter, true)
     defer { scanner.trimsCells = false }
     _ = scanner.scan(text, from: 0, isLast: true)
-    return scanner.cells.map { text.part($0.range).string }
+    var free = buffer.reserve(text.count)
+    return scanner.cells.map { cell in
+      (cell.hasEscapes ? Self.unescape(text.part(cell.range), to: &free) : text.part(cell.range)).string
+    }
   }
 
-  private mutating func useHeader(_ names: [String], _ fields: [RowField?], _ importer: Importer) throws {
-    for field in RowField.allCases where fields.count(where: { $0 == field }) > 1 {
-      throw ClientFailure(description: "line \(line): the header has two columns named \"\(field)\".")
-    }
-    if skippedLines > 0 { importer.warn("ignoring \(counted(skippedLines, "line")) before the header.") }
-    for (name, field) in zip(names, fields) where field == nil && !name.isEmpty {
-      importer.warn("ignoring the column \(String(name.prefix(60)).debugDescription).")
-    }
-    columns = Array(fields[...(names.lastIndex { !$0.isEmpty } ?? 0)])
-    hasLayout = true
-  }
-
-  /// The row that was just scanned; nil if it is empty or a comment.
-  private func row(_ input: UnsafeRawBufferPointer, size: Int) throws(RowError) -> Row? {
+  /// Imports the row that was just scanned, unless it is empty or a comment.
+  private mutating func addRow(
+    _ input: UnsafeRawBufferPointer, size: Int, _ layout: TableLayout, _ importer: Importer
+  ) throws {
     if let error = scanner.error { throw error }
-    let cells = scanner.cells
-    guard let last = cells.lastIndex(where: { !input.part($0.range).trimmed.isEmpty }) else { return nil }
-    if cells.count == 1, input[cells[0].range.lowerBound] == UInt8(ascii: "#") { return nil }
-    guard last < columns.count else {
+    let (cells, columns) = (scanner.cells, layout.fields.count)
+    guard let last = cells.lastIndex(where: { !input.part($0.range).trimmed.isEmpty }) else { return }
+    if cells.count == 1, columns > 1, input[cells[0].range.lowerBound] == UInt8(ascii: "#") { return }
+    guard last < columns else {
       let delimiter = String(Unicode.Scalar(scanner.delimiter)).debugDescription
-      throw RowError("expected \(columns.count) cells, found \(last + 1). Quote cells that contain \(delimiter).")
+      throw RowError("expected \(columns) cells, found \(last + 1). Quote cells that contain \(delimiter).")
     }
-    var row = Row()
     var free = buffer.reserve(size)
-    for index in 0..<min(cells.count, columns.count) {
-      guard let field = columns[index] else { continue }
-      var text = input.part(cells[index].range)
-      if cells[index].hasEscapes { text = Self.unescape(text, to: &free) }
-      if removesApostrophes, text.first == SpreadsheetText.marker, SpreadsheetText.needsMarker(text) {
-        text = text.part(1..<text.count)
+    texts.removeAll(keepingCapacity: true)
+    for cell in cells.prefix(columns) {
+      var text = input.part(cell.range)
+      if cell.hasEscapes { text = Self.unescape(text, to: &free) }
+      if text.first == SpreadsheetText.marker, SpreadsheetText.needsMarker(text) {
+        if removesApostrophes == true { text = text.part(1..<text.count) }
+        if removesApostrophes == nil {
+          importer.warnOnce(line: line, "keeping leading apostrophes. If `kvd export` added them, use --spreadsheet.")
+        }
       }
-      row[field] = text
+      // COPY neither quotes cells nor leaves backslashes unescaped.
+      let isQuoted = cell.range.lowerBound > 0 && input[cell.range.lowerBound - 1] == CSVScanner.quote
+      if mayBeCopy, scanner.delimiter == 9,
+        text.offset(of: UInt8(ascii: "\\")) != nil || isQuoted && !cell.hasEscapes && scanner.innerLineBreaks == 0
+      {
+        importer.warnOnce(
+          line: line, "reading quotes and backslashes as in CSV. For PostgreSQL's text format, use --format copy.")
+      }
+      texts.append(text)
     }
-    return row
+    try layout.add(texts, line: line, to: importer)
   }
 
   /// Copies a quoted cell's text, with one quote for each pair.

@@ -144,7 +144,10 @@ final class EntryWriter {
   /// The entry that takes effect for each key. Sorting by hash also groups them by partition, which nodes write faster.
   private func distinctEntries() -> [Pending] {
     let prefersLater = replaces
-    let sorted = pending.sorted { $0.hash != $1.hash ? $0.hash < $1.hash : ($0.line > $1.line) == prefersLater }
+    // Records are stored in the order of the input, whereas one line may hold several.
+    let sorted = pending.sorted {
+      $0.hash != $1.hash ? $0.hash < $1.hash : ($0.record.base > $1.record.base) == prefersLater
+    }
     var entries: [Pending] = []
     entries.reserveCapacity(sorted.count)
     for next in sorted {

@@ -3,25 +3,29 @@ import CommandSupport
 import Glibc
 import Reactor
 
-/// `kvd import`: stores the rows of a JSON Lines or CSV file.
+/// `kvd import`: stores the rows of a file.
 struct ImportCommand: ClientCommand {
   static let configuration = CommandConfiguration(
-    commandName: "import", abstract: "Store the keys and values of a JSON Lines or CSV file.",
+    commandName: "import", abstract: "Import JSON Lines, CSV, or a dump of PostgreSQL, Consul or etcd.",
     discussion: """
       Each row needs the fields key and value, and may have map, ttl, type and base64, as `kvd export` writes them. \
       Invalid rows are reported with their line numbers. The other rows are still imported, and the exit code is 1.
       """)
   @Argument(help: "File to read; - for standard input.", completion: .file()) var file = "-"
-  @Option(help: "File format. (default: detected)") var format: TransferFormat?
+  @Option(help: "File format; copy is PostgreSQL's text format. (default: detected, except copy)")
+  var format: ImportFormat?
+  @Option(help: ArgumentHelp("Store each row as a JSON object, with this column as its key.", valueName: "column"))
+  var key: String?
   @Option(help: "Import into this map instead of the one that the file names.") var map: String?
   @Option(help: ArgumentHelp("Time to live of rows that have none, such as 1h.", valueName: "duration"))
   var ttl: String?
   @Flag(help: "Keep the values of keys that already exist.") var skipExisting = false
   @Flag(help: "Check the file without connecting to a node.") var dryRun = false
   @Option(
-    help: ArgumentHelp("CSV without a header: its columns, such as key,value. Use - to skip one.", valueName: "list"))
+    help: ArgumentHelp("Columns of a file without a header, such as key,value; - skips one.", valueName: "list"))
   var columns: String?
   @Flag(help: "CSV: keep the apostrophes that mark cells as text in spreadsheets.") var raw = false
+  @Flag(help: "CSV: remove those apostrophes even if the file lacks columns of an export.") var spreadsheet = false
   @Flag(help: "Print the summary as a JSON object.") var json = false
   @OptionGroup var connection: NodeOptions
 
@@ -31,18 +35,27 @@ struct ImportCommand: ClientCommand {
   private static var maximumRowSize: Int { 400 << 20 }
 
   func validate() throws {
-    _ = try (map.map(mapPath), ttl.map(parseTimeToLive), columnFields())
-    guard columns == nil || format != .jsonl else { throw ValidationError("--columns applies only to CSV.") }
+    _ = try (map.map(mapPath), ttl.map(parseTimeToLive), layout())
+    guard columns == nil || [nil, .csv, .copy].contains(format) else {
+      throw ValidationError("--columns applies only to CSV and COPY.")
+    }
+    guard key == nil || format != .consul && format != .etcd else {
+      throw ValidationError("--key does not apply to dumps of Consul and etcd.")
+    }
+    guard !raw || !spreadsheet else { throw ValidationError("Use either --raw or --spreadsheet.") }
   }
 
-  private func columnFields() throws -> [RowField?] {
-    guard let names = columns?.split(separator: ",", omittingEmptySubsequences: false) else { return [] }
-    let fields = names.map { RowField(name: String($0)) }
-    let named = Swift.Set(fields.compactMap { $0 })
-    guard named.contains(.key), named.contains(.value), named.count == names.count(where: { $0 != "-" }) else {
-      throw ValidationError("--columns expects key, value and optionally map, ttl, type and base64, each only once.")
+  /// The layout that `--columns` specifies.
+  private func layout() throws -> TableLayout? {
+    guard let columns else { return nil }
+    let names = columns.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+    guard let layout = TableLayout(names: names, keyColumn: key), layout.duplicate == nil,
+      key != nil || names.allSatisfy({ $0 == "-" || RowField(name: $0) != nil })
+    else {
+      let expected = key.map { "\($0) and any other names" } ?? "key, value and optionally map, ttl, type and base64"
+      throw ValidationError("--columns expects \(expected), each only once.")
     }
-    return fields
+    return layout
   }
 
   func execute() throws {
@@ -126,11 +139,25 @@ struct ImportCommand: ClientCommand {
   private func makeParser(_ buffer: inout [UInt8], isLast: Bool) throws -> (any RowParser)? {
     guard buffer.count >= 3 || isLast else { return nil }
     if buffer.starts(with: "\u{FEFF}".utf8) { buffer.removeFirst(3) }
-    guard let first = buffer.first(where: { $0 > 32 }) else { return nil }
-    let detected = TransferFormat(fileName: file) ?? ("{[".utf8.contains(first) ? .jsonl : .csv)
-    switch format ?? (columns == nil ? detected : .csv) {
-    case .jsonl: return JSONLinesParser()
-    case .csv: return CSVParser(columns: try columnFields(), removesApostrophes: !raw)
+    let start = Array(buffer.lazy.filter { $0 > 32 }.prefix(JSONArrayParser.etcdStart.count))
+    let isEtcd = start == JSONArrayParser.etcdStart
+    guard let first = start.first, isLast || isEtcd || !JSONArrayParser.etcdStart.starts(with: start) else {
+      return nil
     }
+    let detected = TransferFormat(fileName: file) ?? ("{[".utf8.contains(first) ? .jsonl : .csv)
+    let rows: JSONRows?
+    switch format ?? (columns == nil && detected == .jsonl ? .jsonl : .csv) {
+    case .csv:
+      var parser = CSVParser(
+        layout: try layout(), keyColumn: key, removesApostrophes: raw || spreadsheet ? spreadsheet : nil)
+      parser.mayBeCopy = format == nil
+      return parser
+    case .copy: return CopyParser(layout: try layout(), keyColumn: key)
+    case .jsonl: rows = key.map(JSONRows.table) ?? (isEtcd && format == nil ? .etcd : nil)
+    case .consul: rows = .consul
+    case .etcd: rows = .etcd
+    }
+    let isArray = first == UInt8(ascii: "[") || rows == .etcd && start.starts(with: "{\"header\"".utf8)
+    return isArray ? JSONArrayParser(rows: rows) : JSONLinesParser(rows: rows)
   }
 }

@@ -16,6 +16,7 @@ final class Importer {
   private var sourceMap: [UInt8] = []
   private var validRows = 0
   private var warnings = 0
+  private var notices: [String] = []
   private let decoded = RowBuffer()
 
   /// Further failures are only counted, and further warnings dropped.
@@ -71,6 +72,14 @@ final class Importer {
     guard warnings <= Self.maximumReports.warnings else { return }
     progress.clear()
     printNotice("\(name): warning: \(message)")
+  }
+
+  /// Warns that data may not be stored as intended. Each message is shown once, however many warnings precede it.
+  func warnOnce(line: Int, _ message: StaticString) {
+    guard !notices.contains(message.description) else { return }
+    notices.append(message.description)
+    progress.clear()
+    printNotice("\(name): warning: line \(line): \(message)")
   }
 
   private func entry(_ row: Row) throws(RowError) -> Entry {

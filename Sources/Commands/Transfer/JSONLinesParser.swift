@@ -5,11 +5,21 @@ import Wire
 struct JSONLinesParser: RowParser {
   private(set) var line = 1
   private var isFirstRow = true
+  /// Nil for the fields of `kvd export`.
+  private let rows: JSONRows?
   private let buffer = RowBuffer()
   /// The meaning of unusual member names, by the hash of their text.
   private var names: [UInt64: RowField?] = [:]
 
   private static var maximumNames: Int { 1024 }
+
+  init(rows: JSONRows?) { self.rows = rows }
+
+  static func notJSONLines(line: Int) -> ClientFailure {
+    ClientFailure(
+      description: "line \(line): expected one JSON object per line. "
+        + "Convert an array with `jq -c '.[]'`, or indented objects with `jq -c .`.")
+  }
 
   mutating func parse(_ input: UnsafeRawBufferPointer, isLast: Bool, into importer: Importer) throws -> Int {
     var position = 0
@@ -18,13 +28,12 @@ struct JSONLinesParser: RowParser {
       let text = input.part(position..<end).withoutByteOrderMark
       if !text.trimmed.isEmpty {
         if isFirstRow, text.trimmed[0] == UInt8(ascii: "[") || text.trimmed.isEqual(to: "{") {
-          throw ClientFailure(
-            description: "line \(line): expected one JSON object per line. "
-              + "Convert an array with `jq -c '.[]'`, or indented objects with `jq -c .`.")
+          throw Self.notJSONLines(line: line)
         }
         isFirstRow = false
         do {
-          try importer.add(row(text, importer), line: line)
+          let object = try JSONRows.object(text)
+          try rows?.add(object, line: line, to: importer) ?? importer.add(row(object, importer), line: line)
         } catch let error as RowError {
           importer.reject(line: line, error.reason)
         }
@@ -34,14 +43,9 @@ struct JSONLinesParser: RowParser {
     return position
   }
 
-  private mutating func row(_ text: UnsafeRawBufferPointer, _ importer: Importer) throws(RowError) -> Row {
-    let object: JSONValue
-    do { object = try JSONValue(validating: text) } catch {
-      throw RowError("invalid JSON at byte \(error.offset + 1). \(error.reason.sentence)")
-    }
-    guard object.kind == .object else { throw RowError("expected a JSON object.") }
+  private mutating func row(_ object: JSONValue, _ importer: Importer) throws(RowError) -> Row {
     var row = Row()
-    var free = buffer.reserve(text.count)
+    var free = buffer.reserve(object.count)
     var members = object.members()
     while let member = members.next() {
       guard let field = field(member.name, importer) else { continue }
@@ -74,6 +78,9 @@ struct JSONLinesParser: RowParser {
     // `kvd get --json` prints the revision, which cannot be set.
     if field == nil, !name.isString("revision") {
       importer.warn("ignoring the field \(text.part(1..<text.count - 1).quoted).")
+    }
+    if ["flags", "mod_revision"].contains(name.plainText?.lowercased()) {
+      importer.warnOnce(line: line, "not decoding base64. For a dump of Consul or etcd, use --format consul or etcd.")
     }
     if names.count < Self.maximumNames { names[hash] = .some(field) }
     return field

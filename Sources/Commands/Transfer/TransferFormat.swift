@@ -1,6 +1,6 @@
 import ArgumentParser
 
-/// The file formats of `kvd export` and `kvd import`.
+/// The file formats of `kvd export`.
 enum TransferFormat: String, CaseIterable, ExpressibleByArgument {
   case jsonl, csv
 
@@ -15,6 +15,11 @@ enum TransferFormat: String, CaseIterable, ExpressibleByArgument {
       return nil
     }
   }
+}
+
+/// The file formats of `kvd import`.
+enum ImportFormat: String, CaseIterable, ExpressibleByArgument {
+  case jsonl, csv, copy, consul, etcd
 }
 
 /// A column of a CSV file, or a member of a JSON Lines object.
