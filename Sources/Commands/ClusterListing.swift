@@ -161,16 +161,19 @@ struct ClusterTable {
     }
     for member in report.members where member.id != report.node && member.status != "Unhealthy" {
       guard member.state != "down" else { continue }
-      // An advertised address may be unreachable from inside the cluster's network, or lead to another node.
+      // An advertised address may be unreachable from inside the cluster's network. It may also lead to another node,
+      // as may a loopback address.
       for http in [member.http, member.internalHTTP].compactMap({ $0 }) where answers[member.id] == nil {
         do {
           let answer = try ClusterReport(asking: NodeAddress(address).member(at: http).url)
-          guard answer.node == member.id || http == member.internalHTTP ?? http else { continue }
+          guard answer.node == member.id else {
+            throw ClientFailure(description: "from here, its address \(http) leads to another node.")
+          }
           (answers[member.id], failures[member.id]) = (answer, nil)
           addresses.append(http)
         } catch {
           guard let failure = error as? ClientFailure, failure.isRefused || member.status == "Healthy" else { continue }
-          failures[member.id] = failures[member.id] ?? failure
+          if failures[member.id] == nil || failure.isRefused { failures[member.id] = failure }
         }
       }
     }

@@ -127,6 +127,21 @@ def test_ls_shows_whose_data_differs(planted):
             server.shutdown()
 
 
+def test_a_member_whose_address_leads_to_another_node_has_no_figures_and_is_not_lost():
+    server = Impostor()
+    try:
+        address = f"127.0.0.1:{server.server_port}"
+        members = [{"name": name, "id": name * 32, "http": address, "state": "active", "status": "Healthy"}
+                   for name in "ab"]
+        server.report = {"node": members[0], "quorum": True, "commits": 14, "checksum": "5f", "members": members}
+        lines = run_kvd("ls", address).stdout.splitlines()
+        assert [line.split()[4:6] for line in lines[3:5]] == [["14", "5f"], ["-", "-"]]
+        assert "leads to another node" in lines[-1]
+        assert "b is not lost" in run_kvd("recover", address, "--lost", "b", "--yes").stderr
+    finally:
+        server.shutdown()
+
+
 def test_ls_says_who_does_not_answer():
     result = run_kvd("ls", "127.0.0.1:1")
     assert result.returncode == 1 and "127.0.0.1:1" in result.stderr
