@@ -14,6 +14,7 @@ import pytest
 
 import kvd
 from certificates import Authority
+from kvd._blocking import Emit
 from kvd._http import Parser
 from node import ROOT, Node, free_port, lasts, own_cluster, until
 from python_client import APIS, Proxy, address, background, clients, three_nodes
@@ -295,6 +296,24 @@ def test_another_thread_can_close_an_iterator(proxy, space):
             until(lambda: any(request in chunk for chunk in proxy.requests), "the iterator waits")
             stream.close()
             assert waiting.result(2) == []
+
+
+def test_an_iterator_ends_while_another_thread_is_still_closing_it(proxy):
+    is_waiting = threading.Event()
+
+    def items():
+        try:
+            yield Emit(1)
+        finally:
+            is_waiting.set()
+            reader.exception(10)
+
+    with kvd.Client(proxy.address) as kv:
+        stream = kv._runtime.iterate(items())
+        assert next(stream) == 1
+        reader = background(lambda: is_waiting.wait(10) and list(stream))
+        stream.close()
+        assert reader.result() == []
 
 
 def test_a_client_stays_with_its_cluster(connect, start):

@@ -378,6 +378,7 @@ class Stream(Iterator[T]):
         self._items = items
         self._process = runtime._core.process
         self._scope = runtime.scope()
+        self._is_closed = False
 
     def __next__(self) -> T:
         if self._process is not self._runtime._core.process:
@@ -386,12 +387,18 @@ class Stream(Iterator[T]):
             emitted: Emit[T] | None = self._runtime.run(self._items, self._scope)
         except Cancelled:
             emitted = None
+        except ValueError:
+            # "generator already executing": another thread is closing it right now.
+            if not self._is_closed:
+                raise
+            emitted = None
         if emitted is None:
             raise StopIteration
         return emitted.item
 
     def close(self) -> None:
         """Ends the iteration, also if another thread is waiting for the next item."""
+        self._is_closed = True
         if self._process is self._runtime._core.process:
             self._scope.cancel()
         # If the generator is running, its thread closes it.
