@@ -194,6 +194,22 @@ def test_requests_that_queue_on_a_slow_link_are_answered_as_soon_as_they_can_be(
         roles.follower.host.network.slow(roles.follower.host)
 
 
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_a_read_waits_while_the_copy_of_its_value_crosses_a_slow_link(roles):
+    key = next(key for key in (f"large-{number}" for number in range(40))
+               if roles.leader.call("GET", f"/v1/ring?key={key}").json()["owner"] == name_of(roles.leader))
+    value = os.urandom(12 << 20)
+    roles.follower.host.network.slow(roles.follower.host, "10mbit")
+    try:
+        assert roles.leader.call("PUT", f"/{key}", value).status == 201
+        with roles.follower.connect(timeout=100) as connection:
+            response = connection.call("GET", f"/{key}?read=linearizable")
+        assert response.status == 200 and response.body == value
+    finally:
+        roles.follower.host.network.slow(roles.follower.host)
+
+
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("roles", [1], indirect=True, ids=["one-copy"])
 @pytest.mark.parametrize("role", ["leader", pytest.param("follower", marks=pytest.mark.extended)])

@@ -189,7 +189,7 @@ extension Core {
         now + UInt64(limits.linkPing) / 4 >= link.pointee.pingTime(hasSent: peer.pointee.hasSent, limits)
       else { return }
       link.pointee.pinged = now
-      link.pointee.extendReads(&operations.postponed, to: now + UInt64(limits.linkSilence))
+      link.pointee.extendReads(&operations.postponed, to: now + UInt64(limits.linkSilence), peer)
       for _ in 0..<link.pointee.health.ping(now: now) {
         connections.writeSignal(.ping, id: now, to: connection, &shard)
       }

@@ -77,9 +77,10 @@ extension Link {
     return now >= since + UInt64(limits.linkPing) / 2
   }
 
-  /// While the value of a result is arriving, the results of other reads may be queued behind it at their owner.
-  func extendReads(_ pending: inout PostponedOperations, to deadline: UInt64) {
-    guard value != nil || pausedValue != nil else { return }
+  /// While any long value is arriving, the results of reads may be queued behind it at their owner.
+  func extendReads(_ pending: inout PostponedOperations, to deadline: UInt64, _ peer: UnsafePointer<PeerState>) {
+    let isPaused = pausedValue != nil || peer.pointee.pausedLong != nil || peer.pointee.pausedRecord != nil
+    guard value != nil || peer.pointee.isInValue || isPaused else { return }
     for case let frame? in flight {
       for entry in UnsafeBufferPointer(start: frame.pointee.entries, count: frame.pointee.count) where !entry.isDone {
         guard let read = pending.find(entry.token), !read.pointee.kind.isWrite else { continue }
