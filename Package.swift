@@ -124,7 +124,7 @@ let rest: [Target] = [
   .testTarget(
     name: "ControlPlaneTests", dependencies: ["ClusterTestSupport", "ControlPlane"], swiftSettings: settings),
   .testTarget(
-    name: "EngineTestSupport", dependencies: ["ClusterTestSupport", "Endpoints", "Engine"], swiftSettings: settings),
+    name: "EngineTestSupport", dependencies: ["ClusterTestSupport", "Endpoints", "Engine"], swiftSettings: tested),
   .testTarget(name: "EngineTests", dependencies: ["Engine", "EngineTestSupport"], swiftSettings: settings),
   .testTarget(name: "EndpointsTests", dependencies: ["Endpoints", "EngineTestSupport"], swiftSettings: settings),
   .testTarget(

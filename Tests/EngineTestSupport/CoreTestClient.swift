@@ -214,8 +214,9 @@ struct EventChunks {
     var (plain, rest) = ([UInt8](), bytes[...])
     if decoder == nil {
       let start = "Transfer-Encoding: chunked\r\nContent-Type: text/event-stream"
-      guard let head = bytes.prefix(4096).firstRange(of: start.utf8),
-        let end = bytes[head.upperBound...].firstRange(of: "\r\n\r\n".utf8)
+      // Every response passes here, and `firstRange(of:)` is not specialized for bytes.
+      guard let head = bytes.indices.prefix(4096).first(where: { bytes[$0...].starts(with: start.utf8) }),
+        let end = bytes[head...].firstRange(of: "\r\n\r\n".utf8)
       else { return bytes }
       (plain, rest, decoder) = (Array(bytes[..<end.upperBound]), bytes[end.upperBound...], ChunkedDecoder())
     }
