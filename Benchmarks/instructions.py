@@ -13,7 +13,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import callgrind, clusters, machine, servers
+from harness import callgrind, clusters, machine, scripted, servers
 from harness.load import Load, LoadFailed, fill, measure
 
 PAGE = 100
@@ -31,6 +31,10 @@ CASES = {
     "PUT, at its owner of three nodes": (OWNED, 30_000, 1),
     "append to a log, 16 pipelined": (KEYS.but(workload="append", pipeline=16), 100_000, 1),
     f"message of a log, in pages of {PAGE}": (PAGES, 5000, PAGE),
+    "realistic GET, pipelined": (scripted.realistic("GET"), 300, scripted.KEYS),
+    "realistic PUT, pipelined": (scripted.realistic("PUT"), 300, scripted.KEYS),
+    f"get in a batch of {scripted.KEYS}": (scripted.batch("get"), 300, scripted.KEYS),
+    f"put in a batch of {scripted.KEYS}": (scripted.batch("put"), 300, scripted.KEYS),
 }
 
 
@@ -47,21 +51,36 @@ def owner(binary, counted):
     return clusters.kvd_nodes(memory="256MiB", binary=binary, before=counted, options=["--io", "epoll"])
 
 
+def prepare(server, load, count):
+    """Stores what the load needs, and returns a function that runs it."""
+    if isinstance(load, scripted.Script):
+        for request in load.setup:
+            scripted.send(server.port, [request])
+        return lambda: scripted.send(server.port, load.requests, count)
+    loads = [load.but(records=count)]
+    if load is PAGES:
+        measure(server, Load(workload="append", records=1000, connections=1, pipeline=16), None)
+    elif load is OWNED:
+        loads = [load.but(records=count // CLIENTS, prefix=server.prefix(True, after=100 * number))
+                 for number in range(CLIENTS)]
+    elif load.workload != "append":
+        fill(server, KEYS)
+
+    def run():
+        with ThreadPoolExecutor(len(loads)) as clients:
+            list(clients.map(lambda each: measure(server, each, None), loads))
+
+    return run
+
+
 def profile(binary, load, count):
     """What each function of the server takes for one request, by name."""
     with tempfile.TemporaryDirectory() as folder:
         counter = callgrind.Counter(folder)
         with (owner if load is OWNED else alone)(binary, counter.command) as server:
-            loads = [load.but(records=count)]
-            if load is PAGES:
-                measure(server, Load(workload="append", records=1000, connections=1, pipeline=16), None)
-            elif load is OWNED:
-                loads = [load.but(records=count // CLIENTS, prefix=server.prefix(True, after=100 * number))
-                         for number in range(CLIENTS)]
-            elif load.workload != "append":
-                fill(server, KEYS)
-            with counter.counts(server.pid), ThreadPoolExecutor(len(loads)) as clients:
-                list(clients.map(lambda each: measure(server, each, None), loads))
+            run = prepare(server, load, count)
+            with counter.counts(server.pid):
+                run()
         return {name: spent / count for name, spent in counter.functions().items()}
 
 
