@@ -72,6 +72,8 @@ package enum StorageBug: CaseIterable, Sendable {
   case rotatesAfterLoss
   /// The highest rank wins, whatever data it descends from.
   case ignoresLineage
+  /// A snapshot counts as a descendant of all snapshots of the runs that it comes from.
+  case ignoresForks
   /// Other nodes do not wait while a snapshot is verified.
   case hidesUnverifiedSnapshot
   /// A restore does not finish until the restoring node's disk is writable.

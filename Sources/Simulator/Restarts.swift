@@ -42,15 +42,22 @@ extension SimulationOptions {
 
 // A run in which all nodes stop and start again several times.
 extension World {
-  private var members: Range<Int> { 0..<hosts.count - 1 }
-  private var stranger: Int { hosts.count - 1 }
-  private var isRunning: Bool { checker.violation == nil }
+  var members: Range<Int> { 0..<hosts.count - 1 }
+  var stranger: Int { hosts.count - 1 }
+  var isRunning: Bool { checker.violation == nil }
 
   mutating func runRestarts() {
     for number in hosts.indices {
       // This cancels its first start.
       (hosts[number].incarnation, hosts[number].disk, hosts[number].expect) = (1, SimulatedDisk(), members.count)
     }
+    if members.count >= 3, chance.permille(300) { runBranches() } else { runRounds() }
+    writeKeys(milliseconds: 2500 * min(members.count, 3))
+    checkFiles()
+    if isRunning { report.convergence = 0 }
+  }
+
+  private mutating func runRounds() {
     let meetsStranger = members.count <= 3 && chance.permille(400)
     let strangerRound = chance.below(3)
     for round in 0..<2 where isRunning {
@@ -59,18 +66,20 @@ extension World {
       if strangerRound == 2, round == 1, chance.permille(500) { hosts[stranger].disk = hosts[0].disk!.clone() }
       startCluster(withDiskFault: true)
       writeKeys(milliseconds: 500 + chance.below(4000))
+      // A copy of a running node's directory shares only the beginning of this run.
+      if meetsStranger, strangerRound == 2, round == 1, chance.permille(500) {
+        hosts[stranger].disk = hosts[0].disk!.clone()
+        writeKeys(milliseconds: 3000)
+      }
       if members.count == 5, chance.permille(400) { crashMajority() }
       stopCluster()
     }
     if meetsStranger, strangerRound == 2 { runStranger() }
     if meetsStranger { startWithStranger() } else { startCluster(withDiskFault: true) }
-    writeKeys(milliseconds: 2500 * min(members.count, 3))
-    checkFiles()
-    if isRunning { report.convergence = 0 }
   }
 
   /// Lets time pass until a condition holds. Returns whether it does.
-  private mutating func wait(seconds: UInt64, until condition: (inout World) -> Bool) -> Bool {
+  mutating func wait(seconds: UInt64, until condition: (inout World) -> Bool) -> Bool {
     let end = now + seconds * World.second
     while isRunning, now < end, !condition(&self) { advance(5) }
     return isRunning && condition(&self)
@@ -78,12 +87,12 @@ extension World {
 
   // MARK: Starting
 
-  private mutating func launch(_ numbers: Range<Int>) {
+  mutating func launch(_ numbers: Range<Int>) {
     let spread = chance.permille(500) ? 20_000_000 : 3 * World.second
     for number in numbers where isRunning { revive(number, within: spread) }
   }
 
-  private mutating func startCluster(withDiskFault: Bool) {
+  mutating func startCluster(withDiskFault: Bool) {
     if withDiskFault { injectDiskFault() }
     launch(members)
     guard wait(seconds: 60, until: { $0.members.allSatisfy($0.isReady) }) else {
@@ -92,7 +101,7 @@ extension World {
     checkPromisedKeys()
   }
 
-  private var waitingReasons: [Waiting] { hosts.compactMap { $0.machine?.view.waiting } }
+  var waitingReasons: [Waiting] { hosts.compactMap { $0.machine?.view.waiting } }
 
   private mutating func injectDiskFault() {
     let victim = chance.below(members.count)
@@ -114,7 +123,7 @@ extension World {
   // MARK: Requests
 
   /// The status of a request to a node; nil if it gives none.
-  private mutating func call(_ number: Int, _ method: String, _ target: String, body: [UInt8]? = nil) -> Int? {
+  mutating func call(_ number: Int, _ method: String, _ target: String, body: [UInt8]? = nil) -> Int? {
     guard let machine = hosts[number].machine, !machine.isStopping else { return nil }
     let exchange = openExchange(number, sending: HTTPRequest(method, target, host: "kvd").bytes(body: body))
     var response = HTTPResponse()
@@ -134,7 +143,7 @@ extension World {
     restarts.unsaved.append((key, now))
   }
 
-  private mutating func writeKeys(milliseconds: Int) {
+  mutating func writeKeys(milliseconds: Int) {
     let end = now + UInt64(milliseconds) * 1_000_000
     while isRunning, now < end {
       writeKey()
@@ -142,7 +151,7 @@ extension World {
     }
   }
 
-  private mutating func checkPromisedKeys() {
+  mutating func checkPromisedKeys() {
     restarts.unsaved = []
     for key in restarts.promised where isRunning {
       var status: Int?
@@ -175,7 +184,7 @@ extension World {
     }
   }
 
-  private mutating func signal(_ number: Int) {
+  mutating func signal(_ number: Int) {
     guard let node = hosts[number].machine?.node else { return }
     trace.add(now, name(number), "is told to stop")
     report.faults.leaves += 1
@@ -183,7 +192,7 @@ extension World {
     afterStep(number)
   }
 
-  private mutating func stopCluster() {
+  mutating func stopCluster() {
     let isOrderly = chance.permille(550)
     if !isOrderly { hosts[chance.below(members.count)].disk!.operationsLeft = 1 + chance.below(12) }
     if isOrderly || chance.permille(400) {
@@ -249,30 +258,53 @@ extension World {
   }
 
   /// What `kvd recover` does if the node waits for data.
-  private mutating func recover(_ number: Int) {
+  mutating func recover(_ number: Int) {
     guard let machine = hosts[number].machine, machine.view.waiting?.concernsSnapshots == true else { return }
     machine.node.handle(.command(.restore(.abandon)), now: hosts[number].clock(now))
     afterStep(number)
   }
 
-  /// The cluster must come back with its own data, or ask. The operator then empties the stranger's directory.
   private mutating func startWithStranger() {
     for number in hosts.indices { hosts[number].expect = hosts.count }
     if chance.permille(500) { hosts[chance.below(members.count)].disk!.readTime = chance.below(8 * World.second) }
-    launch(hosts.indices)
+    let isFirst = chance.permille(300)
+    if isFirst {
+      hosts[stranger].expect = 1
+      start(stranger)
+      _ = wait(seconds: 10) { $0.isReady($0.stranger) }
+    }
+    launch(isFirst ? members : hosts.indices)
+    expectOwnData(despite: stranger)
+  }
+
+  /// The cluster must come back with its own data, or ask. The operator then empties the unwanted directory.
+  mutating func expectOwnData(despite unwanted: Int) {
     if !wait(seconds: 15, until: { $0.members.allSatisfy($0.isReady) }) {
-      guard waitingReasons.contains(where: { if case .otherData = $0 { true } else { false } }) else {
+      guard waitingReasons.contains(where: \.isConflict) else {
         return checker.violate(.keepsSavedData, "the nodes neither start nor ask: \(waitingReasons)", now)
       }
-      stop(stranger)
-      hosts[stranger].disk = SimulatedDisk()
-      start(stranger)
+      // Nodes without a snapshot may have joined the unwanted node.
+      let others = members.filter { $0 != unwanted && hosts[$0].machine?.view.topology != nil }
+      for number in others + [unwanted] { stop(number) }
+      for number in others + [unwanted] {
+        hosts[number].disk = SimulatedDisk()
+        start(number)
+      }
       advance(4000)
-      recover(0)
-      guard wait(seconds: 60, until: { $0.members.allSatisfy($0.isReady) }) else {
+      for number in members { recover(number) }
+      guard wait(seconds: 90, until: { $0.members.allSatisfy($0.isReady) }) else {
         return checker.violate(.keepsSavedData, "the cluster has not started: \(waitingReasons)", now)
       }
     }
     checkPromisedKeys()
+  }
+}
+
+extension Waiting {
+  fileprivate var isConflict: Bool {
+    switch self {
+    case .otherData, .otherCluster: true
+    default: false
+    }
   }
 }

@@ -50,6 +50,8 @@ package enum Feature: CaseIterable, Sendable {
   case interleavedValues
   /// A node whose disk hangs lets another one restore: a step of the restore.
   case restoreRelease
+  /// The topology records where the cluster's data comes from: commands and fields of it.
+  case dataHistory
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -59,7 +61,7 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
-    case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease: 3
+    case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory: 3
     }
   }
 }

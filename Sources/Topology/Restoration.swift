@@ -33,8 +33,9 @@ package struct Restoration: Equatable, Sendable {
 
   /// A change, as an entry of the log. Each may be applied twice.
   package enum Step: Equatable, Sendable {
-    /// A node begins to restore, or takes over from one that is gone.
-    case claim(NodeID, Source)
+    /// A node begins to restore, or takes over from one that is gone. The history is that of the snapshot, from
+    /// `Feature.dataHistory` on.
+    case claim(NodeID, Source, history: DataHistory = DataHistory())
     case progress(NodeID, percent: UInt8)
     case finish(NodeID, isComplete: Bool)
     /// An operator lets the cluster go on with what it has.
@@ -79,18 +80,14 @@ extension Topology {
     return awaitsRestorer && (restoration.source?.rank ?? rank) == rank
   }
 
-  /// Higher than the generation of the snapshot that the cluster was founded with, whatever the clocks say.
-  package var generation: UInt32 {
-    max(cluster.firstEpoch.rawValue, (restoration?.source?.rank.generation ?? 0) &+ 1)
-  }
-
   /// Returns whether the step changed anything.
   mutating func take(_ step: Restoration.Step) -> Bool {
     let before = restoration
     switch step {
-    case .claim(let node, let source):
+    case .claim(let node, let source, let history):
       guard mayRestore(source.rank), member(node)?.state == .active else { return false }
       restoration = Restoration(source: restoration?.source ?? source, restorer: node)
+      if before?.source == nil, permits(.dataHistory) { recordedHistory = foundingHistory(history) }
       if !isWritten { writtenAt = index }
     case .progress(let node, let percent):
       if restorer?.id == node { restoration?.percent = min(percent, 100) }
@@ -129,10 +126,11 @@ extension BeaconWriter {
 
   mutating func restoreStep(_ step: Restoration.Step) {
     switch step {
-    case .claim(let node, let claimed):
-      u8(1)
+    case .claim(let node, let claimed, let inherited):
+      u8(inherited.runs.isEmpty ? 1 : 6)
       id(node)
       source(claimed)
+      if !inherited.runs.isEmpty { history(inherited) }
     case .progress(let node, let percent):
       u8(2)
       id(node)
@@ -175,6 +173,10 @@ extension BeaconReader {
     case 3: return .finish(try id(), isComplete: try flag())
     case 4: return .abandon
     case 5: return .release(try id())
+    case 6:
+      let (node, claimed, inherited) = (try id(), try source(), try history())
+      guard !inherited.runs.isEmpty else { throw .malformed }
+      return .claim(node, claimed, history: inherited)
     default: throw .malformed
     }
   }

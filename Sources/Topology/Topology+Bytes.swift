@@ -23,10 +23,13 @@ import Wire
 //    15 setCopies     copies 1
 //    16 skipEpochs    count 4
 //    17 raiseEpochs   epoch 4
-//    18 restore       1 claim: id 16, source; 2 progress: id 16, percent 1; 3 finish: id 16, complete 1; 4 abandon
+//    18 restore       1 claim: id 16, source; 2 progress: id 16, percent 1; 3 finish: id 16, complete 1; 4 abandon;
+//                     5 release: id 16; 6 claim: id 16, source, history (not empty)
 //    19 setStorage    id 16, storage
 //    20 describe      id 16, details, zone 1 + n (not empty)
 //    21 describe      id 16, details, zone 1 + n, advertised (not both empty)
+//    22 skipEpochs    count 4, time 8
+//   history     see `BeaconWriter.history`
 //   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
 //   storage     directory 8, final snapshot 1
@@ -41,6 +44,7 @@ import Wire
 //               from version 3 on: of each member storage, and restoration
 //               if the version's top bit is set (level 2, and some member has a zone): of each member zone 1 + n
 //               if its bit 0x40 is set (level 3, and some member advertises an address): of each member advertised
+//               from level 3 on: history, remnants 4
 
 extension BeaconWriter {
   fileprivate mutating func member(_ member: Member) {
@@ -129,9 +133,10 @@ extension TopologyCommand {
     case .setCopies(let copies):
       writer.u8(15)
       writer.u8(copies)
-    case .skipEpochs(let count):
-      writer.u8(16)
+    case .skipEpochs(let count, let time):
+      writer.u8(time == nil ? 16 : 22)
       writer.u32(count)
+      if let time { writer.u64(time) }
     case .raiseEpochs(let epoch):
       writer.u8(17)
       writer.u32(epoch.rawValue)
@@ -217,6 +222,7 @@ extension TopologyCommand {
         return .describe(id, try reader.details())
       case 15: return .setCopies(try reader.u8())
       case 16: return .skipEpochs(try reader.u32())
+      case 22: return .skipEpochs(try reader.u32(), since: try reader.u64())
       case 17: return .raiseEpochs(Epoch(try reader.u32()))
       case 18: return .restore(try reader.restoreStep())
       case 19: return .setStorage(try reader.id(), try reader.storage())
@@ -385,6 +391,10 @@ extension Topology {
     if hasAdvertisedAddresses {
       for case let member? in members { writer.advertised(member.advertised) }
     }
+    if permits(.dataHistory) {
+      writer.history(recordedHistory)
+      writer.u32(remnantCount)
+    }
     return writer.bytes
   }
 
@@ -433,6 +443,9 @@ extension Topology {
       guard topology.hasAdvertisedAddresses == advertises, !advertises || topology.permits(.advertisedAddresses) else {
         throw .malformed
       }
+      if topology.permits(.dataHistory) {
+        (topology.recordedHistory, topology.remnantCount) = (try reader.history(), try reader.u32())
+      }
       topology.dissolved = dissolved == .none ? nil : dissolved
       return topology
     }
@@ -461,29 +474,5 @@ extension Topology {
     guard entry.owner.map(isMember) ?? true, entry.candidate.map(isMember) ?? true else { throw .malformed }
     guard !entry.isActive || entry.owner != nil else { throw .malformed }
     return entry
-  }
-
-  /// Checks what must hold at every index: entries name members only, and an active partition's owner is synced.
-  package func checkInvariants() {
-    for (partition, entry) in partitions.enumerated() {
-      for slot in Array(entry.replicas) + entry.synced + (entry.owner.map { [$0] } ?? []) {
-        precondition(
-          Int(slot) < members.count && members[Int(slot)] != nil, "partition \(partition) names the empty slot \(slot)")
-      }
-      var alone = PartitionSet()
-      alone.insert(partition)
-      precondition(
-        (inactive.first(sharedWith: alone) == nil) == entry.isActive, "partition \(partition) isn't where it is sought")
-      if entry.isActive {
-        precondition(
-          entry.owner.map { entry.synced.contains($0) && members[Int($0)]!.state != .down } == true,
-          "partition \(partition) is active without its owner")
-        precondition(
-          entry.epoch > Epoch(0) && entry.replicationFactor > 0, "partition \(partition) was never activated")
-      }
-    }
-    for voter in voters {
-      precondition(slot(of: voter) != nil, "the voter \(voter) is no member")
-    }
   }
 }

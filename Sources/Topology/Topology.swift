@@ -143,6 +143,10 @@ package struct Topology: Equatable, Sendable {
   package internal(set) var dissolved: ClusterID?
   /// Nil unless the cluster was founded with a snapshot.
   package internal(set) var restoration: Restoration?
+  /// From `Feature.dataHistory` on: see `history`. It has no runs until there is more to say than `restoration` does.
+  var recordedHistory = DataHistory()
+  /// From `Feature.dataHistory` on: how often a partition has continued with too few copies to be sure of all writes.
+  package internal(set) var remnantCount: UInt32 = 0
   /// By slot; nil where nobody is.
   package internal(set) var members: [Member?]
   /// The maps that have settings.
@@ -263,6 +267,7 @@ package struct Topology: Equatable, Sendable {
     cluster == other.cluster && level == other.level && copies == other.copies && index == other.index
       && version == other.version && voters == other.voters && writtenAt == other.writtenAt
       && dissolved == other.dissolved && restoration == other.restoration
+      && recordedHistory == other.recordedHistory && remnantCount == other.remnantCount
       && members == other.members && maps == other.maps
   }
 
@@ -285,7 +290,9 @@ package struct Topology: Equatable, Sendable {
     advance(to: index)
     // A cluster that has dissolved is over.
     guard dissolved == nil else { return false }
+    let wasStopped = isStopped
     let changed = change(command)
+    if wasStopped, !isStopped { resumeHistory() }
     if changed { version += 1 }
     return changed
   }

@@ -33,8 +33,9 @@ package enum TopologyCommand: Equatable, Sendable {
   /// Says more of a member; only from `Feature.memberDetails` on.
   case describe(NodeID, Details)
   /// Fences all partitions, and skips this many epochs of each, which members that are dead may have used; only from
-  /// `Feature.skippedEpochs` on.
-  case skipEpochs(UInt32)
+  /// `Feature.skippedEpochs` on. From `Feature.dataHistory` on, it says when the survivors were last in touch with
+  /// them, by the cluster's clock.
+  case skipEpochs(UInt32, since: UInt64? = nil)
   /// Fences the partitions whose epochs are lower, and gives them this one: a snapshot has higher revisions than the
   /// cluster. This and the following ones need `Feature.restarts`.
   case raiseEpochs(Epoch)
@@ -185,7 +186,7 @@ extension Topology {
       guard level > self.level else { return false }
       self.level = level
     case .describe(let id, let details): return describe(id, details)
-    case .skipEpochs(let count): return skipEpochs(count)
+    case .skipEpochs(let count, let time): return skipEpochs(count, since: time)
     case .setCopies(let copies):
       guard permits(.copies), copies != self.copies, 1...Topology.maximumCopies ~= Int(copies) else { return false }
       self.copies = copies
@@ -316,8 +317,9 @@ extension Topology {
     return true
   }
 
-  private mutating func skipEpochs(_ count: UInt32) -> Bool {
+  private mutating func skipEpochs(_ count: UInt32, since time: UInt64?) -> Bool {
     guard permits(.skippedEpochs), count > 0 else { return false }
+    if let time { forkHistory(at: time) }
     for partition in partitions.indices {
       _ = fence(partition)
       let epoch = max(partitions[partition].epoch, cluster.firstEpoch).rawValue
@@ -381,6 +383,7 @@ extension Topology {
     let entry = partitions[index]
     guard !entry.isActive, entry.epoch == choice.epoch, entry.candidate == nil else { return false }
     guard entry.synced.contains(choice.candidate), mayLead(choice.candidate) else { return false }
+    if permits(.dataHistory), isStalled(entry) { remnantCount &+= 1 }
     partitions[index].candidate = choice.candidate
     partitions[index].version += 1
     changed.insert(index)

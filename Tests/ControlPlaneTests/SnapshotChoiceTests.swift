@@ -42,11 +42,29 @@ import Wire
     var group = ControlGroup()
     let newer = SnapshotRank(generation: 9, time: .max)
     var states = [state(0, rank, known: rank, keepers: keepersOfOlder), state(1, newer, known: newer, keepers: [1])]
-    (states[0].lineage, states[1].lineage) = ([7, 5, 0], newest)
+    (states[0].history, states[1].history) = (history([7, 5, 0]), history(newest))
     for state in states { start(state, in: &group) }
     group.run(milliseconds: 10_000)
     #expect(group.nodes.allSatisfy { $0.hasCluster == wins })
     if !wins { #expect(group.nodes[0].waiting?.sentence.contains("different history") == true) }
+  }
+
+  private func history(_ generations: [UInt32], id: UInt32 = 1, end: UInt64 = .max) -> DataHistory {
+    DataHistory(generations.map { DataHistory.Run(generation: $0, id: id, end: $0 == rank.generation ? end : .max) })
+  }
+
+  @Test(
+    "nor if it left the other one's run earlier, or comes from another run of that generation",
+    arguments: [(1, 9, true), (1, 8, false), (2, 9, false)] as [(UInt32, UInt64, Bool)], [true, false])
+  func fork(_ run: (id: UInt32, end: UInt64, wins: Bool), isVerified: Bool) {
+    var group = ControlGroup()
+    let newer = SnapshotRank(generation: 9, time: .max)
+    var states = [state(0, rank, known: rank, keepers: []), state(1, newer, known: newer, keepers: [1])]
+    (states[0].history, states[1].history) = (history([7, 0]), history([9, 7, 0], id: run.id, end: run.end))
+    if !isVerified { (states[0].file, states[0].unusable, states[0].unverifiedTime) = (.none, rank, rank.time) }
+    for state in states { start(state, in: &group) }
+    group.run(milliseconds: 10_000)
+    #expect(group.nodes.allSatisfy { $0.hasCluster == run.wins })
   }
 
   /// Three nodes with the same file, in a cluster that none of them has started to restore.

@@ -77,6 +77,19 @@ def test_data_of_another_cluster_name_loses_and_is_kept(site):
     until(lambda: site.files(1, "*-final.kvd.ignored"), "the file is set aside")
 
 
+def test_a_node_asks_before_it_joins_a_cluster_that_restored_other_data(site):
+    run_alone(site, 0, "/wanted")
+    run_alone(site, 1, "/other")
+    site.start(1)
+    wanted, = site.start(0, is_ready=False)
+    until(lambda: "stop that cluster's nodes" in awaited(wanted), "the node asks")
+    assert not site.files(0, "*.ignored")
+    recover(wanted)
+    until_serving([wanted])
+    assert get(wanted, "/other") == b"v"
+    until(lambda: site.files(0, "*-final.kvd.ignored"), "the file is set aside")
+
+
 def test_a_renamed_cluster_keeps_its_data(site):
     run_alone(site, 0, "/k")
     site.cluster += "-renamed"

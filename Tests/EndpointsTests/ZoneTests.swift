@@ -188,6 +188,7 @@ import Wire
   @Test("commands and snapshots carry zones, and are unchanged without them")
   func bytes() throws {
     var topology = try #require(group("a-b").nodes[0].topology)
+    topology.level = Feature.zones.level
     let bytes = topology.encoded()
     #expect(try Topology(decoding: bytes).members == topology.members)
     #expect(throws: BeaconError.self) { try Topology(decoding: Array(bytes.dropLast(5))) }

@@ -43,11 +43,11 @@ import Wire
 
   /// A node joins a run, and saves a snapshot at each of these times.
   func run(
-    _ generation: UInt32, id: UInt32 = 1, from source: (UInt32, UInt64) = (0, 0), losses: UInt64 = 0, saves: [UInt64]
+    _ generation: UInt32, id: UInt32 = 1, from source: (UInt32, UInt64) = (0, 0), losses: UInt64 = 0,
+    inherited: DataHistory = DataHistory(), saves: [UInt64]
   ) throws {
-    let record = RunRecord(
-      run: Lineage.Run(generation: generation, id: id), source: SnapshotRank(generation: source.0, time: source.1),
-      keepers: [], losses: losses, directory: 7, revokesFinal: true)
+    let history = inherited.ancestry(of: source.0).followed(by: .init(generation: generation, id: id), at: source.1)
+    let record = RunRecord(history: history, keepers: [], losses: losses, directory: 7, revokesFinal: true)
     let directory = try open()
     try directory.follow(record, time: (saves.first ?? 1) - 1)
     for time in saves {
@@ -60,7 +60,7 @@ import Wire
     try run(5, saves: [10, 20, 30])
     try run(6, from: (5, 30), saves: [40])
     #expect(snapshots == ["snapshot-5-30.kvd", "snapshot-6-40.kvd"])
-    #expect(try open().saved(isVerified: true).lineage == [6, 5, 0])
+    #expect(try open().saved(isVerified: true).history.runs.map(\.generation) == [6, 5, 0])
   }
 
   @Test("so are those of a node that saved nothing during a whole run")
@@ -91,13 +91,34 @@ import Wire
       ])
   }
 
+  @Test(
+    "a node that was down judges by the cluster's history",
+    arguments: [(1, 10, 0, nil), (1, 10, 6, ".before-loss"), (1, 9, 0, ".ignored"), (2, 10, 0, ".ignored")]
+      as [(UInt32, UInt64, UInt32, String?)])
+  func absent(id: UInt32, end: UInt64, loss: UInt32, suffix: String?) throws {
+    try run(5, saves: [10])
+    let inherited = DataHistory(
+      [.init(generation: 6, id: 1), .init(generation: 5, id: id, end: end)],
+      lastLoss: SnapshotRank(generation: loss, time: 0))
+    try run(7, from: (6, 50), inherited: inherited, saves: [60, 70])
+    #expect(snapshots.dropLast(2).first == suffix.map { "snapshot-5-10.kvd" + $0 })
+  }
+
+  @Test("an older snapshot that someone has moved into the directory is set aside")
+  func movedIn() throws {
+    try run(5, saves: [10])
+    files.contents["d/snapshot-3-1.kvd"] = []
+    try run(6, from: (5, 10), saves: [20, 30])
+    #expect(snapshots == ["snapshot-3-1.kvd.ignored", "snapshot-6-20.kvd", "snapshot-6-30.kvd"])
+  }
+
   @Test("a snapshot is foreign only if it is known to have another cluster's name")
   func foreign() throws {
     try run(5, saves: [10])
     #expect(try !open().saved(isVerified: true).isForeign && open(cluster: "other").saved(isVerified: true).isForeign)
     files.contents["d/lineage"] = nil
     let saved = try open(cluster: "other").saved(isVerified: true)
-    #expect(!saved.isForeign && saved.lineage == [5])
+    #expect(!saved.isForeign && saved.history.runs.map(\.generation) == [5])
   }
 
   @Test("the state has only the lines that version 0.3.0 reads")

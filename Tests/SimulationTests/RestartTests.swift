@@ -7,7 +7,7 @@ import Testing
 @Suite struct RestartTests {
   @Test(
     "saved data survives stops, power failures, disk faults and other clusters' files",
-    arguments: 1...8 as ClosedRange<UInt64>)
+    arguments: [UInt64](1...8) + [109])
   func promises(seed: UInt64) {
     let report = World.run(.restarts(seed))
     #expect(report.violation == nil)

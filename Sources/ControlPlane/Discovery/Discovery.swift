@@ -457,6 +457,11 @@ package struct Discovery: Sendable {
     heard(cluster: cluster)
     // A promise to another cluster is waited for.
     if founded != nil || (promise != nil && proposal == nil) { return }
+    if let objection = snapshots.objection(to: cluster, hello.notes, from: address) {
+      if proposal != nil { abandon(now, &chance) }
+      (target, waiting) = (nil, objection)
+      return
+    }
     let isLed = hello.leader != .none
     if let shunned, shunned.cluster == cluster, now < shunned.until, claims(hello) == (false, false) { return }
     if proposal != nil { abandon(now, &chance) }

@@ -45,7 +45,8 @@ extension ControlPlane {
   private func skippedEpochs(_ now: UInt64) -> TopologyCommand? {
     guard parts.topology.permits(.skippedEpochs), !settings.has(.skipsNoEpochs) else { return nil }
     let unseen = (now - leaseHeld + settings.lease) / ClusterSettings.millisecond
-    return .skipEpochs(UInt32(clamping: unseen / Epoch.milliseconds))
+    let since = parts.topology.permits(.dataHistory) ? clock.time(leaseHeld) : nil
+    return .skipEpochs(UInt32(clamping: unseen / Epoch.milliseconds), since: since)
   }
 
   /// All members that aren't dead, learners too, since any of them may know most; none where they needn't or mustn't go

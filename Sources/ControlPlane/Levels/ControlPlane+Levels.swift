@@ -11,7 +11,12 @@ extension ControlPlane {
     var notes = HelloNotes(level: settings.level, clusterLevel: level, time: level > 0 ? clock.time(now) : nil)
     notes.hasOnlyRestoredData = parts.hasTopology && parts.topology.hasOnlyRestoredData
     let isUnclaimed = !parts.hasTopology || parts.topology.isRestoring && parts.topology.restoration?.source == nil
-    if isUnclaimed, discovery.snapshots.best > .none { notes.offer = discovery.snapshots.choice }
+    if isUnclaimed, discovery.snapshots.best > .none {
+      notes.offer = discovery.snapshots.choice
+      notes.history = discovery.snapshots.history(of: discovery.snapshots.best)
+    } else if !isUnclaimed, notes.hasOnlyRestoredData {
+      notes.history = parts.topology.history
+    }
     return notes
   }
 

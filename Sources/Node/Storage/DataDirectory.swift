@@ -46,7 +46,7 @@ final class DataDirectory {
     entries = names.compactMap(Entry.init).sorted { ($0.rank, $0.time) > ($1.rank, $1.time) }
     if names.contains(Lineage.name) {
       lineage = files.read("\(path)/\(Lineage.name)").flatMap(Lineage.init) ?? Lineage()
-      if lineage.runs.isEmpty { warn("\(path)/\(Lineage.name) is damaged, and will be replaced.") }
+      if lineage.history.runs.isEmpty { warn("\(path)/\(Lineage.name) is damaged, and will be replaced.") }
     }
     guard names.contains(DirectoryState.name) else { return }
     if let stored = files.read("\(path)/\(DirectoryState.name)").flatMap(DirectoryState.init) {
@@ -74,9 +74,9 @@ final class DataDirectory {
     (saved.file, saved.unusable) = isVerified ? (newest, lost) : (.none, max(newest, lost))
     saved.isVerifying = !isVerified
     guard newest > .none else { return saved }
-    let runs = lineage.ancestry(of: newest.generation)
-    (saved.lineage, saved.run) = (runs.map(\.generation), runs[0].id)
-    saved.isForeign = runs[0].id != 0 && lineage.cluster != clusterName
+    saved.history = lineage.history.ancestry(of: newest.generation)
+    saved.unverifiedTime = isVerified ? 0 : newest.time
+    saved.isForeign = saved.history.runs[0].id != 0 && lineage.cluster != clusterName
     return saved
   }
 
@@ -110,19 +110,19 @@ final class DataDirectory {
       try files.rename(path(of: entry), to: path(of: entry) + ".damaged")
       damaged.removeLast()
     }
-    while let entry = entries.first, !isContained(entry, in: record) {
+    let history = record.history.extended(by: lineage.history)
+    while let entry = entries.first(where: { !isContained($0, in: history) }) {
       // First, so that the state never names a missing file.
-      try store(&state) { $0.newest = entries.dropFirst().first?.rank ?? .none }
+      try store(&state) { $0.newest = entries.first { $0 != entry }?.rank ?? .none }
       try files.rename(path(of: entry), to: path(of: entry) + ".ignored")
-      entries.removeFirst()
+      entries.removeAll { $0 == entry }
       warn(
         "the cluster was not founded with this node's snapshot, which is set aside", file: path(of: entry) + ".ignored")
     }
     let now = SnapshotRank(generation: record.run.generation, time: time)
     try store(&lineage) {
-      $0.enter(record.run, source: record.source.generation)
-      if $0.losses != record.losses { $0.lastLoss = now }
-      ($0.cluster, $0.losses) = (clusterName, record.losses)
+      $0.adopt(history, losses: record.losses, now: now)
+      $0.cluster = clusterName
     }
     if record.revokesFinal { try revokeFinal(of: record.run.generation) }
     try store(&state, force: !hasStoredID) {
@@ -132,19 +132,18 @@ final class DataDirectory {
     hasStoredID = true
   }
 
-  /// Whether the cluster's data includes or supersedes that of a snapshot. Then it does for all older ones too, since
-  /// this was checked before any later snapshot was saved here.
-  private func isContained(_ entry: Entry, in record: RunRecord) -> Bool {
-    if entry.generation == record.run.generation {
-      return lineage.ancestry(of: entry.generation)[0].isCompatible(with: record.run)
+  /// Whether the cluster's data includes or supersedes that of a snapshot.
+  private func isContained(_ entry: Entry, in history: DataHistory) -> Bool {
+    func contains(_ rank: SnapshotRank) -> Bool? {
+      history.contains(rank, run: lineage.history.ancestry(of: rank.generation).runs[0].id)
     }
-    if entry.generation >= record.source.generation { return entry.rank <= record.source }
-    // The node took part in the run that was restored, or in this one, without saving.
-    let runs = lineage.runs.map(\.generation) + [state.known.generation]
-    return runs.contains(record.source.generation) || state.known.generation == record.run.generation
+    // A snapshot that is older than the history was checked when the node entered one of these runs.
+    let entered = lineage.history.runs.map(\.generation) + [state.known.generation]
+    return contains(entry.rank) ?? entered.contains { contains(SnapshotRank(generation: $0, time: 0)) == true }
   }
 
-  /// A cluster that was closing has got a new member and continues, so its final snapshot is an ordinary one.
+  /// A cluster that was closing has got a new member and continues, so its final snapshot is an ordinary one. With
+  /// `Feature.dataHistory` it has begun a new run instead.
   private func revokeFinal(of generation: UInt32) throws(StorageError) {
     while let entry = entries.first(where: { $0.isFinal && $0.generation == generation }) {
       let ordinary = Entry(generation: generation, time: entry.time, isFinal: false)
@@ -180,7 +179,8 @@ final class DataDirectory {
     entries.insert(entry, at: 0)
     try store(&state) { $0.newest = entry.rank }
     while entries.count > 2, let oldest = entries.last {
-      if SnapshotRank(generation: oldest.generation, time: oldest.time) > lineage.lastLoss || bug.is(.rotatesAfterLoss)
+      if SnapshotRank(generation: oldest.generation, time: oldest.time) > lineage.history.lastLoss
+        || bug.is(.rotatesAfterLoss)
       {
         files.remove(path(of: oldest))
       } else {

@@ -69,61 +69,36 @@ struct DirectoryState: DirectoryFile {
 
 /// The file `lineage`: where the directory's data comes from. Directories of 0.3.0 have none.
 struct Lineage: DirectoryFile {
-  /// The life of one cluster, from its founding to the end of its last node.
-  struct Run: Equatable, Sendable {
-    /// 0 stands for the beginning of the data: an empty cluster, or a file that an operator named.
-    let generation: UInt32
-    /// Tells clusters of the same generation apart; 0 if it is unknown.
-    let id: UInt32
-
-    func isCompatible(with other: Run) -> Bool {
-      generation == other.generation && (id == other.id || id == 0 || other.id == 0)
-    }
-  }
-
   static var name: String { "lineage" }
-  private static var maximumRuns: Int { 16 }
 
   /// The hash of the name that `--cluster` had; 0 if it is unknown.
   var cluster: UInt64 = 0
-  /// The newest first. Each was founded with a snapshot of the next one.
-  private(set) var runs: [Run] = []
+  /// That of the last cluster that the node was in.
+  var history = DataHistory()
   /// The `RunRecord.losses` of the newest run.
   var losses: UInt64 = 0
-  /// Snapshots that began up to this time have data that the cluster lost afterwards.
-  var lastLoss = SnapshotRank.none
 
   var lines: [String] {
-    ["kvd-lineage 1", "cluster \(cluster)", "losses \(losses)", "last-loss \(lastLoss.words)"]
-      + runs.map { "run \($0.generation) \($0.id)" }
+    ["kvd-lineage 1", "cluster \(cluster)", "losses \(losses)", "last-loss \(history.lastLoss.words)"]
+      + history.runs.map { "run \($0.generation) \($0.id) \($0.end)" }
   }
 
   mutating func read(_ keyword: String, _ number: UInt64, _ words: ArraySlice<String>) {
     switch keyword {
     case "cluster": cluster = number
     case "losses": losses = number
-    case "last-loss": lastLoss = SnapshotRank(number, words)
-    case "run": runs.append(Run(generation: UInt32(clamping: number), id: words.first.flatMap { UInt32($0) } ?? 0))
+    case "last-loss": history.lastLoss = SnapshotRank(number, words)
+    case "run":
+      guard let id = words.first.flatMap({ UInt32($0) }), let end = words.last.flatMap({ UInt64($0) }) else { break }
+      history.append(DataHistory.Run(generation: UInt32(clamping: number), id: id, end: end))
     default: break
     }
   }
 
-  /// The run of a generation and those that it descends from, as far as they are known.
-  func ancestry(of generation: UInt32) -> [Run] {
-    let known = runs.drop { $0.generation != generation }
-    return known.isEmpty ? [Run(generation: generation, id: 0)] : Array(known)
-  }
-
-  /// Makes a run the newest one.
-  mutating func enter(_ run: Run, source: UInt32) {
-    guard runs.first != run else { return }
-    runs = Array(([run] + ancestry(of: source)).prefix(Self.maximumRuns))
-    losses = 0
-  }
-}
-
-extension Lineage.Run {
-  init(generation: UInt32, cluster: ClusterID) {
-    self.init(generation: generation, id: UInt32(truncatingIfNeeded: cluster.low) % SnapshotOffer.maximumRun + 1)
+  /// Takes the history and the count of losses of the node's cluster. A loss is dated when the node learns of it.
+  mutating func adopt(_ next: DataHistory, losses count: UInt64, now: SnapshotRank) {
+    let known = history.runs.first == next.runs.first ? losses : 0
+    history = DataHistory(next.runs, lastLoss: max(history.lastLoss, next.lastLoss, count == known ? .none : now))
+    losses = count
   }
 }

@@ -11,9 +11,7 @@ package struct DiskInventory: Sendable {
 
 /// What a data directory records about the cluster that its node is in.
 package struct RunRecord: Equatable, Sendable {
-  var run: Lineage.Run
-  /// The snapshot that the cluster was founded with.
-  var source: SnapshotRank
+  var history: DataHistory
   var keepers: [SavedState.Keeper]
   /// Changes whenever the cluster loses data.
   var losses: UInt64
@@ -21,6 +19,8 @@ package struct RunRecord: Equatable, Sendable {
   var directory: UInt64
   /// Whether the cluster may have accepted writes after a final snapshot of this run.
   var revokesFinal: Bool
+
+  var run: DataHistory.Run { history.runs[0] }
 }
 
 /// Work for the `DiskWorker`, which does one job at a time.

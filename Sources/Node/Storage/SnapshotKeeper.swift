@@ -53,7 +53,11 @@ struct SnapshotKeeper {
       finalSnapshot = .none
     }
     // A periodic snapshot yields to the final one, and a final one is void once the cluster continues.
-    if case .save(_, _, let isFinal) = context.disk.job, isFinal != topology.isClosing { context.disk.cancel() }
+    if case .save(let record, _, let isFinal) = context.disk.job,
+      isFinal != topology.isClosing || record.run.generation != topology.generation
+    {
+      context.disk.cancel()
+    }
     separateFromClone(topology, &context)
     let storage = MemberStorage(directory: storedID, finalSnapshot: finalSnapshot)
     let isAnnounced = topology.member(context.node)?.storage == storage
@@ -98,10 +102,11 @@ struct SnapshotKeeper {
 
   private func runRecord(_ topology: Topology, _ view: ClusterView) -> RunRecord {
     let isIncomplete = topology.restoration.map { !$0.isComplete && !topology.isRestoring } ?? false
-    let remnants = view.remnants.reduce(0) { $0 + UInt64($1.before.rawValue) }
+    let remnants =
+      topology.permits(.dataHistory)
+      ? UInt64(topology.remnantCount) : view.remnants.reduce(0) { $0 + UInt64($1.before.rawValue) }
     return RunRecord(
-      run: Lineage.Run(generation: topology.generation, cluster: topology.cluster),
-      source: topology.restoration?.source?.rank ?? .none,
+      history: topology.history,
       keepers: topology.recentKeepers.map { SavedState.Keeper(directory: $0.storage.directory, name: $0.name) },
       losses: UInt64(topology.lossCount) + remnants + (isIncomplete ? 1 : 0), directory: directory,
       revokesFinal: mustRevokeFinal || !topology.isClosing)

@@ -28,7 +28,7 @@ struct Storage {
     }
     control.saving = keeper?.status
     var saved = inventory.saved
-    if bug.is(.hidesUnverifiedSnapshot) { (saved.unusable, saved.lineage) = (.none, []) }
+    if bug.is(.hidesUnverifiedSnapshot) { (saved.unusable, saved.history) = (.none, DataHistory()) }
     offer(saved, control, now)
     disk.start(.verify, now: now)
   }
@@ -37,7 +37,10 @@ struct Storage {
 
   private func offer(_ saved: SavedState, _ control: ControlPlane, _ now: UInt64) {
     var saved = saved
-    if bug.is(.ignoresLineage) { (saved.lineage, saved.isForeign) = ([], false) }
+    if bug.is(.ignoresLineage) { (saved.history, saved.isForeign) = (DataHistory(), false) }
+    if bug.is(.ignoresForks) {
+      saved.history = DataHistory(saved.history.runs.map { DataHistory.Run(generation: $0.generation, id: $0.id) })
+    }
     control.offer(saved, now: now)
   }
 

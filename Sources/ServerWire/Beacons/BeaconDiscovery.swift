@@ -141,8 +141,10 @@ extension BeaconWriter {
     u64(hello.index.rawValue)
     id(hello.leader)
     address(hello.leaderAddress)
-    let notes = hello.notes.ids
+    var notes = hello.notes.ids
     let seen = hello.seen.prefix(Founder.maximumCount - notes.count)
+    let optional = hello.notes.optionalIDs
+    if seen.count + notes.count + optional.count <= Founder.maximumCount { notes += optional }
     u8(UInt8(seen.count + notes.count))
     for seeker in seen { id(seeker) }
     for note in notes { id(note) }

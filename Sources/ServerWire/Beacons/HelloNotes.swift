@@ -17,6 +17,8 @@ package struct HelloNotes: Equatable, Sendable {
   package var offer: SnapshotOffer?
   /// The sender's cluster has nothing but what it restored from a file.
   package var hasOnlyRestoredData = false
+  /// Where that data comes from. Only the runs are sent.
+  package var history = DataHistory()
 
   package init(level: UInt8 = 0, clusterLevel: UInt8 = 0, time: UInt64? = nil, offer: SnapshotOffer? = nil) {
     self.offer = offer
@@ -36,6 +38,9 @@ package struct HelloNotes: Equatable, Sendable {
   private static let newestTime: UInt64 = 7
   /// Two generations each; `UInt32.max` pads an odd number.
   private static let lineage: UInt64 = 8
+  private static let unverifiedTime: UInt64 = 9
+  private static let run: UInt64 = 10
+  private static let runEnd: UInt64 = 11
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -46,16 +51,26 @@ package struct HelloNotes: Equatable, Sendable {
     guard let offer else { return common }
     var flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
     flags |= (offer.isForeign ? 8 : 0) | UInt64(offer.run) << 8
-    let generations = offer.lineage.map(UInt64.init) + [UInt64(UInt32.max)]
-    let lineage = stride(from: 0, to: offer.lineage.count, by: 2).map {
-      HelloNotes.id(HelloNotes.lineage, generations[$0] | generations[$0 + 1] << 32)
-    }
     return common + [
       HelloNotes.id(HelloNotes.offerHead, UInt64(offer.file.generation) | flags << 32),
       HelloNotes.id(HelloNotes.offerTime, offer.file.time), HelloNotes.id(HelloNotes.offerDirectory, offer.directory),
       HelloNotes.id(HelloNotes.newestGeneration, UInt64(offer.newest.generation) | (offer.isConfirmed ? 1 << 32 : 0)),
       HelloNotes.id(HelloNotes.newestTime, offer.newest.time),
-    ] + lineage
+    ]
+  }
+
+  /// Notes that follow `ids` if the seekers leave space for them. Otherwise fewer nodes could found a cluster together.
+  var optionalIDs: [NodeID] {
+    guard level > 0 else { return [] }
+    var ids = history.runs.flatMap {
+      [Self.id(Self.run, UInt64($0.generation) | UInt64($0.id) << 32), Self.id(Self.runEnd, $0.end)]
+    }
+    guard let offer else { return ids }
+    let generations = offer.lineage.map(UInt64.init) + [UInt64(UInt32.max)]
+    for first in stride(from: 0, to: offer.lineage.count, by: 2) {
+      ids.append(Self.id(Self.lineage, generations[first] | generations[first + 1] << 32))
+    }
+    return offer.unverifiedTime == 0 ? ids : ids + [Self.id(Self.unverifiedTime, offer.unverifiedTime)]
   }
 
   private static func id(_ kind: UInt64, _ content: UInt64) -> NodeID {
@@ -86,6 +101,10 @@ package struct HelloNotes: Equatable, Sendable {
     case HelloNotes.newestTime: offer?.newest.time = id.low
     case HelloNotes.lineage:
       offer?.lineage += [UInt32(truncatingIfNeeded: id.low), UInt32(id.low >> 32)].filter { $0 != .max }
+    case HelloNotes.unverifiedTime: offer?.unverifiedTime = id.low
+    case HelloNotes.run:
+      history.append(DataHistory.Run(generation: UInt32(truncatingIfNeeded: id.low), id: UInt32(id.low >> 32)))
+    case HelloNotes.runEnd: history.endOldestRun(at: id.low)
     default: break
     }
     return true

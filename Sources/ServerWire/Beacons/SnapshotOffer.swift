@@ -41,6 +41,8 @@ package struct SnapshotOffer: Equatable, Sendable {
   /// The generation of its newest snapshot, verified or not, and those that this descends from, as far as they are
   /// known. 0 ends a complete list. Empty without a snapshot, and before 0.4.0.
   package var lineage: [UInt32] = []
+  /// The time of its newest snapshot while that is not verified, and so is not `file`; otherwise 0.
+  package var unverifiedTime: UInt64 = 0
   /// Tells apart clusters that have the same generation; 0 if it is unknown.
   package var run: UInt32 = 0
   /// Its snapshot was saved under another cluster name.
@@ -52,7 +54,12 @@ package struct SnapshotOffer: Equatable, Sendable {
 
   package init() {}
 
-  /// Whether this node's snapshot comes from the data of another one's, which is not newer; nil if it is unknown.
+  /// The newest snapshot of its data directory, verified or not.
+  package var latest: SnapshotRank? {
+    file.generation > 0 ? file : lineage.first.map { SnapshotRank(generation: $0, time: unverifiedTime) }
+  }
+
+  /// Whether this node's snapshot comes from the run of another one's, which is not newer; nil if it is unknown.
   package func descends(from other: SnapshotOffer) -> Bool? {
     guard let own = lineage.first, let oldest = lineage.last, let generation = other.lineage.first else { return nil }
     if own == generation { return run == other.run || run == 0 || other.run == 0 }

@@ -13,7 +13,8 @@ extension ClusterView {
     guard topology.isWritten || hasAllCopies else { return nil }
     let source = Restoration.Source(
       rank: rank, time: origin.machineTime, isLossless: snapshots.isLossless, logLife: origin.logLife)
-    return .restore(.claim(identity.id, source))
+    let history = topology.permits(.dataHistory) ? snapshots.history(of: rank) : DataHistory()
+    return .restore(.claim(identity.id, source, history: history))
   }
 
   /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.

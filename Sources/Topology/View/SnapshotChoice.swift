@@ -22,9 +22,10 @@ package struct SavedState: Equatable, Sendable {
   package var file = SnapshotRank.none
   package var unusable = SnapshotRank.none
   package var isVerifying = false
+  /// The history of the directory's newest snapshot, verified or not; empty if there is none.
+  package var history = DataHistory()
   /// See `SnapshotOffer`.
-  package var lineage: [UInt32] = []
-  package var run: UInt32 = 0
+  package var unverifiedTime: UInt64 = 0
   package var isForeign = false
   /// The keepers as it knew them last, and when that was.
   package var keepers: [Keeper] = []
@@ -67,11 +68,16 @@ package struct SnapshotChoice: Sendable {
   private var offersForeign: Bool?
   /// The generation that is known to contain this node's data.
   private var successor: UInt32?
+  /// The newest snapshot, if the nodes that have it were waiting when they were last heard. That outweighs an earlier
+  /// confirmation: the operator may have removed them.
+  private var disputed: SnapshotRank?
   private var started: UInt64 = 0
   private var heard: [Heard] = []
   private var newest = Newest()
   private var isForced = false
   private var forcedChoice = SnapshotRank.none
+  /// A cluster that was restored without this node's data, and the member that said so.
+  private var unrelated: (cluster: ClusterID, member: PeerAddress)?
 
   /// Nanoseconds for which an offer counts, and for which a node with a final snapshot waits for the other keepers.
   private static var memory: UInt64 { 3_000 * ClusterLimits.millisecond }
@@ -141,6 +147,8 @@ package struct SnapshotChoice: Sendable {
       }
     }
     if !holders.isEmpty, lineageObstacle == nil { successor = best.generation }
+    let owners = heard.filter { $0.offer.file == best }
+    if !owners.isEmpty { disputed = owners.allSatisfy(\.offer.isWaiting) && best > .none ? best : nil }
     if own?.file == newest.rank, currentObstacle(now) == nil { newest.isConfirmed = true }
   }
 
@@ -182,6 +190,9 @@ package struct SnapshotChoice: Sendable {
     if foreign != nil, offersForeign == nil { return .verifyingSnapshot }
     if own.unusable > best { return own.isVerifying ? .verifyingSnapshot : .damagedSnapshot }
     if let lineageObstacle { return lineageObstacle }
+    if disputed == best, own.file != best, !heard.contains(where: { $0.offer.file == best }) {
+      return .snapshot(newest.address)
+    }
     guard best <= max(own.known, own.file) else { return nil }
     if own.file.isFinal, own.file >= own.known, now >= started + Self.grace { return nil }
     let missing = own.keepers.filter { keeper in
@@ -191,6 +202,20 @@ package struct SnapshotChoice: Sendable {
   }
 
   // MARK: Lineage
+
+  /// The history of a snapshot if this node has it; otherwise an empty one.
+  package func history(of rank: SnapshotRank) -> DataHistory {
+    guard let own, own.file == rank else { return DataHistory() }
+    return own.history
+  }
+
+  /// Why this node must not join the cluster of a member, if there is a reason. A cluster that has only restored other
+  /// data has no better claim than this node's snapshot. The verdict lasts, even if clients write to it later.
+  package mutating func objection(to cluster: ClusterID, _ notes: HelloNotes, from member: PeerAddress) -> Waiting? {
+    guard let own, !isForced else { return nil }
+    if unrelated?.cluster != cluster, notes.history.excludes(SnapshotOffer(own)) { unrelated = (cluster, member) }
+    return unrelated.flatMap { $0.cluster == cluster ? .otherCluster($0.member) : nil }
+  }
 
   /// The other nodes that have a file of the newest generation.
   private var holders: [Heard] { heard.filter { $0.offer.file.generation == best.generation } }
@@ -202,7 +227,10 @@ package struct SnapshotChoice: Sendable {
     let newestOffers = holders.map(\.offer) + (own.file.generation == best.generation ? [mine] : [])
     /// Nil if no node can tell.
     func isContained(_ offer: SnapshotOffer) -> Bool? {
-      guard let generation = offer.lineage.first, generation <= best.generation else { return true }
+      guard let generation = offer.latest?.generation, generation <= best.generation else { return true }
+      // Only the holder knows at which point its history left each run.
+      if history(of: best).excludes(offer) { return false }
+      guard !offer.lineage.isEmpty else { return true }
       let verdicts = newestOffers.compactMap { $0.descends(from: offer) }
       if generation == best.generation { return !verdicts.contains(false) }
       return verdicts.isEmpty ? nil : verdicts.contains(true)
@@ -223,6 +251,14 @@ extension SnapshotOffer {
   fileprivate init(_ saved: SavedState) {
     self.init()
     (directory, file, isForeign) = (saved.directory, saved.file, saved.isForeign)
-    (lineage, run) = (Array(saved.lineage.prefix(SnapshotOffer.maximumLineage)), saved.run)
+    lineage = saved.history.runs.prefix(SnapshotOffer.maximumLineage).map(\.generation)
+    (run, unverifiedTime) = (saved.history.runs.first?.id ?? 0, saved.unverifiedTime)
+  }
+}
+
+extension DataHistory {
+  /// Whether the data is known not to descend from a seeker's newest snapshot.
+  fileprivate func excludes(_ offer: SnapshotOffer) -> Bool {
+    offer.latest.flatMap { contains($0, run: offer.run) } == false
   }
 }

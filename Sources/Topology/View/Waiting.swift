@@ -26,13 +26,15 @@ package enum Waiting: Equatable, Sendable {
   case verifyingSnapshot
   /// The newest snapshot does not descend from an older one. These nodes have them; nil stands for this one.
   case otherData(newest: PeerAddress?, older: PeerAddress?)
+  /// The cluster of the member there was restored from a snapshot that does not descend from this node's.
+  case otherCluster(PeerAddress)
   /// A node there waits for one of these reasons.
   case snapshot(PeerAddress)
 
   /// Whether `kvd recover` ends it.
   package var concernsSnapshots: Bool {
     switch self {
-    case .keepers, .damagedSnapshot, .verifyingSnapshot, .otherData, .snapshot: true
+    case .keepers, .damagedSnapshot, .verifyingSnapshot, .otherData, .otherCluster, .snapshot: true
     default: false
     }
   }
@@ -79,8 +81,8 @@ package enum Waiting: Equatable, Sendable {
       """
     case .damagedSnapshot:
       """
-      The newest snapshot in --data-dir is damaged or missing: start the nodes that have another copy, or run kvd \
-      recover to continue with older data.
+      The newest snapshot or the file "state" in --data-dir is damaged or missing: start the nodes that have another \
+      copy, or run kvd recover to continue with the newest intact snapshot.
       """
     case .verifyingSnapshot:
       "This node is verifying its snapshot. If its disk does not respond, run kvd recover to continue with older data."
@@ -90,9 +92,16 @@ package enum Waiting: Equatable, Sendable {
       and may lack its data. Restart the nodes whose data you don't want with an empty --data-dir, and run kvd \
       recover. It restores the newest snapshot of the running nodes, and sets the others aside.
       """
+    case .otherCluster(let address):
+      """
+      The cluster at \(address) was restored from a snapshot that is older than this node's, or has a different \
+      history. To use this node's data, stop that cluster's nodes. To join them and set it aside, run kvd recover here.
+      """
     case .snapshot(let address):
-      "The node at \(address) knows of a newer snapshot, and its /readyz?verbose says where. If that node is down, "
-        + "start it, or run kvd recover to continue without it."
+      """
+      The node at \(address) knows of a newer snapshot or of a conflict, and its /readyz?verbose has the details. If \
+      that node is down, start it, or run kvd recover to continue without it.
+      """
     }
   }
 

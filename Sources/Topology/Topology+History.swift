@@ -1,0 +1,46 @@
+import ServerWire
+import Wire
+
+// A new run begins whenever a snapshot of the current one could otherwise be mistaken for the cluster's latest data.
+extension Topology {
+  /// Where the cluster's data comes from. The first run is the current one. Without `Feature.dataHistory`, it goes back
+  /// only to the snapshot that was restored.
+  package var history: DataHistory { recordedHistory.runs.isEmpty ? foundingHistory(DataHistory()) : recordedHistory }
+
+  /// Higher than the generation of every snapshot that the cluster descends from, whatever the clocks say.
+  package var generation: UInt32 { history.runs[0].generation }
+
+  /// The history of the cluster's first run, given that of the snapshot that it restores.
+  func foundingHistory(_ inherited: DataHistory) -> DataHistory {
+    let source = restoration?.source?.rank ?? .none
+    let generation = max(cluster.firstEpoch.rawValue, source.generation &+ 1)
+    return inherited.ancestry(of: source.generation)
+      .followed(by: Self.run(generation, seed: cluster.low), at: source.time)
+  }
+
+  /// Whether every member is leaving or down, so that keepers may have saved a final snapshot.
+  var isStopped: Bool { isWritten && members.allSatisfy { $0?.state != .active && $0?.state != .joining } }
+
+  /// A stopped cluster continues. Its final snapshots, also those on nodes that are down, must rank below later ones.
+  mutating func resumeHistory() { beginRun(after: .max, seed: 0) }
+
+  /// Survivors continue with the data that they had at `time`. The other members may have continued too.
+  mutating func forkHistory(at time: UInt64) {
+    guard isWritten, permits(.dataHistory) else { return }
+    beginRun(after: isStopped ? .max : time, seed: time)
+    recordedHistory.lastLoss = SnapshotRank(generation: generation, time: 0)
+  }
+
+  private mutating func beginRun(after time: UInt64, seed: UInt64) {
+    guard permits(.dataHistory) else { return }
+    let history = history
+    let unique = [UInt64(history.runs[0].id), index.rawValue, seed].withUnsafeBytes {
+      xxh3($0.baseAddress, count: $0.count, seed: 0)
+    }
+    recordedHistory = history.followed(by: Self.run(generation &+ 1, seed: unique), at: time)
+  }
+
+  private static func run(_ generation: UInt32, seed: UInt64) -> DataHistory.Run {
+    DataHistory.Run(generation: generation, id: UInt32(truncatingIfNeeded: seed) % SnapshotOffer.maximumRun + 1)
+  }
+}

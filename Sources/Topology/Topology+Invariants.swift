@@ -1,0 +1,27 @@
+import Wire
+
+extension Topology {
+  /// Checks what must hold at every index: entries name members only, and an active partition's owner is synced.
+  package func checkInvariants() {
+    for (partition, entry) in partitions.enumerated() {
+      for slot in Array(entry.replicas) + entry.synced + (entry.owner.map { [$0] } ?? []) {
+        precondition(
+          Int(slot) < members.count && members[Int(slot)] != nil, "partition \(partition) names the empty slot \(slot)")
+      }
+      var alone = PartitionSet()
+      alone.insert(partition)
+      precondition(
+        (inactive.first(sharedWith: alone) == nil) == entry.isActive, "partition \(partition) isn't where it is sought")
+      if entry.isActive {
+        precondition(
+          entry.owner.map { entry.synced.contains($0) && members[Int($0)]!.state != .down } == true,
+          "partition \(partition) is active without its owner")
+        precondition(
+          entry.epoch > Epoch(0) && entry.replicationFactor > 0, "partition \(partition) was never activated")
+      }
+    }
+    for voter in voters {
+      precondition(slot(of: voter) != nil, "the voter \(voter) is no member")
+    }
+  }
+}
