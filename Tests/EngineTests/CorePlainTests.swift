@@ -15,6 +15,7 @@ struct CorePlainTests {
   private func randomRequest(_ random: inout TestRandom) -> [UInt8] {
     let isPut = random.chance(2)
     var target = "/key-\(random.below(40))"
+    if random.chance(10) { target = "/" + ["v1", "v1/x", "v12", "livez", "lives", "m", "messages2"][random.below(7)] }
     if random.chance(12) { target = "/v1/maps/" + ["default", "m", "short"][random.below(3)] + target }
     if random.chance(20) { target += isPut ? "?ttl=5s" : "?read=local" }
     if random.chance(30) { target += "%41" }

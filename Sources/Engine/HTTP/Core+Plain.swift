@@ -29,7 +29,9 @@ extension Core {
     guard template.pointee.count > 0, template.pointee.isPut == isPut, whole <= count, keyCount > 0,
       keyCount <= limits.key, headCount <= limits.head, bytes[4] == UInt8(ascii: "/"),
       longBytesEqual(bytes + pathEnd, template.tail, template.pointee.count),
-      !Resource.isWordOfAPI(bytes[5]), !isWindingDown
+      !Resource.isWordOfAPI(bytes[5])
+        || !endpointTable.reserves(UnsafeRawBufferPointer(start: bytes + 5, count: keyCount)),
+      !isWindingDown
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
@@ -240,13 +242,14 @@ extension Core {
     notify(token, revision, .majority)
   }
 
-  /// Stores what such a put brings. Nil, and nothing changed, for what the long way has: a map's settings, and whatever
-  /// is refused or held.
+  /// Stores what such a put brings. Nil, and nothing changed, for what the long way has: a map's mode or replicas, and
+  /// whatever is refused or held.
   @inline(__always)
   mutating func putReplicated(
     _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?
   ) -> PutResult? {
-    guard keyspace.maps.isEmpty, !operation.pointee.key.isCached, operations.postponed.count < limits.waitingAnswers,
+    guard keyspace.maps.replicatesByDefault(operation.pointee.key), !operation.pointee.key.isCached,
+      operations.postponed.count < limits.waitingAnswers,
       mayPut(operation) || problem(of: operation) == nil, shard.cluster.mayWrite(operation.pointee.key.partition)
     else { return nil }
     return try? keyspace.putPlain(operation, hint: hint, &shard)

@@ -84,6 +84,9 @@ package struct Endpoint: Sendable {
 package struct EndpointTable: @unchecked Sendable {
   private let entries: UnsafeBufferPointer<Endpoint>
 
+  /// A bit for the length of each path that is not below `v1/`, those of `v1` and `messages` included.
+  private var wordLengths: UInt64 = 1 << 2 | 1 << 8
+
   /// An empty table.
   init() { entries = UnsafeBufferPointer(start: nil, count: 0) }
 
@@ -93,6 +96,16 @@ package struct EndpointTable: @unchecked Sendable {
     let storage = UnsafeMutableBufferPointer<Endpoint>.allocate(capacity: endpoints.count)
     _ = storage.initialize(from: endpoints)
     entries = UnsafeBufferPointer(storage)
+    for endpoint in endpoints where !endpoint.path.description.hasPrefix("v1/") {
+      wordLengths |= 1 &<< endpoint.path.utf8CodeUnitCount
+    }
+  }
+
+  /// Whether a path, without its first slash, belongs to the API instead of naming a key of the default map.
+  @inline(never)
+  func reserves(_ path: UnsafeRawBufferPointer) -> Bool {
+    if path.starts("v1/") { return true }
+    return wordLengths &>> path.count & 1 == 1 && (path.equals("v1") || path.equals("messages") || find(path) != nil)
   }
 
   /// - Parameter path: without its first slash.

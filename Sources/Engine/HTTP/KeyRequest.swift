@@ -57,10 +57,15 @@ package enum KeyRequest {
     let buffer = shard.turn.scratch.take(mapCount + key.count)
     if mapCount > 0 { buffer.copyMemory(from: map.baseAddress!, byteCount: mapCount) }
     let text = (buffer + mapCount).assumingMemoryBound(to: UInt8.self)
-    let count = Text.decodePercent(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count, into: text)
+    var count = key.count
+    if head.pointee.pathHasEscapes {
+      count = Text.decodePercent(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count, into: text)
+    } else {
+      copyValue(text, key.baseAddress!, count)
+    }
     guard count >= 0 else { throw .badEscape }
     guard count <= shard.limits.key else { throw .keyTooLong }
-    guard Text.isUTF8(text, count) else { throw .keyNotText }
+    guard !head.pointee.pathHasEscapes || Text.isUTF8(text, count) else { throw .keyNotText }
     let decoded = UnsafeRawBufferPointer(start: text, count: count)
     let name = UnsafeRawBufferPointer(start: buffer, count: mapCount)
     guard maps.hasModes else { return KeyRef(map: name, key: decoded) }

@@ -67,12 +67,11 @@ extension Resource {
   @inline(never)
   private static func routeWord(_ path: UnsafeRawBufferPointer, _ endpoints: EndpointTable) -> Resource {
     let word = UnsafeRawBufferPointer(rebasing: path[1...])
+    if word.starts("v1/maps/") { return routeMap(UnsafeRawBufferPointer(rebasing: word[8...])) }
+    guard endpoints.reserves(word) else { return plainKey(path) }
     if word.starts("v1/logs/") { return routeLog(UnsafeRawBufferPointer(rebasing: word[8...])) }
     if let endpoint = endpoints.find(word) { return .endpoint(endpoint) }
     if word.equals("messages") { return .log(word, position: nil, isEnveloped: true) }
-    guard word.starts("v1/") else { return word.equals("v1") ? .unknown : plainKey(path) }
-    let rest = UnsafeRawBufferPointer(rebasing: word[3...])
-    if rest.starts("maps/") { return routeMap(UnsafeRawBufferPointer(rebasing: rest[5...])) }
     return .unknown
   }
 

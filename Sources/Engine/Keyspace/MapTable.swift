@@ -2,11 +2,12 @@ import Basics
 import Topology
 import Wire
 
-/// The settings of the maps that have any; a short list, looked through from the front. Every core has the same, from
-/// the topology.
+/// The settings of the maps that have any. Every core has the same, from the topology.
 package struct MapTable: ~Copyable {
   /// The maps that have settings.
   package private(set) var entries: [MapEntry] = []
+  /// Positions in `entries` by the hash of their names, with linear probing. At least half of the slots are free (-1).
+  private var slots: [Int32] = [-1]
   /// Whether any of them is a cache.
   private(set) var hasCaches = false
   /// Whether any has a mode of its own.
@@ -25,11 +26,36 @@ package struct MapTable: ~Copyable {
   /// The settings of a map, defaults when it has none. The map "default" has the empty name; others may have the mark
   /// of their mode.
   package func settings(of name: UnsafeRawBufferPointer) -> MapSettings {
-    let name = KeyRef.unmarked(name)
-    for entry in entries where entry.name.count == name.count && entry.name.elementsEqual(name) {
-      return entry.settings
+    position(of: KeyRef.unmarked(name)).map { entries[$0].settings } ?? MapSettings()
+  }
+
+  private func position(of name: UnsafeRawBufferPointer) -> Int? {
+    let position = Int(slots[slot(of: name)])
+    return position < 0 ? nil : position
+  }
+
+  /// The slot that has a name, or the free one where it belongs.
+  private func slot(of name: UnsafeRawBufferPointer) -> Int {
+    let mask = slots.count - 1
+    var slot = name.isEmpty ? 0 : Int(truncatingIfNeeded: KeyRef(name).hash) & mask
+    while slots[slot] >= 0 {
+      let known = marked[Int(slots[slot])]
+      if known.count - 1 == name.count,
+        name.isEmpty || bytesEqual(known.baseAddress! + 1, name.baseAddress!, name.count)
+      {
+        break
+      }
+      slot = (slot + 1) & mask
     }
-    return MapSettings()
+    return slot
+  }
+
+  /// Whether the writes of a key are replicated as in a map without settings.
+  @inline(__always)
+  func replicatesByDefault(_ key: KeyRef) -> Bool {
+    guard !isEmpty else { return true }
+    let settings = settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
+    return settings.mode == .replicated && settings.replicas == 0
   }
 
   /// When a value written now to this key's map expires; 0 for never.
@@ -53,6 +79,11 @@ package struct MapTable: ~Copyable {
       UnsafeMutableRawBufferPointer(rebasing: name[1...]).copyBytes(from: entry.name)
       return name
     }
+    slots = [Int32](repeating: -1, count: 2 << (Int.bitWidth - entries.count.leadingZeroBitCount))
+    for (position, name) in marked.enumerated() {
+      let slot = slot(of: UnsafeRawBufferPointer(rebasing: name[1...]))
+      slots[slot] = Int32(position)
+    }
     hasCaches = entries.contains { $0.settings.mode == .cache }
     hasModes = entries.contains { $0.settings.mode != .replicated }
     atomicPartitions = PartitionSet()
@@ -70,13 +101,9 @@ package struct MapTable: ~Copyable {
 
   /// The name under which a map's keys are: with the mark of its mode, if that has one. Good until the entries change.
   package func marked(_ name: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-    for (index, entry) in entries.enumerated()
-    where (entry.settings.mode == .cache || entry.settings.mode == .atomic) && entry.name.count == name.count
-      && entry.name.elementsEqual(name)
-    {
-      return UnsafeRawBufferPointer(marked[index])
-    }
-    return name
+    guard hasModes, let position = position(of: name) else { return name }
+    let mode = entries[position].settings.mode
+    return mode == .cache || mode == .atomic ? UnsafeRawBufferPointer(marked[position]) : name
   }
 
   /// Whether workers check the writes of this map.
@@ -84,14 +111,14 @@ package struct MapTable: ~Copyable {
 
   /// Whether settings for this map find room.
   package func hasRoom(for name: UnsafeRawBufferPointer) -> Bool {
-    entries.count < Topology.maximumMaps || entries.contains { $0.name.elementsEqual(name) }
+    entries.count < Topology.maximumMaps || position(of: name) != nil
   }
 
   /// Sets a map's settings in a core that has no cluster, unless it has newer ones. Returns as `replace` does.
   @discardableResult
   mutating func set(_ name: UnsafeRawBufferPointer, _ settings: MapSettings) -> Bool {
     guard settings.version > self.settings(of: name).version else { return false }
-    if let index = entries.firstIndex(where: { $0.name.elementsEqual(name) }) {
+    if let index = position(of: name) {
       entries[index].settings = settings
     } else {
       entries.append(MapEntry(name: [UInt8](name), settings: settings))
