@@ -4,29 +4,28 @@ import Wire
 
 /// One element of the JSON array of `POST /v1/batch`. Its bytes are in the request's body or in scratch memory.
 struct BatchOperation {
-  private enum Member: UInt8, CaseIterable {
+  private enum Member: UInt8 {
     case op, key, value, map, base64, by, min, max, ttl, renew, ifMatch, ifNoneMatch, w, read
 
-    var name: StaticString {
-      switch self {
-      case .op: "op"
-      case .key: "key"
-      case .value: "value"
-      case .map: "map"
-      case .base64: "base64"
-      case .by: "by"
-      case .min: "min"
-      case .max: "max"
-      case .ttl: "ttl"
-      case .renew: "renew"
-      case .ifMatch: "if-match"
-      case .ifNoneMatch: "if-none-match"
-      case .w: "w"
-      case .read: "read"
+    init?(_ name: UnsafeRawBufferPointer) {
+      switch name.count {
+      case 1 where name.equals("w"): self = .w
+      case 2 where name.equals("op"): self = .op
+      case 2 where name.equals("by"): self = .by
+      case 3 where name.equals("key"): self = .key
+      case 3 where name.equals("map"): self = .map
+      case 3 where name.equals("min"): self = .min
+      case 3 where name.equals("max"): self = .max
+      case 3 where name.equals("ttl"): self = .ttl
+      case 4 where name.equals("read"): self = .read
+      case 5 where name.equals("value"): self = .value
+      case 5 where name.equals("renew"): self = .renew
+      case 6 where name.equals("base64"): self = .base64
+      case 8 where name.equals("if-match"): self = .ifMatch
+      case 13 where name.equals("if-none-match"): self = .ifNoneMatch
+      default: return nil
       }
     }
-
-    static let all = allCases
   }
 
   private(set) var kind = OperationKind.get
@@ -46,7 +45,7 @@ struct BatchOperation {
     self.options = options
     var all = element.members()
     while let next = all.next() {
-      guard let member = Member.all.first(where: { next.name.isString($0.name) }) else { throw .unknownBatchMember }
+      guard let member = scratch.string(next.name).flatMap(Member.init) else { throw .unknownBatchMember }
       // Only `value` can be null; for other members it means absent.
       if next.value.kind == .null, member != .value { continue }
       guard !has(member) else { throw Problem(.invalid, "An operation has a duplicate member.") }
@@ -56,6 +55,11 @@ struct BatchOperation {
     guard has(.op) else { throw .badBatchOperation }
     guard has(.key) else { throw Problem(.invalid, "An operation needs a key.") }
     guard kind != .put || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
+  }
+
+  private var bounds: FrameBounds {
+    get { options.bounds ?? FrameBounds() }
+    set { options.bounds = newValue }
   }
 
   private func has(_ member: Member) -> Bool { members >> member.rawValue & 1 == 1 }
@@ -91,9 +95,8 @@ struct BatchOperation {
   }
 
   private mutating func read(_ member: Member, _ value: JSONValue, _ scratch: inout Scratch) throws(Problem) {
-    var bounds = options.bounds ?? FrameBounds()
     switch member {
-    case .op: kind = try Self.kind(of: value)
+    case .op: kind = try Self.kind(of: Self.require(scratch.string(value), .badBatchOperation))
     case .map: map = try Self.string(value, else: .badBatchName, &scratch)
     case .key: key = try Self.string(value, else: .badBatchName, &scratch)
     case .value: self.value = value
@@ -114,7 +117,6 @@ struct BatchOperation {
       let text = try Self.string(value, else: .badReadLevel, &scratch)
       options.readLevel = try Self.require(ReadLevel(text: text), .badReadLevel)
     }
-    if member == .min || member == .max || member == .renew { options.bounds = bounds }
   }
 
   private static func require<Value>(_ value: Value?, _ problem: Problem) throws(Problem) -> Value {
@@ -122,11 +124,11 @@ struct BatchOperation {
     return value
   }
 
-  private static func kind(of value: JSONValue) throws(Problem) -> OperationKind {
-    if value.isString("put") { return .put }
-    if value.isString("get") { return .get }
-    if value.isString("delete") { return .delete }
-    guard value.isString("incr") else { throw .badBatchOperation }
+  private static func kind(of name: UnsafeRawBufferPointer) throws(Problem) -> OperationKind {
+    if name.equals("put") { return .put }
+    if name.equals("get") { return .get }
+    if name.equals("delete") { return .delete }
+    guard name.equals("incr") else { throw .badBatchOperation }
     return .increment
   }
 
@@ -142,14 +144,12 @@ struct BatchOperation {
     return isBare ? scratch.copy([quote] + [UInt8](text) + [quote]) : text
   }
 
-  /// A decoded JSON string, in scratch memory.
+  /// A decoded JSON string.
   private static func string(
     _ value: JSONValue, else problem: Problem, _ scratch: inout Scratch
   ) throws(Problem) -> UnsafeRawBufferPointer {
     guard value.kind == .string else { throw problem }
-    let buffer = scratch.take(Swift.max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard let count = value.string(to: buffer) else { throw .keyNotText }
-    return UnsafeRawBufferPointer(start: buffer, count: count)
+    return try require(scratch.string(value), .keyNotText)
   }
 }
 

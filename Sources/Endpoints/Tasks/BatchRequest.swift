@@ -34,11 +34,14 @@ struct BatchRequest {
     if !isAtomic {
       (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
     }
+    let (limits, access) = (context.limits, context.access)
     while let element = elements.next() {
-      guard items.count < context.limits.batchOperations else { throw .tooManyOperations }
+      guard items.count < limits.batchOperations else { throw .tooManyOperations }
+      // Most operations are about as long as the first one.
+      if items.isEmpty { items.reserveCapacity(min(document.count / element.count, 256)) }
       do throws(Problem) {
         let given = try BatchOperation(element, options: options, scratch: &context.turn.scratch)
-        items.append(try Self.item(given, request.entry.connection, &context))
+        try append(given, request.entry.connection, access, keyLimit: limits.key, &context)
       } catch {
         throw context.turn.problem(error, inOperation: items.count)
       }
@@ -98,10 +101,11 @@ struct BatchRequest {
     return operations
   }
 
-  private static func item(
-    _ given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost
-  ) throws(Problem) -> Item {
-    try context.checkMapName(given.map.bytes)
+  private mutating func append(
+    _ given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>, _ access: AccessState, keyLimit: Int,
+    _ context: inout some TaskHost
+  ) throws(Problem) {
+    if !given.map.isEmpty { try context.checkMapName(given.map.bytes) }
     let isDefault = given.map.isEmpty || given.map.equals("default")
     let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : context.maps.marked(given.map)
     var item = Item(operation: try given.operation(in: map, scratch: &context.turn.scratch))
@@ -113,17 +117,17 @@ struct BatchRequest {
       item.operation.hasOptions = true
     }
     do throws(Problem) {
-      try context.access.check(connection, given.kind.role, given.map)
+      try access.check(connection, given.kind.role, given.map)
       guard !given.key.isEmpty else { throw .keyEmpty }
-      guard given.key.count <= context.limits.key else { throw .keyTooLong }
+      guard given.key.count <= keyLimit else { throw .keyTooLong }
       if let problem = given.misplacedMember { throw problem }
-      try item.operation.validate()
+      if item.operation.hasOptions { try item.operation.validate() }
       guard item.operation.options.bounds == nil || context.cluster.permits(.bounds) else { throw .needs(.bounds) }
     } catch {
       item.problem = error
     }
-    if context.maps.hasModes { context.maps.noteCheck(map, &item.operation) }
-    return item
+    if !isDefault { context.maps.noteCheck(map, &item.operation) }
+    items.append(item)
   }
 
   /// Gives each write an idempotency key of its own, so that a batch can be repeated after only a part of it was

@@ -6,43 +6,57 @@ final class BatchTask: HTTPTask, RequestTask {
   /// Until `start`.
   private var request: BatchRequest?
   private let isAtomic: Bool
-  /// The JSON of each result, and its bytes, which are counted in `Connections.collectedBytes`.
-  private var elements: [[UInt8]] = []
-  private var bytes = 0
-  private var missing = 0
+  /// Its bytes are counted in `Connections.collectedBytes`.
+  private var results: BatchResults
+
+  /// Operations whose records are prefetched together.
+  private static var groupSize: Int { 16 }
 
   init(_ entry: BatchEntry, _ request: BatchRequest) {
     self.request = request
     isAtomic = request.atomic != nil
+    results = BatchResults(count: isAtomic ? 0 : request.items.count)
     super.init(entry)
   }
 
   func start(_ context: inout some TaskHost) {
-    guard let request = request.take() else { preconditionFailure("a batch starts once") }
-    // Checked once: the batch is bounded, and refusing half of it would help nobody.
-    let overloaded = (0..<context.coreCount).map { $0 != context.index && context.isOverloaded($0) }
-    let items = request.atomic.map { [BatchRequest.Item(operation: $0)] } ?? request.items
-    if isAtomic, context.cluster.routes.isRouted {
-      for item in request.items where item.operation.kind.isWrite {
+    guard var request = request.take() else { preconditionFailure("a batch starts once") }
+    if let atomic = request.atomic {
+      for item in request.items where context.cluster.routes.isRouted && item.operation.kind.isWrite {
         entry.connection.pointee.noteRelayed(item.operation.key.hash)
       }
+      request.items = [BatchRequest.Item(operation: atomic)]
     }
-    (elements, missing) = ([[UInt8]](repeating: [], count: items.count), items.count)
-    if items.isEmpty { return finish(context.configuration.batchResponse([]), &context) }
-    for (index, item) in (context.cluster.routes.isRouted ? inOrder(items) : items).enumerated() {
-      let core = item.problem == nil ? withUnsafePointer(to: item.operation) { context.destination(of: $0) } : -1
-      let problem = item.problem ?? (core >= 0 && overloaded[core] ? .overloaded : nil)
-      let result = problem.map { OperationResult($0) } ?? submit(item.operation, element: index, &context)
-      if let result { add(result, index, &context) }
+    if request.items.isEmpty { return finish(results.finish(context.configuration), &context) }
+    if context.cluster.routes.isRouted { order(&request.items) }
+    request.items.withUnsafeBufferPointer { submit($0, &context) }
+  }
+
+  private func submit(_ items: UnsafeBufferPointer<BatchRequest.Item>, _ context: inout some TaskHost) {
+    // Checked once: the batch is bounded, and refusing half of it would help nobody.
+    let overloaded = (0..<context.coreCount).filter { $0 != context.index && context.isOverloaded($0) }
+    let hashes = items.indices.map { items[$0].operation.key.hash }
+    for index in items.indices {
+      if index % Self.groupSize == 0 { context.prefetchKeys(hashes[index...].prefix(Self.groupSize)) }
+      let offset = MemoryLayout<BatchRequest.Item>.offset(of: \.operation)!
+      let operation = (UnsafeRawPointer(items.baseAddress! + index) + offset).assumingMemoryBound(to: Operation.self)
+      if let problem = items[index].problem {
+        add(OperationResult(problem), index, &context)
+      } else if !overloaded.isEmpty, overloaded.contains(context.destination(of: operation)) {
+        add(OperationResult(.overloaded), index, &context)
+      } else if let result = submit(operation, element: index, &context) {
+        add(result, index, &context)
+      }
     }
   }
 
   /// Makes reads see earlier writes of their keys, in the batch or on its connection.
-  private func inOrder(_ given: [BatchRequest.Item]) -> [BatchRequest.Item] {
-    var (items, written) = (given, Set<UInt64>())
+  private func order(_ items: inout [BatchRequest.Item]) {
     // The requests before this one have left the core's batch, so all that is pending has a gap.
     if entry.connection.pointee.output.gaps == 0, !isAtomic { entry.connection.pointee.relayedKeys = 0 }
-    for index in items.indices where items[index].problem == nil {
+    guard let lastRead = items.indices.last(where: { !items[$0].operation.kind.isWrite }) else { return }
+    var written = Set<UInt64>()
+    for index in 0...lastRead where items[index].problem == nil {
       let hash = items[index].operation.key.hash
       if items[index].operation.kind.isWrite {
         written.insert(hash)
@@ -50,7 +64,6 @@ final class BatchTask: HTTPTask, RequestTask {
         items[index].operation.readBehindWrites()
       }
     }
-    return items
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
@@ -62,21 +75,26 @@ final class BatchTask: HTTPTask, RequestTask {
     if isAtomic {
       return result.status.isError ? finish(SavedFailure(result), &context) : finish([UInt8](result.value), &context)
     }
+    guard let response = results.collect(result, at: index, &context) else { return }
+    finish(response, &context)
+  }
+}
+
+extension BatchResults {
+  /// Adds a result within the limits on memory. Returns the response once it is complete.
+  fileprivate mutating func collect(_ result: OperationResult, at index: Int, _ context: inout some TaskHost)
+    -> [UInt8]?
+  {
     // A value is omitted if it would make this response, or all that are being built, too large. The sum of a
     // counter, at most 20 bytes, always fits.
-    let inResponse = context.limits.batchAnswer - bytes
+    let before = byteCount
+    let inResponse = context.limits.batchAnswer - before
     let onCore = context.limits.collectedBytes - context.collectedBytes
     let capacity = result.status.isError || result.value.count <= 20 ? Int.max : min(inResponse, onCore)
-    var element = result.value.count <= capacity ? result.batchElement : []
-    if element.isEmpty || element.count > capacity {
-      element = OperationResult(onCore < inResponse ? .overloaded : .batchAnswerTooLarge).batchElement
+    if !add(result, at: index, capacity: capacity) {
+      add(OperationResult(onCore < inResponse ? .overloaded : .batchAnswerTooLarge), at: index)
     }
-    elements[index] = element
-    bytes += element.count
-    context.collectedBytes += element.count
-    missing -= 1
-    guard missing == 0 else { return }
-    context.collectedBytes -= bytes
-    finish(context.configuration.batchResponse(elements), &context)
+    context.collectedBytes += (isComplete ? 0 : byteCount) - before
+    return isComplete ? finish(context.configuration) : nil
   }
 }

@@ -42,18 +42,20 @@ extension RequestTask where Self: HTTPTask {
 
   /// Submits one of many operations, which are queued however busy their cores are. One that is pending counts in the
   /// connection's `elements` until `didReceiveElement`.
-  func submit(_ operation: Operation, element: Int, _ context: inout some TaskHost) -> OperationResult? {
+  func submit(_ operation: UnsafePointer<Operation>, element: Int, _ context: inout some TaskHost) -> OperationResult? {
     let client = context.findConnection(connection)
-    return withUnsafePointer(to: operation) { operation in
-      let destination = Destination(rawValue: context.destination(of: operation))
-      if destination.rawValue < 0, operation.pointee.kind.isWrite {
-        client?.pointee.noteRelayed(operation.pointee.key.hash)
-      }
-      return context.submit(operation, at: destination, over: client, mayQueue: true) {
-        client?.pointee.elements += 1
-        return target(element: element, &$0)
-      }
+    let destination = Destination(rawValue: context.destination(of: operation))
+    if destination.rawValue < 0, operation.pointee.kind.isWrite {
+      client?.pointee.noteRelayed(operation.pointee.key.hash)
     }
+    return context.submit(operation, at: destination, over: client, mayQueue: true) {
+      client?.pointee.elements += 1
+      return target(element: element, &$0)
+    }
+  }
+
+  func submit(_ operation: Operation, element: Int, _ context: inout some TaskHost) -> OperationResult? {
+    withUnsafePointer(to: operation) { submit($0, element: element, &context) }
   }
 
   func didReceiveElement(_ context: inout some TaskHost) { context.findConnection(connection)?.pointee.elements -= 1 }

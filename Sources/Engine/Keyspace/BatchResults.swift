@@ -1,28 +1,98 @@
 import Basics
+import ServerWire
+import Wire
 
-extension OperationResult {
-  /// The JSON that stands for it in the response to a batch.
-  package var batchElement: [UInt8] {
-    var json = JSONWriter()
-    json.object {
-      $0.add("status", status.rawValue)
-      if staleness != .none { $0.add("stale", staleness.word.description) }
-      guard !status.isError else { return $0.add("detail", utf8: message.bytes) }
-      if hasRevision { $0.add("etag", revision) }
-      if isInLog || !value.isEmpty { $0.add(storedValue: value.bytes) }
-    }
-    return json.bytes
+/// Builds the JSON response to a batch in one buffer. Results may be added in any order.
+package struct BatchResults {
+  /// An opening bracket, and then the elements as they were added, each followed by a comma.
+  private var text = [UInt8(ascii: "[")]
+  /// By index, with the comma.
+  private var ranges: [Range<Int>]
+  private var added = 0
+  private var isInOrder = true
+
+  package init(count: Int) {
+    ranges = [Range<Int>](repeating: 0..<0, count: count)
+    text.reserveCapacity(64 * count)
   }
-}
 
-extension CoreConfiguration {
-  /// The response to a batch, given the JSON of each result.
-  package func batchResponse(_ elements: [[UInt8]]) -> [UInt8] {
+  /// Whether every operation has its result.
+  package var isComplete: Bool { added == ranges.count }
+  /// Bytes of the elements, without separators.
+  package var byteCount: Int { text.count - added - 1 }
+
+  /// Adds an operation's result, unless its JSON is longer than `capacity`.
+  @discardableResult
+  package mutating func add(_ result: OperationResult, at index: Int, capacity: Int = .max) -> Bool {
+    guard result.value.count <= capacity else { return false }
+    let start = text.count
+    append(result)
+    guard text.count - start - 1 <= capacity else {
+      text.removeLast(text.count - start)
+      return false
+    }
+    ranges[index] = start..<text.count
+    isInOrder = isInOrder && index == added
+    added += 1
+    return true
+  }
+
+  /// The response. Nothing can be added afterwards.
+  package mutating func finish(_ configuration: borrowing CoreConfiguration) -> [UInt8] {
     #if DEBUG
-      let elements = mutation == .answersBackwards ? elements.reversed() : elements
+      if configuration.mutation == .answersBackwards { (ranges, isInOrder) = (ranges.reversed(), false) }
     #endif
-    var json = JSONWriter()
-    json.array { for element in elements { $0.add(json: element) } }
-    return json.finish()
+    if !isInOrder {
+      let elements = exchange(&text, with: [UInt8(ascii: "[")])
+      text.reserveCapacity(elements.count + 1)
+      for range in ranges { text.append(contentsOf: elements[range]) }
+    }
+    if added > 0 { text.removeLast() }
+    appendJSON("]\n", to: &text)
+    return exchange(&text, with: [])
+  }
+
+  private mutating func append(_ result: OperationResult) {
+    let hasString = result.status.isError || result.isInLog || !result.value.isEmpty
+    withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 128) { buffer in
+      let start = buffer.baseAddress!
+      var end = Self.writeHead(of: result, to: start)
+      if !hasString {
+        end += Text.write("},", to: end)
+      } else if result.status.isError {
+        end += Text.write(",\"detail\":", to: end)
+      } else {
+        end += Text.write(",\"value\":", to: end)
+      }
+      text.append(contentsOf: UnsafeBufferPointer(start: start, count: end - start))
+    }
+    guard hasString else { return }
+    let value = result.status.isError ? result.message : result.value
+    if result.status.isError || value.bytes.isUTF8 {
+      appendJSONString(value, to: &text)
+    } else {
+      text.append(UInt8(ascii: "\""))
+      Base64.append(value, to: &text)
+      appendJSON("\",\"base64\":true", to: &text)
+    }
+    text.append(UInt8(ascii: "}"))
+    text.append(UInt8(ascii: ","))
+  }
+
+  /// Writes the members of bounded length, and returns their end.
+  private static func writeHead(
+    of result: OperationResult, to start: UnsafeMutablePointer<UInt8>
+  ) -> UnsafeMutablePointer<UInt8> {
+    var end = start + Text.write("{\"status\":", to: start)
+    end += Text.writeDecimal(UInt64(result.status.rawValue), to: end)
+    if result.staleness != .none {
+      end += Text.write(",\"stale\":\"", to: end)
+      end += Text.write(result.staleness.word, to: end)
+      end += Text.write("\"", to: end)
+    }
+    guard result.hasRevision, !result.status.isError else { return end }
+    end += Text.write(",\"etag\":\"", to: end)
+    end += Text.writeRevision(result.revision, to: end)
+    return end + Text.write("\"", to: end)
   }
 }

@@ -133,10 +133,11 @@ extension Keyspace {
   {
     // Replicated results have a lower size limit; see `Replicator.replicateResult`.
     let isRepeatable = operation.pointee.hasOptions && operation.pointee.options.idempotencyKey.count > 0
-    var left = isRepeatable ? shard.limits.copiedValue : min(shard.limits.batchAnswer, shard.limits.editedValue)
-    var parts: [[UInt8]] = []
-    for step in batch.results {
-      guard step.value.count <= left else { return nil }
+    let limit = isRepeatable ? shard.limits.copiedValue : min(shard.limits.batchAnswer, shard.limits.editedValue)
+    // The commas, the brackets and the line break.
+    let capacity = limit - batch.results.count - 3
+    var results = BatchResults(count: batch.results.count)
+    for (index, step) in batch.results.enumerated() {
       var result = step.status == .notFound ? OperationResult(.notFound) : OperationResult(status: step.status)
       if let revision = batch.keys[step.key].revision(after: step.changes) {
         result.hasRevision = true
@@ -144,10 +145,9 @@ extension Keyspace {
       }
       result.value = step.value
       result.isInLog = step.isRead
-      parts.append(result.batchElement)
-      left -= parts.last!.count + 1
+      guard results.add(result, at: index, capacity: capacity - results.byteCount) else { return nil }
     }
-    return left < 3 ? nil : shard.configuration.batchResponse(parts)
+    return results.finish(shard.configuration)
   }
 
   /// Writes the final state of the keys: values first, then removals, which cannot fail once space is reserved.

@@ -113,4 +113,12 @@ extension Scratch {
     let encoding = JSONEncoding(of: text)
     return encoding.part(of: text) ?? copy(encoding.decode(text))
   }
+
+  /// The UTF-8 of a JSON string: in place if it has no escapes, and otherwise in this memory. Nil if the value is no
+  /// string, or has a lone surrogate.
+  package mutating func string(_ value: JSONValue) -> UnsafeRawBufferPointer? {
+    if let contents = value.unescapedString { return contents }
+    let buffer = take(value.count).assumingMemoryBound(to: UInt8.self)
+    return value.string(to: buffer).map { UnsafeRawBufferPointer(start: buffer, count: $0) }
+  }
 }

@@ -87,6 +87,12 @@ package struct Shard: ~Copyable {
 
   // MARK: Memory of the store
 
+  /// Prefetches the slots of those keys that this core has, and then their records.
+  func prefetchKeys(_ hashes: ArraySlice<UInt64>) {
+    for hash in hashes where isHere(hash) { store.prefetchHome(of: hash) }
+    for hash in hashes where isHere(hash) { store.prefetchValue(of: hash) }
+  }
+
   /// Keeps a value in this core's log from being reused until `unpin`.
   @inline(__always)
   mutating func pin(_ value: UnsafeRawBufferPointer) -> Pin {

@@ -92,6 +92,18 @@ extension Store {
     }
   }
 
+  /// The second stage alone, for a key that this store has.
+  @inline(always)
+  func prefetchHome(of hash: UInt64) { prefetch(partition(hash).pointee.table.home(of: TableLayout.tag(hash))) }
+
+  /// The third stage alone, for a read.
+  @inline(always)
+  func prefetchValue(of hash: UInt64) {
+    var fetch = Fetch.none
+    begin(&fetch, hash, isWrite: false)
+    fetchRecord(&fetch)
+  }
+
   /// The slot that a hint is right about: the key's one.
   @inline(always)
   func slot(

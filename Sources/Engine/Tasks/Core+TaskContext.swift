@@ -26,6 +26,8 @@ extension Core: TaskContext {
   package func core(of partition: PartitionID) -> Int { shard.core(of: partition) }
   /// Whether too much mail is queued for a core.
   package func isOverloaded(_ core: Int) -> Bool { shard.isOverloaded(core) }
+  /// Loads the records of keys into the CPU cache, given their hashes.
+  package func prefetchKeys(_ hashes: ArraySlice<UInt64>) { shard.prefetchKeys(hashes) }
   /// Bytes of a partition's live records; nil if another core has it.
   package func liveBytes(of partition: Int) -> Int? {
     shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil

@@ -9,17 +9,14 @@ extension Operation {
       contentType = RecordContentType(code: ContentType.json)
       return
     }
-    let buffer = scratch.take(max(1, value.count)).assumingMemoryBound(to: UInt8.self)
-    guard var count = value.string(to: buffer) else {
-      throw Problem(.invalid, "A value contains an unpaired surrogate.")
+    guard let text = scratch.string(value) else { throw Problem(.invalid, "A value contains an unpaired surrogate.") }
+    guard isBase64 else {
+      (body, contentType) = (text, RecordContentType(code: ContentType.plainText))
+      return
     }
-    if isBase64 {
-      guard let decoded = Base64.decode(buffer, count) else {
-        throw Problem(.invalid, "A value is not base64 (RFC 4648).")
-      }
-      count = decoded
-    } else {
-      contentType = RecordContentType(code: ContentType.plainText)
+    let buffer = UnsafeMutableRawPointer(mutating: scratch.copy(text).baseAddress!).assumingMemoryBound(to: UInt8.self)
+    guard let count = Base64.decode(buffer, text.count) else {
+      throw Problem(.invalid, "A value is not base64 (RFC 4648).")
     }
     body = UnsafeRawBufferPointer(start: buffer, count: count)
   }

@@ -36,6 +36,8 @@ package protocol TaskContext: ~Copyable {
   func core(of partition: PartitionID) -> Int
   /// Whether too much mail is queued for a core.
   func isOverloaded(_ core: Int) -> Bool
+  /// Loads the records of keys into the CPU cache, given their hashes. Keys of other cores are skipped.
+  func prefetchKeys(_ hashes: ArraySlice<UInt64>)
   /// Bytes of a partition's live records; nil if another core has it.
   func liveBytes(of partition: Int) -> Int?
   /// Throws if a name is not valid for a map.

@@ -127,6 +127,12 @@ extension JSONValue {
     return bytes.next() < 0
   }
 
+  /// The bytes between the quotes, if this is a string without escapes.
+  package var unescapedString: UnsafeRawBufferPointer? {
+    guard text[start] == 0x22, kvd_find_byte(text + start + 1, count &- 2, 0x5C) == count &- 2 else { return nil }
+    return UnsafeRawBufferPointer(start: text + start + 1, count: count &- 2)
+  }
+
   /// Appends the meaning of this string to `output`, as UTF-8.
   ///
   /// - Returns: false, with `output` as it was, if this isn't a string or has a lone surrogate, which has no UTF-8.

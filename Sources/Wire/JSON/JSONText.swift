@@ -46,7 +46,8 @@ package enum JSONText {
   /// The offset after the valid string that begins at `start`.
   @inline(__always)
   static func skipString(_ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int) -> Int {
-    var i = start &+ 1
+    var i = plainEnd(text, start &+ 1, end)
+    if i < end, text[i] == 0x22 { return i &+ 1 }
     while i < end {
       while i &+ 8 <= end {
         let x = word(text, i)
