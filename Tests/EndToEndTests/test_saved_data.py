@@ -3,7 +3,6 @@
 import resource
 import shutil
 import signal
-import socket
 from contextlib import ExitStack
 
 import pytest
@@ -148,10 +147,9 @@ def test_a_node_saves_at_its_connection_limit(site):
     node, = site.start(0, every="1s", limits={"connections": 20})
     with node.connect() as writer, ExitStack() as stack:
         assert writer.call("PUT", "/k", b"v").status == 201
-        for _ in range(30):
-            stack.enter_context(socket.create_connection(node.address))
-        with node.connect() as excess:
-            assert excess.response("GET").status == 503
+        # One at a time, since the cores accept connections independently.
+        statuses = [stack.enter_context(node.connect()).call("GET", "/livez").status for _ in range(30)]
+        assert 503 in statuses
         until_saved(node)
         assert writer.call("PUT", "/last", b"v").status == 201
         stop([node])
