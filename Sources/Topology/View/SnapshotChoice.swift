@@ -160,7 +160,7 @@ package struct SnapshotChoice: Sendable {
     guard let own else { return nil }
     var offer = SnapshotOffer(own)
     offer.isForced = isForced
-    (offer.newest, offer.isConfirmed) = (newest.rank, newest.isConfirmed)
+    (offer.newest, offer.isConfirmed) = (newest.rank, newest.isConfirmed && disputed != newest.rank)
     offer.isWaiting = ownObstacle(now) != nil
     offer.isOutdated = own.known.generation > own.file.generation
     return offer
