@@ -38,7 +38,7 @@ extension EpollBackend {
   mutating func datagramsReady(_ data: UserData) {
     let state = common.datagrams[data.index]
     // Removed since the kernel said so, perhaps with a new user of the place.
-    guard state.pointee.generation == data.generation, state.pointee.descriptor >= 0 else { return }
+    guard data.matches(state.pointee.generation), state.pointee.descriptor >= 0 else { return }
     // Each socket is ready at most once in a turn, so the arena has room for all.
     let end = datagramsThisTurn + common.options.datagramsPerTurn
     while datagramsThisTurn < end && common.events.room > 0 {

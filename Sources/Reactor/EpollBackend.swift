@@ -27,6 +27,11 @@ struct EpollBackend: ~Copyable {
   /// Whether any of them is worth a turn of its own.
   private var hasAwaitedReport = false
   private var lastTurnOnlyReported = false
+  /// The loops whose epoll descriptors this one watches, and this loop's number among its host's.
+  var guests = GuestList<EpollBackend>()
+  var guestNumber: UInt8 = 0
+  /// Whether the host has found this loop's epoll descriptor readable.
+  private var isReadable = false
 
   private static var readyCapacity: Int { 256 }
   /// Connections accepted per turn and listener.
@@ -57,10 +62,27 @@ struct EpollBackend: ~Copyable {
 
   // MARK: A turn
 
-  /// See `Loop.poll`.
-  mutating func poll(deadline: UInt64) -> Int {
+  /// See `Loop.wait`. Guests collect their events when their owners take them.
+  mutating func wait(deadline: UInt64) {
+    var deadline = deadline
+    guests.visit { deadline = $0.pointee.hasEvents ? 0 : min(deadline, $0.pointee.common.nextRetry) }
+    collect(deadline: deadline)
+    guests.visit { $0.pointee.common.waker.awake() }
+  }
+
+  var hasEvents: Bool {
+    guard guestNumber != 0 else { return common.events.count > 0 }
+    return isReadable || hasAwaitedReport || handled < readyCount
+      || common.nextRetry != .max && Clock.monotonic() >= common.nextRetry
+  }
+
+  mutating func takeEvents() -> Int {
+    if guestNumber != 0 { collect(deadline: 0) }
+    return common.takeEvents()
+  }
+
+  private mutating func collect(deadline: UInt64) {
     common.events.startTurn()
-    common.statistics.turns &+= 1
     arenaUsed = 0
     datagramsThisTurn = 0
     let isAwaited = report()
@@ -69,18 +91,18 @@ struct EpollBackend: ~Copyable {
       // Handing these out before asking the kernel spares a call that would mostly find nothing; but never twice in a
       // row, or an owner that sends on every `.sent` would hear of nothing else.
       lastTurnOnlyReported = true
-      common.waker.awake()
-      return common.events.count
+      return common.waker.awake()
     }
     lastTurnOnlyReported = false
-    if handled == readyCount { wait(deadline: isAwaited ? 0 : min(deadline, common.nextRetry)) }
+    if handled == readyCount, guestNumber == 0 || exchange(&isReadable, with: false) {
+      fetchReady(deadline: isAwaited ? 0 : min(deadline, common.nextRetry))
+    }
     common.waker.awake()
     retryAccepting()
     handleReady()
-    return common.events.count
   }
 
-  private mutating func wait(deadline: UInt64) {
+  private mutating func fetchReady(deadline: UInt64) {
     handled = 0
     readyCount = 0
     let capacity = Int32(Self.readyCapacity)
@@ -122,6 +144,8 @@ struct EpollBackend: ~Copyable {
       case UringOperation.receive.rawValue: socketReady(data, event.events)
       case UringOperation.accept.rawValue: accept(data.index)
       case UringOperation.datagram.rawValue: datagramsReady(data)
+      // The guest may have left since the kernel reported it.
+      case UringOperation.guest.rawValue: guests.find(data.guest)?.pointee.isReadable = true
       default: common.watchFired(data.index)
       }
     }
@@ -131,7 +155,7 @@ struct EpollBackend: ~Copyable {
     let slot = common.sockets.slot(at: data.index)
     let index = UInt32(truncatingIfNeeded: data.index)
     // Closed since the kernel said so, perhaps with a new user.
-    guard slot.pointee.generation == data.generation, slot.pointee.flags.contains(.open),
+    guard data.matches(slot.pointee.generation), slot.pointee.flags.contains(.open),
       !slot.pointee.flags.contains(.closing)
     else { return }
     let broken = EPOLLERR.rawValue | EPOLLHUP.rawValue
@@ -403,9 +427,7 @@ struct EpollBackend: ~Copyable {
   }
 
   private mutating func finishConnect(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32) {
-    var code: Int32 = 0
-    var size = socklen_t(MemoryLayout<Int32>.size)
-    getsockopt(slot.pointee.descriptor, SOL_SOCKET, SO_ERROR, &code, &size)
+    let code = slot.pointee.takeError()
     if code != 0 { return fail(slot, index, code) }
     slot.pointee.flags.remove(.connecting)
     common.events.append(.connected, slot, index)

@@ -79,6 +79,10 @@ struct EventBuffer: ~Copyable {
   let base: UnsafeMutablePointer<Event>
   let capacity: Int
   var count = 0
+  /// How many of the first events are completions of sends that nobody awaits. They can wait for a later turn.
+  var deferrable = 0
+  /// Whether the loop's owner has seen the events.
+  var isTaken = true
   /// Distinguishes this turn's chains from those of earlier turns.
   var turn: UInt32 = 1
   private let nowhere: UnsafeMutablePointer<UInt8>
@@ -98,7 +102,7 @@ struct EventBuffer: ~Copyable {
   @inline(__always) var room: Int { capacity &- count }
 
   mutating func startTurn() {
-    count = 0
+    (count, deferrable, isTaken) = (0, 0, false)
     turn &+= 1
   }
 

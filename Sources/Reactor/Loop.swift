@@ -25,7 +25,8 @@ import Glibc
 /// - `.ended` comes at most once. Sending may go on.
 /// - Received bytes are valid until the next `poll`. With `receive(_:into:)` the next ones go to memory of the owner's.
 ///
-/// A loop belongs to the thread that created it, and only that thread may call it. Other threads may use its `Waker`.
+/// A loop belongs to the thread that created it, unless it is the guest of another thread's loop (`admit`). Other
+/// threads may use its `Waker`.
 package struct Loop: ~Copyable {
   let uring: UnsafeMutablePointer<UringBackend>?
   let epoll: UnsafeMutablePointer<EpollBackend>?
@@ -78,8 +79,8 @@ package struct Loop: ~Copyable {
   /// - Returns: how many `events` there are now. It may be 0 before the deadline, if something happened that concerns
   ///   nobody or the kernel ended the wait early (EINTR).
   package mutating func poll(deadline: UInt64 = .max) -> Int {
-    if let uring { return uring.pointee.poll(deadline: deadline) }
-    return epoll!.pointee.poll(deadline: deadline)
+    wait(deadline: deadline)
+    return takeEvents()
   }
 
   /// Says that this thread is about to sleep in `poll`. Call it, then check every mailbox once more, and pass a

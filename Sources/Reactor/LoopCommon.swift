@@ -131,6 +131,13 @@ struct LoopCommon: ~Copyable {
     watches.deallocate()
   }
 
+  /// See `Loop.takeEvents`.
+  @inline(__always) mutating func takeEvents() -> Int {
+    statistics.turns &+= 1
+    events.isTaken = true
+    return events.count
+  }
+
   /// The slot of a socket that its owner hasn't closed.
   @inline(__always) func open(_ socket: SocketID) -> UnsafeMutablePointer<Slot> {
     guard let slot = sockets.find(socket), !slot.pointee.flags.contains(.closing) else {
@@ -193,7 +200,7 @@ struct LoopCommon: ~Copyable {
   /// once and make the loop spin.
   mutating func acceptFailed(_ listener: Int, _ code: Int32, now: UInt64) {
     switch code {
-    case ECONNABORTED, EINTR, EAGAIN: break
+    case ECONNABORTED, ECANCELED, EINTR, EAGAIN: break
     default:
       listeners[listener].retryAt = now &+ options.acceptRetry
       statistics.exhausted &+= 1

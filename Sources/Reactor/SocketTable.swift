@@ -160,6 +160,14 @@ extension Slot {
     self.body = iovec(iov_base: UnsafeMutableRawPointer(mutating: body), iov_len: bodyCount)
   }
 
+  /// Returns and clears the socket's pending error, such as the result of a non-blocking connect.
+  func takeError() -> Int32 {
+    var code: Int32 = 0
+    var size = socklen_t(MemoryLayout<Int32>.size)
+    getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &code, &size)
+    return code
+  }
+
   /// Bytes of the send that the kernel hasn't taken.
   @inline(__always) var unsent: Int { head.iov_len &+ body.iov_len }
 

@@ -42,7 +42,7 @@ extension UringBackend {
   @inline(never)
   mutating func datagramCompleted(_ data: UserData, _ result: Int32, _ flags: UInt32) {
     let state = common.datagrams[data.index]
-    precondition(state.pointee.generation == data.generation, "a completion for a datagram socket's former place")
+    precondition(data.matches(state.pointee.generation), "a completion for a datagram socket's former place")
     if flags & IORING_CQE_F_BUFFER != 0 {
       let id = Int(truncatingIfNeeded: flags >> 16)
       let buffers = datagrams[data.index]!

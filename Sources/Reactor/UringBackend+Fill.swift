@@ -25,7 +25,7 @@ extension UringBackend {
   func cancelReceive(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32) {
     slot.pointee.flags.insert(.cancelled)
     let operation: UringOperation = slot.pointee.flags.contains(.filling) ? .fill : .receive
-    submitCancel(UserData(operation, index, generation: slot.pointee.generation))
+    submitCancel(userData(operation, slot, index))
   }
 
   /// Receives from the socket when the next turn starts.
@@ -59,9 +59,10 @@ extension UringBackend {
   }
 
   private func armFill(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32) {
+    if isSuspended { return }
     let entry = entry()
     io_uring_prep_recv(entry, slot.pointee.descriptor, slot.pointee.target, slot.pointee.targetCount, 0)
-    entry.pointee.user_data = UserData(.fill, index, generation: slot.pointee.generation).rawValue
+    entry.pointee.user_data = userData(.fill, slot, index).rawValue
     slot.pointee.flags.remove(.cancelled)
     slot.pointee.flags.insert([.receiving, .filling])
     slot.pointee.inFlight &+= 1

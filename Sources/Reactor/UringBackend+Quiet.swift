@@ -16,22 +16,28 @@ extension UringBackend {
   ) {
     guard quietCount < quietCapacity, slot.pointee.unsent <= 1 << 30 else { return }
     entry.pointee.flags |= kvd_sqe_skip_success()
-    entry.pointee.msg_flags |= UInt32(MSG_DONTWAIT)
+    entry.pointee.msg_flags |= UInt32(MSG_DONTWAIT) | UInt32(MSG_WAITALL)
     slot.pointee.flags.insert(.quiet)
     quiet[quietCount] = index
     quietCount &+= 1
   }
 
-  /// Ends the quiet sends that were submitted and have no completion.
-  mutating func finishQuietSends() {
+  /// Clears the flag of the ring's quiet sends that have a completion. Returns whether all others are done.
+  func excludeIncompleteQuietSends() -> Bool {
     // What the kernel hasn't taken isn't sent, and a completion that found no room may be one of these.
-    guard io_uring_sq_ready(ring) == 0, !io_uring_cq_has_overflow(ring) else { return }
+    guard io_uring_sq_ready(ring) == 0, !io_uring_cq_has_overflow(ring) else { return false }
     let ready = kvd_cq_ready(ring)
     let head = kvd_cq_head(ring)
     for position in 0..<ready {
       let data = UserData(rawValue: kvd_cq_at(ring, head &+ position).pointee.user_data)
-      if data.operation == UringOperation.send.rawValue { slot(data).pointee.flags.remove(.quiet) }
+      guard data.operation == UringOperation.send.rawValue else { continue }
+      (data.guest == 0 ? slot(data) : guests[data.guest].pointee.slot(data)).pointee.flags.remove(.quiet)
     }
+    return true
+  }
+
+  /// Ends the quiet sends that are still flagged.
+  mutating func finishQuietSends() {
     for position in 0..<quietCount {
       let index = quiet[position]
       let slot = common.sockets.slot(at: Int(index))
@@ -39,5 +45,6 @@ extension UringBackend {
       sent(slot, index, Int32(truncatingIfNeeded: slot.pointee.unsent))
     }
     quietCount = 0
+    common.events.deferrable = common.events.count
   }
 }

@@ -1,27 +1,6 @@
 import CIOUring
 import Glibc
 
-/// The kinds of operations that complete.
-enum UringOperation: UInt64 {
-  case ignored = 0
-  case receive, send, connect, close, accept, watch, datagram, fill, alarm
-}
-
-/// The value that comes back with a completion: operation (8 bits), generation (32 bits), index (24 bits).
-struct UserData {
-  let rawValue: UInt64
-
-  @inline(__always) init(rawValue: UInt64) { self.rawValue = rawValue }
-
-  @inline(__always) init(_ operation: UringOperation, _ index: UInt32, generation: UInt32 = 0) {
-    rawValue = operation.rawValue << 56 | UInt64(generation) << 24 | UInt64(index)
-  }
-
-  @inline(__always) var operation: UInt64 { rawValue >> 56 }
-  @inline(__always) var generation: UInt32 { UInt32(truncatingIfNeeded: rawValue >> 24) }
-  @inline(__always) var index: Int { Int(truncatingIfNeeded: rawValue & 0xFF_FFFF) }
-}
-
 /// The loop on io_uring: multishot accepts and receives, provided buffers, and usually one `io_uring_enter` per turn.
 ///
 /// A slot stays in use until its last operation has completed. `Slot.inFlight` counts them, and `close` cancels them.
@@ -32,8 +11,16 @@ struct UserData {
 /// The ring belongs to the thread that created it (IORING_SETUP_SINGLE_ISSUER).
 struct UringBackend: ~Copyable {
   var common: LoopCommon
-  let ring: UnsafeMutablePointer<io_uring>
-  var buffers: BufferRing
+  /// The ring in use and its receive buffers: the host's while this loop is a guest, otherwise its own.
+  var ring: UnsafeMutablePointer<io_uring>
+  var buffers: UnsafeMutablePointer<BufferRing>
+  let own: (ring: UnsafeMutablePointer<io_uring>, buffers: UnsafeMutablePointer<BufferRing>)
+  var guests = GuestList<UringBackend>()
+  /// See `UserData.guest`.
+  var guestNumber: UInt8 = 0
+  /// While set, no operation that can wait is submitted.
+  var isSuspended = false
+  var armedWatches = 0
   /// One for each datagram socket, made with it and kept for the next one in its place.
   let datagrams: UnsafeMutablePointer<UnsafeMutablePointer<DatagramBuffers>?>
   /// The first of the slots to begin receiving from when the next turn starts, plus one; chained by `Slot.next`.
@@ -67,8 +54,9 @@ struct UringBackend: ~Copyable {
       throw .system("io_uring rejects a ring of receive buffers", -registered)
     }
     self.common = common
-    self.buffers = buffers
-    self.ring = ring
+    let ownBuffers = UnsafeMutablePointer<BufferRing>.allocate(capacity: 1)
+    ownBuffers.initialize(to: buffers)
+    (self.ring, self.buffers, own) = (ring, ownBuffers, (ring, ownBuffers))
     quietCapacity = ring.pointee.flags & IORING_SETUP_DEFER_TASKRUN != 0 ? options.events / 2 : 0
     quiet = .allocate(capacity: options.events / 2)
     alarmTime = .allocate(capacity: 1)
@@ -79,6 +67,7 @@ struct UringBackend: ~Copyable {
   }
 
   deinit {
+    precondition(guestNumber == 0 && guests.isEmpty, "the loop still shares a ring")
     // Nothing of the kernel's may refer to anyone's memory afterwards: cancel all and wait for it. What was queued but
     // not submitted never will be.
     var everything = io_uring_sync_cancel_reg()
@@ -89,6 +78,8 @@ struct UringBackend: ~Copyable {
     io_uring_get_events(ring)
     io_uring_queue_exit(ring)
     ring.deallocate()
+    buffers.deinitialize(count: 1)
+    buffers.deallocate()
     quiet.deallocate()
     alarmTime.deallocate()
     for index in 0..<common.datagrams.used {
@@ -100,23 +91,37 @@ struct UringBackend: ~Copyable {
 
   // MARK: A turn
 
-  /// See `Loop.poll`.
-  mutating func poll(deadline: UInt64) -> Int {
+  /// See `Loop.wait`.
+  @inline(__always)
+  mutating func wait(deadline: UInt64) {
     recycle()
-    if firstToReceive != 0 { startReceiving() }
-    common.events.startTurn()
-    common.statistics.turns &+= 1
-    let result = enter(deadline: min(deadline, common.nextRetry))
-    common.waker.awake()
+    var deadline = min(deadline, willWait())
+    guests.visit { deadline = min(deadline, $0.pointee.willWait()) }
+    let result = enter(deadline: deadline)
     switch -result {
     case ...0, ETIME, EINTR, EAGAIN, EBUSY, ENOMEM: break
     default: preconditionFailure("io_uring_enter: \(describe(errno: -result))")
     }
     gather()
-    retryAccepting()
-    if quietCount != 0 { finishQuietSends() }
+    let areQuietSendsDone = (quietCount != 0 || !guests.isEmpty) && excludeIncompleteQuietSends()
+    didWait(areQuietSendsDone)
+    guests.visit { $0.pointee.didWait(areQuietSendsDone) }
     translate()
-    return common.events.count
+  }
+
+  /// Returns the time until which this loop can wait.
+  @inline(__always)
+  private mutating func willWait() -> UInt64 {
+    if firstToReceive != 0 { startReceiving() }
+    if common.events.isTaken { common.events.startTurn() }
+    return common.nextRetry
+  }
+
+  @inline(__always)
+  private mutating func didWait(_ areQuietSendsDone: Bool) {
+    common.waker.awake()
+    retryAccepting()
+    if quietCount != 0 && areQuietSendsDone { finishQuietSends() }
   }
 
   /// Submits what is queued and waits for one completion, but not past the deadline.
@@ -145,21 +150,31 @@ struct UringBackend: ~Copyable {
     let ready = Int(kvd_cq_ready(ring))
     let head = kvd_cq_head(ring)
     var seen = 0
-    while seen < ready && common.events.room >= LoopCommon.eventsPerWatch {
+    while seen < ready {
       let completion = kvd_cq_at(ring, head &+ UInt32(truncatingIfNeeded: seen)).pointee
+      let data = UserData(rawValue: completion.user_data)
+      let isTaken =
+        data.guest == 0
+        ? complete(data, completion.res, completion.flags)
+        : guests[data.guest].pointee.complete(data, completion.res, completion.flags)
+      guard isTaken else { break }
       seen &+= 1
-      complete(UserData(rawValue: completion.user_data), completion.res, completion.flags)
     }
     // What found no room stays in the queue, and the next turn won't sleep.
     io_uring_cq_advance(ring, UInt32(truncatingIfNeeded: seen))
   }
 
   mutating func recycle() {
-    buffers.publish()
+    buffers.pointee.publish()
     for index in 0..<common.datagrams.used { datagrams[index]?.pointee.ring.publish() }
   }
 
   // MARK: Submissions
+
+  @inline(__always)
+  func userData(_ operation: UringOperation, _ slot: UnsafeMutablePointer<Slot>, _ index: UInt32) -> UserData {
+    UserData(operation, index, generation: slot.pointee.generation, guest: guestNumber)
+  }
 
   /// A free submission entry; if the queue is full, submits what is in it.
   @inline(__always) func entry() -> UnsafeMutablePointer<io_uring_sqe> {
@@ -177,6 +192,7 @@ struct UringBackend: ~Copyable {
 
   @inline(__always)
   func armReceive(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32, isMultishot: Bool = true) {
+    if isSuspended { return }
     let entry = entry()
     if isMultishot {
       io_uring_prep_recv_multishot(entry, slot.pointee.descriptor, nil, 0, 0)
@@ -185,16 +201,17 @@ struct UringBackend: ~Copyable {
     }
     entry.pointee.flags |= kvd_sqe_buffer_select()
     entry.pointee.buf_group = BufferRing.group
-    entry.pointee.user_data = UserData(.receive, index, generation: slot.pointee.generation).rawValue
+    entry.pointee.user_data = userData(.receive, slot, index).rawValue
     slot.pointee.flags.remove(.cancelled)
     slot.pointee.flags.insert(.receiving)
     slot.pointee.inFlight &+= 1
   }
 
-  /// Sends what is left of the slot's pieces.
+  /// Sends what is left of the slot's pieces. Without MSG_WAITALL, a send that is cancelled has sent nothing.
   @inline(__always)
   mutating func submitSend(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32, isAwaited: Bool = true) {
-    let flags = Int32(MSG_NOSIGNAL) | Int32(MSG_WAITALL)
+    if isSuspended { return }
+    let flags = Int32(MSG_NOSIGNAL)
     let entry = entry()
     if slot.pointee.body.iov_len == 0 {
       // The kernel counts one operation in 32 bits; the rest follows with the completion.
@@ -207,7 +224,7 @@ struct UringBackend: ~Copyable {
       message.pointee.msg_iovlen = 2
       io_uring_prep_sendmsg(entry, slot.pointee.descriptor, message, UInt32(bitPattern: flags))
     }
-    entry.pointee.user_data = UserData(.send, index, generation: slot.pointee.generation).rawValue
+    entry.pointee.user_data = userData(.send, slot, index).rawValue
     slot.pointee.inFlight &+= 1
     if !isAwaited { quieten(entry, slot, index) }
   }
@@ -215,7 +232,7 @@ struct UringBackend: ~Copyable {
   private func submitClose(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32) {
     let entry = entry()
     io_uring_prep_close(entry, slot.pointee.descriptor)
-    entry.pointee.user_data = UserData(.close, index, generation: slot.pointee.generation).rawValue
+    entry.pointee.user_data = userData(.close, slot, index).rawValue
     slot.pointee.inFlight &+= 1
   }
 
@@ -225,23 +242,29 @@ struct UringBackend: ~Copyable {
     entry.pointee.user_data = UserData(.ignored, 0).rawValue
   }
 
-  private func armAccept(_ index: Int) {
+  func armAccept(_ index: Int) {
+    common.listeners[index].retryAt = .max
+    if isSuspended { return }
     let entry = entry()
     io_uring_prep_multishot_accept(entry, common.listeners[index].descriptor, nil, nil, Int32(SOCK_CLOEXEC.rawValue))
-    entry.pointee.user_data = UserData(.accept, UInt32(index)).rawValue
+    entry.pointee.user_data = UserData(.accept, UInt32(index), guest: guestNumber).rawValue
     common.listeners[index].isArmed = true
-    common.listeners[index].retryAt = .max
   }
 
-  private func armWatch(_ index: Int) {
+  mutating func armWatch(_ index: Int) {
+    if isSuspended { return }
+    armedWatches += 1
     let entry = entry()
     io_uring_prep_poll_multishot(entry, common.watches[index].descriptor, UInt32(POLLIN))
-    entry.pointee.user_data = UserData(.watch, UInt32(index)).rawValue
+    entry.pointee.user_data = UserData(.watch, UInt32(index), guest: guestNumber).rawValue
   }
 
   // MARK: Completions
 
-  private mutating func complete(_ data: UserData, _ result: Int32, _ flags: UInt32) {
+  /// Returns false, and does nothing, if the turn has no room for more events.
+  @inline(__always)
+  private mutating func complete(_ data: UserData, _ result: Int32, _ flags: UInt32) -> Bool {
+    guard common.events.room >= LoopCommon.eventsPerWatch else { return false }
     switch data.operation {
     case UringOperation.receive.rawValue: received(data, result, flags)
     case UringOperation.send.rawValue: sent(slot(data), UInt32(truncatingIfNeeded: data.index), result)
@@ -251,17 +274,20 @@ struct UringBackend: ~Copyable {
     case UringOperation.fill.rawValue: filled(data, result)
     case UringOperation.datagram.rawValue: datagramCompleted(data, result, flags)
     case UringOperation.watch.rawValue:
-      common.watchFired(data.index)
-      if flags & IORING_CQE_F_MORE == 0 { armWatch(data.index) }
+      if result != -ECANCELED { common.watchFired(data.index) }
+      guard flags & IORING_CQE_F_MORE == 0 else { break }
+      armedWatches -= 1
+      armWatch(data.index)
     case UringOperation.alarm.rawValue: alarm = .max
     default: break  // a cancel's own result says nothing that its target's doesn't
     }
+    return true
   }
 
   /// The slot of an operation; it can't have been given back before the operation's last completion.
   @inline(__always) func slot(_ data: UserData) -> UnsafeMutablePointer<Slot> {
     let slot = common.sockets.slot(at: data.index)
-    precondition(slot.pointee.generation == data.generation, "a completion for a slot's former user")
+    precondition(data.matches(slot.pointee.generation), "a completion for a slot's former user")
     return slot
   }
 
@@ -276,10 +302,10 @@ struct UringBackend: ~Copyable {
     let isHeard = slot.pointee.flags.isDisjoint(with: [.closing, .failed])
     if flags & IORING_CQE_F_BUFFER != 0 {
       let id = Int(truncatingIfNeeded: flags >> 16)
-      buffers.give(id)
+      buffers.pointee.give(id)
       if result > 0 && isHeard {
         common.events.append(
-          .received, slot, index, bytes: UnsafePointer(buffers.buffer(id)),
+          .received, slot, index, bytes: UnsafePointer(buffers.pointee.buffer(id)),
           length: UInt32(bitPattern: result))
       }
     }
@@ -293,7 +319,7 @@ struct UringBackend: ~Copyable {
     case 0:
       if slot.pointee.flags.isDisjoint(with: [.closing, .failed, .ended]) { common.events.append(.ended, slot, index) }
       slot.pointee.flags.insert(.ended)
-    case ENOBUFS: buffers.grow()
+    case ENOBUFS: buffers.pointee.grow()
     case ECANCELED, EINTR, EAGAIN: break
     default: fail(slot, index, code)
     }
@@ -329,7 +355,7 @@ struct UringBackend: ~Copyable {
       } else {
         submitSend(slot, index)
       }
-    } else if result == -EAGAIN || result == -EINTR {
+    } else if result == -EAGAIN || result == -EINTR || result == -ECANCELED {
       submitSend(slot, index)
     } else {
       slot.pointee.flags.remove(.sending)
@@ -341,9 +367,12 @@ struct UringBackend: ~Copyable {
     let slot = slot(data)
     let index = UInt32(truncatingIfNeeded: data.index)
     slot.pointee.inFlight &-= 1
+    // The handshake goes on in the kernel, and `resume` waits for it with a poll, whose result is positive.
+    if result == -ECANCELED && isSuspended { return settle(slot, index) }
     slot.pointee.flags.remove(.connecting)
-    if result < 0 {
-      fail(slot, index, -result)
+    let code = result > 0 ? slot.pointee.takeError() : -result
+    if code != 0 {
+      fail(slot, index, code)
     } else if !slot.pointee.flags.contains(.closing) {
       common.events.append(.connected, slot, index)
     }
@@ -397,7 +426,7 @@ struct UringBackend: ~Copyable {
     for index in 0..<common.listenerCount where !common.listeners[index].isStopping {
       common.listeners[index].isStopping = true
       if common.listeners[index].isArmed {
-        submitCancel(UserData(.accept, UInt32(index)))
+        submitCancel(UserData(.accept, UInt32(index), guest: guestNumber))
       } else {
         Glibc.close(common.listeners[index].descriptor)
         common.listeners[index].descriptor = -1
@@ -420,8 +449,9 @@ struct UringBackend: ~Copyable {
     let entry = entry()
     io_uring_prep_connect(
       entry, descriptor, SocketTable.scratch(slot).assumingMemoryBound(to: sockaddr.self), socklen_t(address.count))
-    entry.pointee.user_data = UserData(.connect, index, generation: slot.pointee.generation).rawValue
+    entry.pointee.user_data = userData(.connect, slot, index).rawValue
     slot.pointee.inFlight &+= 1
+    if isSuspended { submitCancel(userData(.connect, slot, index)) }
     return SocketID(index: index, generation: slot.pointee.generation)
   }
 
