@@ -27,11 +27,11 @@ struct Server {
     let descriptors = DescriptorLimit.raise()
     let connections = connectionLimit(descriptors, logger)
     warnOfMemory(logger)
-    let plan = MemoryPlan(memory: settings.memory, cores: settings.cores)
+    let plan = MemoryPlan(memory: settings.memory, settings.layout)
     let memory = try MemoryRegion.reserve(plan.count, hugePages: 0..<(settings.hugePages ? plan.extentsStart : 0))
     let listener = try Listener.listen(on: settings.http, shared: settings.cores > 1)
     let peers = try PeerSockets.listen(settings)
-    peers.listener.limitUnsent(to: CoreThread.unsentOfLink)
+    peers.listener.limitUnsent(to: CoreDriver.unsentOfLink)
     let address = listener.address
     let peerAddress = peers.listener.address
     let shared = SharedState(settings: settings, log: log, backend: backend.backend, connectionLimit: connections)
@@ -39,11 +39,15 @@ struct Server {
     let id = NodeID(high: shared.nodeID.0, low: shared.nodeID.1)
     let control = settings.controlPlane(id: id, http: address, peer: peerAddress)
     shared.publish(ClusterView(control))
+    var listeners: [Int: Handover<Listener>] = [:]
+    for core in settings.layout.httpCores.dropFirst() {
+      listeners[core] = Handover(try Listener.another(like: listener))
+    }
+    listeners[settings.layout.httpCores.lowerBound] = Handover(listener)
     for core in 1..<max(1, settings.cores) {
-      let another = try Listener.another(like: listener)
       let anotherPeer = try Listener.another(like: peers.listener)
-      anotherPeer.limitUnsent(to: CoreThread.unsentOfLink)
-      try shared.start(core: core, http: another, peer: anotherPeer)
+      anotherPeer.limitUnsent(to: CoreDriver.unsentOfLink)
+      try shared.start(core: core, http: listeners[core], peer: anotherPeer)
     }
     if settings.cores > 1 { peers.listener.steerBySourcePort(cores: settings.cores) }
     logger.info(
@@ -52,6 +56,7 @@ struct Server {
         "type": "STARTED", "name": "\(settings.name)", "version": "\(productVersion)",
         "io": "\(backend.backend.rawValue)",
         "reason": "\(backend.reason)", "cores": "\(settings.cores)", "memory": "\(settings.memory)",
+        "shards": "\(settings.layout.shards)",
       ])
     if settings.access.tokenFile == nil {
       logger.info(
@@ -64,7 +69,7 @@ struct Server {
       control, settings: settings.node, disk: disk?.inventory, seed: .random(in: 0 ... .max), now: Clock.monotonic())
     try ServiceNotifier.start(shared)
     logger.info("listening", metadata: ["http": "\(address)", "peer": "\(peerAddress)"])
-    try shared.runFirst(http: listener, peers: peers, node, disk: disk, signals)
+    try shared.runFirst(http: listeners[0], peers: peers, node, disk: disk, signals)
     shared.join()
     let discarded = shared.keysAtEnd.load(ordering: .acquiring)
     if node.ending == .stopped(discardsData: true), discarded > 0 {
@@ -125,41 +130,5 @@ extension Server {
         metadata: ["connections": "\(possible)", "files": "\(descriptors.count)"])
     }
     return min(wanted, possible)
-  }
-}
-
-/// How the reservation is divided: first every core's zone for tables and small records, then every core's zone for
-/// large values. Address space that isn't used costs nothing.
-struct MemoryPlan {
-  private let cores: Int
-  private let recordBytes: Int
-  private let extentBytes: Int
-
-  init(memory: Int, cores: Int) {
-    let area = MemoryRegion.alignment
-    let share = memory / cores
-    self.cores = cores
-    // Twice what a core may use, since a run of pages takes an aligned hole of up to twice its size. Otherwise values
-    // of an unlucky size would find no room long before the limit. Positions address 512 GiB.
-    let space = (512 << 30) / cores
-    recordBytes = (min(max(2 * share, min(2 * memory, space / 3)), space / 8 * 5) + area) / area * area
-    // A core may receive the large values of all others, and each may take twice its size in address space.
-    let most = (space - recordBytes) / area * area
-    extentBytes = min(most, (2 * (share + memory) + area) / area * area)
-  }
-
-  /// Bytes that one core may use at most.
-  var mostPerCore: Int { recordBytes / 2 }
-
-  /// Where the zones for large values begin, and where all end.
-  var extentsStart: Int { recordBytes * cores }
-  var count: Int { (recordBytes + extentBytes) * cores }
-
-  /// A core's zone for tables and small records.
-  func records(_ core: Int) -> Range<Int> { core * recordBytes..<(core + 1) * recordBytes }
-
-  /// A core's zone for large values.
-  func extents(_ core: Int) -> Range<Int> {
-    extentsStart + core * extentBytes..<extentsStart + (core + 1) * extentBytes
   }
 }

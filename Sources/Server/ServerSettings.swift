@@ -11,6 +11,8 @@ package struct ServerSettings {
   var peer: SocketAddress
   var name: String
   var cores: Int
+  var layout: CoreLayout
+  var threads: ThreadScaler.Policy
   var io: ReactorProbe.Preference
   var memory: Int
   var eviction: Eviction
@@ -33,7 +35,7 @@ package struct ServerSettings {
   /// The settings' names, as on the command line and in the file.
   static let names =
     ["http", "peer", "name", "cores", "io", "memory", "evict", "huge-pages", "log-level", "log", "restore"]
-    + ["data-dir", "snapshot-every"]
+    + ["data-dir", "snapshot-every", "shards", "threads"]
     + ClusterOptions.names
     + AccessOptions.names
     + TLSOptions.names
@@ -55,6 +57,9 @@ package struct ServerSettings {
     }
     name = try ServerSettings.name(values["name"] ?? ServerSettings.hostName)
     cores = try ServerSettings.cores(values["cores"], memory: values["memory"])
+    layout = try ServerSettings.layout(shards: values["shards"], cores: cores)
+    threads = try ServerSettings.choice(
+      values["threads"] ?? "auto", "threads", [("auto", .auto), ("all", .all)], others: [("stress", .stress)])
     cluster = try ClusterOptions(values, peer: peer)
     access = try AccessOptions(values, keys: cluster.keys)
     tls = try TLSOptions(values, keys: cluster.keys)
@@ -142,6 +147,15 @@ package struct ServerSettings {
       throw SettingError(sentence: "--cores takes a number from 1 to \(maximumCores), not \"\(text)\".")
     }
     return count
+  }
+
+  /// More shards than cores are no error, since one configuration may serve machines of different sizes.
+  private static func layout(shards text: String?, cores: Int) throws(SettingError) -> CoreLayout {
+    guard let text else { return CoreLayout(cores: cores) }
+    guard let count = Int(text), count >= 1, count <= maximumCores else {
+      throw SettingError(sentence: "--shards takes a number from 1 to \(maximumCores), not \"\(text)\".")
+    }
+    return CoreLayout(cores: cores, shards: count)
   }
 
   /// As many cores as there are, but fewer where each would have too little of the memory.

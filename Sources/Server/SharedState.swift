@@ -37,6 +37,7 @@ final class SharedState: @unchecked Sendable {
   let clockOffset = Atomic<Int64>(Int64((Clock.realtime() - Clock.monotonic()) / 1_000_000))
   let reports: CoreReports
   let health: CoreHealth
+  let placement: CorePlacement
   /// Core 0's ends of new internal connections.
   private let internalConnections = Mutex<[Int32]>([])
   /// The node ends at once: what is in flight isn't finished.
@@ -58,6 +59,7 @@ final class SharedState: @unchecked Sendable {
     self.connectionLimit = connectionLimit
     reports = CoreReports(cores: settings.cores)
     health = CoreHealth(cores: settings.cores)
+    placement = CorePlacement(cores: settings.cores)
     var random = SystemRandomNumberGenerator()
     nodeID = (random.next(), random.next())
   }
@@ -83,18 +85,32 @@ final class SharedState: @unchecked Sendable {
     let page = BrowserPage.dashboard()
     let keys = KeyRing(settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) })
     let budget = AtomicMemoryBudget(bytes: settings.memory)
-    let quota = MemoryQuota(budget, cores: count, share: settings.memory / count, ceiling: plan.mostPerCore)
+    let layout = settings.layout
+    let share = settings.memory / layout.shards
+    let quota = MemoryQuota(budget, cores: layout.shards, share: share, ceiling: plan.mostPerCore)
+    let staging = StagingBudget(
+      beyond: settings.eviction == .none ? budget : AtomicMemoryBudget(bytes: 0), memory: settings.memory,
+      largestValue: limits.value)
+    let stagingQuota = MemoryQuota(
+      staging, cores: max(1, count - layout.shards), share: settings.memory / count, ceiling: plan.mostPerCore)
     for core in 0..<count {
+      let isShard = core < layout.shards
       var configuration = CoreConfiguration(
-        index: core, count: count, limits: limits, name: settings.name, version: productVersion,
+        index: core, count: count, limits: layout.limits(of: core, limits), name: settings.name,
+        version: productVersion,
         logLevel: settings.logLevel, eviction: settings.eviction, memory: base, memoryCount: plan.count,
-        memoryRange: plan.records(core), extents: plan.extents(core), memoryLimit: settings.memory / count,
+        memoryRange: plan.records(core), extents: plan.extents(core),
+        memoryLimit: isShard ? share : settings.memory / count,
         nodeID: nodeID)
-      configuration.memoryQuota = count > 1 ? quota : nil
+      configuration.shardCount = layout.shards
+      configuration.extentEnds = (0..<count).map { plan.extents($0).upperBound }
+      configuration.memoryQuota = count == 1 ? nil : isShard ? quota : stagingQuota
       configuration.keys = keys
       configuration.page = page
       configuration.access = settings.access.table
-      if settings.tls.isEnabled { configuration.externalMetrics = { [tls] in tls.metricsText() } }
+      configuration.externalMetrics = { [tls, placement, hasTLS = settings.tls.isEnabled] in
+        placement.metricsText() + (hasTLS ? tls.metricsText() : "")
+      }
       configurations.append(configuration)
     }
   }
@@ -102,14 +118,14 @@ final class SharedState: @unchecked Sendable {
   /// Gives bytes of the reservation back to the kernel.
   func discard(_ range: Range<Int>) { MemoryRegion.discard(base!, range) }
 
-  /// Runs a core on a thread of its own.
-  func start(core: Int, http: consuming Listener, peer: consuming Listener) throws {
-    let http = Handover(http)
+  /// Starts a core's thread.
+  func start(core: Int, http: Handover<Listener>?, peer: consuming Listener) throws {
     let peer = Handover(peer)
     let thread = try Thread.start(name: "kvd-core-\(core)") { [self] in
       do {
-        var thread = try coreThread(core)
-        thread.run(http: http.take(), peer: peer.take())
+        var driver = try makeDriver(core)
+        driver.listen(http: http, peer: peer.take())
+        LoopThread.run(driver, self)
       } catch {
         writeError("kvd: core \(core): \(error)\n")
         exit(1)
@@ -120,14 +136,15 @@ final class SharedState: @unchecked Sendable {
 
   /// Runs the first core on this thread; it also gets the signals.
   func runFirst(
-    http: consuming Listener, peers: consuming PeerSockets, _ node: Node, disk: DiskThread?,
+    http: Handover<Listener>?, peers: consuming PeerSockets, _ node: Node, disk: DiskThread?,
     _ signals: borrowing SignalSource
   ) throws {
-    var thread = try coreThread(0)
-    thread.add(signals)
+    var driver = try makeDriver(0)
+    driver.add(signals)
     let peer = peers.listener
-    try thread.take(node, disk: disk, peers.datagrams)
-    thread.run(http: http, peer: peer)
+    try driver.take(node, disk: disk, peers.datagrams)
+    driver.listen(http: http, peer: peer)
+    LoopThread.run(driver, self)
   }
 
   /// Waits for the other cores.
@@ -194,7 +211,9 @@ final class SharedState: @unchecked Sendable {
 
   /// Has all cores finish what is in flight and end; for core 0, in whose turn they are told.
   func stop(core: Int) {
-    if !isStopping.exchange(true, ordering: .acquiringAndReleasing) { wakeOthers(than: core) }
+    guard !isStopping.exchange(true, ordering: .acquiringAndReleasing) else { return }
+    placement.freeze()
+    wakeOthers(than: core)
   }
 
   /// Wakes every core but one.
@@ -202,11 +221,11 @@ final class SharedState: @unchecked Sendable {
     for (index, waker) in wakers.enumerated() where index != core { waker.wake() }
   }
 
-  private func coreThread(_ core: Int) throws -> CoreThread {
+  private func makeDriver(_ core: Int) throws -> CoreDriver {
     var options = LoopOptions(backend: backend)
     options.allowsFallback = settings.io == .auto
     options.connections = connectionLimit
-    return try CoreThread(
+    return try CoreDriver(
       shared: self, post: posts[core], configuration: configurations[core], options: options, waker: wakers[core])
   }
 }

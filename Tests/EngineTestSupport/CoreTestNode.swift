@@ -7,7 +7,7 @@ import Testing
 @testable import Topology
 @testable import Wire
 
-/// A node of one to three cores in this thread, with a clock, clients and mailboxes of its own: what `CoreThread` and
+/// A node of one to three cores in this thread, with a clock, clients and mailboxes of its own: what `CoreDriver` and
 /// the kernel are to the engine, but in an order that the test or a seed decides.
 ///
 /// It also checks what the engine owes its owner: one send at a time, nothing after `close`, no bytes after

@@ -12,10 +12,20 @@ extension Core {
   /// The next `count` bytes for `core` are in its mailbox.
   package mutating func posted(to core: Int, _ count: Int) { shard.outboxes[core].removeFirst(count) }
 
+  /// Executes the requests gathered so far, so that their mail can be delivered before the turn ends.
+  package mutating func prepareMail() {
+    runBatch()
+    // The receiver of a staged value claims its pages.
+    shard.store.updateQuota()
+  }
+
   /// Whether mail waits for any core.
-  package var hasMail: Bool {
-    for outbox in shard.outboxes where !outbox.isEmpty { return true }
-    return false
+  package var hasMail: Bool { nextRecipient(from: 0) != nil }
+
+  /// The first core from `start` on for which mail waits.
+  package func nextRecipient(from start: Int) -> Int? {
+    for core in start..<shard.outboxes.count where !shard.outboxes[core].isEmpty { return core }
+    return nil
   }
 
   /// Whole messages from another core's mailbox; they stay unchanged until this returns.
@@ -81,6 +91,7 @@ extension Core {
     case .awaitCopy: receiveCopyRequest(payload)
     case .copied: receiveCopied(payload)
     case .drained: links.drainedCores += 1
+    case .usage: shard.usage.receive(payload.load(as: UsageRelay.Counts.self))
     case .full: shard.noteFull(payload.load(as: NodeID.self), isMail: true)
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)

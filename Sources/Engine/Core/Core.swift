@@ -128,6 +128,7 @@ package struct Core: ~Copyable {
     flushDirty()
     if !connections.borrowers.isEmpty { connections.lendToBorrowers(&shard) }
     balanceMemory()
+    if shard.partitions.isEmpty { UsageRelay.endTurn(&shard) }
   }
 
   /// Answers the requests that were gathered, in their order.
@@ -149,6 +150,7 @@ package struct Core: ~Copyable {
   package var deadline: UInt64 {
     if shard.turn.hasMaintenance || samples.digests.part != nil { return 0 }
     var next = min(connections.deadline, tasks.deadline, operations.deadline(now: monotonic))
+    next = min(next, shard.usage.deadline)
     if tasks.areInUse { next = min(next, endpoints.deadline) }
     next = min(
       next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.waitDeadline, shutdown.deadline)

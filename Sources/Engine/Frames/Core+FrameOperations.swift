@@ -94,7 +94,7 @@ extension Core {
     }
     entry.pointee.core = Int32(truncatingIfNeeded: owner)
     let fetch = frames.fetches + frames.count
-    if owner == index {
+    if owner == index, operation.pointee.kind != .takeJob {
       shard.store.begin(fetch, operation.pointee.key.hash, isWrite: operation.pointee.kind != .get)
     } else {
       fetch.pointee.partition = nil

@@ -5,7 +5,8 @@ extension Core {
   /// Where an operation is executed, as `Destination.rawValue`.
   @inline(__always)
   package func destination(of operation: UnsafePointer<Operation>) -> Int {
-    shard.cluster.routes.isRouted ? routedPlace(operation) : shard.core(of: operation.pointee.key.partition)
+    shard.cluster.routes.isRouted || operation.pointee.kind == .takeJob
+      ? routedPlace(operation) : shard.core(of: operation.pointee.key.partition)
   }
 
   @inline(never)
@@ -13,7 +14,8 @@ extension Core {
     let partition = operation.pointee.key.partition
     // A node's ledgers and workers are its own, whoever owns the partitions, and it knows the ring by itself.
     switch operation.pointee.kind {
-    case .lost, .readRing, .takeJob, .summarize, .readMapSettings, .setMapSettings: return shard.core(of: partition)
+    case .takeJob: return index
+    case .lost, .readRing, .summarize, .readMapSettings, .setMapSettings: return shard.core(of: partition)
     default: break
     }
     let route = shard.cluster.routes.table[Int(partition.rawValue)]

@@ -144,13 +144,12 @@ extension Keyspace {
     operation.pointee.key = KeyRef.listing(map, key, PartitionID(listing.partition))
   }
 
-  /// Routes a job's completion to the partition it came from, and a waiting worker to its connection's core.
+  /// Routes a job's completion to the partition it came from. A waiting worker has no partition.
   private func placeJob(_ record: RecordView, _ operation: UnsafeMutablePointer<Operation>, _ shard: borrowing Shard) {
     switch operation.pointee.kind {
     case .finishJob:
       operation.pointee.key = KeyRef.listing(record.map, record.key, operation.pointee.options.minRevision.partition)
-    case .takeJob:
-      operation.pointee.key = KeyRef.listing(record.map, record.key, PartitionID(UInt16(shard.partitions.lowerBound)))
+    case .takeJob: operation.pointee.key = KeyRef.listing(record.map, record.key, PartitionID(0))
     case .send where operation.pointee.options.timeout == 0:
       operation.pointee.options.timeout = JobOptions.defaultTimeout
     default: break

@@ -181,10 +181,10 @@ package enum UsageFigure: String, CaseIterable {
     }
     switch self {
     case .memoryUsed: return UInt64(clamping: shard.store.usedBytes - shard.store.deadBytes)
-    case .memoryLimit: return UInt64(shard.configuration.memoryLimit)
-    case .reads: return requests(.get, .list)
-    case .writes: return requests(.put, .delete, .patch, .batch)
-    case .logRequests: return requests(.log)
+    case .memoryLimit: return UInt64(shard.configuration.dataLimit)
+    case .reads: return requests(.get, .list) + shard.usage.received.reads
+    case .writes: return requests(.put, .delete, .patch, .batch) + shard.usage.received.writes
+    case .logRequests: return requests(.log) + shard.usage.received.logRequests
     }
   }
 }

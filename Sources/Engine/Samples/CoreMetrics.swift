@@ -39,7 +39,7 @@ package struct CoreMetrics {
     set(.longestTurn, Int(shard.metrics.longestTurn))
     set(.keys, shard.store.count)
     set(.usedBytes, shard.store.usedBytes)
-    set(.limitBytes, shard.configuration.memoryLimit)
+    set(.limitBytes, shard.configuration.dataLimit)
     set(.liveBytes, shard.store.liveBytes)
     set(.deadBytes, shard.store.deadBytes)
     set(.expired, shard.store.expiredTotal)

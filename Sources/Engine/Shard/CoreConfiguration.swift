@@ -6,6 +6,8 @@ package struct CoreConfiguration {
   /// This core, and how many share the node.
   package var index: Int
   package var count: Int
+  /// How many cores, from the first, have partitions. The others only serve connections.
+  package var shardCount: Int
   package var limits: Limits
   package var name: String
   package var version: String
@@ -17,6 +19,8 @@ package struct CoreConfiguration {
   package var memoryCount: Int
   package var memoryRange: Range<Int>
   package var extents: Range<Int>?
+  /// Where the extents of each core end. By default they are adjacent and equal in size.
+  package var extentEnds: [Int]
   /// Bytes of it that are this core's share, and what lets it use the memory that others leave.
   package var memoryLimit: Int
   package var memoryQuota: MemoryQuota?
@@ -33,7 +37,9 @@ package struct CoreConfiguration {
   /// Returns further lines for `/metrics`, about parts of the node outside the engine.
   package var externalMetrics: (@Sendable () -> String)?
   /// Bytes of memory out of use that are kept from the kernel at most.
-  var surplusLimit: Int { max(32 << 20, memoryLimit / 8) }
+  var surplusLimit: Int { max(32 << 20, dataLimit / 8) }
+  /// This core's part of the node's memory for data. A core without partitions only stages values.
+  var dataLimit: Int { index < shardCount ? memoryLimit : 0 }
   #if DEBUG
     /// A planted bug, for tests of the simulator's checkers.
     package var mutation: ReplicationMutation?
@@ -46,6 +52,9 @@ package struct CoreConfiguration {
   ) {
     self.index = index
     self.count = count
+    shardCount = count
+    let own = extents ?? memoryRange
+    extentEnds = (0..<count).map { own.upperBound + ($0 - index) * own.count }
     self.limits = limits
     self.name = name
     self.version = version

@@ -22,6 +22,8 @@ enum MailKind: UInt32 {
   case copied
   /// The sender is shutting down and has no clients left: its index.
   case drained
+  /// Requests that a core without partitions has served: `UsageRelay.Counts`.
+  case usage
   /// A node's memory is full: its `NodeID`.
   case full
   /// Clients of the sender have hung up: see `HangUps`.

@@ -19,6 +19,7 @@ package struct Shard: ~Copyable {
   var outboxes: [Outbox]
   var pages = PagePool()
   var fullNodes = FullNodes()
+  var usage = UsageRelay()
   /// The node is stopping: it accepts no connections, and nothing starts to wait.
   var isShuttingDown = false
 
@@ -27,7 +28,7 @@ package struct Shard: ~Copyable {
     self.configuration = configuration
     store = Store(
       processBase: configuration.memory, processBytes: configuration.memoryCount, range: configuration.memoryRange,
-      partitions: Shard.partitions(of: configuration.index, count: configuration.count),
+      partitions: Shard.partitions(of: configuration.index, count: configuration.shardCount),
       settings: StoreSettings(
         memory: configuration.memoryLimit, eviction: configuration.eviction, maximumValue: configuration.limits.value,
         extents: configuration.extents, geometry: configuration.storeGeometry, quota: configuration.memoryQuota))
@@ -55,9 +56,9 @@ package struct Shard: ~Copyable {
 
   // MARK: Partitions
 
-  /// The partitions of a core: a contiguous range, as equal in size as possible.
+  /// The partitions of a core: a contiguous range, as equal in size as possible. Empty beyond `count` shards.
   static func partitions(of core: Int, count: Int) -> Range<Int> {
-    (core * partitionCount / count)..<((core + 1) * partitionCount / count)
+    (min(core, count) * partitionCount / count)..<(min(core + 1, count) * partitionCount / count)
   }
 
   @inline(__always) var partitions: Range<Int> {
@@ -66,7 +67,7 @@ package struct Shard: ~Copyable {
 
   /// The core that has a partition.
   @inline(__always) func core(of partition: PartitionID) -> Int {
-    coreCount == 1 ? 0 : ((Int(partition.rawValue) + 1) * coreCount - 1) / partitionCount
+    ((Int(partition.rawValue) &+ 1) &* configuration.shardCount &- 1) / partitionCount
   }
 
   /// Whether this core has the partition of a key's hash.
@@ -118,9 +119,7 @@ package struct Shard: ~Copyable {
   /// Returns pages of other cores that this core's store no longer needs.
   mutating func releaseForeign() {
     for range in store.takeForeignFrees() {
-      // The extents of the cores are adjacent in the reservation; see `CoreConfiguration.extents`.
-      let extents = configuration.extents ?? configuration.memoryRange
-      let owner = (range.lowerBound - (extents.lowerBound - index * extents.count)) / extents.count
+      let owner = configuration.extentEnds.firstIndex { range.lowerBound < $0 }!
       outboxes[owner].post(.release, MailRange(offset: range.lowerBound, count: range.count))
     }
   }

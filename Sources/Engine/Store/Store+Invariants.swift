@@ -25,7 +25,7 @@ extension Store {
     }
     let indexed = (0..<partitionTotal).reduce(0) { $0 + indexes[$1].pages }
     if indexed != indexPages { return "\(indexed) pages of indexes, counted \(indexPages)" }
-    let earliest = (0..<partitionTotal).map { due[dueLeaves + $0] }.min()
+    let earliest = (0..<partitionTotal).map { due[dueLeaves + $0] }.min() ?? .max
     return earliest == due[1] ? nil : "the tournament's minimum is \(due[1])"
   }
 

@@ -52,7 +52,7 @@ extension Store {
       if reclaimed < 0 {
         barrenUntil = deadBytes + sharePages << PageAllocator.pageShift / 1024
         vainSince = time
-        return 64 * partitionTotal
+        return 64 * max(partitionTotal, 1)
       }
       hasReclaimed = false
     }

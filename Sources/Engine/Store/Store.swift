@@ -204,13 +204,13 @@ package struct Store: ~Copyable {
     processBase: UnsafeMutableRawPointer, processBytes: Int, range: Range<Int>, partitions owned: Range<Int>,
     settings: StoreSettings
   ) {
-    precondition(range.lowerBound >= 0 && range.upperBound <= processBytes && !owned.isEmpty)
+    precondition(range.lowerBound >= 0 && range.upperBound <= processBytes)
     base = processBase
     pages = PageZones(base: processBase, range: range, extents: settings.extents)
     processPages = processBytes >> PageAllocator.pageShift
     firstPartition = owned.lowerBound
     partitionTotal = owned.count
-    evicts = settings.eviction == .lru
+    evicts = settings.eviction == .lru && !owned.isEmpty
     maximumValue = settings.maximumValue
     limitPages = min(settings.memory, range.count + (settings.extents?.count ?? 0)) >> PageAllocator.pageShift
     sharePages = limitPages
@@ -223,8 +223,9 @@ package struct Store: ~Copyable {
     let usable = (limitPages - reservePages - copyPages) << PageAllocator.pageShift - owned.count * 1536
     mostAlive = usable / 20 * 17
     evictionBound = mostAlive
-    toldVictims = settings.memory / owned.count / 32
-    mostToleratedDead = max(Store.leastSegment, min(settings.memory / owned.count / 16, 4 * Store.leastSegment))
+    let perPartition = settings.memory / max(owned.count, 1)
+    toldVictims = perPartition / 32
+    mostToleratedDead = max(Store.leastSegment, min(perPartition / 16, 4 * Store.leastSegment))
     headroomPages = evicts ? min(limitPages / 32, 2 * PageAllocator.pages(settings.maximumValue)) : 0
     segmentLimit = pages.pageCount + processPages / PageAllocator.pages(largestShared) + 2
     segments = .allocate(capacity: segmentLimit)

@@ -68,7 +68,7 @@ extension Core {
     _ topic: JobTopic, _ target: Requester, _ none: OperationResult, for timeout: UInt64, wantsJSON: Bool
   ) {
     let token = operations.postponed.add(
-      target, .worker, .takeJob, shard.partition(0),
+      target, .worker, .takeJob, PartitionID(0),
       deadline: monotonicMilliseconds + max(timeout, JobTopic.pollInterval),
       now: monotonicMilliseconds, result: none)
     endpoints.addWorker(token, wantsJSON: wantsJSON, for: topic, &self)

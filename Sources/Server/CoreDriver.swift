@@ -10,12 +10,13 @@ import Topology
 import Wire
 
 /// One core at work: its loop and its engine, and nothing between them but translation. Events become calls of the
-/// engine, effects become calls of the loop.
-struct CoreThread: ~Copyable {
+/// engine, effects become calls of the loop. A `LoopThread` runs its turns.
+struct CoreDriver: ~Copyable {
   private let shared: SharedState
   private let post: CorePost
-  private let index: Int
-  private var loop: Loop
+  private let mailboxBytes: Int
+  let index: Int
+  var loop: Loop
   private var core: Core
   private var tls: TLSTransport
   private var isStopping = false
@@ -44,8 +45,10 @@ struct CoreThread: ~Copyable {
   private var forgetsAt: UInt64
   private static var startTime: UInt64 { 2_000_000_000 }
   private var stopDeadline = ShutdownDeadline()
-  private var timer = TurnTimer()
-  private var mailPoll = MailPoll()
+  /// When the next turn is due, even without events (monotonic nanoseconds).
+  var deadline: UInt64 = 0
+  /// The rounds of its thread in which its last turn began and ended.
+  var rounds: (begun: UInt64, ended: UInt64) = (0, 0)
   private var monitor = CoreMonitor()
 
   init(
@@ -53,8 +56,9 @@ struct CoreThread: ~Copyable {
   ) throws {
     self.shared = shared
     self.post = post
+    mailboxBytes = configuration.limits.mailbox
     index = configuration.index
-    forgetsAt = index == 0 ? Clock.monotonic() + CoreThread.startTime : .max
+    forgetsAt = index == 0 ? Clock.monotonic() + CoreDriver.startTime : .max
     loop = try Loop.make(options, waker: waker) {
       shared.log.write(.warning, "falling back to epoll", [("core", "\(configuration.index)"), ("reason", "\($0)")])
     }
@@ -74,28 +78,18 @@ struct CoreThread: ~Copyable {
     clusterDeadline = 0
   }
 
-  /// Serves until the node has stopped.
-  mutating func run(http: consuming Listener, peer: consuming Listener) {
-    loop.add(http, tag: 0)
-    loop.add(peer, tag: CoreThread.peerTag)
-    while !isDone { turn() }
-    shared.keysAtEnd.add(core.keyCount, ordering: .acquiringAndReleasing)
+  mutating func listen(http: Handover<Listener>?, peer: consuming Listener) {
+    if let http { loop.add(http.take(), tag: 0) }
+    loop.add(peer, tag: CoreDriver.peerTag)
   }
 
-  private mutating func turn() {
-    var deadline = min(core.deadline, min(stopDeadline.time, clusterDeadline))
-    if tls.isEnabled { deadline = min(deadline, tls.deadline) }
-    deadline = min(deadline, monitor.deadline)
-    if cluster != nil && hasNews { deadline = 0 }
-    if isStopping && isAccepting { deadline = core.closesIdle ? 0 : min(deadline, listenerDrain.deadline) }
-    let polls = mailPoll.begin() && deadline != 0
-    if polls { deadline = 0 }
-    if deadline != 0 && post.count > 1 {
-      loop.announceSleep()
-      if core.hasMail || post.hasMail { deadline = 0 }
-    }
-    let count = loop.poll(deadline: deadline)
-    if polls && count == 0 && !post.hasMail { mailPoll.yield() }
+  var keyCount: Int { core.keyCount }
+
+  /// Begins a turn with the loop's events.
+  ///
+  /// - Parameter readsMailboxes: whether cores on other threads may have sent mail.
+  mutating func beginTurn(readsMailboxes: Bool, _ timer: inout TurnTimer) {
+    let count = loop.takeEvents()
     let now = Clock.monotonic()
     timer.beginTurn(now: now)
     let offset = UInt64(truncatingIfNeeded: shared.clockOffset.load(ordering: .relaxed))
@@ -108,7 +102,12 @@ struct CoreThread: ~Copyable {
     } else {
       for position in 0..<count { take(loop.events + position) }
     }
-    if post.count > 1 { readMail() }
+    if readsMailboxes { readMail() }
+  }
+
+  /// Ends the turn. Its mail stays in the outboxes.
+  mutating func endTurn() {
+    let now = core.monotonic
     if shared.isStopping.load(ordering: .acquiring) { stop() }
     if core.connections.isSweepDue(now: now) { creditSendProgress(now) }
     core.endTurn()
@@ -120,20 +119,22 @@ struct CoreThread: ~Copyable {
     }
     if isLeaving, let departure = core.takeDeparture() { shared.report(.departure(departure), core: index) }
     if now >= clusterDeadline || (cluster != nil && shared.hasReports) { turnClusterUnlessAnswering(now) }
-    if post.count > 1 { sendMail() }
     if now >= forgetsAt {
       forgetsAt = .max
       ProgramPages.forget()
     }
     if core.wantsTurnEnd { core.turnEnded(monotonic: Clock.monotonic()) }
-    loop.recycle()
+    deadline = min(min(core.deadline, monitor.deadline), min(stopDeadline.time, clusterDeadline))
+    if tls.isEnabled { deadline = min(deadline, tls.deadline) }
+    if cluster != nil && hasNews { deadline = 0 }
+    if isStopping && isAccepting { deadline = core.closesIdle ? 0 : min(deadline, listenerDrain.deadline) }
   }
 
   /// Answers of this turn go out before the control plane takes its time; but a busy core has answers in every turn.
   @inline(never)
   private mutating func turnClusterUnlessAnswering(_ now: UInt64) {
     if clusterDue == 0 { clusterDue = now }
-    if core.wantsTurnEnd, now < clusterDue + CoreThread.clusterLeave {
+    if core.wantsTurnEnd, now < clusterDue + CoreDriver.clusterLeave {
       clusterDeadline = 0
     } else {
       clusterDue = 0
@@ -235,21 +236,6 @@ struct CoreThread: ~Copyable {
     shared.connections.add(1, ordering: .relaxed).newValue > shared.connectionLimit
   }
 
-  private mutating func readMail() {
-    for other in 0..<post.count where other != index {
-      let reader = post.reader(from: other)
-      while let message = reader.pointee.next() {
-        // Its sender may have acted by a newer view, and by a lease that began since this turn did. In this order: no
-        // core may meet a longer lease with older news of what it owns.
-        let lease = core.hasLease ? 0 : shared.leaseEnd.load(ordering: .acquiring)
-        if hasNewView { adoptView() }
-        if lease > 0, lease > Clock.monotonic() { core.renewLease(until: lease) }
-        core.receiveMail(message)
-      }
-      reader.pointee.release()
-    }
-  }
-
   /// Whether this core's own last turn left something for all cores to hear of.
   private var hasNews: Bool { hasNewView || (!isStopping && shared.isStopping.load(ordering: .relaxed)) }
 
@@ -323,22 +309,57 @@ struct CoreThread: ~Copyable {
     core.dialed(link, ConnectionID(index: UInt32(truncatingIfNeeded: socket.index), generation: socket.generation))
   }
 
+  // MARK: Mail
+
+  /// Whether a core on another thread has sent something.
+  var hasIncomingMail: Bool { post.hasMail }
+  var hasOutgoingMail: Bool { core.hasMail }
+
+  private mutating func readMail() {
+    for other in 0..<post.count where other != index {
+      let reader = post.reader(from: other)
+      while let message = reader.pointee.next() { receive(message) }
+      reader.pointee.release()
+    }
+  }
+
+  private mutating func receive(_ mail: UnsafeRawBufferPointer) {
+    // Its sender may have acted by a newer view, and by a lease that began since this turn did. In this order: no core
+    // may meet a longer lease with older news of what it owns.
+    let lease = core.hasLease ? 0 : shared.leaseEnd.load(ordering: .acquiring)
+    if hasNewView { adoptView() }
+    if lease > 0, lease > Clock.monotonic() { core.renewLease(until: lease) }
+    core.receiveMail(mail)
+  }
+
+  /// See `Core.prepareMail`.
+  mutating func prepareMail() { core.prepareMail() }
+
+  /// The first core from `start` on for which mail waits.
+  func nextRecipient(from start: Int) -> Int? { core.nextRecipient(from: start) }
+
+  /// Passes mail to a core of the same thread, whose turn has begun.
+  mutating func deliverMail(to other: inout CoreDriver) {
+    guard let mail = core.outbox(for: other.index, atMost: mailboxBytes) else { return }
+    other.receive(mail)
+    core.posted(to: other.index, mail.count)
+  }
+
   /// Bytes of mail that are moved into a mailbox at once.
   private static var mailPiece: Int { 32 << 10 }
 
-  private mutating func sendMail() {
-    for other in 0..<post.count where other != index {
-      guard let all = core.outbox(for: other, atMost: .max) else { continue }
-      let writer = post.writer(to: other)
-      writer.pointee.rewind(expecting: all.count)
-      while let mail = core.outbox(for: other, atMost: CoreThread.mailPiece) {
-        guard writer.pointee.write(mail.baseAddress!, count: mail.count) else { break }
-        core.posted(to: other, mail.count)
-      }
-      guard writer.pointee.publish() else { continue }
-      shared.wakers[other].wakeIfAsleep()
-      mailPoll.hasSent = true
+  /// Moves mail for a core of another thread into its mailbox. Returns whether there was room for any.
+  mutating func sendMail(to other: Int) -> Bool {
+    guard let all = core.outbox(for: other, atMost: .max) else { return false }
+    let writer = post.writer(to: other)
+    writer.pointee.rewind(expecting: all.count)
+    while let mail = core.outbox(for: other, atMost: CoreDriver.mailPiece) {
+      guard writer.pointee.write(mail.baseAddress!, count: mail.count) else { break }
+      core.posted(to: other, mail.count)
     }
+    guard writer.pointee.publish() else { return false }
+    shared.wakers[other].wakeIfAsleep()
+    return true
   }
 
   // MARK: The way down
@@ -397,7 +418,7 @@ struct CoreThread: ~Copyable {
   }
 
   /// All cores leave together: each may have work of the others until all have drained.
-  private var isDone: Bool {
+  var isDone: Bool {
     hasDrained && shared.drained.load(ordering: .acquiring) == post.count
   }
 }
