@@ -178,6 +178,8 @@ def main() -> int:
     for name in options.faults or CASES:
         with Network(4) as network:
             cluster = Cluster(network, "auto", cores=2)
+            # At this load the second thread would sleep, and stopping it would have no effect.
+            os.environ["KVD_THREADS"] = "all" if name.startswith("stuck-core-1") else "auto"
             try:
                 cells, has_recovered = measure(cluster, CASES[name], options.seconds)
                 print_row(name, *cells)

@@ -10,7 +10,9 @@ With three nodes they differ by some 3 %: how many requests share a turn depends
 import argparse
 import subprocess
 import tempfile
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 from harness import callgrind, clusters, machine, scripted, servers
@@ -22,6 +24,8 @@ PAGES = Load(workload="get", keys=800, connections=1, prefix=f"v1/logs/load?limi
 # Of keys that the counted node owns and two others copy: each client has one, in a partition of its own.
 OWNED = Load(workload="put", keys=1, connections=1)
 CLIENTS = 10
+# Of any keys, through one of three nodes, all of which are counted.
+REPLICATED = Load(workload="put", keys=10_000, pipeline=16)
 # What is measured, how often, and how many of them a request counts for.
 CASES = {
     "GET": (KEYS, 20_000, 1),
@@ -29,6 +33,7 @@ CASES = {
     "PUT": (KEYS.but(workload="put"), 20_000, 1),
     "PUT, 16 pipelined": (KEYS.but(workload="put", pipeline=16), 100_000, 1),
     "PUT, at its owner of three nodes": (OWNED, 30_000, 1),
+    "replicated PUT, 16 pipelined": (REPLICATED, 60_000, 1),
     "append to a log, 16 pipelined": (KEYS.but(workload="append", pipeline=16), 100_000, 1),
     f"message of a log, in pages of {PAGE}": (PAGES, 5000, PAGE),
     "realistic GET, pipelined": (scripted.realistic("GET"), 300, scripted.KEYS),
@@ -38,17 +43,17 @@ CASES = {
 }
 
 
-def alone(binary, counted):
+def alone(binary, counted, cores):
     """A node that is counted."""
     port, peer = machine.free_port(), machine.free_port()
-    command = [*counted, binary, "serve", "--io", "epoll", "--cores", "1", "--memory", "256MiB",
+    command = [*counted[0], binary, "serve", "--io", "epoll", "--cores", cores, "--memory", "256MiB",
                "--cluster", f"count-{port}", "--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peer}"]
     return servers.Server("kvd counted", command, port, peer_port=peer, ready="/readyz")
 
 
-def owner(binary, counted):
-    """Three nodes, the first of which is counted."""
-    return clusters.kvd_nodes(memory="256MiB", binary=binary, before=counted, options=["--io", "epoll"])
+def cluster(binary, counted, cores):
+    """Three nodes, the first of which are counted."""
+    return clusters.kvd_nodes(memory="256MiB", binary=binary, before=counted, options=["--io", "epoll"], threads=cores)
 
 
 def prepare(server, load, count):
@@ -64,7 +69,7 @@ def prepare(server, load, count):
         loads = [load.but(records=count // CLIENTS, prefix=server.prefix(True, after=100 * number))
                  for number in range(CLIENTS)]
     elif load.workload != "append":
-        fill(server, KEYS)
+        fill(server, KEYS.but(keys=load.keys))
 
     def run():
         with ThreadPoolExecutor(len(loads)) as clients:
@@ -73,15 +78,19 @@ def prepare(server, load, count):
     return run
 
 
-def profile(binary, load, count):
+def profile(binary, load, count, cores):
     """What each function of the server takes for one request, by name."""
-    with tempfile.TemporaryDirectory() as folder:
-        counter = callgrind.Counter(folder)
-        with (owner if load is OWNED else alone)(binary, counter.command) as server:
+    with ExitStack() as folders:
+        counters = [callgrind.Counter(folders.enter_context(tempfile.TemporaryDirectory()))
+                    for _ in range(3 if load is REPLICATED else 1)]
+        start = cluster if load is OWNED or load is REPLICATED else alone
+        with start(binary, [counter.command for counter in counters], cores) as server, ExitStack() as counting:
             run = prepare(server, load, count)
-            with counter.counts(server.pid):
-                run()
-        return {name: spent / count for name, spent in counter.functions().items()}
+            for counter, pid in zip(counters, server.pids):
+                counting.enter_context(counter.counts(pid))
+            run()
+        total = sum((counter.functions() for counter in counters), Counter())
+        return {name: spent / count for name, spent in total.items()}
 
 
 def readable(binary, folder):
@@ -105,6 +114,7 @@ def main():
     parser.add_argument("binary", nargs="+", help="of kvd")
     parser.add_argument("--case", default="", help="count only those whose name has this in it")
     parser.add_argument("--functions", type=int, default=0, metavar="N", help="list the N functions that differ most")
+    parser.add_argument("--cores", type=int, default=1, help="of each node")
     options = parser.parse_args()
     print(f"{'instructions for a':40}", *(f"{binary[-20:]:>20}" for binary in options.binary))
     with tempfile.TemporaryDirectory() as folder:
@@ -115,7 +125,7 @@ def main():
             profiles = []
             for copy in copies:
                 try:
-                    profiles.append(profile(copy, load, count))
+                    profiles.append(profile(copy, load, count, options.cores))
                 except LoadFailed:
                     profiles.append({})  # it can't be asked for that
             sums = [f"{sum(each.values()) / parts:,.0f}" if each else "-" for each in profiles]

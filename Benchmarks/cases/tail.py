@@ -19,8 +19,8 @@ LAYOUTS: dict[str, tuple[Load, Callable[[], Any], Callable[[], Any]]] = {
     "GET, 2 threads": (
         Load(), partial(servers.kvd, cores=2, on=CORES[2]), partial(clusters.null_threads, 2, 100, CORES[2])),
     "PUT, 3 nodes": (PUT, clusters.kvd_nodes, partial(clusters.null_nodes, passes_on=True)),
-    "PUT, 3 nodes with 2 threads": (
-        PUT, partial(clusters.kvd_nodes, threads=2), partial(clusters.null_nodes, passes_on=True)),
+    "PUT, 3 nodes with 8 cores": (
+        PUT, partial(clusters.kvd_nodes, threads=8), partial(clusters.null_nodes, passes_on=True)),
 }
 
 

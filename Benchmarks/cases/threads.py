@@ -1,7 +1,7 @@
 """kvd with one, two and eight threads, beside null with as many, Valkey and memcached.
 
-Servers have core 0 and the load has core 1, except that "2 threads" of a single node share both with the load. Eight
-threads on one core show what it costs to hand seven of eight requests to another thread.
+Servers have core 0 and the load has core 1, except that "2 threads" of a single node share both with the load. For
+kvd the number is that of `--cores`: it runs only as many threads as the load needs.
 """
 
 from functools import partial

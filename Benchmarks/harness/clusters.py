@@ -110,13 +110,14 @@ class KVDCluster(Cluster):
 
 def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), threads=1):
     """Nodes of the shipped binary, or of another one, that find each other and hold each key `count` times. `before`
-    are the words in front of the first one's command, for a tool that watches it; `options` are more of all."""
+    has the words in front of the first nodes' commands, for a tool that watches them; `options` are more of all."""
     ports = [(machine.free_port(), machine.free_port()) for _ in range(count)]
     name = cluster_name(ports[0])
     join = ",".join(f"127.0.0.1:{peer}" for _, peer in ports)
     starts = []
     for number, (port, peer) in enumerate(ports):
-        command = [*(() if number else before), *kvd_command(port, peer, memory, name, join, binary, threads),
+        tool = before[number] if number < len(before) else ()
+        command = [*tool, *kvd_command(port, peer, memory, name, join, binary, threads),
                    "--expect", str(count), "--name", f"n{number}", *options]
         starts.append(lambda number=number, command=command, port=port, peer=peer: Server(
             f"kvd node {number}", command, port, peer_port=peer))

@@ -3,6 +3,7 @@
 import json
 import random
 import socket
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 KEYS = 100
@@ -36,27 +37,31 @@ def send(port: int, requests: list[bytes], rounds: int = 1) -> None:
                     raise RuntimeError(f"a request failed: {status!r} {body[:200]!r}")
 
 
+MAP_SETTINGS = request("PUT", "/v1/maps/sessions", '{"ttl":"1h"}')
+
+
+def realistic_request(method: str, number: int, generator: random.Random) -> bytes:
+    """A named map with settings, a time to live, a varying length, and the fields that clients and proxies add."""
+    fields = ("User-Agent: python-requests/2.34.2\r\nAccept: */*\r\nAccept-Encoding: gzip, deflate\r\n"
+              f"Authorization: Bearer {'t' * 32}\r\nX-Forwarded-For: 10.0.0.{number % 256}\r\n"
+              f"traceparent: 00-{generator.getrandbits(128):032x}-{generator.getrandbits(64):016x}-01\r\n")
+    target = f"/v1/maps/sessions/user-{number:011}"
+    if method == "GET":
+        return request(method, target, fields=fields)
+    return request(method, f"{target}?ttl=30m", "v" * generator.randint(50, 150), fields)
+
+
 def realistic(method: str) -> Script:
-    """A named map with settings, a time to live, varying lengths, and the fields that clients and proxies add."""
     generator = random.Random(1)
+    setup = [MAP_SETTINGS, *(realistic_request("PUT", number, generator) for number in range(KEYS))]
+    return Script(setup, [realistic_request(method, number, generator) for number in range(KEYS)])
 
-    def one(method: str, number: int) -> bytes:
-        fields = ("User-Agent: python-requests/2.34.2\r\nAccept: */*\r\nAccept-Encoding: gzip, deflate\r\n"
-                  f"Authorization: Bearer {'t' * 32}\r\nX-Forwarded-For: 10.0.0.{number}\r\n"
-                  f"traceparent: 00-{generator.getrandbits(128):032x}-{generator.getrandbits(64):016x}-01\r\n")
-        target = f"/v1/maps/sessions/user-{number:011}"
-        if method == "GET":
-            return request(method, target, fields=fields)
-        return request(method, f"{target}?ttl=30m", "v" * generator.randint(50, 150), fields)
 
-    setup = [request("PUT", "/v1/maps/sessions", '{"ttl":"1h"}'), *(one("PUT", number) for number in range(KEYS))]
-    return Script(setup, [one(method, number) for number in range(KEYS)])
+def batch_request(operation: str, numbers: Sequence[int]) -> bytes:
+    value = {"value": "v" * 100} if operation == "put" else {}
+    operations = [{"op": operation, "key": f"key{number:013}", **value} for number in numbers]
+    return request("POST", "/v1/batch", json.dumps(operations))
 
 
 def batch(operation: str) -> Script:
-    def one(operation: str) -> bytes:
-        value = {"value": "v" * 100} if operation == "put" else {}
-        operations = [{"op": operation, "key": f"key{number:013}", **value} for number in range(KEYS)]
-        return request("POST", "/v1/batch", json.dumps(operations))
-
-    return Script([one("put")], [one(operation)])
+    return Script([batch_request("put", range(KEYS))], [batch_request(operation, range(KEYS))])

@@ -1,0 +1,152 @@
+"""The headline figures: kvd with default options on eight cores, and with the requests of ordinary clients.
+
+All servers share core 0, and the load has core 1. `KVD_BASELINE` may name another binary for the peak cost.
+"""
+
+import os
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from harness import clusters, replay, scripted, servers
+from harness.costs import Cost, cost
+from harness.load import MILLION, Load, fill, measure
+from harness.results import Result, Samples, at_least, at_most, format_number
+
+EIGHT, ALL, ONE = "kvd, 8 cores", "kvd, 8 cores, --threads all", "kvd, 1 core"
+VALKEY, NULL = "Valkey", "null"
+ALL_THREADS = ("--threads", "all")
+GET = Load(warmup="0s")
+PUT = GET.but(workload="put")
+
+
+class Comparison:
+    """Running servers that take turns at each load."""
+
+    def __init__(self, result: Result, options: Any, stack: ExitStack, starts: dict[str, Callable[[], Any]]) -> None:
+        self.result, self.options = result, options
+        self.keys: int = options.keys(MILLION)
+        self.servers = {name: stack.enter_context(start()) for name, start in starts.items() if options.has(name)}
+        self._title = ""
+        self._costs: dict[str, list[Cost]] = {}
+
+    def fill(self) -> None:
+        for name in self.servers.keys() - {NULL}:
+            fill(self.servers[name], PUT.but(keys=self.keys))
+
+    def report(self, name: str, load: Load) -> Any:
+        return measure(self.servers[name], load.but(keys=self.keys), self.options.seconds)
+
+    def load(self, title: str, load: Load) -> None:
+        self.run(title, lambda name: int(self.report(name, load)["requests"]))
+
+    def run(self, title: str, send: Callable[[str], int]) -> None:
+        """Adds a row for each server. Later bars refer to this run."""
+        self._title, self._costs = title, {name: [] for name in self.servers}
+        for _ in range(self.options.pick(5, 3, 1)):
+            for name, server in self.servers.items():
+                self._costs[name].append(cost(server, partial(send, name)))
+        for name in self.servers:
+            cpu, *others = (self.samples(name, field) for field in ("cpu", "busiest_thread", "switches", "segments"))
+            self.result.rows.append([
+                title, name, format_number(cpu.median), cpu.spread, *(format_number(each.median) for each in others)])
+
+    def samples(self, name: str, field: str = "cpu") -> Samples:
+        return Samples([getattr(each, field) for each in self._costs[name]])
+
+    def require(self, mine: str, other: str, ratio: float, field: str = "cpu") -> None:
+        """Requests per CPU-second, relative to another server."""
+        if other in self.servers:
+            ratios = self.samples(other, field).over(self.samples(mine, field))
+            self.result.bars.append(at_least(f"{self._title}: {mine}, to {other}", ratios, ratio))
+
+    def limit(self, name: str, **most: float) -> None:
+        for field, count in most.items():
+            self.result.bars.append(at_most(f"{self._title}: {name}, {field}", self.samples(name, field), count, ""))
+
+
+@dataclass(frozen=True)
+class Case:
+    name: str
+    title: str
+    starts: dict[str, Callable[[], Any]]
+    body: Callable[[Comparison], None]
+
+    def run(self, options: Any) -> Result:
+        result = Result(self.title, ["load", "server", "us CPU", "range", "busiest thread", "switches", "segments"])
+        with ExitStack() as stack:
+            self.body(Comparison(result, options, stack, self.starts))
+        return result
+
+
+def three_nodes(comparison: Comparison) -> None:
+    comparison.fill()
+    comparison.load("PUT", PUT)
+    comparison.limit(EIGHT, switches=0.25, segments=2.5)
+    comparison.limit(ALL, switches=0.9, segments=2.8)
+    comparison.require(EIGHT, ONE, 0.8)
+    comparison.require(EIGHT, VALKEY, 0.75)
+    medians = {EIGHT: Samples(), ONE: Samples()}
+    for _ in range(comparison.options.rounds):
+        for name, samples in medians.items():
+            samples.values.append(comparison.report(name, PUT.but(connections=1))["latency"]["p50"])
+    comparison.result.bars.append(
+        at_most(f"one PUT at a time, p50: {EIGHT}, over {ONE}", medians[EIGHT].over(medians[ONE]), 1.3))
+    comparison.load("GET", GET)
+    comparison.require(EIGHT, VALKEY, 1.2)
+    comparison.load("PUT, 16 pipelined", PUT.but(pipeline=16))
+    comparison.require(EIGHT, VALKEY, 1.0)
+    comparison.result.notes.append(
+        "One node gets all requests. kvd waits for a majority; Valkey does not wait for its two replicas.")
+
+
+def one_node(comparison: Comparison) -> None:
+    comparison.fill()
+    comparison.load("GET", GET)
+    comparison.require(EIGHT, NULL, 0.8)
+    comparison.load("GET, 16 pipelined", GET.but(pipeline=16))
+    comparison.require(EIGHT, NULL, 0.55)
+
+
+def replayed(title: str, make: Callable[[bool, int, bool], replay.Replay], ratio: float,
+             comparison: Comparison) -> None:
+    def send(name: str) -> int:
+        return loads[name].run(comparison.servers[name], comparison.options.seconds)
+
+    scripted.send(comparison.servers[ONE].port, [scripted.MAP_SETTINGS])
+    for method in ("PUT", "GET"):
+        loads = {name: make(method == "PUT", comparison.keys, name == VALKEY) for name in comparison.servers}
+        for name, load in loads.items():
+            load.run(comparison.servers[name], None)
+        comparison.run(f"{method}, {title}", send)
+        comparison.require(ONE, VALKEY, ratio)
+
+
+def peak(comparison: Comparison) -> None:
+    comparison.fill()
+    for title, load in (("PUT", PUT), ("PUT, 16 pipelined", PUT.but(pipeline=16)), ("GET", GET)):
+        comparison.load(f"{title}, busiest thread", load.but(connections=comparison.options.pick(400, 400, 20)))
+        comparison.require("kvd", "baseline", 1.0, "busiest_thread")
+
+
+def peak_case(cores: int) -> Case:
+    starts: dict[str, Callable[[], Any]] = {"kvd": partial(clusters.kvd_nodes, threads=cores, options=ALL_THREADS)}
+    if baseline := os.environ.get("KVD_BASELINE"):
+        starts["baseline"] = partial(clusters.kvd_nodes, threads=cores, binary=baseline)
+    return Case(f"peak-{cores}", f"Three nodes with {cores} active threads each, 400 connections", starts, peak)
+
+
+PAIR: dict[str, Callable[[], Any]] = {ONE: servers.kvd, VALKEY: servers.valkey}
+HEADLINE = [
+    Case("three-nodes", "Three nodes", {
+        EIGHT: partial(clusters.kvd_nodes, threads=8), ONE: clusters.kvd_nodes, VALKEY: clusters.valkey_with_replicas,
+        ALL: partial(clusters.kvd_nodes, threads=8, options=ALL_THREADS)}, three_nodes),
+    Case("one-node", "One node", {
+        EIGHT: partial(servers.kvd, "kvd 8", cores=8), NULL: partial(clusters.null_threads, 8, 100, "0"), **PAIR},
+        one_node),
+    Case("realistic", "Realistic requests", PAIR, partial(replayed, "realistic, 16 pipelined", replay.realistic, 1.4)),
+    Case("batch", "Batches, per key", PAIR, partial(replayed, "batch of 100", replay.batch, 0.7)),
+]
+CASES = [*HEADLINE, peak_case(8), peak_case(32)]
