@@ -59,6 +59,7 @@ final class Machine {
   let node: Node
   let disk: DiskDriver?
   var exchanges: [Exchange] = []
+  private let shards: Int
   let cores: UnsafeMutablePointer<Core>
   let count: Int
   var seats: [Seat]
@@ -89,6 +90,7 @@ final class Machine {
     let control = node.control
     let count = options.cores
     self.count = count
+    shards = options.shards ?? count
     self.pool = pool
     memory = pool.take()
     cores = .allocate(capacity: count)
@@ -103,6 +105,7 @@ final class Machine {
         memoryRange: core * share..<(core + 1) * share,
         extents: (count + core) * share..<(count + core + 1) * share, memoryLimit: share / 2,
         nodeID: (control.id.high, control.id.low), key: key)
+      configuration.shardCount = shards
       configuration.storeGeometry = options.storeGeometry
       #if DEBUG
         configuration.mutation = options.replicationMutation
@@ -137,7 +140,7 @@ final class Machine {
 
   /// Notes what a core takes writes of.
   func noteOwned(_ core: Int) {
-    for partition in Core.partitions(of: core, count: count) {
+    for partition in Core.partitions(of: core, count: shards) {
       if cores[core].takesWrites(partition) { owned.insert(partition) } else { owned.remove(partition) }
     }
   }

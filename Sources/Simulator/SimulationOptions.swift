@@ -70,6 +70,9 @@ package struct SimulationOptions: Sendable {
   // Whole nodes.
   /// Cores of each node; 0 for nodes that are a control plane and nothing else.
   package var cores = 0
+  /// How many of them have partitions; nil for all. If set, mail also leaves in the middle of random turns, as it does
+  /// between cores that share a thread.
+  package var shards: Int?
   package var limits = SimulationOptions.limits
   package var node = NodeSettings()
   /// Whether the run stops and starts a cluster with data directories, instead of drawing faults.
@@ -185,7 +188,15 @@ package struct SimulationOptions: Sendable {
     return options
   }
 
-  /// The same with whole nodes and clients, which take longer to simulate: fewer, and for a shorter time.
+  /// Gives nodes a random layout in which some cores have no partitions.
+  package mutating func addConnectionCores() {
+    guard cores > 0 else { return }
+    var chance = Chance(seed: seed ^ 0x5AAD)
+    let layout = [(2, 1), (4, 1), (4, 2), (4, 3)][chance.below(4)]
+    (cores, shards) = (layout.0, layout.1)
+  }
+
+  /// As `swarm`, with whole nodes and clients, which take longer to simulate: fewer, and for a shorter time.
   package static func wholeSwarm(_ seed: UInt64) -> SimulationOptions {
     var options = swarm(seed)
     var chance = Chance(seed: seed ^ 0xDA7A)

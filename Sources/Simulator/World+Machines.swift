@@ -56,6 +56,10 @@ extension World {
     }
     hear(machine, core)
     readMail(machine, core)
+    if options.shards != nil, chance.permille(500) {
+      machine.cores[core].prepareMail()
+      sendMail(number, core, machine)
+    }
     if machine.isStopping { stop(machine, core) }
     machine.cores[core].endTurn()
     if isNews {

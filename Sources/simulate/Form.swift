@@ -24,6 +24,8 @@ struct Form: Sendable {
   var restarts = false
   /// Whether hosts are in random zones; see `--zones`.
   var hasZones = false
+  /// Whether some cores have no partitions; see `--shards`.
+  var hasFewShards = false
   /// Whether the seed selects one of `modes`; see `--all-modes`.
   var isMixed = false
 
@@ -33,6 +35,7 @@ struct Form: Sendable {
     "", "--control", "--bulk", "--ambush 1", "--library 3 --harsh", "", "--control", "--ambush 2", "--atomic --harsh",
     "", "--control", "--bulk", "--ambush 3", "--ambush 4", "--plain",
     "--zone-outages", "--zones", "--zones --control", "--partial", "--partial", "--restarts", "--restarts",
+    "--shards", "--shards --harsh", "--shards --library 3", "--shards --partial", "--shards --restarts",
   ].map { flags in
     var words = flags.split(separator: " ").map(String.init)
     return Form(&words)
@@ -50,6 +53,7 @@ struct Form: Sendable {
     if losesZones { options = .zoneOutages(seed) }
     if isPartial { options = .partialFaults(seed) }
     if restarts { options = .restarts(seed) }
+    if hasFewShards { options.addConnectionCores() }
     if hasZones { options.addZones() }
     if isAtomic { options.transfers = 700 }
     options.libraries = libraries
@@ -57,7 +61,9 @@ struct Form: Sendable {
   }
 
   /// What was said about the options of seeds.
-  var flags: String {
+  var flags: String { (hasFewShards ? "--shards " : "") + modeFlags }
+
+  private var modeFlags: String {
     if losesZones { return "--zone-outages " }
     if isPartial { return "--partial " }
     if restarts { return "--restarts " }
@@ -74,6 +80,10 @@ struct Form: Sendable {
       isMixed = true
       words.removeFirst()
       return
+    }
+    if words.first == "--shards" {
+      hasFewShards = true
+      words.removeFirst()
     }
     if words.first == "--zone-outages" {
       losesZones = true

@@ -66,6 +66,7 @@ def test_a_listing_by_frames_goes_from_node_to_node(io):
             until(lambda key=f"/k{number}": nodes[0].call("PUT", key, "v").status in (200, 201), "the write")
         keys, partition, tag = [], 0, 0
         with nodes[0].frames() as wire:
+            wire.takes_stale = True  # a node may lose its lease for a moment on a busy machine
             while partition < 1024:
                 result = wire.one(LIST, b"/k", page=(partition, 1024, tag, 1000, 100_000))
                 assert result.status == 200

@@ -36,6 +36,8 @@ def roles(cluster, request):
     cluster.cores = 2
     copies = getattr(request, "param", 3)
     options = () if copies == 3 else ("--replicas", str(copies))
+    if "stuck" in request.node.name:
+        options += ("--threads", "all")  # or the second thread would sleep anyway
     nodes = cluster.start(cluster.network.hosts[:3], "--expect", "3", *options, memory="512MiB")
     cluster.until_one(nodes)
     cluster.until_in_step(nodes, copies=copies)

@@ -69,8 +69,11 @@ final class Server {
 
   /// One turn.
   @discardableResult
-  func turn(deadline: UInt64) -> Int {
-    let count = loop.poll(deadline: deadline)
+  func turn(deadline: UInt64) -> Int { handle(loop.poll(deadline: deadline)) }
+
+  /// Takes the loop's events.
+  @discardableResult
+  func handle(_ count: Int) -> Int {
     for index in 0..<count {
       let event = loop.events + index
       let value = event.pointee

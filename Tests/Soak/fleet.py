@@ -60,7 +60,7 @@ class Member(Node):
     """One process. Its successor on the same host has the same name and another label."""
 
     def __init__(self, host, name, label, binary, options):
-        super().__init__("--name", name, "--cores", "2", *options, memory=None, host=host, binary=binary,
+        super().__init__("--name", name, "--cores", "8", *options, memory=None, host=host, binary=binary,
                          is_ready=False)
         self.name, self.label = name, label
         self.may_exit = False

@@ -383,7 +383,7 @@ PHASES = [
     ("TCP blocked", partial(partial_fault, "tcp-blocked"), True),
     ("MTU black hole", partial(partial_fault, "mtu-black-hole"), True),
     ("one link cut", partial(partial_fault, "cut-between"), True),
-    ("stuck core", partial(partial_fault, "stuck-core"), True),
+    ("stuck core", partial(partial_fault, "stuck-core-0"), True),
     ("slow links", large_value, True),
     ("isolated leader", isolate_leader, True),
     ("rolling restart", rolling_restart, True),

@@ -1,0 +1,14 @@
+import Testing
+
+@testable import Simulator
+
+@Suite struct ShardTests {
+  @Test("all promises hold when some cores have no partitions", arguments: [UInt64](1...4))
+  func promises(seed: UInt64) {
+    var options = seed == 4 ? SimulationOptions.restarts(seed) : .wholeSwarm(seed)
+    options.addConnectionCores()
+    let report = World.run(options)
+    #expect(report.violation == nil)
+    #expect(report.convergence != nil)
+  }
+}
