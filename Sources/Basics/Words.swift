@@ -2,14 +2,17 @@ import Wire
 
 extension UnsafeRawBufferPointer {
   /// Whether these are exactly the word's bytes.
+  @inline(__always)
   package func equals(_ word: StaticString) -> Bool {
     count == word.utf8CodeUnitCount && starts(word)
   }
 
   /// Whether the bytes begin with the word's.
+  @inline(__always)
   package func starts(_ word: StaticString) -> Bool {
     guard count >= word.utf8CodeUnitCount else { return false }
-    return bytesEqual(baseAddress.unsafelyUnwrapped, word.utf8Start, word.utf8CodeUnitCount)
+    let start = baseAddress.unsafelyUnwrapped.assumingMemoryBound(to: UInt8.self)
+    return Text.equals(start, word.utf8CodeUnitCount, word)
   }
 
   /// Whether the word's bytes are anywhere in these.

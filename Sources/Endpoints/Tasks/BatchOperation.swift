@@ -39,11 +39,16 @@ struct BatchOperation {
   private var members: UInt16 = 0
 
   /// - Parameter options: what the request says for all its operations.
+  @inline(__always)
+  init(options: OperationOptions) { self.options = options }
+
+  /// Reads the next element of the batch.
+  ///
   /// - Throws: if the element is malformed, which fails the whole batch.
-  init(_ element: JSONValue, options: OperationOptions, scratch: inout Scratch) throws(Problem) {
-    guard element.kind == .object else { throw Problem(.invalid, "Each operation of a batch must be a JSON object.") }
-    self.options = options
-    var all = element.members()
+  mutating func read(from elements: inout JSONElements, scratch: inout Scratch) throws(Problem) {
+    guard var all = elements.nextMembers() else {
+      throw Problem(.invalid, "Each operation of a batch must be a JSON object.")
+    }
     while let next = all.next() {
       guard let member = scratch.string(next.name).flatMap(Member.init) else { throw .unknownBatchMember }
       // Only `value` can be null; for other members it means absent.
@@ -52,6 +57,7 @@ struct BatchOperation {
       members |= 1 << member.rawValue
       try read(member, next.value, &scratch)
     }
+    elements.advance(past: all)
     guard has(.op) else { throw .badBatchOperation }
     guard has(.key) else { throw Problem(.invalid, "An operation needs a key.") }
     guard kind != .put || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
@@ -62,14 +68,14 @@ struct BatchOperation {
     set { options.bounds = newValue }
   }
 
-  private func has(_ member: Member) -> Bool { members >> member.rawValue & 1 == 1 }
+  @inline(__always) private func has(_ member: Member) -> Bool { members >> member.rawValue & 1 == 1 }
 
   /// Whether it says `"ttl":0`: the value never expires, whatever its map's settings say.
-  var isLasting: Bool { has(.ttl) && options.timeToLive == 0 && kind.takesTimeToLive }
+  @inline(__always) var isLasting: Bool { has(.ttl) && options.timeToLive == 0 && kind.takesTimeToLive }
 
   /// Why a member doesn't go with the op, as far as the `Operation` doesn't show it. Members with their default
   /// values go with any op.
-  var misplacedMember: Problem? {
+  @inline(__always) var misplacedMember: Problem? {
     // A get returns base64 where the value needs it.
     if kind != .put, isBase64 && kind != .get || value.map({ $0.kind != .null }) == true {
       return Problem(
@@ -81,17 +87,18 @@ struct BatchOperation {
     return options.delta != 1 && kind != .increment ? Problem(.invalid, "by applies only to incr.") : nil
   }
 
-  /// The operation to execute.
+  /// Fills in a new operation, in place because it is large.
   ///
   /// - Parameter storedMap: the name under which the map's keys are stored.
-  func operation(in storedMap: UnsafeRawBufferPointer, scratch: inout Scratch) throws(Problem) -> Operation {
-    var operation = Operation(kind: kind, key: KeyRef(map: storedMap, key: key))
+  @inline(__always)
+  func fill(_ operation: inout Operation, in storedMap: UnsafeRawBufferPointer, scratch: inout Scratch) throws(Problem)
+  {
+    (operation.kind, operation.key) = (kind, KeyRef(map: storedMap, key: key))
     if kind == .put, let value { try operation.setBody(value, isBase64: isBase64, scratch: &scratch) }
-    operation.options = options
     operation.hasOptions =
       kind == .increment || options.timeToLive > 0 || options.bounds != nil || options.concern != .majority
       || options.readLevel != .local || options.timeout > 0 || has(.ifMatch) || has(.ifNoneMatch)
-    return operation
+    if operation.hasOptions { operation.options = options }
   }
 
   private mutating func read(_ member: Member, _ value: JSONValue, _ scratch: inout Scratch) throws(Problem) {

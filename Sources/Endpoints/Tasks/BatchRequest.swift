@@ -35,15 +35,18 @@ struct BatchRequest {
       (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
     }
     let (limits, access) = (context.limits, context.access)
-    while let element = elements.next() {
-      guard items.count < limits.batchOperations else { throw .tooManyOperations }
-      // Most operations are about as long as the first one.
-      if items.isEmpty { items.reserveCapacity(min(document.count / element.count, 256)) }
+    let blank = Item(operation: Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0))))
+    items.reserveCapacity(min(document.count / 24, 128))
+    while !elements.isAtEnd {
+      let index = items.count
+      guard index < limits.batchOperations else { throw .tooManyOperations }
+      items.append(blank)
       do throws(Problem) {
-        let given = try BatchOperation(element, options: options, scratch: &context.turn.scratch)
-        try append(given, request.entry.connection, access, keyLimit: limits.key, &context)
+        var given = BatchOperation(options: options)
+        try given.read(from: &elements, scratch: &context.turn.scratch)
+        try Self.fill(&items[index], from: given, request.entry.connection, access, keyLimit: limits.key, &context)
       } catch {
-        throw context.turn.problem(error, inOperation: items.count)
+        throw context.turn.problem(error, inOperation: index)
       }
     }
     if isAtomic && !items.isEmpty {
@@ -101,14 +104,16 @@ struct BatchRequest {
     return operations
   }
 
-  private mutating func append(
-    _ given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>, _ access: AccessState, keyLimit: Int,
+  @inline(__always)
+  private static func fill(
+    _ item: inout Item, from given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>,
+    _ access: AccessState, keyLimit: Int,
     _ context: inout some TaskHost
   ) throws(Problem) {
     if !given.map.isEmpty { try context.checkMapName(given.map.bytes) }
     let isDefault = given.map.isEmpty || given.map.equals("default")
     let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : context.maps.marked(given.map)
-    var item = Item(operation: try given.operation(in: map, scratch: &context.turn.scratch))
+    try given.fill(&item.operation, in: map, scratch: &context.turn.scratch)
     // A put needs the flag only if its map has a time to live, so elsewhere it works at feature level 0.
     let hasDefaultExpiry = given.isLasting ? context.maps.settings(of: map).timeToLive > 0 : false
     if given.isLasting, given.kind != .put || hasDefaultExpiry {
@@ -127,7 +132,6 @@ struct BatchRequest {
       item.problem = error
     }
     if !isDefault { context.maps.noteCheck(map, &item.operation) }
-    items.append(item)
   }
 
   /// Gives each write an idempotency key of its own, so that a batch can be repeated after only a part of it was

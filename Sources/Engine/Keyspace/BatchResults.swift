@@ -13,7 +13,6 @@ package struct BatchResults {
 
   package init(count: Int) {
     ranges = [Range<Int>](repeating: 0..<0, count: count)
-    text.reserveCapacity(64 * count)
   }
 
   /// Whether every operation has its result.
@@ -54,7 +53,8 @@ package struct BatchResults {
 
   private mutating func append(_ result: OperationResult) {
     let hasString = result.status.isError || result.isInLog || !result.value.isEmpty
-    withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 128) { buffer in
+    let value = result.status.isError ? result.message : result.value
+    let isComplete = withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 128 + Self.shortValue) { buffer in
       let start = buffer.baseAddress!
       var end = Self.writeHead(of: result, to: start)
       if !hasString {
@@ -64,10 +64,17 @@ package struct BatchResults {
       } else {
         end += Text.write(",\"value\":", to: end)
       }
+      let isShort = hasString && value.count <= Self.shortValue && copyVerbatimJSONString(value, to: end + 1)
+      if isShort {
+        end += Text.write("\"", to: end) + value.count
+        end += Text.write("\"},", to: end)
+      }
+      // The other results are probably as long as the first.
+      if added == 0 { text.reserveCapacity(min((end - start + 8) * ranges.count, 64 << 10)) }
       text.append(contentsOf: UnsafeBufferPointer(start: start, count: end - start))
+      return isShort || !hasString
     }
-    guard hasString else { return }
-    let value = result.status.isError ? result.message : result.value
+    if isComplete { return }
     if result.status.isError || value.bytes.isUTF8 {
       appendJSONString(value, to: &text)
     } else {
@@ -78,6 +85,8 @@ package struct BatchResults {
     text.append(UInt8(ascii: "}"))
     text.append(UInt8(ascii: ","))
   }
+
+  private static var shortValue: Int { 768 }
 
   /// Writes the members of bounded length, and returns their end.
   private static func writeHead(
