@@ -47,6 +47,8 @@ package struct AccessTable: Sendable {
   /// Makes the codes of tokens: a keyed hash that is the process's secret, so that nobody can compute them.
   private let hash: BeaconKey?
   private let grants: [AccessGrant]
+  /// Positions in `grants`, by the first half of the code.
+  private var positions: [UInt64: [Int]] = [:]
   /// Origins as browsers send them, in small letters; `*` for all.
   let origins: [[UInt8]]
 
@@ -66,6 +68,7 @@ package struct AccessTable: Sendable {
         sessionKey: token.sessionKey)
     }
     self.origins = origins
+    for (position, grant) in grants.enumerated() { positions[grant.code.first, default: []].append(position) }
   }
 
   /// Whether tokens are asked for.
@@ -82,13 +85,8 @@ package struct AccessTable: Sendable {
   /// Whether a token still permits all that it did.
   func upholds(_ grant: AccessGrant) -> Bool { find(grant.code)?.includes(grant) == true }
 
-  /// The grant with this code. It takes the same time whichever that is.
+  /// The grant with this code. Codes come from a secret hash, so the time of a lookup reveals nothing about tokens.
   func find(_ code: BeaconCode) -> AccessGrant? {
-    var found = -1
-    for (place, grant) in grants.enumerated() {
-      let isIt = grant.code.isEqual(to: code) ? 1 : 0
-      found = found * (1 - isIt) + place * isIt  // without a branch for the one that fits
-    }
-    return found < 0 ? nil : grants[found]
+    positions[code.first]?.last { grants[$0].code.isEqual(to: code) }.map { grants[$0] }
   }
 }
