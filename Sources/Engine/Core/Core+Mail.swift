@@ -159,17 +159,18 @@ extension Core {
       if !request.pointee.isPut {
         if let record = shard.store.find(key, now: wall, hint: hint), record.hasPlainAnswer(limits) {
           let staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none
-          return PlainReply.post(record, staleness, for: request, to: &shard.outboxes[sender])
+          return PlainReply.post(record, staleness, now: wall, for: request, to: &shard.outboxes[sender])
         }
-      } else if !shard.isReplicated, shard.cluster.mayWrite(key.partition) {
-        do throws(StoreError) {
-          let stored = try keyspace.putPlain(operation, hint: hint, &shard)
-          return PlainReply.post(stored, for: request, to: &shard.outboxes[sender])
-        } catch {
-          return reply(to: sender, request.pointee.requester.reply, OperationResult(Problem(error)))
+      } else if let stored = tryPut(operation, over: nil, hint: hint) {
+        let revision = stored.revision(in: key.partition)
+        guard isOnMajority(revision) else {
+          return awaitMajority(stored.status, revision, for: request.pointee.requester)
         }
+        return PlainReply.post(
+          stored: stored.status, revision, for: request.pointee.connection, request.pointee.gap,
+          to: &shard.outboxes[sender])
       }
-      operation.pointee.options = OperationOptions()
+      if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
       execute(operation, for: request.pointee.requester)
       shard.turn.scratch.reset()
     }

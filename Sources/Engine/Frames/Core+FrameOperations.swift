@@ -55,8 +55,9 @@ extension Core {
     if answer.isAck { peer.pointee.hasAck = true }
     let record = view.record
     let isRare = view.conditions != 0 || record.hasExpiry || view.operationByte == OperationKind.increment.rawValue
+    let isExpiringPut = isRare && view.conditions == 0 && view.operationByte == OperationKind.put.rawValue
     // Its terms lie in scratch memory, which lasts for a batch.
-    if isRare, !isRepeatablePut(view, record) { runBatch() }
+    if isRare, !isExpiringPut, !isRepeatablePut(view, record) { runBatch() }
     let operation = frames.operations + frames.count
     let entry = frames.entries + frames.count
     entry.initialize(
@@ -79,6 +80,7 @@ extension Core {
           try keyspace.decodeOptions(view, record, operation, &shard)
           // What another node relays has passed its checks, which may be those of an older version.
           if !frame.isForwarded { try operation.pointee.validate() }
+          operation.pointee.options.isExpiringPut = isExpiringPut && !operation.pointee.options.isChecked
         }
       }
     } catch {
@@ -101,7 +103,7 @@ extension Core {
     }
     frames.count &+= 1
     shard.store.goOn(behind: fetch)
-    if isRare, !operation.pointee.options.isRepeatablePut { runBatch() }
+    if isRare, !operation.pointee.options.isRepeatablePut, !operation.pointee.options.isExpiringPut { runBatch() }
   }
 
   /// A key of a cache, from a node or from a client.
@@ -152,7 +154,7 @@ extension Core {
       }
       let operation = frames.operations + position
       let entry = frames.entries + position
-      if !logs, operation.pointee.isPlain, frames.fetches[position].partition != nil,
+      if !logs, operation.pointee.takesFastPath, frames.fetches[position].partition != nil,
         entry.pointee.connection.pointee.state == .open
       {
         runPlain(operation, entry, &gets, hint: frames.fetches[position].slot)
@@ -185,38 +187,27 @@ extension Core {
       gets &+= 1
       return
     }
-    if shard.isReplicated { return putReplicated(operation, entry, hint: hint) }
-    guard shard.cluster.mayWrite(partition) else { return run(operation, entry) }
-    do {
-      let stored = try keyspace.putPlain(operation, hint: hint, &shard)
-      shard.metrics.answered(.put, stored.status)
-      if entry.pointee.answer.wantsResult(Status.ok.rawValue) {
-        replies.writeStored(stored, partition, entry, &connections, &shard)
-      }
-    } catch {
-      let result = OperationResult(Problem(error))
-      shard.metrics.answered(.put, result.status)
-      respond(entry.pointee.connection, entry, operation, result)
+    guard let stored = tryPut(operation, over: entry.pointee.connection, hint: hint) else {
+      return run(operation, entry)
     }
+    confirm(stored, operation, entry)
   }
 
-  /// A plain put whose answer has to wait for other nodes, as `Core.putReplicated` of a request.
+  /// Responds to a put that `tryPut` has stored, now or when a majority has it.
   @inline(__always)
-  private mutating func putReplicated(
-    _ operation: UnsafeMutablePointer<Operation>, _ entry: UnsafeMutablePointer<FrameEntry>,
-    hint: UnsafeMutablePointer<Slot>?
+  mutating func confirm(
+    _ stored: PutResult, _ operation: UnsafePointer<Operation>, _ entry: UnsafeMutablePointer<FrameEntry>
   ) {
-    let connection = entry.pointee.connection
-    guard Int(entry.pointee.core) == index, !hasItsShare(connection), let stored = putReplicated(operation, hint: hint)
-    else { return run(operation, entry) }
-    replicator.expectRecord(of: operation, &shard)
-    let result = OperationResult(
-      stored: stored.status, stored.revision(in: operation.pointee.key.partition))
-    if !replicator.isDurable(result.revision, .majority, &shard) {
-      return park(result, operation, Requester(reply: wait(operation, entry, connection), core: index))
+    let revision = stored.revision(in: operation.pointee.key.partition)
+    if shard.isReplicated { replicator.expectRecord(of: operation, &shard) }
+    guard isOnMajority(revision) else {
+      let target = Requester(reply: wait(operation, entry, entry.pointee.connection), core: index)
+      return park(OperationResult(stored: stored.status, revision), operation, target)
     }
-    shard.metrics.answered(.put, result.status)
-    respond(connection, entry, operation, result)
+    shard.metrics.answered(.put, stored.status)
+    if entry.pointee.answer.wantsResult(stored.status.rawValue) {
+      replies.writeStored(stored, revision.partition, entry, &connections, &shard)
+    }
   }
 
   /// The long way, of any operation.

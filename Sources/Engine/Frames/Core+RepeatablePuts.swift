@@ -45,7 +45,9 @@ extension Core {
       && !keyspace.results.has(operation.pointee.options.idempotencyKey, hash, partition)
     let body = operation.pointee.body
     let bodyHash = isUsual ? xxh3(body.baseAddress, count: body.count, seed: 0) : 0
-    guard isUsual, let stored = putRepeatable(operation, entry, hint: fetch.pointee.slot, bodyHash: bodyHash) else {
+    guard isUsual,
+      let stored = tryPut(operation, over: entry.pointee.connection, hint: fetch.pointee.slot, valueHash: bodyHash)
+    else {
       Fingerprint.assign(to: operation)
       return run(operation, entry)
     }
@@ -54,17 +56,7 @@ extension Core {
     let result = OperationResult(stored: stored.status, stored.revision(in: partition))
     keyspace.remember(result, of: operation, hash: hash, &shard)
     drainKeyspace()
-    if shard.isReplicated {
-      replicator.expectRecord(of: operation, &shard)
-      if !replicator.isDurable(result.revision, .majority, &shard) {
-        let target = wait(operation, entry, entry.pointee.connection)
-        return park(result, operation, Requester(reply: target, core: index))
-      }
-    }
-    shard.metrics.answered(.put, result.status)
-    if entry.pointee.answer.wantsResult(result.status.rawValue) {
-      replies.writeStored(stored, partition, entry, &connections, &shard)
-    }
+    confirm(stored, operation, entry)
   }
 
   /// Fetches what a later one of the batch needs to be remembered.
@@ -72,18 +64,5 @@ extension Core {
   private func fetchResults(_ operation: UnsafePointer<Operation>) {
     guard operation.pointee.hasOptions, operation.pointee.options.isRepeatablePut else { return }
     keyspace.results.prefetch(operation.pointee.options.idempotencyHash, operation.pointee.key.partition)
-  }
-
-  /// Stores what it brings; nil, and nothing changed, for what the long way has.
-  @inline(__always)
-  private mutating func putRepeatable(
-    _ operation: UnsafePointer<Operation>, _ entry: UnsafePointer<FrameEntry>, hint: UnsafeMutablePointer<Slot>?,
-    bodyHash: UInt64
-  ) -> PutResult? {
-    if shard.isReplicated {
-      return hasItsShare(entry.pointee.connection) ? nil : putReplicated(operation, hint: hint)
-    }
-    guard shard.cluster.mayWrite(operation.pointee.key.partition) else { return nil }
-    return try? keyspace.putPlain(operation, hint: hint, valueHash: bodyHash, &shard)
   }
 }

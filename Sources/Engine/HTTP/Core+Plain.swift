@@ -129,25 +129,19 @@ extension Core {
   mutating func runPlain(_ position: Int, _ place: inout AnswerPlace) {
     let operation = requests.operations + position
     let connection = requests.entries[position].connection
-    if shard.isReplicated && operation.pointee.kind == .put {
-      finish(&place)
-      guard connection.pointee.state == .open else { return }
-      return putReplicated(connection, operation, requests.entries + position, hint: requests.fetches[position].slot)
+    if operation.pointee.kind == .put {
+      return runPut(&place, operation, requests.entries + position, hint: requests.fetches[position].slot)
     }
     if place.connection != connection {
       finish(&place)
       guard connection.pointee.state == .open else { return }
       start(&place, connection, PlainHead.maximumCount)
     }
-    if operation.pointee.kind == .get {
-      guard let record = shard.store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
-        respondPlainly(&place, operation, record)
-      else {
-        finish(&place)
-        return runAtLength(connection, operation, requests.entries + position)
-      }
-    } else {
-      putPlainly(&place, operation, requests.entries + position, hint: requests.fetches[position].slot)
+    guard let record = shard.store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
+      respondPlainly(&place, operation, record)
+    else {
+      finish(&place)
+      return runAtLength(connection, operation, requests.entries + position)
     }
   }
 
@@ -176,6 +170,7 @@ extension Core {
     place.at += responses.plainHead.writeFound(
       contentLength: value.count, contentType: record.contentTypeCode,
       revision: record.revision(in: operation.pointee.key.partition), to: place.at)
+    if record.hasExpiry { place.at = PlainHead.add(timeToLive: record.timeToLive(now: wall), before: place.at) }
     if shard.isReplicated {
       place.at = shard.staleness(of: operation.pointee.key.partition).addField(toHeadEndingAt: place.at)
     }
@@ -186,90 +181,53 @@ extension Core {
   }
 
   @inline(__always)
-  private mutating func putPlainly(
+  private mutating func runPut(
     _ place: inout AnswerPlace, _ operation: UnsafeMutablePointer<Operation>,
     _ request: UnsafeMutablePointer<BatchEntry>, hint: UnsafeMutablePointer<Slot>?
   ) {
-    guard shard.cluster.mayWrite(operation.pointee.key.partition) else {
-      let connection = place.connection.unsafelyUnwrapped
-      finish(&place)
-      return runAtLength(connection, operation, request)
-    }
-    do {
-      let stored = try keyspace.putPlain(operation, hint: hint, &shard)
-      if place.end - place.at < PlainHead.maximumCount {
-        let connection = place.connection.unsafelyUnwrapped
-        finish(&place)
-        start(&place, connection, PlainHead.maximumCount)
-      }
-      place.at += responses.plainHead.writeStored(
-        isNew: !stored.existed, revision: stored.revision(in: operation.pointee.key.partition), to: place.at)
-      if stored.existed { place.replaced &+= 1 } else { place.created &+= 1 }
-    } catch {
-      let connection = place.connection.unsafelyUnwrapped
+    let connection = request.pointee.connection
+    guard connection.pointee.state == .open else { return }
+    guard let stored = tryPut(operation, over: connection, hint: hint) else {
       finish(&place)
       request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
-      respond(connection, request, OperationResult(Problem(error)))
+      request.pointee.core = Int32(truncatingIfNeeded: index)
+      return runAtLength(operation, request)
     }
+    let revision = stored.revision(in: operation.pointee.key.partition)
+    guard isOnMajority(revision) else {
+      finish(&place)
+      return postponePut(operation, request, stored.status, revision)
+    }
+    if place.connection != connection || place.end - place.at < PlainHead.maximumCount {
+      finish(&place)
+      start(&place, connection, PlainHead.maximumCount)
+    }
+    place.at += responses.plainHead.writeStored(isNew: !stored.existed, revision: revision, to: place.at)
+    if stored.existed { place.replaced &+= 1 } else { place.created &+= 1 }
   }
 
   // MARK: Replicated
 
-  /// Stores what a plain put brings where its answer has to wait for other nodes, as `executeReplicated`, `mustPark`
-  /// and `park` do.
-  @inline(__always)
-  private mutating func putReplicated(
-    _ connection: UnsafeMutablePointer<Connection>, _ operation: UnsafeMutablePointer<Operation>,
-    _ request: UnsafeMutablePointer<BatchEntry>, hint: UnsafeMutablePointer<Slot>?
+  @inline(never)
+  private mutating func postponePut(
+    _ operation: UnsafePointer<Operation>, _ request: UnsafeMutablePointer<BatchEntry>, _ status: Status,
+    _ revision: Revision
   ) {
+    let connection = request.pointee.connection
     request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
-    request.pointee.core = Int32(truncatingIfNeeded: index)
-    guard !hasItsShare(connection), let stored = putReplicated(operation, hint: hint) else {
-      return runAtLength(operation, request)
-    }
-    let status: Status = stored.status
-    let revision = stored.revision(in: operation.pointee.key.partition)
-    if replicator.isDurable(revision, .majority, &shard) {
-      return respond(connection, request, OperationResult(stored: status, revision))
-    }
     let gap = responses.openGap(connection, request, &connections, &shard)
-    shard.metrics.count(.parked)
-    let token = operations.postponed.add(
-      Requester(
-        reply: ReplyTarget.http(connection.pointee.id, gap: gap), core: index),
-      .concern, .put, revision.partition, deadline: monotonicMilliseconds + UInt64(limits.writeTimeout),
-      now: monotonicMilliseconds, result: OperationResult(stored: status, revision), isPlain: true)
-    notify(token, revision, .majority)
+    awaitMajority(status, revision, for: Requester(reply: .http(connection.pointee.id, gap: gap), core: index))
   }
 
-  /// Stores what such a put brings. Nil, and nothing changed, for what the long way has: a map's mode or replicas, and
-  /// whatever is refused or held.
-  @inline(__always)
-  mutating func putReplicated(
-    _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?
-  ) -> PutResult? {
-    guard keyspace.maps.replicatesByDefault(operation.pointee.key), !operation.pointee.key.isCached,
-      operations.postponed.count < limits.waitingAnswers,
-      mayPut(operation) || problem(of: operation) == nil, shard.cluster.mayWrite(operation.pointee.key.partition)
-    else { return nil }
-    return try? keyspace.putPlain(operation, hint: hint, &shard)
-  }
-
-  /// Whether a plain put may be applied now. If not, `problem(of:)` says why, or finds that it may.
-  @inline(__always)
-  private func mayPut(_ operation: UnsafePointer<Operation>) -> Bool {
-    let gate = shard.cluster.gate
-    guard shard.cluster.hasLease, operations.held.isEmpty, !shard.store.isEvicting,
-      gate == .open || !(shard.cluster.isClosing || gate == .holdsWrites && operation.pointee.isRelayed)
-    else { return false }
-    return replicator.takesPuts(in: operation.pointee.key.partition, shard)
-  }
-
-  /// Gives the answer to such a put, as `fillGap` does.
+  /// Responds to a put after `awaitMajority`.
   @inline(__always)
   mutating func respondReplicated(_ token: WaitToken) {
     let (target, status, revision) = operations.postponed.removePlain(token)
-    guard case .http(let id, let gap) = target, let connection = connections.find(id) else { return }
+    guard case .http(let id, let gap) = target.reply else { return }
+    guard target.core == index else {
+      return PlainReply.post(stored: status, revision, for: id, gap, to: &shard.outboxes[target.core])
+    }
+    guard let connection = connections.find(id) else { return }
     let started = gap.pending.pointee.started
     connection.pointee.output.close(gap)
     let count = responses.plainHead.writeStored(

@@ -68,17 +68,18 @@ extension Core {
     {
       operation.pointee.readBehindWrites()
     }
-    let core = destination(of: operation)
+    var core = destination(of: operation)
     if core < 0 && operation.pointee.kind.isWrite { connection.pointee.noteRelayed(operation.pointee.key.hash) }
-    request.pointee.core = Int32(truncatingIfNeeded: core)
     let isPlain =
-      operation.pointee.isPlain && request.pointee.keepAlive && head.pointee.http11 && head.pointee.method != .head
+      operation.pointee.takesFastPath && request.pointee.keepAlive && head.pointee.http11
+      && head.pointee.method != .head
       && !shard.logsRequests && !operation.pointee.key.isCached && !connection.pointee.isShared
-    if core == index {
-      request.pointee.isPlain = isPlain && !(shard.isReplicated && operation.pointee.kind == .put)
-    } else {
-      request.pointee.isPlainElsewhere = isPlain && core >= 0
+    if isPlain, core < 0, operation.pointee.kind == .put, !shard.isHere(operation.pointee.key.hash) {
+      core = shard.relayingCore(of: operation)
     }
+    request.pointee.core = Int32(truncatingIfNeeded: core)
+    request.pointee.isPlain = isPlain && core == index
+    request.pointee.isPlainElsewhere = isPlain && core != index && core >= 0
     joinBatch(core == index ? operation.pointee.key.hash : nil, isWrite: operation.pointee.kind != .get)
   }
 

@@ -34,13 +34,26 @@ package enum KeyRequest {
     } else {
       operation.pointee.key = try decodeKey(map: map, key: key, head, operation, maps, &shard)
     }
-    if head.pointee.hasQuery || RequestHead.isPresent(head.pointee.ifMatch)
-      || RequestHead.isPresent(head.pointee.ifNoneMatch)
+    if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch)
       || RequestHead.isPresent(head.pointee.idempotencyKey) || head.pointee.wantsOld
+      || head.pointee.hasQuery && !readLoneTimeToLive(head, bytes, operation)
     {
       try prepareOptions(head, bytes, operation, &shard)
     }
     if operation.pointee.kind == .mergePatch { try preparePatch(head, bytes, operation) }
+  }
+
+  /// Reads the most common query, `ttl=DURATION` of a put. Returns false for any other.
+  @inline(__always)
+  private static func readLoneTimeToLive(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ operation: UnsafeMutablePointer<Operation>
+  ) -> Bool {
+    let (query, count) = (bytes + Int(head.pointee.query.offset), Int(head.pointee.query.count))
+    guard operation.pointee.kind == .put, !operation.pointee.hasOptions, count > 4, Text.equals(query, 4, "ttl="),
+      let milliseconds = Text.parseDuration(query + 4, count &- 4), milliseconds > 0
+    else { return false }
+    operation.pointee.expire(after: milliseconds)
+    return true
   }
 
   /// Decodes the key into scratch memory after its map's name, and records whether the operation must be checked.
@@ -55,7 +68,7 @@ package enum KeyRequest {
     guard key.count > 0 else { throw .keyEmpty }
     guard key.count <= shard.limits.key * 3 else { throw .keyTooLong }
     let buffer = shard.turn.scratch.take(mapCount + key.count)
-    if mapCount > 0 { buffer.copyMemory(from: map.baseAddress!, byteCount: mapCount) }
+    if mapCount > 0 { copyBytes(buffer, map.baseAddress!, mapCount) }
     let text = (buffer + mapCount).assumingMemoryBound(to: UInt8.self)
     var count = key.count
     if head.pointee.pathHasEscapes {

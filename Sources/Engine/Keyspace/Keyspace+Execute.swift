@@ -298,13 +298,13 @@ extension Keyspace {
 }
 
 extension Keyspace {
-  /// The fast path of a put without options.
+  /// The fast path of a put without conditions.
   @inline(always)
   mutating func putPlain(
     _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil,
     _ shard: inout Shard
   ) throws(StoreError) -> PutResult {
-    let expiry = defaultExpiry(of: operation.pointee.key, shard)
+    let expiry = expiry(of: operation, replacing: nil, shard)
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
       // The same call with constant arguments, so that the compiler can specialize it for the common case.

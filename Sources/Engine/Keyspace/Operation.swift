@@ -110,7 +110,9 @@ package struct OperationOptions {
   /// It is a put of a frame whose only term is its idempotency key. The fingerprint is made when it is run: see
   /// `Core.runRepeatable`.
   var isRepeatablePut = false
-  /// Of such a one: the hash of its idempotency key.
+  /// It is a put whose only option is `timeToLive`: see `Operation.takesFastPath`.
+  var isExpiringPut = false
+  /// Of a repeatable put: the hash of its idempotency key.
   var idempotencyHash: UInt64 = 0
   /// What an increment adds.
   package var delta: Int64 = 1
@@ -186,6 +188,17 @@ package struct Operation {
   static func isPlain(_ operation: UnsafePointer<Operation>) -> Bool {
     (operation.pointee.kind == .get || operation.pointee.kind == .put) && !operation.pointee.hasOptions
       && !operation.pointee.isStaged
+  }
+
+  /// Whether it is plain, or a put that only adds a time to live.
+  @inline(__always) var takesFastPath: Bool { hasOptions ? options.isExpiringPut && !isStaged : isPlain }
+
+  /// Gives a plain put a time to live, in milliseconds.
+  @inline(__always)
+  mutating func expire(after timeToLive: UInt64) {
+    hasOptions = true
+    options = OperationOptions()
+    (options.timeToLive, options.isExpiringPut) = (timeToLive, true)
   }
 
   /// Bytes of a plain one.

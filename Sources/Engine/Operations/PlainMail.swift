@@ -8,6 +8,7 @@ struct PlainRequest: BitwiseCopyable {
   let connection: ConnectionID
   let gap: UnsafeMutablePointer<Chunk>
   let hash: UInt64
+  private let timeToLive: UInt64
   private let keyCount: UInt16
   private let bodyCount: UInt16
   let sender: UInt16
@@ -15,7 +16,7 @@ struct PlainRequest: BitwiseCopyable {
   private let contentType: UInt8
   let isPut: Bool
 
-  /// Whether an operation that `isPlain` can travel so.
+  /// Whether an operation that `takesFastPath` can travel so.
   @inline(__always)
   static func fits(_ operation: UnsafePointer<Operation>) -> Bool {
     operation.pointee.body.count <= 16 << 10 && operation.pointee.contentType.literalCount == 0
@@ -29,7 +30,9 @@ struct PlainRequest: BitwiseCopyable {
   ) {
     let (key, body) = (operation.pointee.key, operation.pointee.body)
     let request = PlainRequest(
-      connection: connection, gap: gap, hash: key.hash, keyCount: UInt16(key.keyCount), bodyCount: UInt16(body.count),
+      connection: connection, gap: gap, hash: key.hash,
+      timeToLive: operation.pointee.hasOptions ? operation.pointee.options.timeToLive : 0,
+      keyCount: UInt16(key.keyCount), bodyCount: UInt16(body.count),
       sender: UInt16(sender), mapCount: UInt8(key.mapCount), contentType: operation.pointee.contentType.code,
       isPut: operation.pointee.kind == .put)
     let payload = outbox.begin(.plainRequest, MemoryLayout<Self>.stride &+ key.mapCount &+ key.keyCount &+ body.count)
@@ -51,6 +54,7 @@ struct PlainRequest: BitwiseCopyable {
       UnsafeRawBufferPointer(start: names + mapCount + keyCount, count: Int(request.pointee.bodyCount)),
       contentType: request.pointee.contentType)
     operation.pointee.source = 0
+    if request.pointee.timeToLive > 0 { operation.pointee.expire(after: request.pointee.timeToLive) }
   }
 
   /// Whom to answer if the result is not one that a `PlainReply` can tell.
@@ -64,6 +68,7 @@ struct PlainReply: BitwiseCopyable {
   let connection: ConnectionID
   private let gap: UnsafeMutablePointer<Chunk>
   private let revision: Revision
+  private var timeToLive: UInt64 = 0
   private var valueCount: UInt16 = 0
   private var contentType: UInt8 = 0
   private var staleness = Staleness.none
@@ -73,12 +78,14 @@ struct PlainReply: BitwiseCopyable {
   /// Answers a GET with a record that `RecordView.hasPlainAnswer`.
   @inline(__always)
   static func post(
-    _ record: RecordView, _ staleness: Staleness, for request: UnsafePointer<PlainRequest>, to outbox: inout Outbox
+    _ record: RecordView, _ staleness: Staleness, now: UInt64, for request: UnsafePointer<PlainRequest>,
+    to outbox: inout Outbox
   ) {
     let value = record.value
     let reply = PlainReply(
       connection: request.pointee.connection, gap: request.pointee.gap,
-      revision: record.revision(in: PartitionID(hash: request.pointee.hash)), valueCount: UInt16(value.count),
+      revision: record.revision(in: PartitionID(hash: request.pointee.hash)),
+      timeToLive: record.timeToLive(now: now), valueCount: UInt16(value.count),
       contentType: record.contentTypeCode, staleness: staleness, isFound: true)
     let payload = outbox.begin(.plainReply, MemoryLayout<Self>.stride &+ value.count)
     payload.storeBytes(of: reply, as: Self.self)
@@ -87,10 +94,11 @@ struct PlainReply: BitwiseCopyable {
 
   /// Answers a PUT.
   @inline(__always)
-  static func post(_ stored: PutResult, for request: UnsafePointer<PlainRequest>, to outbox: inout Outbox) {
-    let reply = PlainReply(
-      connection: request.pointee.connection, gap: request.pointee.gap,
-      revision: stored.revision(in: PartitionID(hash: request.pointee.hash)), isNew: !stored.existed)
+  static func post(
+    stored status: Status, _ revision: Revision, for connection: ConnectionID, _ gap: UnsafeMutablePointer<Chunk>,
+    to outbox: inout Outbox
+  ) {
+    let reply = PlainReply(connection: connection, gap: gap, revision: revision, isNew: status == .created)
     outbox.post(.plainReply, reply)
   }
 
@@ -107,6 +115,7 @@ struct PlainReply: BitwiseCopyable {
     if reply.pointee.isFound {
       at += head.writeFound(
         contentLength: count, contentType: reply.pointee.contentType, revision: reply.pointee.revision, to: at)
+      if reply.pointee.timeToLive > 0 { at = PlainHead.add(timeToLive: reply.pointee.timeToLive, before: at) }
       if reply.pointee.staleness != .none { at = reply.pointee.staleness.addField(toHeadEndingAt: at) }
       copyValue(at, reply + 1, count)
     } else {
@@ -122,9 +131,12 @@ extension RecordView {
   @inline(always)
   func hasPlainAnswer(_ limits: borrowing Limits) -> Bool {
     let type = contentTypeCode
-    return value.count <= limits.copiedValue && !hasExpiry
+    return value.count <= limits.copiedValue && !isTouched
       && (type == ContentType.absent || !ContentType.isActive(code: type))
   }
+
+  /// Milliseconds until it expires; 0 if it never does.
+  @inline(always) func timeToLive(now: UInt64) -> UInt64 { expiry == 0 ? 0 : expiry &- now }
 }
 
 extension Staleness {

@@ -53,7 +53,7 @@ package struct PostponedOperation {
   var pin = Pin.none
   /// The member that may have given the answer by itself; `.max` for none. See `Core.grantAnswer`.
   fileprivate(set) var grantee = MemberSlot.max
-  /// Of a plain put to this core: its result is a status and a revision, nothing else, and so is all of its answer.
+  /// Of a plain put over HTTP: its result is a status and a revision, nothing else, and so is all of its answer.
   fileprivate(set) var isPlain = false
   /// It was relayed, and waits at the owner for a change or a worker.
   fileprivate(set) var isRelayedPoll = false
@@ -73,7 +73,7 @@ struct PostponedOperations: ~Copyable {
   private var free: Int32 = -1
   /// How many wait.
   private(set) var count = 0
-  private var buckets: [Int32]
+  private let buckets: UnsafeMutableBufferPointer<Int32>
   /// The last tick of the wheel that was looked at.
   private var tick: UInt64 = 0
 
@@ -83,7 +83,8 @@ struct PostponedOperations: ~Copyable {
 
   init() {
     entries = .allocate(capacity: capacity)
-    buckets = [Int32](repeating: -1, count: Self.bucketCount)
+    buckets = .allocate(capacity: Self.bucketCount)
+    buckets.initialize(repeating: -1)
   }
 
   deinit {
@@ -91,6 +92,7 @@ struct PostponedOperations: ~Copyable {
       entries[index].result.value.deallocate()
     }
     entries.deallocate()
+    buckets.deallocate()
   }
 
   /// Adds an answer; `result`'s value is copied, unless it is pinned.
@@ -118,9 +120,9 @@ struct PostponedOperations: ~Copyable {
 
   /// Ends its waiting: whom it is for, its status and its revision.
   @inline(__always)
-  mutating func removePlain(_ token: WaitToken) -> (ReplyTarget, Status, Revision) {
+  mutating func removePlain(_ token: WaitToken) -> (Requester, Status, Revision) {
     let answer = entries + token.index
-    let result = (answer.pointee.target.reply, answer.pointee.result.status, answer.pointee.result.revision)
+    let result = (answer.pointee.target, answer.pointee.result.status, answer.pointee.result.revision)
     end(token.index)
     return result
   }
@@ -239,6 +241,7 @@ struct PostponedOperations: ~Copyable {
     return late
   }
 
+  @inline(always)
   private static func copy(_ result: OperationResult) -> OperationResult {
     var kept = result
     kept.isInLog = false

@@ -130,13 +130,14 @@ package struct Shard: ~Copyable {
   func checkMapName(_ map: RawSpan) throws(Problem) {
     guard !map.isEmpty else { return }
     guard map.byteCount <= min(200, limits.mapName) else { throw .badMapName }
+    // One bit for each ASCII code that is a letter, a digit, "-", "." or "_".
+    let (low, high): (UInt64, UInt64) = (0x03FF_6000_0000_0000, 0x07FF_FFFE_87FF_FFFE)
     for position in map.byteOffsets {
-      let byte = map.unsafeLoad(fromByteOffset: position, as: UInt8.self)
-      let isLetter = (byte | 0x20) >= UInt8(ascii: "a") && (byte | 0x20) <= UInt8(ascii: "z")
-      let isDigit = byte >= UInt8(ascii: "0") && byte <= UInt8(ascii: "9")
-      let isMark = byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_") || byte == UInt8(ascii: ".")
-      guard isLetter || isDigit || (isMark && position > 0) else { throw .badMapName }
+      let byte = UInt64(map.unsafeLoad(fromUncheckedByteOffset: position, as: UInt8.self))
+      guard byte < 128, (byte < 64 ? low : high) &>> byte & 1 == 1 else { throw .badMapName }
     }
+    let first = map.unsafeLoad(as: UInt8.self)
+    guard first >= UInt8(ascii: "0"), first != UInt8(ascii: "_") else { throw .badMapName }
   }
 
   /// Logs a line with the given fields, if the level is enabled.

@@ -6,7 +6,7 @@ import Wire
 /// This is a handle to memory. Call `deallocate` to free it.
 @frozen public struct PlainHead {
   /// The most bytes that `writeFound` and `writeStored` touch, those behind the head included.
-  @inlinable @inline(always) package static var maximumCount: Int { 288 }
+  @inlinable @inline(always) package static var maximumCount: Int { 336 }
 
   /// The beginning of the head of a value that was found, up to the revision; the end of either head; and epochs of
   /// revisions. A node's partitions have a few, most of them in a row: each has the place that its last bits say, with
@@ -80,6 +80,16 @@ import Wire
       ? Text.write("HTTP/1.1 201 Created\r\nContent-Length: 0\r\nETag: \"", to: bytes)
       : Text.write("HTTP/1.1 200 OK\r\nContent-Length: 0\r\nETag: \"", to: bytes)
     return at &+ writeRevisionAndEnd(revision, to: room + at)
+  }
+
+  /// Adds `Kvd-TTL`, unless it is 0, to the head that ends at `end`. Returns the new end.
+  @inlinable @inline(never)
+  package static func add(timeToLive: UInt64, before end: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer {
+    guard timeToLive > 0 else { return end }
+    var at = end.assumingMemoryBound(to: UInt8.self) - 2
+    at += Text.write("Kvd-TTL: ", to: at)
+    at += Text.writeRoomyDecimal(timeToLive, to: at)
+    return UnsafeMutableRawPointer(at + Text.write("ms\r\n\r\n", to: at))
   }
 
   /// The end of both: the revision, as `Text.writeRevision` writes it, and everything behind it.

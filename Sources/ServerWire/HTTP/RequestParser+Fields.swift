@@ -11,7 +11,10 @@ extension HeadParser {
     // Two bytes in front of every line: its end, or a name and more.
     while at >= 0 && at &+ 2 <= end {
       if isLineBreak(at) { return at &+ 2 }
-      var next = commonField(at, &head)
+      let initial = bytes[at] | 0x20
+      var next =
+        initial == UInt8(ascii: "h") || initial == UInt8(ascii: "c")
+        ? commonField(at, &head) : ignoredField(at, initial)
       if next == 0 { next = line(at, &head) }
       at = next
     }
@@ -55,6 +58,23 @@ extension HeadParser {
     head.hasContentLength = true
     return i &+ 2
   }
+
+  /// Skips a well-formed line that `field` would ignore, as most that clients and proxies add. Returns 0 for others.
+  @inline(__always)
+  private func ignoredField(_ at: Int, _ initial: UInt8) -> Int {
+    let colon = kvd_find_not_word(bytes, at, end)
+    guard colon &+ 3 <= end, bytes[colon] == UInt8(ascii: ":") else { return 0 }
+    let length = colon &- at
+    guard length > 2, length != 6, length != 13, initial != UInt8(ascii: "i"), initial != UInt8(ascii: "k"),
+      initial != UInt8(ascii: "t") || length != 17,
+      initial != UInt8(ascii: "x") || !isMethodOverride(third: bytes[at &+ 2] | 0x20)
+    else { return 0 }
+    let lineEnd = kvd_find_control(bytes, colon, end)
+    return lineEnd &+ 2 <= end && isLineBreak(lineEnd) ? lineEnd &+ 2 : 0
+  }
+
+  @inline(__always)
+  private func isMethodOverride(third: UInt8) -> Bool { third == UInt8(ascii: "h") || third == UInt8(ascii: "m") }
 
   /// Any field line.
   private func line(_ at: Int, _ head: inout RequestHead) -> Int {

@@ -1,0 +1,56 @@
+import Basics
+import Wire
+
+// The fast path of a put without conditions, shared by HTTP, frames and mail. The callers only encode the response.
+extension Core {
+  /// Stores the value. Returns nil, and changes nothing, if the put needs `submit`: its map has a mode or a number of
+  /// replicas, or it has to be relayed, held or refused.
+  ///
+  /// - Parameter connection: the client's, if it belongs to this core.
+  @inline(always)
+  mutating func tryPut(
+    _ operation: UnsafePointer<Operation>, over connection: UnsafeMutablePointer<Connection>?,
+    hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
+  ) -> PutResult? {
+    guard shard.cluster.mayWrite(operation.pointee.key.partition),
+      !shard.isReplicated || admitsReplicatedPut(operation, over: connection)
+    else { return nil }
+    return try? keyspace.putPlain(operation, hint: hint, valueHash: valueHash, &shard)
+  }
+
+  @inline(never)
+  private mutating func admitsReplicatedPut(
+    _ operation: UnsafePointer<Operation>, over connection: UnsafeMutablePointer<Connection>?
+  ) -> Bool {
+    if let connection, hasItsShare(connection) { return false }
+    guard keyspace.maps.replicatesByDefault(operation.pointee.key), !operation.pointee.key.isCached,
+      operations.postponed.count < limits.waitingAnswers
+    else { return false }
+    return mayPut(operation) || problem(of: operation) == nil
+  }
+
+  /// Whether a plain put may be applied now. If not, `problem(of:)` says why, or finds that it may.
+  @inline(__always)
+  private func mayPut(_ operation: UnsafePointer<Operation>) -> Bool {
+    let gate = shard.cluster.gate
+    guard shard.cluster.hasLease, operations.held.isEmpty, !shard.store.isEvicting,
+      gate == .open || !(shard.cluster.isClosing || gate == .holdsWrites && operation.pointee.isRelayed)
+    else { return false }
+    return replicator.takesPuts(in: operation.pointee.key.partition, shard)
+  }
+
+  /// Whether a put that was just stored can be confirmed at once.
+  @inline(__always)
+  mutating func isOnMajority(_ revision: Revision) -> Bool {
+    !shard.isReplicated || replicator.isDurable(revision, .majority, &shard)
+  }
+
+  /// Postpones the response to a put over HTTP until a majority has it.
+  mutating func awaitMajority(_ status: Status, _ revision: Revision, for requester: Requester) {
+    shard.metrics.count(.parked)
+    let token = operations.postponed.add(
+      requester, .concern, .put, revision.partition, deadline: monotonicMilliseconds + UInt64(limits.writeTimeout),
+      now: monotonicMilliseconds, result: OperationResult(stored: status, revision), isPlain: true)
+    notify(token, revision, .majority)
+  }
+}
