@@ -23,7 +23,8 @@ def metric(node, name):
 def write_and_read(connection, key, generator, fields=None):
     """Pipelined pairs of a write and a read, one of them with a value that needs several sends."""
     values = [generator.randbytes(size) for size in (10, 5000, 300_000, 100)]
-    connection.send(b"".join(request("PUT", key, value, fields) + request("GET", key, None, fields) for value in values))
+    read = request("GET", key, None, fields)
+    connection.send(b"".join(request("PUT", key, value, fields) + read for value in values))
     for value in values:
         assert connection.response("PUT").status in (200, 201)
         assert connection.response().body == value

@@ -39,6 +39,9 @@ extension UnsafeMutablePointer where Pointee == Chunk {
   /// Where the next bytes go.
   @inline(__always) var end: UnsafeMutableRawPointer { bytes + Int(pointee.count) }
 
+  /// Prefetches the header and the place of a short response.
+  @inline(__always) func prefetchStart() { for line in 0..<4 { prefetch(UnsafeRawPointer(self) + line &* 64) } }
+
   /// The room left behind the bytes.
   @inline(__always) var room: Int { Chunk.capacity &- Int(pointee.count) }
 }
@@ -67,6 +70,7 @@ struct ChunkPool: ~Copyable {
     if free == nil { addSlab() }
     let chunk = free.unsafelyUnwrapped
     free = chunk.pointee.next
+    free?.prefetchStart()
     used &+= 1
     chunk.initialize(
       to: Chunk(

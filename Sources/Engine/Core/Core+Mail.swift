@@ -59,7 +59,14 @@ extension Core {
       let header = message.load(as: MailHeader.self)
       if header.kind == MailKind.plainRequest.rawValue {
         let request = (message + MailHeader.count).assumingMemoryBound(to: PlainRequest.self)
-        shard.store.begin(fetch, request.pointee.hash, isWrite: request.pointee.isPut)
+        // A put that is only relayed from here needs nothing of the store.
+        if !request.pointee.isPut || shard.cluster.mayWrite(PartitionID(hash: request.pointee.hash)) {
+          shard.store.begin(fetch, request.pointee.hash, isWrite: request.pointee.isPut)
+        } else {
+          fetch.pointee.slot = nil
+        }
+      } else if header.kind == MailKind.plainReply.rawValue {
+        (message + MailHeader.count).assumingMemoryBound(to: PlainReply.self).pointee.gap.prefetchStart()
       } else if header.kind == MailKind.request.rawValue {
         let request = (message + MailHeader.count).assumingMemoryBound(to: MailRequest.self)
         let hash = request.pointee.operation.key.hash

@@ -20,7 +20,10 @@ extension Core {
 
   @inline(never)
   private mutating func giveLastWords() {
-    for token in operations.takeLastWords(now: isShuttingDown ? .max : monotonic) { concernMet(token) }
+    // They leave early with a frame that goes their way anyway, which saves a wake-up and a packet.
+    let grantee = operations.postponed.find(operations.lastWords[0])?.pointee.grantee
+    let early = grantee.map { replicator.isFrameAwaited(by: $0) } == true ? Replicator.deferral * 3 / 4 : 0
+    for token in operations.takeLastWords(now: isShuttingDown ? .max : monotonic + early) { concernMet(token) }
   }
 
   @inline(never)

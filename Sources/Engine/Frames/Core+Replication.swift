@@ -178,13 +178,13 @@ extension Core {
     let slot = shard.isReplicated ? slot(of: peer) : .max
     while slot != .max {
       let sections = replicator.takeSections(&cursor, from: slot, &shard)
-      drainReplicator()
       if sections.isEmpty { break }
       for section in sections {
         replicator.apply(section, from: slot, &shard, &keyspace.results)
         drainReplicator()
       }
     }
+    while let grant = replicator.nextGrant() { receiveGrant(grant, from: slot) }
     return true
   }
 

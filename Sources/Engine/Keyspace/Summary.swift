@@ -175,16 +175,13 @@ package enum UsageFigure: String, CaseIterable {
 
   /// One core's share.
   func value(_ shard: borrowing Shard) -> UInt64 {
-    let counters = shard.metrics.values
-    func requests(_ routes: Route...) -> UInt64 {
-      routes.reduce(0) { sum, route in (1...5).reduce(sum) { $0 + counters[Metrics.requestIndex(route, $1)] } }
-    }
+    let own = UsageRelay.Counts(shard.metrics)
     switch self {
     case .memoryUsed: return UInt64(clamping: shard.store.usedBytes - shard.store.deadBytes)
     case .memoryLimit: return UInt64(shard.configuration.dataLimit)
-    case .reads: return requests(.get, .list) + shard.usage.received.reads
-    case .writes: return requests(.put, .delete, .patch, .batch) + shard.usage.received.writes
-    case .logRequests: return requests(.log) + shard.usage.received.logRequests
+    case .reads: return own.reads + shard.usage.received.reads
+    case .writes: return own.writes + shard.usage.received.writes
+    case .logRequests: return own.logRequests + shard.usage.received.logRequests
     }
   }
 }

@@ -270,6 +270,8 @@ extension Core {
   mutating func deliver(_ target: Requester, _ result: OperationResult, pin: Pin = .none) {
     if target.core == index {
       finish(target.reply, result, pin: pin)
+    } else if target.isPlainPut, result.isPlainlyStored, pin.kind == .none, case .http(let id, let gap) = target.reply {
+      PlainReply.post(stored: result.status, result.revision, for: id, gap, to: &shard.outboxes[target.core])
     } else {
       reply(to: target.core, target.reply, result, isShared: pin.kind == .shared)
       connections.release(pin, of: result.value, &shard)

@@ -59,14 +59,14 @@ struct PlainRequest: BitwiseCopyable {
 
   /// Whom to answer if the result is not one that a `PlainReply` can tell.
   var requester: Requester {
-    Requester(reply: ReplyTarget.http(connection, gap: gap), core: Int(sender))
+    Requester(reply: ReplyTarget.http(connection, gap: gap), core: Int(sender), isPlainPut: isPut)
   }
 }
 
 /// The success of a `PlainRequest`. The value of a GET follows it.
 struct PlainReply: BitwiseCopyable {
   let connection: ConnectionID
-  private let gap: UnsafeMutablePointer<Chunk>
+  let gap: UnsafeMutablePointer<Chunk>
   private let revision: Revision
   private var timeToLive: UInt64 = 0
   private var valueCount: UInt16 = 0

@@ -8,6 +8,8 @@ package struct Requester {
   /// Where the result goes on its core.
   package var reply: ReplyTarget
   var core: Int
+  /// It is a plain put of another core, which takes a success as a `PlainReply`.
+  var isPlainPut = false
 }
 
 /// What an answer waits for.
@@ -135,6 +137,13 @@ struct PostponedOperations: ~Copyable {
     return answer.pointee.isUsed && answer.pointee.generation == token.generation ? answer : nil
   }
 
+  @inline(__always)
+  private func prefetchEntry(_ index: Int) {
+    for offset in stride(from: 0, through: MemoryLayout<PostponedOperation>.size, by: 64) {
+      prefetch(UnsafeRawPointer(entries + index) + offset)
+    }
+  }
+
   /// Makes it wait for something else.
   mutating func change(_ token: WaitToken, _ reason: WaitReason, _ result: OperationResult) {
     guard find(token) != nil else { return }
@@ -260,6 +269,7 @@ struct PostponedOperations: ~Copyable {
     if free >= 0 {
       let index = Int(free)
       free = entries[index].next
+      if free >= 0 { prefetchEntry(Int(free)) }
       return index
     }
     if used == capacity {

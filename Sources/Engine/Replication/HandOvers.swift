@@ -1,6 +1,6 @@
 /// The partitions that a core hands over, few at a time: nobody writes to one from when its owner stops until the
 /// successor has learned that it may begin, and the more move together, the longer that takes for each.
-struct HandOvers {
+struct HandOvers: ~Copyable {
   /// How many may be under way at a time.
   static var most: Int { 64 }
 

@@ -110,7 +110,19 @@ extension Owner {
     return followers[index].stream > 0 && (followers[index].phase == .streaming || followers[index].phase == .starting)
   }
 
+  /// The usual case, in which `plan` finds nothing to do: the right members have the partition and make progress.
+  private mutating func isInPlace(_ around: Surroundings, now: UInt64) -> Bool {
+    guard around.replicas.first == slot, around.replicas.count == synced.count,
+      replicationFactor == around.replicationFactor, synced.count == Int(replicationFactor)
+    else { return false }
+    for member in around.replicas where !(synced.contains(member) && around.isActive(member) && around.isUp(member)) {
+      return false
+    }
+    return followers.allSatisfy { $0.phase != .stuck && now < $0.progressAt + Owner.stuckAfter }
+  }
+
   private mutating func plan(_ around: Surroundings, last: Offset, now: UInt64) {
+    if isInPlace(around, now: now) { return }
     let wanted = around.replicas.filter { around.isActive($0) }
     // Of several that are gone or don't get on one may have to stay until another one, which has less, is removed.
     let gone = synced.filter { $0 != slot && !around.isUp($0) }

@@ -1,55 +1,81 @@
 /// Partitions of a core by their index, each once, in the order in which they came.
-struct PartitionList {
-  private(set) var parts: [Int] = []
-  private var isIn: [Bool] = []
+///
+/// Every replicated write adds to several of these lists, so they avoid the uniqueness checks of arrays.
+struct PartitionList: ~Copyable {
+  private let parts: UnsafeMutablePointer<Int>
+  private let isIn: UnsafeMutablePointer<Bool>
+  private let capacity: Int
+  private(set) var count = 0
 
-  init() {}
-
-  /// A list for partitions below `count`; with all of them in it if `isFull`.
-  init(below count: Int, isFull: Bool = false) {
-    isIn = [Bool](repeating: isFull, count: count)
-    if isFull { parts = Array(0..<count) }
+  /// A list for partitions below `capacity`; with all of them in it if `isFull`.
+  init(below capacity: Int = 0, isFull: Bool = false) {
+    self.capacity = capacity
+    parts = .allocate(capacity: capacity)
+    isIn = .allocate(capacity: capacity)
+    isIn.initialize(repeating: false, count: capacity)
+    for part in 0..<capacity where isFull { insert(part) }
   }
 
-  var isEmpty: Bool { parts.isEmpty }
+  deinit {
+    parts.deallocate()
+    isIn.deallocate()
+  }
+
+  var isEmpty: Bool { count == 0 }
   /// Whether each is in it once, and it knows which.
-  var isSound: Bool { isIn.count { $0 } == parts.count && parts.allSatisfy { isIn[$0] } }
+  var isSound: Bool { (0..<capacity).count { isIn[$0] } == count && (0..<count).allSatisfy { isIn[parts[$0]] } }
 
   /// Notes one; whether it is new.
   @discardableResult @inline(__always)
   mutating func insert(_ part: Int) -> Bool {
+    precondition(UInt(bitPattern: part) < UInt(bitPattern: capacity), "the partition belongs to another core")
     guard !isIn[part] else { return false }
-    isIn[part] = true
-    parts.append(part)
+    (isIn[part], parts[count]) = (true, part)
+    count &+= 1
     return true
   }
 
   /// Takes the first one out; there is one.
   mutating func takeFirst() -> Int {
-    let part = parts.removeFirst()
+    precondition(count > 0, "the list is empty")
+    let part = parts[0]
+    count -= 1
+    parts.update(from: parts + 1, count: count)
     isIn[part] = false
     return part
   }
 
-  /// Moves all to `list`, which is empty, and takes over the memory that it has.
+  /// Moves all to the end of `list`.
   mutating func take(into list: inout [Int]) {
-    for part in parts { isIn[part] = false }
-    swap(&parts, &list)
+    guard count > 0 else { return }
+    let all = UnsafeBufferPointer(start: parts, count: exchange(&count, with: 0))
+    for part in all { isIn[part] = false }
+    list.append(contentsOf: all)
   }
 
-  /// Moves those of one of `count` classes, to which every `count`th partition belongs, to another list.
-  mutating func move(to other: inout PartitionList, class number: Int, of count: Int) {
-    var kept = 0
-    for index in parts.indices {
-      let part = parts[index]
-      if part % count == number {
+  /// The same in ascending order.
+  mutating func takeSorted(into list: inout [Int]) {
+    var (part, position) = (0, 0)
+    while position < count {
+      parts[position] = part
+      position &+= isIn[part] ? 1 : 0
+      part &+= 1
+    }
+    take(into: &list)
+  }
+
+  /// Moves those of one of `classes` classes, to which every `classes`th partition belongs, to another list.
+  @inline(__always)
+  mutating func move(to other: inout PartitionList, class number: Int, of classes: Int) {
+    for position in 0..<exchange(&count, with: 0) {
+      let part = parts[position]
+      if part % classes == number {
         isIn[part] = false
         other.insert(part)
       } else {
-        parts[kept] = part
-        kept += 1
+        parts[count] = part
+        count &+= 1
       }
     }
-    parts.removeLast(parts.count - kept)
   }
 }

@@ -1,3 +1,4 @@
+import Basics
 import ServerWire
 import Topology
 import Wire
@@ -99,6 +100,8 @@ struct ReplicationState: ~Copyable {
   var spareParts: [Int] = []
   var spareTokens: [UInt64] = []
   private(set) var sections: UnsafeMutablePointer<SectionView>?
+  /// The grants of the frame that is being applied.
+  var grants = EventQueue<SectionView>()
   /// The hashes of the first records of those.
   private(set) var hashes: UnsafeMutablePointer<UInt64>?
   /// The positions of what those seem to replace; 0 for nothing.
@@ -108,7 +111,7 @@ struct ReplicationState: ~Copyable {
   private var awake = PartitionList()
   /// Partitions that were calm when they were looked at: `Owner.isCalm`, or no owner here and nothing asked for.
   /// Writes and their acknowledgements change nothing of that.
-  private var isCalm: [Bool] = []
+  private(set) var isCalm: [Bool] = []
   /// Calm ones that were written to since they were looked at. Time may change these too, but only once a follower has
   /// owed an acknowledgement for `patience`: so they are looked at less often, for each look fetches all that is known
   /// of a partition, and hundreds are written to between two ticks. One tick looks at one class of them, so that none
@@ -193,12 +196,12 @@ struct ReplicationState: ~Copyable {
     dirty = PartitionList(below: count)
     hasNews = [Bool](repeating: false, count: count)
     awake = PartitionList(below: count, isFull: true)
-    changed = awake
+    changed = PartitionList(below: count, isFull: true)
     isCalm = [Bool](repeating: false, count: count)
-    written = dirty
+    written = PartitionList(below: count)
     untold = [Int](repeating: .max, count: count)
     handOvers = HandOvers(below: count)
-    catchingUp = dirty
+    catchingUp = PartitionList(below: count)
     sections = .allocate(capacity: ReplicationState.sectionsTogether)
     hashes = .allocate(capacity: ReplicationState.sectionsTogether)
     replaced = .allocate(capacity: ReplicationState.sectionsTogether)
@@ -218,7 +221,9 @@ struct ReplicationState: ~Copyable {
   /// What is wrong with it; nil if nothing is. `ends` is where the partitions' logs end.
   func checkInvariants(_ ends: (Int) -> Offset) -> String? {
     guard let parts else { return nil }
-    for list in [dirty, awake, written, changed, catchingUp] where !list.isSound { return "a list of partitions lies" }
+    guard dirty.isSound, awake.isSound, written.isSound, changed.isSound, catchingUp.isSound else {
+      return "a list of partitions is inconsistent"
+    }
     if !spareParts.isEmpty || !spareTokens.isEmpty { return "a list that is used again isn't empty" }
     if let slot, Int(slot) < peers.count, peers[Int(slot)] != nil { return "the node is a peer of itself" }
     for part in 0..<count {
@@ -278,8 +283,9 @@ struct ReplicationState: ~Copyable {
   /// Whether there was news of the partition since this was asked last.
   @inline(__always)
   mutating func takeNews(_ part: Int) -> Bool {
-    defer { hasNews[part] = false }
-    return hasNews[part]
+    guard hasNews[part] else { return false }
+    hasNews[part] = false
+    return true
   }
 
   /// The same, but all that happened is that records came or were acknowledged.
@@ -308,8 +314,7 @@ struct ReplicationState: ~Copyable {
   mutating func takeAwake(_ list: inout [Int]) {
     calmClass = (calmClass + 1) % ReplicationState.calmTicks
     written.move(to: &awake, class: calmClass, of: ReplicationState.calmTicks)
-    awake.take(into: &list)
-    list.sort()
+    awake.takeSorted(into: &list)
   }
 
   /// The partition was looked at. Time may change it still if not all of it is settled.
@@ -320,10 +325,7 @@ struct ReplicationState: ~Copyable {
   }
 
   /// The same of those that were touched since this was asked last.
-  mutating func takeChanged(_ list: inout [Int]) {
-    changed.take(into: &list)
-    list.sort()
-  }
+  mutating func takeChanged(_ list: inout [Int]) { changed.takeSorted(into: &list) }
 
   /// Notes that the next record of a partition could not be stored.
   mutating func noteFailure(_ reason: StallReason, _ part: Int) {
@@ -341,7 +343,7 @@ struct ReplicationState: ~Copyable {
   var isCatchingUp: Bool { !catchingUp.isEmpty }
 
   /// How many partitions' followers are behind.
-  var catchingUpCount: Int { catchingUp.parts.count }
+  var catchingUpCount: Int { catchingUp.count }
 
   /// When a turn is wanted for any partition (monotonic nanoseconds).
   var deadline: UInt64 { backlog.isEmpty ? min(nextTick, nextCatchUp, keptUntil) : 0 }

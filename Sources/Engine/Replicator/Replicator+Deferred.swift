@@ -36,6 +36,11 @@ extension Replicator {
 
   // MARK: Frames
 
+  /// Whether a frame goes to a member at the end of this turn.
+  func isFrameAwaited(by slot: MemberSlot) -> Bool {
+    Int(slot) < state.peers.count && state.peers[Int(slot)]?.pointee.isAwaited == true
+  }
+
   /// Sends the member's frame at the end of the turn, or defers it if none of it is awaited and the link is idle.
   mutating func endFrame(to slot: Int, isLinkBusy: Bool, _ shard: inout Shard) {
     guard let peer = state.peers[slot] else { return }
@@ -59,7 +64,8 @@ extension Replicator {
   mutating func allowGrant(_ revision: Revision, _ concern: WriteConcern, to slot: MemberSlot, _ shard: inout Shard)
     -> Bool
   {
-    state[shard.part(revision.partition)].owner?.grant(revision.offset, concern, to: slot) == true
+    let part = shard.part(revision.partition)
+    return state[part].leads && state.owner(part).pointee.grant(revision.offset, concern, to: slot)
   }
 
   /// Sends the result of such a write in the same frame as its record, so that both arrive together.
@@ -75,7 +81,7 @@ extension Replicator {
   /// Whether a follower has acknowledged a revision of a partition that this node owns.
   func isAcknowledged(_ revision: Revision, by slot: MemberSlot, _ shard: borrowing Shard) -> Bool {
     let part = shard.part(revision.partition)
-    guard let owner = state[part].owner else { return false }
-    return owner.held(by: slot, last: state[part].replica.last) >= revision.offset
+    return state[part].leads
+      && state.owner(part).pointee.followers.contains { $0.slot == slot && $0.acked >= revision.offset }
   }
 }

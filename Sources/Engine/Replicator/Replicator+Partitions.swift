@@ -275,7 +275,8 @@ extension Replicator {
         sendCommit(part, last, &shard)
         state.touchWritten(part)
       }
-      updatePartitionRequest(part, &shard)
+      // A follower's request changes only with its entry or its stream, and then it is not calm.
+      if leads || !state.isCalm[part] || !state.partitionRequests.isEmpty { updatePartitionRequest(part, &shard) }
       let partitionRequests = state.partitionRequests[part] != nil
       let isCalm = leads ? state.owner(part).pointee.isCalm(last: last) : !partitionRequests
       state.looked(at: part, isSettled: isSettled && !partitionRequests, isCalm: isCalm)

@@ -5,7 +5,7 @@ import Wire
 
 // Handles sections from other members, for this core's partitions or another core's.
 extension Replicator {
-  /// Reads the next sections of a REPLICATE frame. Those for other cores are forwarded, and grants become events.
+  /// Reads the next sections of a REPLICATE frame. Those for other cores are forwarded, and grants are set aside.
   /// Returns the rest, prefetched, for `apply`: valid until the next call, and empty at the end of the frame.
   mutating func takeSections(_ cursor: inout SectionCursor, from slot: MemberSlot, _ shard: inout Shard)
     -> UnsafeBufferPointer<SectionView>
@@ -13,7 +13,7 @@ extension Replicator {
     guard let sections = state.sections else { preconditionFailure("sections arrived before replication began") }
     var count = 0
     while count < ReplicationState.sectionsTogether, let section = cursor.take() {
-      let isGrant = section.kind == .grant
+      let isGrant = section.isGrant
       let core = isGrant ? Int(section.session % UInt64(shard.coreCount)) : shard.core(of: section.partition)
       if core != shard.index {
         guard mayPass(section, to: core, &shard) else { continue }
@@ -21,7 +21,7 @@ extension Replicator {
         payload.storeBytes(of: UInt64(slot), as: UInt64.self)
         (payload + 8).copyMemory(from: section.base, byteCount: section.length)
       } else if isGrant {
-        events.append(.granted(section, slot))
+        state.grants.append(section)
       } else {
         (sections + count).initialize(to: section)
         count += 1
@@ -30,6 +30,9 @@ extension Replicator {
     fetch(sections, count, shard)
     return UnsafeBufferPointer(start: sections, count: count)
   }
+
+  /// The grants that `takeSections` has set aside. After the frame's records, they can be answered at once.
+  @inline(__always) mutating func nextGrant() -> SectionView? { state.grants.pop() }
 
   /// Whether a section may be forwarded to its partition's core. If that core is overloaded, the section is dropped and
   /// requested again later. Records must not arrive without the results that precede them, so after a result is
@@ -93,18 +96,63 @@ extension Replicator {
   }
 
   /// Applies a section of one of this core's partitions.
+  @inline(__always)
   mutating func apply(_ section: SectionView, from slot: MemberSlot, _ shard: inout Shard, _ results: inout Dedup) {
+    if section.isAppend { return applyAppend(section, from: slot, &shard) }
+    if section.isAcknowledgement { return applyAcknowledgement(section, from: slot, &shard) }
+    applyOther(section, from: slot, &shard, &results)
+  }
+
+  private mutating func applyAppend(_ section: SectionView, from slot: MemberSlot, _ shard: inout Shard) {
+    let (part, end, committed) = (shard.part(section.partition), section.end, section.committed)
+    state.touchWritten(part)
+    if section.flags & SectionLayout.isUnawaited == 0 { state.expectFrame(to: Int(slot)) }
+    // Records may depose an owner. On a running stream they only need to be the next ones.
+    guard !state[part].leads, state[part].replica.isStarted else {
+      return handle(.append(first: section.offset, end: end, committed: committed), section, slot, part, &shard)
+    }
+    let verdict = state[part].replica.accept(
+      section.epoch, stream: section.stream, first: section.offset, end: end, committed: committed)
+    if verdict == .take { append(section, from: slot, part, &shard) }
+  }
+
+  private mutating func applyAcknowledgement(_ section: SectionView, from slot: MemberSlot, _ shard: inout Shard) {
+    let (part, offset) = (shard.part(section.partition), section.offset)
+    state.touchAcknowledged(part)
+    let isShort = section.flags & SectionLayout.isShort != 0
+    if let peer = state.peers[Int(slot)] {
+      peer.pointee.isShort = isShort
+      if peer.pointee.pace.underWay > 0 {
+        peer.pointee.pace.acknowledged(part, upTo: offset.rawValue, now: shard.monotonic)
+      }
+    }
+    guard state[part].leads else { return }
+    let (owner, last) = (state.owner(part), shard.store.nextOffset(of: section.partition).previous)
+    state[part].appended(upTo: last)
+    owner.pointee.note(isShort: isShort, slot, section.epoch, stream: section.stream)
+    let moves =
+      owner.pointee.epoch == section.epoch
+      && owner.pointee.receive(
+        acknowledgement: offset, from: slot, stream: section.stream, last: last, now: shard.monotonic)
+    // A second acknowledgement changes nothing if the first was sufficient.
+    if moves, offset > state[part].replica.committed || state.hasNews[part] || !owner.pointee.awaitsOthers {
+      settle(part, after: slot, &shard)
+    }
+    if !owner.pointee.isActive || owner.pointee.successor != nil { updatePartitionRequest(part, &shard) }
+  }
+
+  @inline(never)
+  private mutating func applyOther(
+    _ section: SectionView, from slot: MemberSlot, _ shard: inout Shard, _ results: inout Dedup
+  ) {
     guard section.kind != .grant else { return events.append(.granted(section, slot)) }
     let part = shard.part(section.partition)
     let kind = section.kind
     switch kind {
-    case .acknowledge: state.touchAcknowledged(part)
-    case .append, .result, .invalidate, .invalidated: state.touchWritten(part)
-    case .open, .truncate, .start, .position, .refuse, .confirm, .confirmed, .grant: state.touch(part)
+    case .result, .invalidate, .invalidated: state.touchWritten(part)
+    default: state.touch(part)
     }
-    if kind == .start || kind == .append && section.flags & SectionLayout.isUnawaited == 0 {
-      state.expectFrame(to: Int(slot))
-    }
+    if kind == .start { state.expectFrame(to: Int(slot)) }
     switch kind {
     case .open:
       state.surplus.cancel(part)
@@ -122,27 +170,14 @@ extension Replicator {
       if let forgotten = section.forgotten, !wasStarted, state[part].replica.isStarted {
         shard.store.forget(upTo: forgotten, of: section.partition)
       }
-    case .append:
-      handle(
-        .append(first: section.offset, end: section.end, committed: section.committed), section, slot, part, &shard)
     case .position:
       answered(.position(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)
-    case .acknowledge:
-      let isShort = section.flags & SectionLayout.isShort != 0
-      state.peers[Int(slot)]?.pointee.isShort = isShort
-      if state[part].leads {
-        state.owner(part).pointee.note(isShort: isShort, slot, section.epoch, stream: section.stream)
-      }
-      if state.peers[Int(slot)]?.pointee.pace.underWay ?? 0 > 0 {
-        state.peers[Int(slot)]!.pointee.pace.acknowledged(part, upTo: section.offset.rawValue, now: shard.monotonic)
-      }
-      answered(.acknowledge(section.offset), section, slot, part, &shard)
     case .refuse: answered(.refuse(section.markEpoch), section, slot, part, &shard)
     case .result: remember(section, slot, part, &shard, &results)
     case .confirm: confirm(section, slot, part, &shard)
     case .invalidate: invalidate(section, slot, &shard)
     case .invalidated: invalidated(section.round, by: slot, &shard)
-    case .grant: preconditionFailure("a grant is a request's, not a partition's")
+    case .append, .acknowledge, .grant: preconditionFailure("handled before")
     case .confirmed:
       if let reply = SurplusCopies.Ticket(round: section.round) {
         return state.surplus.receive(reply: reply, part)
@@ -184,7 +219,11 @@ extension Replicator {
     _ message: ReplicationMessage, _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard
   ) {
     let action = receive(message, section.epoch, section.stream, slot, part, &shard)
-    guard action == .append else { return }
+    if action == .append { append(section, from: slot, part, &shard) }
+  }
+
+  @inline(__always)
+  private mutating func append(_ section: SectionView, from slot: MemberSlot, _ part: Int, _ shard: inout Shard) {
     append(section.payload, upTo: section.end, committed: section.committed, part, &shard)
     if shard.logsRequests { shard.logReplicated(section.payload, in: section.partition, from: slot) }
   }
@@ -330,6 +369,14 @@ extension Replicator {
 
   // MARK: As an owner
 
+  /// Settles a partition after a follower's progress.
+  @inline(__always)
+  private mutating func settle(_ part: Int, after slot: MemberSlot, _ shard: inout Shard) {
+    let committed = state[part].replica.committed
+    settle(part, &shard)
+    if state[part].replica.committed > committed { state.peers[Int(slot)]!.pointee.committedAt = shard.monotonic }
+  }
+
   private mutating func answered(
     _ message: ReplicationMessage, _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard
   ) {
@@ -338,18 +385,7 @@ extension Replicator {
     let moves = state[part].receive(
       answer: message, section.epoch, stream: section.stream, from: slot, keepsFrom: shard.store.removalsKept(from: id),
       now: shard.monotonic)
-    let committed = state[part].replica.committed
-    var mayAnswer = moves
-    // A second acknowledgement changes nothing if the first was sufficient.
-    if moves, case .acknowledge(let offset) = message, offset <= committed {
-      mayAnswer = state.hasNews[part] || !state.owner(part).pointee.awaitsOthers
-    }
-    if mayAnswer {
-      settle(part, &shard)
-      if state[part].replica.committed > committed {
-        state.peers[Int(slot)]!.pointee.committedAt = shard.monotonic
-      }
-    }
+    if moves { settle(part, after: slot, &shard) }
     // Retain the tombstones promised by `removalsKept` until the follower has them, even if compaction runs this turn.
     if case .position = message { shard.updateTombstoneFloor(of: shard.partition(part)) }
     guard state[part].leads else { return }

@@ -138,6 +138,8 @@ public enum SectionLayout {
   @inlinable package var kind: SectionKind { SectionKind(rawValue: read(UInt8.self, 2)).unsafelyUnwrapped }
   /// Whether it is an APPEND, which most are.
   @inlinable package var isAppend: Bool { rawKind == SectionKind.append.rawValue }
+  @inlinable package var isAcknowledgement: Bool { rawKind == SectionKind.acknowledge.rawValue }
+  @inlinable package var isGrant: Bool { rawKind == SectionKind.grant.rawValue }
   /// By kind; see the article.
   @inlinable package var flags: UInt8 { read(UInt8.self, 3) }
   /// Bytes of the section, its head included.

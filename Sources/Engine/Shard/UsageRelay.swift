@@ -1,3 +1,5 @@
+import Basics
+
 /// Passes the request counts of cores without partitions to core 0. Other nodes address cores by partition, so
 /// `/v1/usage` could not ask those cores.
 struct UsageRelay {
@@ -25,9 +27,7 @@ struct UsageRelay {
   static func endTurn(_ shard: inout Shard) {
     let isDue = shard.monotonic >= shard.usage.deadline
     guard isDue || shard.usage.deadline == .max else { return }
-    let total = Counts(
-      reads: UsageFigure.reads.value(shard), writes: UsageFigure.writes.value(shard),
-      logRequests: UsageFigure.logRequests.value(shard))
+    let total = Counts(shard.metrics)
     let sent = shard.usage.sent
     guard isDue else {
       if total != sent { shard.usage.deadline = shard.monotonic + delay }
@@ -38,5 +38,16 @@ struct UsageRelay {
       logRequests: total.logRequests - sent.logRequests)
     shard.outboxes[0].post(.usage, added)
     (shard.usage.sent, shard.usage.deadline) = (total, .max)
+  }
+}
+
+extension UsageRelay.Counts {
+  /// One core's counts so far.
+  init(_ metrics: borrowing Metrics) {
+    let counters = metrics.values
+    func requests(_ route: Route) -> UInt64 { (1...5).reduce(0) { $0 + counters[Metrics.requestIndex(route, $1)] } }
+    reads = requests(.get) + requests(.list)
+    writes = requests(.put) + requests(.delete) + requests(.patch) + requests(.batch)
+    logRequests = requests(.log)
   }
 }
