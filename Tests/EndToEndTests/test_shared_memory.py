@@ -51,7 +51,8 @@ def test_a_value_may_be_larger_than_the_share_of_a_core(node):
 
 def test_the_other_cores_keep_some_room_when_one_has_filled_the_node(node):
     fill(node, "POST", "/v1/logs/events", 20_000)
-    assert sum(node.call("PUT", f"/k{number}", b"v").status == 201 for number in range(400)) > 250
+    # Half of the keys belong to the other shard.
+    assert sum(node.call("PUT", f"/k{number}", b"v").status == 201 for number in range(400)) > 150
 
 
 @pytest.mark.extended
