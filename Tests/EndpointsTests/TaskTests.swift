@@ -43,7 +43,7 @@ private struct FakeContext: TaskContext, ~Copyable {
   var access: AccessState { connections.access }
   var health: CoreHealthSample { CoreHealthSample(shard, stalledCores: samples.stalledCores) }
   func core(of partition: PartitionID) -> Int { shard.core(of: partition) }
-  func prefetchKeys(_ hashes: ArraySlice<UInt64>) { shard.prefetchKeys(hashes) }
+  func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) { shard.prefetchKeys(hashes, isWrite: isWrite) }
   func isOverloaded(_ core: Int) -> Bool { shard.isOverloaded(core) }
   func liveBytes(of partition: Int) -> Int? {
     shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil

@@ -1,12 +1,16 @@
 import Basics
 import Engine
+import ServerWire
 import Wire
 
 /// One element of the JSON array of `POST /v1/batch`. Its bytes are in the request's body or in scratch memory.
 struct BatchOperation {
+  private typealias Token = JSONObjectReader.Token
+
   private enum Member: UInt8 {
     case op, key, value, map, base64, by, min, max, ttl, renew, ifMatch, ifNoneMatch, w, read
 
+    @inline(__always)
     init?(_ name: UnsafeRawBufferPointer) {
       switch name.count {
       case 1 where name.equals("w"): self = .w
@@ -32,7 +36,7 @@ struct BatchOperation {
   /// The map's name as the client wrote it; empty if it named none.
   private(set) var map = UnsafeRawBufferPointer(start: nil, count: 0)
   private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
-  private var value: JSONValue?
+  private var value: Token?
   private var isBase64 = false
   private var options: OperationOptions
   /// A bit for each member that was present.
@@ -42,22 +46,24 @@ struct BatchOperation {
   @inline(__always)
   init(options: OperationOptions) { self.options = options }
 
-  /// Reads the next element of the batch.
+  /// Reads the members of an element.
   ///
   /// - Throws: if the element is malformed, which fails the whole batch.
-  mutating func read(from elements: inout JSONElements, scratch: inout Scratch) throws(Problem) {
-    guard var all = elements.nextMembers() else {
-      throw Problem(.invalid, "Each operation of a batch must be a JSON object.")
-    }
-    while let next = all.next() {
-      guard let member = scratch.string(next.name).flatMap(Member.init) else { throw .unknownBatchMember }
+  mutating func read(from reader: inout JSONObjectReader, scratch: inout Scratch) throws(Problem) {
+    while let (name, value) = try Self.nextMember(&reader) {
+      guard let text = scratch.string(name), let member = Member(text) else { throw .unknownBatchMember }
       // Only `value` can be null; for other members it means absent.
-      if next.value.kind == .null, member != .value { continue }
+      if !value.isPlainString, value.value.kind == .null, member != .value { continue }
       guard !has(member) else { throw Problem(.invalid, "An operation has a duplicate member.") }
-      members |= 1 << member.rawValue
-      try read(member, next.value, &scratch)
+      members |= 1 &<< UInt16(member.rawValue)
+      switch member {
+      case .op: kind = try Self.kind(of: Self.require(scratch.string(value), .badBatchOperation))
+      case .map: map = try Self.name(value, &scratch)
+      case .key: key = try Self.name(value, &scratch)
+      case .value: self.value = value
+      default: try read(option: member, value.value, &scratch)
+      }
     }
-    elements.advance(past: all)
     guard has(.op) else { throw .badBatchOperation }
     guard has(.key) else { throw Problem(.invalid, "An operation needs a key.") }
     guard kind != .put || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
@@ -77,11 +83,11 @@ struct BatchOperation {
   /// values go with any op.
   @inline(__always) var misplacedMember: Problem? {
     // A get returns base64 where the value needs it.
-    if kind != .put, isBase64 && kind != .get || value.map({ $0.kind != .null }) == true {
+    if kind != .put, isBase64 && kind != .get || value.map({ $0.value.kind != .null }) == true {
       return Problem(
         .invalid, "value and base64 apply only to put. For incr use by, and for a conditional delete use if-match.")
     }
-    if kind == .put, isBase64, value?.kind != .string {
+    if kind == .put, isBase64, value?.value.kind != .string {
       return Problem(.invalid, "base64 requires a value that is a string.")
     }
     return options.delta != 1 && kind != .increment ? Problem(.invalid, "by applies only to incr.") : nil
@@ -94,19 +100,31 @@ struct BatchOperation {
   func fill(_ operation: inout Operation, in storedMap: UnsafeRawBufferPointer, scratch: inout Scratch) throws(Problem)
   {
     (operation.kind, operation.key) = (kind, KeyRef(map: storedMap, key: key))
-    if kind == .put, let value { try operation.setBody(value, isBase64: isBase64, scratch: &scratch) }
+    if kind == .put, let value, value.isPlainString, !isBase64 {
+      (operation.body, operation.contentType) = (value.contents, RecordContentType(code: ContentType.plainText))
+    } else if kind == .put, let value {
+      try operation.setBody(value.value, isBase64: isBase64, scratch: &scratch)
+    }
     operation.hasOptions =
       kind == .increment || options.timeToLive > 0 || options.bounds != nil || options.concern != .majority
       || options.readLevel != .local || options.timeout > 0 || has(.ifMatch) || has(.ifNoneMatch)
     if operation.hasOptions { operation.options = options }
   }
 
-  private mutating func read(_ member: Member, _ value: JSONValue, _ scratch: inout Scratch) throws(Problem) {
+  @inline(__always)
+  private static func nextMember(_ reader: inout JSONObjectReader) throws(Problem) -> (name: Token, value: Token)? {
+    do { return try reader.nextMember() } catch { throw .batchNotJSON }
+  }
+
+  @inline(__always)
+  private static func name(_ token: Token, _ scratch: inout Scratch) throws(Problem) -> UnsafeRawBufferPointer {
+    token.isPlainString ? token.contents : try string(token.value, else: .badBatchName, &scratch)
+  }
+
+  @inline(never)
+  private mutating func read(option member: Member, _ value: JSONValue, _ scratch: inout Scratch) throws(Problem) {
     switch member {
-    case .op: kind = try Self.kind(of: Self.require(scratch.string(value), .badBatchOperation))
-    case .map: map = try Self.string(value, else: .badBatchName, &scratch)
-    case .key: key = try Self.string(value, else: .badBatchName, &scratch)
-    case .value: self.value = value
+    case .op, .map, .key, .value: preconditionFailure("\(member) is not an option")
     case .base64: isBase64 = try Self.require(value.boolean, Problem(.invalid, "base64 must be true or false."))
     case .by: options.delta = try Self.require(value.wholeNumber, Problem(.invalid, "by must be a 64-bit integer."))
     case .min: bounds.least = try Self.require(value.wholeNumber, .badBound)
@@ -160,7 +178,15 @@ struct BatchOperation {
   }
 }
 
+extension Scratch {
+  @inline(__always)
+  fileprivate mutating func string(_ token: JSONObjectReader.Token) -> UnsafeRawBufferPointer? {
+    token.isPlainString ? token.contents : string(token.value)
+  }
+}
+
 extension Problem {
+  static var batchNotJSON: Problem { Problem(.invalid, "The batch is not valid JSON (RFC 8259).") }
   fileprivate static var badBatchOperation: Problem {
     Problem(.invalid, "An operation's op must be put, get, delete or incr.")
   }

@@ -26,27 +26,30 @@ struct BatchRequest {
     throws(Problem)
   {
     try readHead(request, &context)
-    guard let document = try? JSONValue(validating: context.turn.scratch.plainJSON(request.body)) else {
-      throw Problem(.invalid, "The batch is not valid JSON (RFC 8259).")
-    }
-    var elements = try operations(of: document).elements()
+    let body = context.turn.scratch.plainJSON(request.body)
+    guard var reader = try operations(in: body) else { return }
     var options = OperationOptions()
     if !isAtomic {
       (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
     }
     let (limits, access) = (context.limits, context.access)
     let blank = Item(operation: Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0))))
-    items.reserveCapacity(min(document.count / 24, 128))
-    while !elements.isAtEnd {
+    items.reserveCapacity(min(body.count / 24, 128))
+    while true {
       let index = items.count
-      guard index < limits.batchOperations else { throw .tooManyOperations }
-      items.append(blank)
       do throws(Problem) {
+        guard let hasNext = try? reader.nextObject() else {
+          throw Problem(.invalid, "Each operation of a batch must be a JSON object.")
+        }
+        guard hasNext else { break }
+        guard index < limits.batchOperations else { throw .tooManyOperations }
+        items.append(blank)
         var given = BatchOperation(options: options)
-        try given.read(from: &elements, scratch: &context.turn.scratch)
+        try given.read(from: &reader, scratch: &context.turn.scratch)
         try Self.fill(&items[index], from: given, request.entry.connection, access, keyLimit: limits.key, &context)
       } catch {
-        throw context.turn.problem(error, inOperation: index)
+        guard (try? JSONValue(validating: body)) != nil else { throw .batchNotJSON }
+        throw index < limits.batchOperations ? context.turn.problem(error, inOperation: index) : .tooManyOperations
       }
     }
     if isAtomic && !items.isEmpty {
@@ -80,8 +83,9 @@ struct BatchRequest {
   }
 
   /// The array of operations: the whole document, or its member beside `atomic`, which is null if it is empty.
-  private mutating func operations(of document: JSONValue) throws(Problem) -> JSONValue {
-    if document.kind == .array { return document }
+  private mutating func operations(in body: UnsafeRawBufferPointer) throws(Problem) -> JSONObjectReader? {
+    if let reader = JSONObjectReader(body) { return reader }
+    guard let document = try? JSONValue(validating: body) else { throw .batchNotJSON }
     let malformed = Problem(
       .invalid, "A batch must be a JSON array of operations, or {\"atomic\":true,\"operations\":[…]}.")
     guard document.kind == .object else { throw malformed }
@@ -101,7 +105,7 @@ struct BatchRequest {
       }
     }
     guard let operations else { throw malformed }
-    return operations
+    return JSONObjectReader(operations.bytes, isValidated: true)
   }
 
   @inline(__always)

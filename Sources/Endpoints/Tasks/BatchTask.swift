@@ -37,7 +37,9 @@ final class BatchTask: HTTPTask, RequestTask {
     let overloaded = (0..<context.coreCount).filter { $0 != context.index && context.isOverloaded($0) }
     let hashes = items.indices.map { items[$0].operation.key.hash }
     for index in items.indices {
-      if index % Self.groupSize == 0 { context.prefetchKeys(hashes[index...].prefix(Self.groupSize)) }
+      if index % Self.groupSize == 0 {
+        context.prefetchKeys(hashes[index...].prefix(Self.groupSize), isWrite: items[index].operation.kind.isWrite)
+      }
       let offset = MemoryLayout<BatchRequest.Item>.offset(of: \.operation)!
       let operation = (UnsafeRawPointer(items.baseAddress! + index) + offset).assumingMemoryBound(to: Operation.self)
       if let problem = items[index].problem {

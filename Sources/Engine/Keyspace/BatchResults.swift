@@ -10,6 +10,8 @@ package struct BatchResults {
   private var ranges: [Range<Int>]
   private var added = 0
   private var isInOrder = true
+  /// The text of the last epoch, which most partitions share.
+  private var epoch: (number: Epoch?, digits: SIMD16<UInt8>, count: Int) = (nil, .zero, 0)
 
   package init(count: Int) {
     ranges = [Range<Int>](repeating: 0..<0, count: count)
@@ -56,7 +58,7 @@ package struct BatchResults {
     let value = result.status.isError ? result.message : result.value
     let isComplete = withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 128 + Self.shortValue) { buffer in
       let start = buffer.baseAddress!
-      var end = Self.writeHead(of: result, to: start)
+      var end = writeHead(of: result, to: start)
       if !hasString {
         end += Text.write("},", to: end)
       } else if result.status.isError {
@@ -89,7 +91,8 @@ package struct BatchResults {
   private static var shortValue: Int { 768 }
 
   /// Writes the members of bounded length, and returns their end.
-  private static func writeHead(
+  @inline(__always)
+  private mutating func writeHead(
     of result: OperationResult, to start: UnsafeMutablePointer<UInt8>
   ) -> UnsafeMutablePointer<UInt8> {
     var end = start + Text.write("{\"status\":", to: start)
@@ -101,7 +104,16 @@ package struct BatchResults {
     }
     guard result.hasRevision, !result.status.isError else { return end }
     end += Text.write(",\"etag\":\"", to: end)
-    end += Text.writeRevision(result.revision, to: end)
+    if epoch.number != result.revision.epoch {
+      let count = Text.writeDecimal(UInt64(result.revision.epoch.rawValue), to: end)
+      epoch = (result.revision.epoch, UnsafeRawPointer(end).loadUnaligned(as: SIMD16<UInt8>.self), count)
+    }
+    end += Text.writeShortDecimal(UInt32(result.revision.partition.rawValue), to: end)
+    end += Text.write("-", to: end)
+    UnsafeMutableRawPointer(end).storeBytes(of: epoch.digits, as: SIMD16<UInt8>.self)
+    end += epoch.count
+    end += Text.write("-", to: end)
+    end += Text.writeRoomyDecimal(result.revision.offset.rawValue, to: end)
     return end + Text.write("\"", to: end)
   }
 }

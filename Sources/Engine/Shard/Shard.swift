@@ -89,9 +89,9 @@ package struct Shard: ~Copyable {
   // MARK: Memory of the store
 
   /// Prefetches the slots of those keys that this core has, and then their records.
-  func prefetchKeys(_ hashes: ArraySlice<UInt64>) {
+  func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) {
     for hash in hashes where isHere(hash) { store.prefetchHome(of: hash) }
-    for hash in hashes where isHere(hash) { store.prefetchValue(of: hash) }
+    for hash in hashes where isHere(hash) { store.prefetchValue(of: hash, isWrite: isWrite) }
   }
 
   /// Keeps a value in this core's log from being reused until `unpin`.

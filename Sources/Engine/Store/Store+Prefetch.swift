@@ -98,9 +98,9 @@ extension Store {
 
   /// The third stage alone, for a read.
   @inline(always)
-  func prefetchValue(of hash: UInt64) {
+  func prefetchValue(of hash: UInt64, isWrite: Bool = false) {
     var fetch = Fetch.none
-    begin(&fetch, hash, isWrite: false)
+    begin(&fetch, hash, isWrite: isWrite)
     fetchRecord(&fetch)
   }
 

@@ -27,7 +27,9 @@ extension Core: TaskContext {
   /// Whether too much mail is queued for a core.
   package func isOverloaded(_ core: Int) -> Bool { shard.isOverloaded(core) }
   /// Loads the records of keys into the CPU cache, given their hashes.
-  package func prefetchKeys(_ hashes: ArraySlice<UInt64>) { shard.prefetchKeys(hashes) }
+  package func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) {
+    shard.prefetchKeys(hashes, isWrite: isWrite)
+  }
   /// Bytes of a partition's live records; nil if another core has it.
   package func liveBytes(of partition: Int) -> Int? {
     shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil

@@ -37,7 +37,7 @@ package protocol TaskContext: ~Copyable {
   /// Whether too much mail is queued for a core.
   func isOverloaded(_ core: Int) -> Bool
   /// Loads the records of keys into the CPU cache, given their hashes. Keys of other cores are skipped.
-  func prefetchKeys(_ hashes: ArraySlice<UInt64>)
+  func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool)
   /// Bytes of a partition's live records; nil if another core has it.
   func liveBytes(of partition: Int) -> Int?
   /// Throws if a name is not valid for a map.

@@ -129,12 +129,8 @@ extension JSONValue {
 
   /// The bytes between the quotes, if this is a string without escapes.
   package var unescapedString: UnsafeRawBufferPointer? {
-    isVerbatim || isStringWithoutEscapes() ? UnsafeRawBufferPointer(start: text + start + 1, count: count &- 2) : nil
-  }
-
-  @inline(never)
-  private func isStringWithoutEscapes() -> Bool {
-    text[start] == 0x22 && kvd_find_byte(text + start + 1, count &- 2, 0x5C) == count &- 2
+    guard text[start] == 0x22, kvd_find_byte(text + start + 1, count &- 2, 0x5C) == count &- 2 else { return nil }
+    return UnsafeRawBufferPointer(start: text + start + 1, count: count &- 2)
   }
 
   /// Appends the meaning of this string to `output`, as UTF-8.

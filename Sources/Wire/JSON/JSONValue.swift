@@ -12,17 +12,6 @@ package struct JSONValue {
   package let start: Int
   /// Where the value ends.
   package let end: Int
-  /// Whether it is known to be a string without escapes.
-  private(set) var isVerbatim = false
-
-  /// The valid value that begins at `start`.
-  @inline(__always)
-  init(_ text: UnsafePointer<UInt8>, from start: Int, before limit: Int) {
-    let mark = text[start] == 0x22 ? JSONText.plainEnd(text, start &+ 1, limit) : start
-    let isVerbatim = mark < limit && text[mark] == 0x22
-    self.init(text, start, isVerbatim ? mark &+ 1 : JSONText.skipValue(text, start, limit))
-    self.isVerbatim = isVerbatim
-  }
 
   init(_ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int) {
     self.text = text
@@ -39,6 +28,17 @@ package struct JSONValue {
     let result = try JSONScanner.scan(bytes, maximumDepth: maximumDepth)
     // An empty text was refused, so there is a first byte.
     self.init(bytes.baseAddress!.assumingMemoryBound(to: UInt8.self), result.value.lowerBound, result.value.upperBound)
+  }
+
+  /// Bytes that are known to be exactly one value.
+  package init(valid bytes: UnsafeRawBufferPointer) {
+    self.init(bytes.baseAddress!.assumingMemoryBound(to: UInt8.self), 0, bytes.count)
+  }
+
+  /// The value with which the rest of a valid text begins.
+  package init(startOfValid bytes: UnsafeRawBufferPointer) {
+    let text = bytes.baseAddress!.assumingMemoryBound(to: UInt8.self)
+    self.init(text, 0, JSONText.skipValue(text, 0, bytes.count))
   }
 
   /// The value's bytes, by offset in the text.
@@ -117,15 +117,13 @@ package struct JSONMembers {
   private let object: JSONValue
   /// Where the next member begins, or the object's end.
   private var position: Int
-  /// After the last member: where the closing brace is.
-  fileprivate private(set) var brace = 0
 
   init(_ object: JSONValue) {
     self.object = object
     position = object.end
     guard object.kind == .object else { return }
     let first = JSONText.skipSpace(object.text, object.start &+ 1, object.end)
-    if object.text[first] != 0x7D { position = first } else { brace = first }
+    if object.text[first] != 0x7D { position = first }
   }
 
   /// The next member, or nil after the last one. Each byte of the object is looked at once by a walk.
@@ -133,13 +131,14 @@ package struct JSONMembers {
     guard position < object.end else { return nil }
     let text = object.text
     let end = object.end
-    let name = JSONValue(text, from: position, before: end)
-    let colon = JSONText.skipSpace(text, name.end, end)
-    let value = JSONValue(text, from: JSONText.skipSpace(text, colon &+ 1, end), before: end)
-    let after = JSONText.skipSpace(text, value.end, end)
+    let nameEnd = JSONText.skipString(text, position, end)
+    let colon = JSONText.skipSpace(text, nameEnd, end)
+    let start = JSONText.skipSpace(text, colon &+ 1, end)
+    let valueEnd = JSONText.skipValue(text, start, end)
+    let after = JSONText.skipSpace(text, valueEnd, end)
     let hasNext = JSONText.goesOn(text, after, end, 0x7D)
-    let member = JSONMember(name: name, value: value, comma: hasNext ? after : -1)
-    brace = after
+    let member = JSONMember(
+      name: JSONValue(text, position, nameEnd), value: JSONValue(text, start, valueEnd), comma: hasNext ? after : -1)
     position = hasNext ? JSONText.skipSpace(text, after &+ 1, end) : end
     return member
   }
@@ -163,27 +162,10 @@ package struct JSONElements {
   package mutating func next() -> JSONValue? {
     guard position < array.end else { return nil }
     let element = JSONValue(array.text, position, JSONText.skipValue(array.text, position, array.end))
-    advance(from: element.end)
-    return element
-  }
-
-  /// Whether there are no more elements.
-  package var isAtEnd: Bool { position >= array.end }
-
-  /// The members of the next element, without looking for its end first; nil if it is not an object. Read them all,
-  /// and then call `advance(past:)`.
-  package func nextMembers() -> JSONMembers? {
-    isAtEnd || array.text[position] != 0x7B ? nil : JSONMembers(JSONValue(array.text, position, array.end))
-  }
-
-  /// Continues after the object of `nextMembers`.
-  package mutating func advance(past members: JSONMembers) { advance(from: members.brace &+ 1) }
-
-  @inline(__always)
-  private mutating func advance(from end: Int) {
-    let after = JSONText.skipSpace(array.text, end, array.end)
+    let after = JSONText.skipSpace(array.text, element.end, array.end)
     let hasNext = JSONText.goesOn(array.text, after, array.end, 0x5D)
     position = hasNext ? JSONText.skipSpace(array.text, after &+ 1, array.end) : array.end
+    return element
   }
 }
 
