@@ -52,6 +52,8 @@ package enum Feature: CaseIterable, Sendable {
   case restoreRelease
   /// The topology records where the cluster's data comes from: commands and fields of it.
   case dataHistory
+  /// Full replicas take writes that add no data, and report when they cannot: a flag of ACKNOWLEDGE.
+  case overdrafts
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -62,6 +64,7 @@ package enum Feature: CaseIterable, Sendable {
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory: 3
+    case .overdrafts: 3
     }
   }
 }

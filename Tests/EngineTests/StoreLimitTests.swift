@@ -28,7 +28,7 @@ import Wire
         #expect(error == .full)
         refusals += 1
       }
-      #expect(harness.store.usedBytes <= harness.store.limitPages << PageAllocator.pageShift)
+      #expect(harness.store.countedPages <= harness.store.limitPages + harness.store.overdraftPages)
       if random.chance(50) { _ = harness.store.maintain(now: 1000, budget: 10_000) }
     }
     #expect(refusals > 100)

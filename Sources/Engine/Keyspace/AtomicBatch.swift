@@ -11,6 +11,8 @@ struct AtomicBatch {
     let key: KeyRef
     /// The key's revision before the batch.
     let found: Revision?
+    /// The size of its record and value before the batch.
+    let foundSize: (room: Int, value: Int)
     private(set) var exists: Bool
     private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
     private(set) var contentType = RecordContentType()
@@ -23,6 +25,7 @@ struct AtomicBatch {
     fileprivate init(_ key: KeyRef, _ record: RecordView?) {
       self.key = key
       found = record?.tag(in: key.partition)
+      foundSize = (record?.room ?? 0, record?.value.count ?? 0)
       exists = record != nil
       guard let record else { return }
       value = record.value
@@ -106,8 +109,12 @@ struct AtomicBatch {
       let head = RecordHead(
         kind: .put, epoch: Epoch(0), offset: Offset(0), time: 0, expiry: key.exists ? key.expiry : 0,
         contentType: key.exists ? key.contentType : RecordContentType())
-      space.add(
-        RecordLayout.padded(head.prefixCount + mapCount + key.key.keyCount + key.value.count), expires: key.expiry > 0)
+      let room = RecordLayout.padded(head.prefixCount + mapCount + key.key.keyCount + key.value.count)
+      space.add(room, expires: key.expiry > 0)
+      space.growth += (key.exists ? room : 0) - key.foundSize.room
+      if key.exists, Store.claim(room: room, value: key.value.count, replacing: key.foundSize) == .write {
+        space.addsData = true
+      }
     }
     return space
   }

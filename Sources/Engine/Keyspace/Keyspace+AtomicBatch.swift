@@ -26,13 +26,14 @@ extension Keyspace {
       if let failure = dryRun(operation, &batch, &shard) { return failure }
       let space = batch.room(map: operation.pointee.key.mapCount)
       guard space.bytes <= AtomicBatch.maximumBytes else { return OperationResult(.batchTooLarge) }
-      guard shard.store.hasRoom(space, in: partition) else {
-        do throws(StoreError) {
-          try shard.store.reserve(space, in: partition, for: batch.hasValues ? .write : .removal, time: shard.wall)
-        } catch {
-          return OperationResult(Problem(error))
+      do throws(StoreError) {
+        let claim = batch.hasValues ? try shard.store.admit(space.claim) : .removal
+        guard shard.store.hasRoom(space, in: partition) else {
+          try shard.store.reserve(space, in: partition, for: claim, time: shard.wall)
+          continue
         }
-        continue
+      } catch {
+        return OperationResult(Problem(error))
       }
       batch.place(from: shard.store.nextOffset(of: partition), in: shard.store.epoch(of: partition))
       guard let text = answer(batch, operation, shard) else { return OperationResult(.atomicAnswerTooLarge) }

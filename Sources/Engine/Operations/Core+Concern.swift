@@ -34,6 +34,8 @@ extension Core {
 
   /// Refuses a write that can't be applied, executes it otherwise. Then, if `mustPark`, its answer is parked.
   mutating func executeReplicated(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    if shard.isReplicated, replicator.takesOnlyReplacements(operation, shard) { shard.store.isReplicaFull = true }
+    defer { if shard.store.isReplicaFull { shard.store.isReplicaFull = false } }
     if let problem = problem(of: operation) { return refuse(operation, problem) }
     if !operation.pointee.kind.isWrite { return executeRead(operation) }
     replicator.expectRecord(of: operation, &shard)
@@ -95,7 +97,7 @@ extension Core {
         return .notYetWritable(isTransient: true)
       }
       // A copy that had no memory for it would hold up all behind it, removals too.
-      if operation.pointee.kind != .delete, !operation.pointee.key.isCached,
+      if operation.pointee.kind != .delete, !operation.pointee.key.isCached, !shard.store.isReplicaFull,
         shard.isReplicated, replicator.hasShortCopy(shard.part(partition))
       {
         guard shard.store.isEvicting else { return .copyFull }

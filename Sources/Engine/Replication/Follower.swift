@@ -41,6 +41,8 @@ package struct Follower: Equatable, Sendable {
   package internal(set) var lacksResults = false
   /// Whether it says that it is short of memory: what makes a log longer for good is refused meanwhile.
   package internal(set) var isShort = false
+  /// Whether it has no memory even for writes that add no data.
+  var isExhausted = false
   /// Whether it is to begin with an empty log.
   package internal(set) var resets = false
   /// When it was last asked where its log ends, or said it; and whether it was asked again since it last got on. What

@@ -105,9 +105,10 @@ extension Owner {
   // MARK: Answers
 
   /// A follower says whether it is short of memory.
-  mutating func note(isShort: Bool, _ slot: MemberSlot, _ epoch: Epoch, stream: UInt32) {
+  mutating func note(isShort: Bool, isExhausted: Bool = false, _ slot: MemberSlot, _ epoch: Epoch, stream: UInt32) {
     guard epoch == self.epoch, let index = index(of: slot), followers[index].stream == stream else { return }
     followers[index].isShort = isShort
+    followers[index].isExhausted = isExhausted
   }
 
   /// Whether a member of S is short of memory.

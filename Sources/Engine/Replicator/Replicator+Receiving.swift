@@ -129,7 +129,9 @@ extension Replicator {
     guard state[part].leads else { return }
     let (owner, last) = (state.owner(part), shard.store.nextOffset(of: section.partition).previous)
     state[part].appended(upTo: last)
-    owner.pointee.note(isShort: isShort, slot, section.epoch, stream: section.stream)
+    owner.pointee.note(
+      isShort: isShort, isExhausted: section.flags & SectionLayout.isExhausted != 0, slot, section.epoch,
+      stream: section.stream)
     let moves =
       owner.pointee.epoch == section.epoch
       && owner.pointee.receive(

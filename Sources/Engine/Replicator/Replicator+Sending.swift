@@ -384,7 +384,9 @@ extension Replicator {
       peer.pointee.isAwaited = true
       peer.pointee.writer.pointee.mark(.position, id, epoch, stream: stream, at: end.epoch, end.offset)
     case .acknowledge(let offset):
-      peer.pointee.writer.pointee.acknowledge(id, epoch, stream: stream, offset, isShort: shard.store.isShort)
+      peer.pointee.writer.pointee.acknowledge(
+        id, epoch, stream: stream, offset, isShort: shard.store.isShort,
+        isExhausted: shard.store.isExhausted ? shard.cluster.permits(.overdrafts) : false)
     case .refuse(let promised):
       peer.pointee.isAwaited = true
       peer.pointee.writer.pointee.refuse(id, epoch, stream: stream, promised: promised)

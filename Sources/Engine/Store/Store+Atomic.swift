@@ -17,6 +17,11 @@ extension Store {
     private(set) var bytes = 0
     /// Whether any of them expires.
     private(set) var expires = false
+    /// The change in live bytes, and whether any record is more than a replacement or an adjustment.
+    var growth = 0
+    var addsData = false
+
+    var claim: Claim { growth <= 0 ? .replacement : addsData ? .write : .adjustment }
 
     mutating func add(_ room: Int, expires: Bool) {
       records += 1
@@ -42,6 +47,7 @@ extension Store {
 
   /// Whether there is room for such records.
   func hasRoom(_ room: RunRoom, in id: PartitionID) -> Bool {
+    if isOverdrawn && room.claim == .write { return false }
     let lack = lack(room, partition(id))
     return !(lack.log || lack.table || lack.heap)
   }
@@ -49,6 +55,7 @@ extension Store {
   /// Makes room for such records.
   mutating func reserve(_ room: RunRoom, in id: PartitionID, for claim: Claim, time: UInt64) throws(StoreError) {
     let p = partition(id)
+    try repayOverdraft(before: claim, time: time)
     // Making room may clean this very partition and so use up what it had: look again, but not for ever.
     for _ in 0..<8 {
       let (needsLog, needsTable, needsHeap) = lack(room, p)

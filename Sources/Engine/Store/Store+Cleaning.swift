@@ -372,7 +372,7 @@ extension Store {
   private func survivorsAhead(_ p: UnsafeMutablePointer<Partition>, _ first: Segment.ID, thorough: Bool) -> Int? {
     let isTight = isTight
     let bound = max(segmentPages(p, room: 0) << PageAllocator.pageShift, isTight ? min(maximumSegment, 16 << 10) : 0)
-    let share = thorough ? 16 : 8
+    let share = !thorough ? 8 : isDeepInOverdraft ? 64 : 16
     var (survivors, pages) = (0, 0)
     var id = first
     for _ in 0..<16 where id != 0 && id != p.pointee.open && !isFixed(p, id) {
@@ -386,7 +386,7 @@ extension Store {
     }
     if !isTight || isEvacuated(first) { return pages > 0 ? survivors : nil }
     let gain = pages - PageAllocator.pages(survivors)
-    return gain > 0 && gain << PageAllocator.pageShift * (thorough ? 32 : 16) >= survivors ? survivors : nil
+    return gain > 0 && gain << PageAllocator.pageShift * 2 * share >= survivors ? survivors : nil
   }
 
   /// The slot of this key hash that points to this position.

@@ -33,6 +33,7 @@ extension Problem {
   init(_ error: StoreError) {
     switch error {
     case .full: self = .full
+    case .replicaFull: self = .copyFull
     case .collision: self = .collision
     case .tooLarge: self = .valueTooLarge
     }

@@ -63,12 +63,13 @@ extension Store {
     let room = RecordLayout.padded(length)
     var held = HeldSegments()
     let isTooLong = key.keyCount | key.mapCount &<< 8 > Int(UInt16.max)
-    if remaining(p) < room || p.pointee.table.mayBeFull || isTooLong
+    if remaining(p) < room || p.pointee.table.mayBeFull || isTooLong || checksWrites
       || (expiry != 0 && p.pointee.heap.isFull)
     {
+      let claim = try admit(key, room: room, value: a.count &+ b.count)
       held = try prepare(
         p, key, room: room, expires: expiry != 0, time: time,
-        holding: (a.baseAddress, b.baseAddress, contentType.literal), for: isUrgent ? .removal : .write)
+        holding: (a.baseAddress, b.baseAddress, contentType.literal), for: claim)
       head.offset = Offset(p.pointee.nextOffset)
     }
     let place: KeyTable.Probe

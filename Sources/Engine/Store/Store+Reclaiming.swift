@@ -21,7 +21,7 @@ extension Store {
         work += step
       }
     } else {
-      var left = 1 << 18 + 8 * count << PageAllocator.pageShift
+      var left = (claim == .write ? 1 << 18 : 4 << 20) + 8 * count << PageAllocator.pageShift
       while left > 0 && !fits(count, for: claim) && mayReclaim(time) { left -= reclaim(time: time) }
       // What goes is free once a majority has heard of it.
       if !fits(count, for: claim) { evictAhead(count << PageAllocator.pageShift, time: time) }
@@ -76,6 +76,7 @@ extension Store {
   private mutating func mostWasteful() -> Int {
     var best = -1
     var (bestGain, bestCost) = (0, 1)
+    let copiedPerGain = isDeepInOverdraft ? 64 : 16
     for looked in 0..<partitionTotal {
       if looked >= 8 && best >= 0 { break }
       let p = partitions + reclaimHand
@@ -83,7 +84,7 @@ extension Store {
       if waste < p.pointee.settledWaste { p.pointee.settledWaste = waste }
       let gain = waste - p.pointee.settledWaste
       let cost = p.pointee.used - p.pointee.reclaimable + Store.leastSegment
-      let pays = gain >= Store.leastSegment / 2 && gain * 16 > cost
+      let pays = gain >= Store.leastSegment / 2 && gain * copiedPerGain > cost
       if pays && gain * bestCost > bestGain * cost {
         best = reclaimHand
         (bestGain, bestCost) = (gain, cost)

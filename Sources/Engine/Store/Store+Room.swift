@@ -7,6 +7,10 @@ extension Store {
   package enum Claim: Sendable {
     /// A write that may be refused.
     case write
+    /// A write that adds only an expiry or a counter's digit to an existing record.
+    case adjustment
+    /// A write that is no larger than what it replaces.
+    case replacement
     /// What another node has taken already: refused, it would hold up everything behind it, removals too.
     case copy
     /// A removal, or what gives memory back in the end.
@@ -19,10 +23,18 @@ extension Store {
   }
 
   /// Pages below the limit that are kept for others: the reserve for removals, and from writes also what copies of
-  /// other nodes' writes, a restore and the other cores may need.
+  /// other nodes' writes, a restore and the other cores may need. Negative if the claim may exceed the limit.
   @inline(__always) func keptPages(from claim: Claim) -> Int {
-    var kept = claim == .removal ? 0 : reservePages
-    if claim == .write && !isEvicting {
+    switch claim {
+    case .removal: return -overdraftPages
+    case .copy: return reservePages &- overdraftPages
+    case .replacement, .adjustment:
+      let overdraft = claim == .replacement ? overdraftPages : overdraftPages / 4 &* 3
+      return reservePages &+ (isReplicated ? copyPages : 0) &- overdraft
+    case .write: break
+    }
+    var kept = reservePages
+    if !isEvicting {
       kept &+= marginPages
       if isReplicated { kept &+= copyPages }
       if keepsRestoreMargin { kept &+= sharePages / 32 &+ partitionTotal }
@@ -74,11 +86,16 @@ extension Store {
     }
     let held = HeldSegments(
       a: hold(arguments.0), b: hold(arguments.1), contentType: hold(arguments.2), key: hold(key.key))
+    do { try repayOverdraft(before: claim, time: time) } catch {
+      release(held)
+      throw error
+    }
     // Making room may clean this very partition and so use up what it had: look again, but not for ever.
     for _ in 0..<4 {
       let needsLog = room > 0 && remaining(p) < room
       // Nothing may be cleaned or expired between the records of a run: there `locate` grows the table if it can.
-      let tablePages = isInRun ? 0 : pagesToGrow(p, for: key.hash)
+      var tablePages = isInRun ? 0 : pagesToGrow(p, for: key.hash)
+      if tablePages > 0 && search(p, key) != nil { tablePages = 0 }
       let needsHeap = expires && p.pointee.heap.isFull
       var needed = tablePages + (needsLog ? PageAllocator.pages(room) : 0)
       if needsHeap { needed += grownHeapPages(p) }
@@ -113,7 +130,9 @@ extension Store {
     let wasShort = isShort
     let ahead = isEvicting ? copyPages : 0
     isShort = !hasSpare(ahead + (wasShort ? max(1, copyPages / 4) : 1), time: time)
-    return isShort != wasShort
+    let wasExhausted = isExhausted
+    isExhausted = isShort && !fits(wasExhausted ? overdraftPages / 16 : 0, for: .replacement)
+    return isShort != wasShort || isExhausted != wasExhausted
   }
 
   /// Whether so many pages are free, after cleaning if need be.

@@ -66,6 +66,7 @@ extension Store {
       pages.free(run.lowerBound, count: run.count)
       return false
     }
+    if claim != .write && !fits(0) { isOverdrawn = true }
     idle.writtenPages &+= run.count
     sealOpen(p)
     link(

@@ -77,6 +77,7 @@ extension Store {
     else { throw .tooLarge }
     let prefix = StagedValue.headCount + contentType.count
     let count = PageAllocator.pages(prefix + key.mapCount + key.keyCount + valueCapacity)
+    let claim = claim == .write ? self.claim(staging: key, value: valueCapacity) : claim
     let start = address(page: try takeExtent(count, for: claim, time: time))
     contentType.write(to: start + StagedValue.headCount)
     copyBytes(start + prefix, key.map, key.mapCount)
@@ -137,8 +138,9 @@ extension Store {
       return result
     }
     let isForeign = !pages.owns(page: (staged.base - base) >> PageAllocator.pageShift)
-    if isForeign && !makeRoom(PageAllocator.pages(length), time: time) { throw .full }
-    release(try prepare(p, key, room: 0, expires: expiry != 0, time: time))
+    let claim = try admit(key, room: room, value: staged.filled)
+    if isForeign && !makeRoom(PageAllocator.pages(length), for: claim, time: time) { throw .full }
+    release(try prepare(p, key, room: 0, expires: expiry != 0, time: time, for: claim))
     let place = try locate(p, key)
     guard let id = newSegment() else { throw .full }
     let head = RecordHead(

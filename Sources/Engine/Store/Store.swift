@@ -5,6 +5,8 @@ import Wire
 package enum StoreError: Error, Equatable, Sendable {
   /// The memory limit is reached and nothing could be freed: HTTP 507.
   case full
+  /// Another node that has a copy of the partition is full.
+  case replicaFull
   /// Too many keys whose hashes agree; only keys made for it come to this.
   case collision
   /// The key, the map's name or the value has more bytes than a record can say.
@@ -85,6 +87,14 @@ package struct Store: ~Copyable {
   /// for a tombstone in every partition and what a sweep has out at once; an eighth of a tiny store.
   var limitPages: Int
   let reservePages: Int
+  /// Pages beyond the limit for writes that add no data; see `Store+Admission`.
+  let overdraftPages: Int
+  /// Whether such a write has taken pages that new data could not have.
+  var isOverdrawn = false { didSet { updateChecks() } }
+  /// Set during a write to a partition that has a full replica.
+  var isReplicaFull = false { didSet { updateChecks() } }
+  /// Whether every put takes the slow path, through `admit`.
+  private(set) var checksWrites = false
   /// Pages of an equal share of the node's memory, and what moves the limit away from that.
   let sharePages: Int
   var quota: MemoryQuota?
@@ -173,6 +183,8 @@ package struct Store: ~Copyable {
   private(set) var notesChanges = false
   /// Memory is so short that whoever has its writes copied here had better refuse them; see `updateShortage`.
   package internal(set) var isShort = false
+  /// Even writes that add no data should be refused.
+  var isExhausted = false
   /// Whether any partition has, or had, messages of ordered logs.
   var hasLogs = false
   /// What is put gives memory back in the end: it may take from the reserve.
@@ -218,6 +230,7 @@ package struct Store: ~Copyable {
     maximumSegment = min(max(floorPowerOfTwo(settings.memory / 256), 4 << 10), settings.geometry.maximumSegment)
     largestShared = max(maximumSegment / 8, 4 << 10)
     reservePages = min(limitPages / 8, owned.count + 2 * PageAllocator.pages(maximumSegment))
+    overdraftPages = min(limitPages / 8, limitPages / 16 + PageAllocator.pages(4 << 10) * owned.count)
     copyPages = min(limitPages / 16, PageAllocator.pages(8 << 20))
     // Each partition has a segment that is partly empty, and a page's rest here and there.
     let usable = (limitPages - reservePages - copyPages) << PageAllocator.pageShift - owned.count * 1536
@@ -387,6 +400,8 @@ package struct Store: ~Copyable {
 
   /// Bytes that are probably resident but not in use.
   package var surplusBytes: Int { pages.surplusPages << PageAllocator.pageShift }
+
+  private mutating func updateChecks() { checksWrites = isOverdrawn || isReplicaFull }
 
   mutating func addToCount(_ change: Int) { count &+= change }
 }

@@ -37,7 +37,7 @@ import Wire
 ///  0  u16  partition
 ///  2  u8   kind
 ///  3  u8   of START: 0x01 it resets, 0x02 it tells which removals are gone; of APPEND: 0x01 nobody waits for its
-///          acknowledgement; of ACKNOWLEDGE: 0x01 the sender is short of memory; else 0
+///          acknowledgement; of ACKNOWLEDGE: 0x01 the sender is short of memory, 0x02 it has none left; else 0
 ///  4  u32  length: bytes of the section, this head included; a multiple of 8
 ///  8  u32  epoch
 /// 12  u32  stream: chosen by the owner, repeated in the answers
@@ -80,6 +80,8 @@ public enum SectionLayout {
   package static var recordMask: UInt8 { 0x03 }
   /// The flag of an ACKNOWLEDGE whose sender is short of memory.
   package static var isShort: UInt8 { 0x01 }
+  /// The flag of an ACKNOWLEDGE whose sender has no memory even for writes that add no data.
+  package static var isExhausted: UInt8 { 0x02 }
 
   /// Writes a section's head.
   package static func write(
@@ -281,7 +283,7 @@ public enum SectionLayout {
     switch kind {
     case .start: SectionLayout.resets | SectionLayout.tellsRemovals
     case .append: SectionLayout.isUnawaited
-    case .acknowledge: SectionLayout.isShort
+    case .acknowledge: SectionLayout.isShort | SectionLayout.isExhausted
     case .result: SectionLayout.recordMask
     default: 0
     }
@@ -393,9 +395,10 @@ package struct SectionWriter: ~Copyable {
 
   /// An ACKNOWLEDGE.
   package mutating func acknowledge(
-    _ partition: PartitionID, _ epoch: Epoch, stream: UInt32, _ offset: Offset, isShort: Bool = false
+    _ partition: PartitionID, _ epoch: Epoch, stream: UInt32, _ offset: Offset, isShort: Bool = false,
+    isExhausted: Bool = false
   ) {
-    let flags = isShort ? SectionLayout.isShort : 0
+    let flags = (isShort ? SectionLayout.isShort : 0) | (isExhausted ? SectionLayout.isExhausted : 0)
     let section = begin(.acknowledge, partition, epoch, stream, flags: flags, length: 24)
     SectionLayout.store(offset.rawValue, at: 16, of: section)
   }

@@ -73,7 +73,8 @@ extension Store {
   @inline(__always)
   mutating func updateQuota() {
     guard quota != nil else { return }
-    quota!.update(used: countedPages, resident: countedPages &+ pages.surplusPages)
+    // The overdraft is not claimed: that would raise the limit, and with it the overdraft's end.
+    quota!.update(used: min(countedPages, quota!.limit), resident: countedPages &+ pages.surplusPages)
     (limitPages, marginPages) = (min(quota!.limit, restoreLimit), quota!.margin(using: countedPages))
   }
 
@@ -83,7 +84,7 @@ extension Store {
     updateQuota()
     let wanted = countedPages + count
     marginPages = quota!.margin(using: wanted)
-    quota!.extend(to: wanted, leaving: keptPages(from: claim))
+    quota!.extend(to: wanted, leaving: max(0, keptPages(from: claim)))
     limitPages = min(quota!.limit, restoreLimit)
   }
 

@@ -1,0 +1,20 @@
+import Basics
+import ServerWire
+import Topology
+import Wire
+
+// What owners and replicas need to know of each other's memory.
+extension Replicator {
+  /// Whether a replica of the write's partition is full, but has space for the write if it adds no data.
+  mutating func takesOnlyReplacements(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
+    switch operation.pointee.kind {
+    case .put, .touch, .increment, .pointerSet, .pointerRemove, .mergePatch, .jsonPatch, .batch, .setLog: break
+    default: return false
+    }
+    let part = shard.part(operation.pointee.key.partition)
+    guard hasShortCopy(part), !shard.store.isEvicting, !operation.pointee.key.isCached,
+      shard.cluster.permits(.overdrafts), let owner = state[part].owner
+    else { return false }
+    return !owner.followers.contains { $0.isShort && $0.isExhausted && owner.synced.contains($0.slot) }
+  }
+}

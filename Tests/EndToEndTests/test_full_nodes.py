@@ -1,0 +1,40 @@
+"""Nodes and clusters whose memory is full."""
+
+import json
+
+import pytest
+
+from http1 import request
+from pipelines import fill, get_all, put_all, statuses
+
+HOSTS = 3
+VALUE = b"v" * 3000
+
+
+@pytest.fixture(params=["node", "cluster"])
+def small(request, start, cluster):
+    """Starts one node with two cores, or three nodes, with 32 MiB each. Returns the first."""
+    def small(*arguments):
+        if request.param == "node":
+            return start("--cores", "2", *arguments, memory="32MiB")
+        nodes = cluster.start(None, *arguments, memory="32MiB")
+        cluster.until_in_step(nodes)
+        return nodes[0]
+    return small
+
+
+def test_writes_that_add_no_data_succeed(small):
+    node = small()
+    assert node.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
+    counters = [f"/counter{number}" for number in range(100)]
+    large = [f"/large{number}" for number in range(8)]
+    assert set(put_all(node, [*counters, "/v1/maps/bank/a"], b"9") + put_all(node, large, bytes(200_000))) == {201}
+    stored = fill(node, "/v1/maps/sessions/", VALUE, "?ttl=30m")
+
+    assert set(get_all(node, [path + "?touch=1h" for path in stored[::2]])) == {200}
+    assert set(put_all(node, [path + "?ttl=10m" for path in stored[1::4]], VALUE[:-1])) == {200}
+    assert set(statuses(node, [request("POST", path + "?op=incr&by=99999999", b"") for path in counters] * 10)) == {200}
+    assert [node.call("PUT", path, bytes(200_000)).status for path in large] == [200] * len(large)
+    batch = json.dumps([{"op": "incr", "map": "bank", "key": "a"}]).encode()
+    assert set(statuses(node, [request("POST", "/v1/batch?atomic=true", batch)] * 200)) == {200}
+    assert len(fill(node, "/more", VALUE)) < len(stored) / 20, "the limit still applies to new keys"
