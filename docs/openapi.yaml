@@ -2113,7 +2113,8 @@ components:
       description: |
         A write that repeats an idempotency key in the same partition returns the first result and changes nothing. A
         different write with that key gets 422; `w`, `timeout`, `read` and `min-revision` may differ. Results are kept
-        for `limits.idempotencyWindow` (10 minutes), at least `limits.idempotencyKeys` (256) per partition. Server
+        for at least 30 seconds and at most `limits.idempotencyWindow` (10 minutes). If there is no memory for another
+        result, the write gets 503. Server
         errors (5xx) aren't kept.
       schema:
         type: string

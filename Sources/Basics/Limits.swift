@@ -143,7 +143,13 @@ package struct Limits: Sendable, Equatable {
 
   // MARK: Idempotency
 
-  /// Idempotency keys remembered per partition, the oldest forgotten first, and for how long (milliseconds).
+  /// Milliseconds for which every result is kept: several times the default timeout, and longer than a failover.
+  package static var guaranteedRetryWindow: UInt64 { 30_000 }
+  /// Bytes of results outside `--memory`, per partition of a core: 16 MiB per node.
+  package static var resultBytesPerPartition: Int { 16 << 10 }
+  /// Bytes of one partition's results (503 beyond). They are in one buffer, which is copied within a turn.
+  package static var partitionResultBytes: Int { 256 << 20 }
+  /// Older results that a partition keeps while there is memory, and for how long (milliseconds).
   package var idempotencyKeys = 256
   package var idempotencyWindow = 600_000
   /// Bytes of an Idempotency-Key (400 beyond).

@@ -39,11 +39,8 @@ private struct DedupModel {
     partitions[partition].append(result)
     while let first = partitions[partition].first, first.end <= now { partitions[partition].removeFirst() }
     var bytes = partitions[partition].reduce(0) { $0 + $1.bytes }
-    while bytes > 1 << 20, surplus(partition) > 0 { bytes -= partitions[partition].removeFirst().bytes }
-    guard partitions.indices.reduce(0, { $0 + surplus($1) }) > 64 * share else { return }
-    let crowded = partitions.indices.filter { surplus($0) > 0 }
-    for partition in crowded {
-      partitions[partition].removeFirst(max(0, surplus(partition) - 32 * share / crowded.count))
+    while bytes > 1 << 20, surplus(partition) > 0, partitions[partition][0].end + 30_000 < result.end {
+      bytes -= partitions[partition].removeFirst().bytes
     }
   }
 

@@ -3,6 +3,7 @@ import Testing
 @testable import Basics
 @testable import ClusterTestSupport
 @testable import Engine
+@testable import EngineTestSupport
 @testable import Wire
 
 @Suite("Results that are remembered")
@@ -10,7 +11,8 @@ struct DedupTests {
   private let limits = Limits()
 
   private func remember(
-    _ dedup: inout Dedup, _ key: String, at offset: UInt64, in partition: UInt16 = 3, value: Int = 0
+    _ dedup: inout Dedup, _ key: String, at offset: UInt64, in partition: UInt16 = 3, value: Int = 0,
+    now: UInt64 = 1000
   ) {
     let basis = Revision(partition: PartitionID(partition), epoch: Epoch(1), offset: Offset(offset))
     let value = [UInt8](repeating: 7, count: value)
@@ -18,7 +20,7 @@ struct DedupTests {
       var result = OperationResult(status: .ok)
       result.value = value
       Array(key.utf8).withUnsafeBytes {
-        _ = dedup.remember($0, basis.partition, Fingerprint(told: 1), result, basis: basis, now: 1000, limits: limits)
+        _ = dedup.remember($0, basis.partition, Fingerprint(told: 1), result, basis: basis, now: now, limits: limits)
       }
     }
   }
@@ -32,39 +34,59 @@ struct DedupTests {
     (0..<count).reversed().prefix { has(dedup, "k\($0)", in: partition) }.count
   }
 
-  @Test("one that came about anew is the newest; one that is only said again keeps its place")
-  func order() {
+  @Test("no result is forgotten within the guaranteed time, however many follow")
+  func guarantee() {
     var dedup = Dedup()
-    let count = 10_000
-    for number in 0..<count { remember(&dedup, "k\(number)", at: UInt64(number + 1)) }
-    let oldest = count - kept(dedup, of: count)
-    remember(&dedup, "k\(oldest)", at: 100_000)
-    remember(&dedup, "k\(oldest + 1)", at: UInt64(oldest + 2))
-    for number in 0..<2 { remember(&dedup, "n\(number)", at: 100_001) }
-    #expect(has(dedup, "k\(oldest)") && !has(dedup, "k\(oldest + 1)") && !has(dedup, "k\(oldest + 2)"))
-    #expect(has(dedup, "k\(oldest + 4)") && has(dedup, "n0") && has(dedup, "n1"))
+    for number in 0..<20_000 { remember(&dedup, "k\(number)", at: 1, now: 1000 + UInt64(number)) }
+    while !dedup.trim(to: 0, now: 31_000, limits: limits) {}
+    #expect(kept(dedup, of: 20_000) == 20_000)
+    #expect(dedup.window(now: 31_000, limits: limits) == limits.idempotencyWindow)
+    while !dedup.trim(to: 0, now: 46_000, limits: limits) {}
+    #expect(kept(dedup, of: 20_000) == 5_000)
+    #expect(dedup.window(now: 46_000, limits: limits) == 30_001)
   }
 
-  @Test("a busy partition remembers thousands, and as many as its share at any rate")
+  @Test("older results are trimmed to a partition's share, and their memory is freed")
   func shares() {
     var dedup = Dedup()
-    for number in 0..<limits.idempotencyKeys { remember(&dedup, "k\(number)", at: 1, in: 9) }
-    for number in 0..<20_000 { remember(&dedup, "k\(number)", at: 1) }
-    #expect(6_000..<10_000 ~= kept(dedup, of: 20_000))
-    for number in 0..<1_000 { remember(&dedup, "k\(number)", at: 1, in: 4, value: 4_096) }
-    #expect(kept(dedup, of: 1_000, in: 4) == limits.idempotencyKeys)
-    #expect(kept(dedup, of: limits.idempotencyKeys, in: 9) == limits.idempotencyKeys)
+    for number in 0..<10_000 { remember(&dedup, "k\(number)", at: 1) }
+    let before = dedup.footprint
+    while !dedup.trim(to: 100, now: 40_000, limits: limits) {}
+    #expect(kept(dedup, of: 10_000) == 100)
+    #expect(dedup.footprint < before / 50)
+    #expect(dedup.checkInvariants() == nil)
   }
 
-  @Test("what all partitions have beyond their shares is bounded, and those that have most give way")
-  func bound() {
-    var dedup = Dedup()
-    for partition in 0..<UInt16(6) {
-      for number in 0..<8_000 { remember(&dedup, "k\(number)", at: 1, in: partition) }
+  @Test("a node without memory for results refuses new keys, answers retries, and recovers")
+  func refusal() {
+    let node = TestNode(memory: 4 << 20)
+    func swap(_ number: Int) -> Answer {
+      node.ask("PUT", "/key", ["Idempotency-Key: \(number)", "Prefer: return=representation"], bytes(3_900, number))
     }
-    let all = (0..<UInt16(6)).map { kept(dedup, of: 8_000, in: $0) }
-    let surplus = all.reduce(0) { $0 + $1 - limits.idempotencyKeys }
-    #expect((32...64).contains(surplus / limits.idempotencyKeys) && all.min()! > 1_000, "\(all)")
+    let accepted = (0..<5_000).prefix { swap($0).status < 300 }.count
+    #expect(accepted > 1_000 && swap(accepted).status == 503)
+    #expect(swap(1).body == bytes(3_900, 0))
+    #expect(node.ask("GET", "/key").body == bytes(3_900, accepted - 1))
+    node.advance(31_000)
+    #expect(swap(accepted).status == 200)
+  }
+
+  @Test("a replica gets all results after its link was congested")
+  func congestion() {
+    let cluster = TestCluster(3, factor: 3)
+    cluster.settle()
+    let (key, client) = (cluster.key(of: 0), cluster.nodes[0].connect())
+    cluster.hold(0, 2)
+    for number in 0..<800 {
+      let fields = ["Idempotency-Key: \(number)", "Prefer: return=representation"]
+      client.send(request("PUT", "/\(key)?w=1", fields, bytes(3_900)))
+    }
+    cluster.settle()
+    cluster.cut(0, 2)
+    cluster.hold(0, 2, false)
+    cluster.advance(1_000)
+    let partition = PartitionID(UInt16(cluster.nodes[0].partition(of: key)))
+    #expect(cluster.nodes.map { $0.cores[0].keyspace.results.count(of: partition) } == [800, 800, 800])
   }
 
   @Test("numbers are found by their hashes, however many collide and whatever was removed between them")

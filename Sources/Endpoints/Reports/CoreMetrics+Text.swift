@@ -42,6 +42,8 @@ extension CoreMetrics {
     }
     text.describe("kvd_turn_max_cpu_seconds", "gauge", "The most CPU time that one event loop iteration has taken.")
     text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(self[.longestTurn]))")
+    text.describe("kvd_idempotency_window_seconds", "gauge", "The age up to which every retry is recognized.")
+    text.add("kvd_idempotency_window_seconds \(MetricsText.seconds(self[.retryWindow] * 1_000_000))")
     report.appendClusterMetrics(to: &text)
     if report.view != nil { text.addDatagrams(values[(Metrics.valueCount + Gauge.allCases.count)...]) }
     text.describe("kvd_info", "gauge", "Version and name of the node.")

@@ -3,6 +3,7 @@ import Basics
 extension Core {
   /// What the store does once per turn: a slice of maintenance.
   mutating func turnStore() {
+    if keyspace.results.footprint > 0 || keyspace.nextResultTrim != .max { keyspace.balanceResults(&shard) }
     // Watchers hear of removals before these are cleaned away, and of what expires.
     if operations.feed.isUsed { advanceFeed() }
     shard.turn.hasMaintenance =

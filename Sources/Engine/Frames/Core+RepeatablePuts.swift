@@ -41,7 +41,7 @@ extension Core {
     let hash = operation.pointee.options.idempotencyHash
     let isUsual =
       !isLogged && fetch.pointee.partition != nil && entry.pointee.connection.pointee.state == .open
-      && shard.cluster.hasExactFingerprints
+      && shard.cluster.hasExactFingerprints && keyspace.hasCapacityForResult(in: partition, shard)
       && !keyspace.results.has(operation.pointee.options.idempotencyKey, hash, partition)
     let body = operation.pointee.body
     let bodyHash = isUsual ? xxh3(body.baseAddress, count: body.count, seed: 0) : 0

@@ -4,17 +4,22 @@ import Wire
 /// The results of writes that carried an Idempotency-Key, so that a retry is answered with the first result
 /// (draft-ietf-httpapi-idempotency-key-header).
 ///
-/// Bounded in age and number; the oldest is forgotten first. Each partition holds up to `limits.idempotencyKeys`. One
-/// that is busy keeps more, as long as they take no more than `windowBytes`, and all of a core together no more than
-/// `spareShares` times that number.
+/// A result is always kept for `Limits.guaranteedRetryWindow`; `ResultBudget` refuses new writes if those don't fit.
+/// Older results stay until `limits.idempotencyWindow` is over, or until `trim` needs their memory.
 struct Dedup: ~Copyable {
+  /// Bytes of a partition beyond which only guaranteed results are kept, since a new stream sends all of them.
   private static var windowBytes: Int { 1 << 20 }
-  private static var spareShares: Int { 64 }
+  /// Results that one call of `trim` forgets at most.
+  private static var trimSlice: Int { 8192 }
 
   /// By partition, once there is one.
   private var windows: UnsafeMutablePointer<ResultWindow>?
-  /// How many results partitions have beyond their shares.
-  private var surplus = 0
+  /// Bytes of memory that all results take.
+  private(set) var footprint = 0
+  /// When the newest result that was forgotten early would have expired.
+  private var forgottenEnd: UInt64 = 0
+  /// The partition at which `trim` continues.
+  private var trimCursor = 0
   /// Of the hashes of keys. No client knows it: it comes from the seed that Swift draws for each process.
   private let seed = UInt64(truncatingIfNeeded: Hasher().finalize())
 
@@ -56,10 +61,18 @@ struct Dedup: ~Copyable {
   /// The number of results of a partition, including expired ones that still take memory.
   func count(of partition: PartitionID) -> Int { windows?[Int(partition.rawValue)].count ?? 0 }
 
+  /// Bytes of memory that the results of a partition take.
+  func footprint(of partition: PartitionID) -> Int { windows?[Int(partition.rawValue)].footprint ?? 0 }
+
+  /// The age in milliseconds up to which every result is still known.
+  func window(now: UInt64, limits: Limits) -> Int {
+    max(0, limits.idempotencyWindow - Int(forgottenEnd - min(forgottenEnd, now)))
+  }
+
   /// Forgets all results of a partition and frees their memory.
-  mutating func forget(_ partition: PartitionID, limits: Limits) {
+  mutating func forget(_ partition: PartitionID) {
     guard let windows else { return }
-    surplus -= windows[Int(partition.rawValue)].surplus(limits.idempotencyKeys)
+    footprint -= windows[Int(partition.rawValue)].footprint
     windows[Int(partition.rawValue)] = ResultWindow()
   }
 
@@ -82,11 +95,14 @@ struct Dedup: ~Copyable {
     _ result: OperationResult, basis: Revision, now: UInt64, end: UInt64, share: Int
   ) -> Int {
     let window = (windows ?? begin()) + Int(partition.rawValue)
-    let before = window.pointee.surplus(share)
+    let before = window.pointee.footprint
     let number = window.pointee.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
-    while window.pointee.bytes > Dedup.windowBytes, window.pointee.surplus(share) > 0 { window.pointee.forgetFirst() }
-    surplus &+= window.pointee.surplus(share) &- before
-    if surplus > Dedup.spareShares &* share { evict(share) }
+    for _ in 0..<ResultWindow.forgottenPerInsert {
+      guard window.pointee.bytes > Dedup.windowBytes, window.pointee.count > share,
+        forgetOldest(of: window, newestEnd: end)
+      else { break }
+    }
+    footprint &+= window.pointee.footprint &- before
     return number
   }
 
@@ -98,18 +114,39 @@ struct Dedup: ~Copyable {
     return new
   }
 
-  /// Evicts from the fullest partitions until half of the spare capacity is free, which amortizes the cost.
-  @inline(never)
-  private mutating func evict(_ share: Int) {
-    guard let windows else { return }
-    let crowded = (0..<partitionCount).filter { windows[$0].surplus(share) > 0 }
-    let most = Dedup.spareShares * share / 2 / crowded.count
-    surplus = 0
-    for partition in crowded {
-      while windows[partition].surplus(share) > most { windows[partition].forgetFirst() }
-      windows[partition].shrink()
-      surplus += windows[partition].surplus(share)
+  /// Forgets a partition's oldest result unless it is guaranteed. `newestEnd` is the end of a result saved now.
+  private mutating func forgetOldest(of window: UnsafeMutablePointer<ResultWindow>, newestEnd: UInt64) -> Bool {
+    guard let end = window.pointee.firstEnd, end &+ Limits.guaranteedRetryWindow < newestEnd else { return false }
+    forgottenEnd = max(forgottenEnd, end)
+    window.pointee.forgetNext()
+    return true
+  }
+
+  /// Forgets expired results, and those beyond `share` per partition that are no longer guaranteed. Returns false if it
+  /// must be called again to finish.
+  mutating func trim(to share: Int, now: UInt64, limits: Limits) -> Bool {
+    guard let windows else { return true }
+    var left = Dedup.trimSlice
+    while trimCursor < partitionCount {
+      let window = windows + trimCursor
+      while left > 0, let end = window.pointee.firstEnd {
+        if end <= now {
+          window.pointee.forgetNext()
+        } else {
+          guard window.pointee.count > share,
+            forgetOldest(of: window, newestEnd: now + UInt64(limits.idempotencyWindow))
+          else { break }
+        }
+        left -= 1
+      }
+      guard left > 0 else { return false }
+      footprint -= window.pointee.footprint
+      window.pointee.shrink()
+      footprint += window.pointee.footprint
+      trimCursor += 1
     }
+    trimCursor = 0
+    return true
   }
 
   /// Of a key.
@@ -121,6 +158,7 @@ struct Dedup: ~Copyable {
     for partition in 0..<partitionCount {
       if let problem = windows[partition].checkInvariants() { return problem }
     }
-    return nil
+    let total = (0..<partitionCount).reduce(0) { $0 + windows[$1].footprint }
+    return total == footprint ? nil : "results take \(total) bytes, counted as \(footprint)"
   }
 }

@@ -11,6 +11,9 @@ struct HashPlaces: ~Copyable {
   /// How many there are.
   private(set) var count = 0
 
+  /// Bytes of memory that it takes.
+  var footprint: Int { 8 &* capacity }
+
   private static var smallest: Int { 8 }
   private var mask: Int { capacity &- 1 }
 

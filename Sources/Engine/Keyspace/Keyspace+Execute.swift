@@ -90,6 +90,10 @@ extension Keyspace {
     let isRepeatable =
       operation.pointee.options.idempotencyKey.count > 0 && isWrite && operation.pointee.kind != .appendMessage
     if isRepeatable, let first = firstResult(of: operation, &shard) { return discardStaged(operation, first, &shard) }
+    if isRepeatable, !hasCapacityForResult(in: partition, shard) {
+      shard.metrics.count(.overloaded)
+      return discardStaged(operation, OperationResult(.tooManyResults), &shard)
+    }
     let result = executeChecked(operation, &shard)
     if isRepeatable && !result.status.isServerError { remember(result, of: operation, &shard) }
     return result

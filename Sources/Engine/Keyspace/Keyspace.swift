@@ -25,8 +25,10 @@ package struct Keyspace: ~Copyable {
   /// When `trimLogs` and `releaseRemovals` are due (monotonic nanoseconds).
   var nextTrim = UInt64.max
   var nextHoldReview = UInt64.max
+  /// When `balanceResults` next forgets old results.
+  var nextResultTrim = UInt64.max
 
-  @inline(__always) var deadline: UInt64 { min(nextTrim, nextHoldReview) }
+  @inline(__always) var deadline: UInt64 { min(nextTrim, min(nextHoldReview, nextResultTrim)) }
 
   func checkInvariants() -> String? {
     events.isEmpty ? results.checkInvariants() : "events of the keyspace were not handled"

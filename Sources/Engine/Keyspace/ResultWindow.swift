@@ -4,8 +4,17 @@ import Wire
 /// The remembered results of one partition, the oldest first, one behind the other in a buffer. A table finds them by
 /// the hashes of their keys.
 ///
-/// A result is a head and its key. Only one that is more than a revision is followed by its result and value.
+/// A result is a head and its key. What follows depends on its `Layout`.
 struct ResultWindow: ~Copyable {
+  fileprivate enum Layout: UInt8 {
+    /// A status and a revision, both in the head.
+    case plain
+    /// The same with a short value, such as a counter: u8 length, u8 content type, and the value.
+    case short
+    /// An `OperationResult` and its value.
+    case whole
+  }
+
   fileprivate struct Head {
     /// When it is forgotten, milliseconds since 1970; 0 if it is void, because its write was executed again later.
     var end: UInt64
@@ -17,7 +26,7 @@ struct ResultWindow: ~Copyable {
     var keyCount: UInt16
     /// Of an entry without a whole result: by how much its status exceeds 200.
     var success: UInt8
-    var hasResult: Bool
+    var layout: Layout
   }
 
   /// A result in the buffer, which stays there until the window is changed.
@@ -25,6 +34,8 @@ struct ResultWindow: ~Copyable {
     fileprivate let head: UnsafeMutablePointer<Head>
   }
 
+  /// Results that are forgotten at most when one is added, which bounds the pause after a burst.
+  static var forgottenPerInsert: Int { 256 }
   /// Bytes of the smallest buffer.
   private static var smallest: Int { 256 }
 
@@ -44,8 +55,11 @@ struct ResultWindow: ~Copyable {
 
   deinit { base?.deallocate() }
 
-  /// Results beyond the partition's own share.
-  func surplus(_ share: Int) -> Int { max(0, count - share) }
+  /// Bytes of memory that it takes.
+  var footprint: Int { capacity &+ numbers.footprint }
+
+  /// The `Entry.end` of the oldest result; nil if there is none.
+  var firstEnd: UInt64? { start < end ? entry(at: start).end : nil }
 
   // MARK: Places
 
@@ -113,13 +127,13 @@ struct ResultWindow: ~Copyable {
     basis: Revision,
     end time: UInt64, now: UInt64
   ) -> Int {
-    let isStored = result.isStored(as: basis)
+    let layout = result.layout(basis: basis)
     let head = Head(
       end: time, fingerprint: fingerprint, basis: basis, hash: UInt32(truncatingIfNeeded: hash),
       keyCount: UInt16(key.count),
-      success: isStored ? UInt8(truncatingIfNeeded: result.status.rawValue &- Status.ok.rawValue) : 0,
-      hasResult: !isStored)
-    let size = Entry.size(key: key.count, value: isStored ? nil : result.essence.count)
+      success: layout != .whole ? UInt8(truncatingIfNeeded: result.status.rawValue &- Status.ok.rawValue) : 0,
+      layout: layout)
+    let size = Entry.size(layout, key: key.count, value: result.essence.count)
     if let known = find(key, hash) {
       let number = number(at: UnsafeMutableRawPointer(known.head) - base.unsafelyUnwrapped)
       bytes -= known.bytes
@@ -141,17 +155,15 @@ struct ResultWindow: ~Copyable {
     end &+= size
     bytes &+= entry.bytes
     // Those that are void, too.
-    while start < end, self.entry(at: start).end <= now { forgetNext() }
+    for _ in 0..<Self.forgottenPerInsert {
+      guard let first = firstEnd, first <= now else { break }
+      forgetNext()
+    }
     return number
   }
 
   /// Forgets the oldest result; there is one.
-  mutating func forgetFirst() {
-    while entry(at: start).isVoid { forgetNext() }
-    forgetNext()
-  }
-
-  private mutating func forgetNext() {
+  mutating func forgetNext() {
     let old = entry(at: start)
     if !old.isVoid {
       numbers.remove(UInt64(old.head.pointee.hash), number(at: start))
@@ -162,7 +174,7 @@ struct ResultWindow: ~Copyable {
 
   /// Gives memory back after many were forgotten.
   mutating func shrink() {
-    if (end - start) * 4 < capacity { grow(0) }
+    if (end - start) * 2 < capacity && capacity > Self.smallest { grow(0) }
   }
 
   /// Moves the results to the start of the buffer; of another one if less than a quarter would be free then, since the
@@ -171,7 +183,7 @@ struct ResultWindow: ~Copyable {
   private mutating func grow(_ size: Int) {
     let used = end - start
     let wanted = used + size
-    if wanted * 4 <= capacity * 3 && (wanted * 4 >= capacity || capacity == Self.smallest) {
+    if wanted * 4 <= capacity * 3 && (wanted * 2 >= capacity || capacity == Self.smallest) {
       let base = base.unsafelyUnwrapped
       base.copyMemory(from: base + start, byteCount: used)
     } else {
@@ -205,15 +217,32 @@ extension ResultWindow.Entry {
   private static var headCount: Int { MemoryLayout<ResultWindow.Head>.stride }
   private static var resultCount: Int { MemoryLayout<OperationResult>.stride }
 
-  /// Bytes in the buffer, with a value of so many bytes; nil for an entry that is only a status and a revision.
+  /// Bytes in the buffer.
   @inline(__always)
-  fileprivate static func size(key: Int, value: Int?) -> Int {
-    headCount &+ FrameLayout.padded(key) &+ (value.map { resultCount &+ FrameLayout.padded($0) } ?? 0)
+  fileprivate static func size(_ layout: ResultWindow.Layout, key: Int, value: Int) -> Int {
+    let rest =
+      switch layout {
+      case .plain: 0
+      case .short: 2 &+ value
+      case .whole: resultCount &+ value
+      }
+    return headCount &+ FrameLayout.padded(key) &+ FrameLayout.padded(rest)
   }
 
   @inline(__always)
-  fileprivate var size: Int {
-    Self.size(key: Int(head.pointee.keyCount), value: head.pointee.hasResult ? rest.pointee.value.count : nil)
+  fileprivate var size: Int { Self.size(head.pointee.layout, key: Int(head.pointee.keyCount), value: valueCount) }
+
+  @inline(__always)
+  private var valueCount: Int {
+    switch head.pointee.layout {
+    case .plain: 0
+    case .short: Int(shortRest[0])
+    case .whole: rest.pointee.value.count
+    }
+  }
+
+  private var shortRest: UnsafeMutablePointer<UInt8> {
+    UnsafeMutableRawPointer(rest).assumingMemoryBound(to: UInt8.self)
   }
 
   /// What follows the key, if it is there. The address of its value is of no use.
@@ -233,8 +262,13 @@ extension ResultWindow.Entry {
 
   /// What the write answered.
   var result: OperationResult {
-    guard head.pointee.hasResult else {
-      return OperationResult(stored: Status(rawValue: Status.ok.rawValue &+ UInt16(head.pointee.success)), basis)
+    guard head.pointee.layout == .whole else {
+      var result = OperationResult(stored: Status(rawValue: Status.ok.rawValue &+ UInt16(head.pointee.success)), basis)
+      if head.pointee.layout == .short {
+        result.contentType = RecordContentType(code: shortRest[1])
+        result.value = UnsafeRawBufferPointer(start: shortRest + 2, count: valueCount)
+      }
+      return result
     }
     var result = rest.pointee
     result.value = UnsafeRawBufferPointer(start: rest + 1, count: result.value.count)
@@ -243,14 +277,18 @@ extension ResultWindow.Entry {
 
   /// What it counts for in `Dedup.windowBytes`: about what a follower is sent.
   fileprivate var bytes: Int {
-    128 &+ Int(head.pointee.keyCount) &+ (head.pointee.hasResult ? rest.pointee.value.count : 0)
+    128 &+ Int(head.pointee.keyCount) &+ valueCount
   }
 
   fileprivate func write(_ new: ResultWindow.Head, _ key: UnsafeRawBufferPointer, _ result: OperationResult) {
     head.initialize(to: new)
     copyBytes(UnsafeMutableRawPointer(head + 1), key.baseAddress.unsafelyUnwrapped, key.count)
-    guard new.hasResult else { return }
+    guard new.layout != .plain else { return }
     let value = result.essence
+    if new.layout == .short {
+      (shortRest[0], shortRest[1]) = (UInt8(value.count), result.contentType.code)
+      return UnsafeMutableRawBufferPointer(start: shortRest + 2, count: value.count).copyMemory(from: value)
+    }
     var kept = result
     kept.value = value
     kept.isInLog = false
@@ -263,9 +301,12 @@ extension ResultWindow.Entry {
 }
 
 extension OperationResult {
-  /// Whether all that it says is that a write was done, and has this revision.
-  fileprivate func isStored(as basis: Revision) -> Bool {
-    status.isSuccess && hasRevision && revision == basis && value.isEmpty && form == .value && contentType.code == 0
-      && timeToLive == 0 && !showsValue && locationCount == 0 && allow == nil
+  /// The most compact layout that loses nothing.
+  fileprivate func layout(basis: Revision) -> ResultWindow.Layout {
+    guard status.isSuccess, hasRevision, revision == basis, form == .value, timeToLive == 0, !showsValue,
+      locationCount == 0, allow == nil
+    else { return .whole }
+    if value.isEmpty && contentType.code == 0 { return .plain }
+    return value.count <= UInt8.max && contentType.code != RecordLayout.literalContentType ? .short : .whole
   }
 }

@@ -37,7 +37,7 @@ package struct Follower: Equatable, Sendable {
   package internal(set) var acked = Offset.none
   /// When it last got on, or began to owe something, by the owner's clock in nanoseconds.
   package internal(set) var progressAt: UInt64 = 0
-  /// Whether it may lack results of writes with an idempotency key: all that are remembered go before further records.
+  /// Whether it may lack results of writes with an idempotency key: those from `nextResult` on precede further records.
   package internal(set) var lacksResults = false
   /// Whether it says that it is short of memory: what makes a log longer for good is refused meanwhile.
   package internal(set) var isShort = false
@@ -54,6 +54,8 @@ package struct Follower: Equatable, Sendable {
   /// The last round of reads that it was asked about, and that it has answered.
   package internal(set) var asked: UInt64 = 0
   package internal(set) var confirmed: UInt64 = 0
+  /// The number of the first result that it may lack.
+  var nextResult = 0
 
   init(_ slot: MemberSlot, now: UInt64) {
     self.slot = slot

@@ -322,7 +322,7 @@ extension Replicator {
       bytes += shard.store.liveBytes(of: id)
       shard.store.reset(id)
       state[part].replica.reset()
-      results.forget(id, limits: shard.limits)
+      results.forget(id)
       shard.updateTombstoneFloor(of: shard.partition(part))
     }
   }

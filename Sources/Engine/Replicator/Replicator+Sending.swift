@@ -310,7 +310,7 @@ extension Replicator {
     state.touchWritten(part)
   }
 
-  /// Sends the results saved in this turn. A follower whose link is congested gets all saved results later.
+  /// Sends the results saved in this turn. A follower whose link is congested gets them later.
   private mutating func sendResults(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ shard: inout Shard, _ results: inout Dedup
   ) {
@@ -318,38 +318,37 @@ extension Replicator {
     state.untold[part] = .max
     for index in state[part].owner!.followers.indices {
       let follower = state[part].owner!.followers[index]
-      guard follower.phase == .streaming, !follower.lacksResults else { continue }
-      if mayTake(Int(follower.slot)) {
-        sendResults(from: first, id, epoch, follower.stream, Int(follower.slot), &shard, &results)
-      } else {
-        state[part].owner!.followers[index].lacksResults = true
-      }
+      guard follower.phase == .streaming else { continue }
+      state[part].owner!.followers[index].nextResult = follower.lacksResults ? min(first, follower.nextResult) : first
+      if !follower.lacksResults { _ = sendSavedResults(part, id, epoch, index, Int(follower.slot), &shard, &results) }
     }
   }
 
-  /// Sends all saved results to a follower. Returns false if its link is congested.
+  /// Sends the results that a follower lacks. Returns false if its link is congested before the last one.
+  ///
+  /// Results of truncated writes are skipped: the follower cannot detect them from the offset alone, and may have a
+  /// different record there.
   private mutating func sendSavedResults(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ index: Int, _ slot: Int, _ shard: inout Shard,
     _ results: inout Dedup
   ) -> Bool {
-    var oldest = 0
-    guard mayTake(slot) || results.next(&oldest, of: id, now: shard.wall) == nil else { return false }
-    let stream = state[part].owner!.followers[index].stream
-    sendResults(from: 0, id, epoch, stream, slot, &shard, &results)
-    state[part].owner!.followers[index].lacksResults = false
-    return true
-  }
-
-  /// Sends saved results starting at number `first`. Results of truncated writes are skipped: the follower cannot
-  /// detect them from the offset alone, and may have a different record there.
-  private mutating func sendResults(
-    from first: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard,
-    _ results: inout Dedup
-  ) {
-    var number = first
+    let owner = state.owner(part)
+    let stream = owner.pointee.followers[index].stream
+    let first = owner.pointee.followers[index].nextResult
+    var (number, unsent) = (first, first)
     while let saved = results.next(&number, of: id, now: shard.wall) {
+      guard mayTake(slot) else {
+        owner.pointee.followers[index].lacksResults = true
+        owner.pointee.followers[index].nextResult = unsent
+        // Results are not acknowledged. Without this, a long backlog would time out and start again.
+        if unsent > first { owner.pointee.followers[index].progressAt = shard.monotonic }
+        return false
+      }
       if shard.stillHas(saved.basis) { send(saved, id, epoch, stream, slot, &shard) }
+      unsent = number
     }
+    owner.pointee.followers[index].lacksResults = false
+    return true
   }
 
   /// The fingerprint to send to followers. While any of them may run an earlier release, it is the one that release

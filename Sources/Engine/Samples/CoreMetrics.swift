@@ -8,6 +8,8 @@ package struct CoreMetrics {
   package enum Gauge: Int, CaseIterable {
     /// The maximum over the cores, not the sum.
     case longestTurn
+    /// In milliseconds; the minimum over the cores.
+    case retryWindow
     case connections, keys, usedBytes, limitBytes, liveBytes, deadBytes, expired, evicted, commits
     case linksUp, linksDown, waiting, relaying, committed, lost
   }
@@ -66,6 +68,10 @@ package struct CoreMetrics {
     precondition(bytes.byteCount == values.count * 8, "metrics of another layout")
     for index in values.indices {
       let value = bytes.unsafeLoadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
+      if index == Metrics.valueCount + Gauge.retryWindow.rawValue, values[index] > 0 {
+        values[index] = min(values[index], value)
+        continue
+      }
       let isMaximum = index == Metrics.valueCount + Gauge.longestTurn.rawValue
       values[index] = isMaximum ? max(values[index], value) : values[index] &+ value
     }

@@ -42,6 +42,12 @@ extension Store {
     return kept
   }
 
+  /// Pages that new data may still take; negative in the overdraft.
+  @inline(__always) var freePages: Int { limitPages &- countedPages &- keptPages(from: .write) }
+
+  /// Counts so many bytes of other memory against the limit, as far as that leaves the reserves alone.
+  mutating func charge(bytes: Int) { chargedPages = min(PageAllocator.pages(bytes), chargedPages + max(0, freePages)) }
+
   /// Between `minimum` and `preferred` pages within the limit, or nil.
   mutating func takePages(atLeast minimum: Int, preferring preferred: Int, for claim: Claim) -> Range<Int>? {
     guard fits(minimum, for: claim) else { return nil }

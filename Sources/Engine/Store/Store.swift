@@ -171,6 +171,8 @@ package struct Store: ~Copyable {
   /// Of these, pages that another core adopted: they count there. And pages of other cores that count here.
   var lentPages = 0
   var borrowedPages = 0
+  /// Memory outside the store that counts against its limit; see `charge`.
+  var chargedPages = 0
 
   /// Keys, expired ones that were not noticed yet included.
   package private(set) var count = 0
@@ -388,7 +390,7 @@ package struct Store: ~Copyable {
   package var usedBytes: Int { countedPages << PageAllocator.pageShift }
 
   /// Pages that count against this core's limit, whosever they are.
-  @inline(__always) var countedPages: Int { pages.usedPages &- lentPages &+ borrowedPages }
+  @inline(__always) var countedPages: Int { pages.usedPages &- lentPages &+ borrowedPages &+ chargedPages }
 
   /// A 2-MiB area of the region (bytes from the base) that went out of use: the reactor may give it back to the kernel
   /// before it calls anything else here. Nil when a bounded search found none.
