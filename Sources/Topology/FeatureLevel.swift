@@ -54,6 +54,8 @@ package enum Feature: CaseIterable, Sendable {
   case dataHistory
   /// Full replicas take writes that add no data, and report when they cannot: a flag of ACKNOWLEDGE.
   case overdrafts
+  /// Replicas tell owners which keys they have read: a section of its own.
+  case readReports
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -64,7 +66,7 @@ package enum Feature: CaseIterable, Sendable {
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory: 3
-    case .overdrafts: 3
+    case .overdrafts, .readReports: 3
     }
   }
 }

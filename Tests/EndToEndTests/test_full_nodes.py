@@ -5,7 +5,7 @@ import json
 import pytest
 
 from http1 import request
-from pipelines import fill, get_all, put_all, statuses
+from pipelines import fill, get_all, metric, put_all, statuses
 
 HOSTS = 3
 VALUE = b"v" * 3000
@@ -38,3 +38,21 @@ def test_writes_that_add_no_data_succeed(small):
     batch = json.dumps([{"op": "incr", "map": "bank", "key": "a"}]).encode()
     assert set(statuses(node, [request("POST", "/v1/batch?atomic=true", batch)] * 200)) == {200}
     assert len(fill(node, "/more", VALUE)) < len(stored) / 20, "the limit still applies to new keys"
+
+
+def test_eviction_spares_keys_that_are_read_and_new_keys(small):
+    node = small("--evict", "lru")
+    hot = [f"/hot{number}" for number in range(100)]
+    put_all(node, hot, VALUE)
+    previous, lost, hot_misses = [], 0, []
+    for turn in range(100):
+        fresh = [f"/{turn}-{number}" for number in range(250)]
+        assert set(put_all(node, fresh, VALUE)) == {201}
+        lost += get_all(node, previous).count(404)
+        missed = [path for path, status in zip(hot, get_all(node, hot)) if status == 404]
+        put_all(node, missed, VALUE)
+        hot_misses.append(len(missed))
+        previous = fresh
+    assert metric(node, "kvd_evicted_total") > 1000 and lost < 50
+    # All keys have been read, and their histories begin only when the memory is full.
+    assert sum(hot_misses[50:]) <= 10, hot_misses

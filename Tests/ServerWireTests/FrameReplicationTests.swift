@@ -31,6 +31,7 @@ import Testing
   /// One of each kind.
   private func write(to writer: inout SectionWriter) {
     writer.open(five, Epoch(3), stream: 1)
+    writer.reads(five, tags: [3, 5, 8])
     writer.mark(.truncate, five, Epoch(3), stream: 1, at: Epoch(1), Offset(40))
     writer.mark(.position, five, Epoch(3), stream: 1, at: Epoch(1), Offset(40))
     writer.start(
@@ -76,8 +77,8 @@ import Testing
       var kinds: [SectionKind] = []
       while let section = cursor.take() {
         kinds.append(section.kind)
-        let isRound = [.confirm, .confirmed, .invalidate, .invalidated, .grant].contains(section.kind)
-        #expect(section.epoch == Epoch(3) && section.stream == (isRound ? 0 : 1))
+        let isRound = [.confirm, .confirmed, .invalidate, .invalidated, .grant, .reads].contains(section.kind)
+        #expect(section.epoch == Epoch(section.kind == .reads ? 0 : 3) && section.stream == (isRound ? 0 : 1))
         switch section.kind {
         case .truncate, .position: #expect(section.markEpoch == Epoch(1) && section.markOffset == Offset(40))
         case .start:
@@ -97,12 +98,14 @@ import Testing
         case .grant:
           #expect(section.session == 11 && section.request == 12 && section.index == 13 && section.status == 201)
           #expect(section.granted == Revision(partition: five, epoch: Epoch(3), offset: Offset(45)))
+        case .reads: #expect((0..<section.tagCount).map(section.tag) == [3, 5, 8, 8])
         case .open: #expect(section.length == 16)
         }
       }
       #expect(
         kinds == [
-          .open, .truncate, .position, .start, .append, .acknowledge, .refuse, .confirm, .confirmed, .invalidate,
+          .open, .reads, .truncate, .position, .start, .append, .acknowledge, .refuse, .confirm, .confirmed,
+          .invalidate,
           .invalidated, .grant, .result,
         ])
     }

@@ -5,6 +5,20 @@ import Wire
 
 // What owners and replicas need to know of each other's memory.
 extension Replicator {
+  /// Tells owners which of their keys were read here, so that they don't evict them. Reports may be lost.
+  @inline(never)
+  mutating func reportReads(_ shard: inout Shard) {
+    var tags: [UInt32] = []
+    for _ in 0..<partitionCount / 4 {
+      guard let id = shard.store.takeReads(into: &tags) else { return }
+      guard !tags.isEmpty, shard.cluster.permits(.readReports), let owner = state[shard.part(id)].replica.source,
+        state.isConnected(owner), mayTake(Int(owner))
+      else { continue }
+      makeRoom(SectionLayout.headCount + FrameLayout.padded(4 * tags.count), Int(owner), isAwaited: false, &shard)
+      state.peers[Int(owner)]!.pointee.writer.pointee.reads(id, tags: tags)
+    }
+  }
+
   /// Whether a replica of the write's partition is full, but has space for the write if it adds no data.
   mutating func takesOnlyReplacements(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
     switch operation.pointee.kind {

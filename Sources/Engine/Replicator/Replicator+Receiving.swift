@@ -151,6 +151,7 @@ extension Replicator {
     let part = shard.part(section.partition)
     let kind = section.kind
     switch kind {
+    case .reads: break
     case .result, .invalidate, .invalidated: state.touchWritten(part)
     default: state.touch(part)
     }
@@ -176,6 +177,8 @@ extension Replicator {
       answered(.position(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)
     case .refuse: answered(.refuse(section.markEpoch), section, slot, part, &shard)
     case .result: remember(section, slot, part, &shard, &results)
+    case .reads:
+      for index in 0..<section.tagCount { shard.store.markRead(tag: section.tag(index), in: section.partition) }
     case .confirm: confirm(section, slot, part, &shard)
     case .invalidate: invalidate(section, slot, &shard)
     case .invalidated: invalidated(section.round, by: slot, &shard)

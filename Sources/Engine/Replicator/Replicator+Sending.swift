@@ -21,6 +21,7 @@ extension Replicator {
   mutating func announce(_ shard: inout Shard, _ results: inout Dedup) {
     if shard.monotonic >= state.nextTick, !mayWait(since: state.nextTick, shard) { tick(&shard, &results) }
     if shard.store.updateShortage(time: shard.wall) { announceShortage(&shard) }
+    if shard.store.evicts { reportReads(&shard) }
     var parts: [Int] = []
     swap(&parts, &state.spareParts)
     shard.store.takeTouched(&parts)
@@ -422,7 +423,7 @@ extension Replicator {
   // MARK: Frames
 
   /// Whether a member's link has capacity for more.
-  private func mayTake(_ slot: Int) -> Bool { state.peers[slot]?.pointee.unsent ?? .max < Replicator.congestion }
+  func mayTake(_ slot: Int) -> Bool { state.peers[slot]?.pointee.unsent ?? .max < Replicator.congestion }
 
   /// The same for records of a partition, which must not overtake one that is being interleaved.
   @inline(__always) private func mayTake(_ slot: Int, _ part: Int) -> Bool {

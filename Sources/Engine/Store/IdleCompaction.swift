@@ -71,11 +71,11 @@ extension Store {
     case .waiting: (idle.phase, idle.bound) = (.cleaning(partition: 0), .max)
     case .cleaning(partitionTotal):
       (idle.phase, idle.bound) = (.evacuating(partition: 0), pages.compactEnd)
-    case .cleaning(let partition): idle.phase = .cleaning(partition: sweepSlice(from: partition, now))
+    case .cleaning(let partition): idle.phase = .cleaning(partition: sweepSlice(from: partition))
     case .evacuating(partitionTotal):
       idle.phase = .returning(steps: pages.discardSteps)
       pages.beginHoles()
-    case .evacuating(let partition): idle.phase = .evacuating(partition: sweepSlice(from: partition, now))
+    case .evacuating(let partition): idle.phase = .evacuating(partition: sweepSlice(from: partition))
     case .returning(0) where pages.nextHole != nil: break
     case .returning(0): (idle.phase, idle.settledWaste, idle.isQuiet) = (.waiting, waste, false)
     case .returning(let steps): idle.phase = .returning(steps: steps - 1)
@@ -84,14 +84,14 @@ extension Store {
   }
 
   /// Sweeps partitions from one on. Returns the one to go on with.
-  private mutating func sweepSlice(from first: Int, _ now: UInt64) -> Int {
+  private mutating func sweepSlice(from first: Int) -> Int {
     idle.evacuatesFrom = idle.bound
     defer { idle.evacuatesFrom = nil }
     var (partition, left) = (first, IdleCompaction.budget)
     while left > 0, partition < partitionTotal {
       // Or the pages that were just vacated would be the next to be filled.
       pages.forgetRecent()
-      switch sweep(partitions + partition, keeping: .all, thorough: true, time: now) {
+      switch sweep(partitions + partition, thorough: true) {
       case .worked(let work): left -= work
       case .finished(let work): (partition, left) = (partition + 1, left - work - 64)
       case .stuck: (partition, left) = (partition + 1, left - 64)

@@ -1,16 +1,6 @@
 import Wire
 
 extension Store {
-  /// What a sweep does with records that are alive.
-  enum Survival {
-    /// Keeps them.
-    case all
-    /// Keeps those that were read since the hand last passed.
-    case referenced
-    /// Keeps none: memory is wanted and everything was read.
-    case none
-  }
-
   /// What one step of a sweep came to.
   enum SweepStep {
     /// So many bytes of work.
@@ -84,7 +74,7 @@ extension Store {
     var left = budget - expireDue(now: now, budget: budget)
     var evictionIsStuck = false
     while left > 0 && !evictionIsStuck && mustEvict {
-      let work = evict(.referenced, time: now)
+      let work = evict(time: now)
       evictionIsStuck = work == 0
       left -= work
     }
@@ -95,7 +85,7 @@ extension Store {
       if let work { compacted += work } else { compactions.removeLast() }
     }
     while left > 0 && queueHead != 0 {
-      switch sweep(partitions + (Int(queueHead) - 1), keeping: .all, thorough: false, time: now) {
+      switch sweep(partitions + (Int(queueHead) - 1), thorough: false) {
       case .worked(let work): left -= work
       case .finished(let work):
         left -= work + 64
@@ -110,37 +100,15 @@ extension Store {
       || lacksSpare(now)
   }
 
-  /// One step of the hand over all logs: a segment of the next partition. Answers the work done; 0 when there was
-  /// nothing to evict anywhere.
-  mutating func evict(_ survival: Survival, time: UInt64) -> Int {
-    // Where others decide about everything, as they may in a cluster, to look again at once is in vain.
-    if isPassive || time &- barrenSince < Store.barrenFor { return 0 }
-    // Twice around: the first time may only end the laps that are under way.
-    for _ in 0..<2 * partitionTotal {
-      let p = partitions + evictionHand
-      evictionHand = evictionHand + 1 < partitionTotal ? evictionHand + 1 : 0
-      if p.pointee.isPassive || (p.pointee.count == 0 && p.pointee.sweepNext == 0) { continue }
-      switch sweep(p, keeping: survival, thorough: true, time: time) {
-      case .worked(let work): return work
-      case .finished(let work) where work > 0: return work
-      default: break
-      }
-    }
-    if isReplicated { barrenSince = time }
-    return 0
-  }
-
   // MARK: Sweeping a log
 
   /// One step of the partition's sweep, from its log's oldest segment to its newest: the survivors of a segment go to
   /// the output segment, which stands right before it in the log, and the segment is freed.
   ///
-  /// Where all records are kept, neighbouring segments are moved together, if that gains an eighth of what survives;
+  /// Neighbouring segments are moved together, if that gains an eighth of what survives;
   /// `thorough`, when memory is short, a 32nd. What lives long so comes to lie together at the log's front, in segments
   /// that are full and passed over.
-  mutating func sweep(
-    _ p: UnsafeMutablePointer<Partition>, keeping survival: Survival, thorough: Bool, time: UInt64
-  ) -> SweepStep {
+  mutating func sweep(_ p: UnsafeMutablePointer<Partition>, thorough: Bool) -> SweepStep {
     if p.pointee.sweepNext == 0 {
       // The last sweep may have ended by the death of the segment it was at.
       closeOutput(p)
@@ -153,29 +121,24 @@ extension Store {
     if id == p.pointee.open {
       settle(p)
       let gain = reclaimable(p, id)
-      let isWorth = survival == .all ? gain * 3 > Int(segment.pointee.used) : segment.pointee.used > 0
+      let isWorth = gain * 3 > Int(segment.pointee.used)
       guard isWorth || isEvacuated(id) else { return finishSweep(p, 0) }
       sealOpen(p)
       if p.pointee.sweepNext != id { return finishSweep(p, 64) }
     }
     var wanted = 0
-    if survival == .all {
-      if !joinsOutput(p, id) {
-        // Else the output's rest is filled before the next one begins.
-        if isTight { closeOutput(p) }
-        guard let survivors = survivorsAhead(p, id, thorough: thorough) else {
-          closeOutput(p)
-          return goOn(p, from: segment.pointee.next, 64)
-        }
-        wanted = idle.evacuatesFrom == nil ? survivors : denseSegmentBytes(p, survivors)
+    if !joinsOutput(p, id) {
+      // Else the output's rest is filled before the next one begins.
+      if isTight { closeOutput(p) }
+      guard let survivors = survivorsAhead(p, id, thorough: thorough) else {
+        closeOutput(p)
+        return goOn(p, from: segment.pointee.next, 64)
       }
-    } else if segment.pointee.flags.contains(.large) || p.pointee.committed != .max {
-      // What others may have yet to hear of stays where it is until they have.
-      return evictLarge(p, id, keeping: survival, time: time)
+      wanted = idle.evacuatesFrom == nil ? survivors : denseSegmentBytes(p, survivors)
     }
     let isLarge = segment.pointee.flags.contains(.large)
     let work = Int(isLarge ? segment.pointee.used - segment.pointee.dead : segment.pointee.used) + 512
-    guard moveSurvivors(p, id, keeping: survival, wanted: wanted, time: time) else { return .stuck }
+    guard moveSurvivors(p, id, wanted: wanted) else { return .stuck }
     return goOn(p, from: p.pointee.sweepNext, work)
   }
 
@@ -193,7 +156,7 @@ extension Store {
     return Int(segment.pointee.used) - reclaimable(p, id) <= outputRoom(p)
   }
 
-  /// Whether a sweep that keeps everything leaves the segment where it is: a large record is alive in it, or so many
+  /// Whether a sweep leaves the segment where it is: a large record is alive in it, or so many
   /// records may be taken back that to find the ones which these replaced would take long.
   private func isFixed(_ p: UnsafeMutablePointer<Partition>, _ id: Segment.ID) -> Bool {
     let segment = segments + Int(id)
@@ -231,9 +194,7 @@ extension Store {
   }
 
   /// Moves what survives of a segment and frees it. All memory is taken before anything moves; false without.
-  private mutating func moveSurvivors(
-    _ p: UnsafeMutablePointer<Partition>, _ id: Segment.ID, keeping survival: Survival, wanted: Int, time: UInt64
-  ) -> Bool {
+  private mutating func moveSurvivors(_ p: UnsafeMutablePointer<Partition>, _ id: Segment.ID, wanted: Int) -> Bool {
     let segment = segments + Int(id)
     let floor = p.pointee.tombstoneFloor
     let keepsTombstones = segment.pointee.tombstones > 0 && offsetBound(p, id) > floor
@@ -258,12 +219,8 @@ extension Store {
       let nextHash = fetchAhead(p, of: record, room: room, end: end)
       if record.isPut {
         if let slot = self.slot(p, hash, position(record)) {
-          let keep = survives(slot, survival) || !evictOne(p, slot, record, time: time)
-          if keep {
-            let copy = append(p, record, room: room, spare: &spare, before: id)
-            slot.pointee = slot.pointee & ~TableLayout.positionMask | position(copy)
-            if survival != .all { slot.pointee &= ~TableLayout.referenced }
-          }
+          let copy = append(p, record, room: room, spare: &spare, before: id)
+          slot.pointee = slot.pointee & ~TableLayout.positionMask | position(copy)
         } else if segment.pointee.victims > 0, let offset = replacement(p, of: record) {
           let copy = append(p, record, room: room, spare: &spare, before: id)
           p.pointee.victims[offset] = Victim(position: position(copy), room: room)
@@ -330,21 +287,6 @@ extension Store {
     prefetch(segments + Int(segment.pointee.next))
   }
 
-  private func survives(_ slot: UnsafeMutablePointer<Slot>, _ survival: Survival) -> Bool {
-    switch survival {
-    case .all: true
-    case .referenced: slot.pointee & TableLayout.referenced != 0
-    case .none: false
-    }
-  }
-
-  private mutating func evictOne(
-    _ p: UnsafeMutablePointer<Partition>, _ slot: UnsafeMutablePointer<Slot>, _ record: RecordView, time: UInt64
-  ) -> Bool {
-    do { _ = try drop(p, slot, record, kind: .evict, time: time) } catch { return false }
-    return true
-  }
-
   /// Copies a record to the output, which becomes the spare run when the record no longer fits.
   @inline(__always)
   private mutating func append(
@@ -400,30 +342,5 @@ extension Store {
       slot += 1
     }
     return nil
-  }
-
-  /// The hand at a segment that isn't copied: its records go, or lose their marks and stay.
-  private mutating func evictLarge(
-    _ p: UnsafeMutablePointer<Partition>, _ id: Segment.ID, keeping survival: Survival, time: UInt64
-  ) -> SweepStep {
-    let segment = segments + Int(id)
-    let isLarge = segment.pointee.flags.contains(.large)
-    segment.pointee.flags.insert(.busy)
-    var record = self.record(segment.pointee.start)
-    let end = record.base + Int(segment.pointee.used)
-    while record.base < end {
-      let room = record.room
-      if record.isPut, let slot = self.slot(p, record.hash, position(record)) {
-        if survives(slot, survival) || !evictOne(p, slot, record, time: time) {
-          slot.pointee &= ~TableLayout.referenced
-        }
-      }
-      record = RecordView(record.base + room)
-    }
-    segment.pointee.flags.remove(.busy)
-    closeOutput(p)
-    let next = segment.pointee.next
-    if segment.pointee.dead == segment.pointee.used { freeIfDead(id) }
-    return goOn(p, from: next, isLarge ? 4096 : Int(segment.pointee.used) + 512)
   }
 }

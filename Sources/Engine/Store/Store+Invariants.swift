@@ -20,7 +20,7 @@ extension Store {
     if sums.live != liveBytes { return "\(sums.live) live bytes, counted \(liveBytes)" }
     if sums.dead != deadBytes { return "\(sums.dead) dead bytes, counted \(deadBytes)" }
     if sums.victims != victimBytes { return "\(sums.victims) bytes of victims, counted \(victimBytes)" }
-    if sums.pages + stagedPages != pages.usedPages {
+    if sums.pages + stagedPages + hand.historyPages != pages.usedPages {
       return "\(sums.pages) pages described and \(stagedPages) staged, \(pages.usedPages) used"
     }
     let indexed = (0..<partitionTotal).reduce(0) { $0 + indexes[$1].pages }

@@ -124,11 +124,13 @@ extension Store {
     if let gap = place.gap {
       insertSlot(p, key, record, at: place.slot, gap: gap)
       if notesChanges { replace(p, nil, by: offset) }
+      balance.writtenBytes &+= room
     } else {
       let old = place.slot.pointee
       place.slot.pointee = old & ~TableLayout.positionMask | position(record)
       let oldRecord = self.record(of: old)
       oldExpiry = oldRecord.expiry
+      if room != oldRecord.room { balance.writtenBytes &+= max(0, room &- oldRecord.room) }
       existed = oldExpiry == 0 || oldExpiry > time
       if notesChanges { replace(p, oldRecord, by: offset) } else { kill(p, oldRecord) }
     }
@@ -189,7 +191,8 @@ extension Store {
     let length = prefix + record.mapCount + record.keyCount
     let room = RecordLayout.padded(length)
     let offset = p.pointee.nextOffset
-    let hasRoom = remaining(p) >= room || openSegment(p, room: room, for: .removal)
+    let isWanted = kind != .evict || notesChanges || p.pointee.tombstoneFloor != .max
+    let hasRoom = isWanted && (remaining(p) >= room || openSegment(p, room: room, for: .removal))
     // Other nodes must learn of it; those who watch a lone one get all of the partition instead.
     if !hasRoom && isReplicated && p.pointee.tombstoneFloor <= offset { throw .full }
     deleteSlot(p, slot)

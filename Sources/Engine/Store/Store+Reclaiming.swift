@@ -14,9 +14,9 @@ extension Store {
     _ = expireDue(now: time, budget: 64 << 10)
     if evicts && !isReplicated {
       var work = 0
-      let bound = 1 << 20 + 2 * count << PageAllocator.pageShift
+      let bound = 4 << 20 + 16 * count << PageAllocator.pageShift
       while lacks(count, for: claim) && work < 2 * bound {
-        let step = evict(work < bound ? .referenced : .none, time: time)
+        let step = evict(isForced: work >= bound, time: time)
         if step == 0 { break }
         work += step
       }
@@ -57,7 +57,7 @@ extension Store {
       hasReclaimed = false
     }
     let p = partitions + reclaimed
-    let step = sweep(p, keeping: .all, thorough: true, time: time)
+    let step = sweep(p, thorough: true)
     switch step {
     case .worked(let work), .finished(let work): if work > 64 { hasReclaimed = true }
     case .stuck: break
@@ -103,7 +103,8 @@ extension Store {
   @inline(__always)
   var isOverfull: Bool {
     guard isReplicated && isEvicting else { return false }
-    return liveBytes &- victimBytes &+ 8 &* count &+ indexPages &<< PageAllocator.pageShift > evictionBound
+    let overhead = (indexPages &+ hand.historyPages &+ chargedPages) &<< PageAllocator.pageShift &+ 10 &* count
+    return liveBytes &- victimBytes &+ overhead > evictionBound &- (balance.debt > 0 ? evictionBound / 32 : 0)
   }
 
   /// Whether a write of so many bytes has room in a replicated store that evicts; if not, something is on its way out.
@@ -118,7 +119,7 @@ extension Store {
     guard isReplicated, isEvicting else { return }
     var work = 0
     while victimBytes < bytes && work < 1 << 20 + 2 * bytes {
-      let step = evict(work < 1 << 19 ? .referenced : .none, time: time)
+      let step = evict(time: time)
       if step == 0 { return }
       work += step
     }

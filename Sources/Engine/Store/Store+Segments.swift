@@ -202,6 +202,8 @@ extension Store {
     if previous == 0 { p.pointee.head = next } else { segments[Int(previous)].next = next }
     if next == 0 { p.pointee.tail = previous } else { segments[Int(next)].previous = previous }
     if p.pointee.sweepNext == id { p.pointee.sweepNext = next }
+    // Cleaning puts the survivors before the segment.
+    if hand.segment == id { hand.segment = previous != 0 ? previous : next }
     if p.pointee.hasScanCursors { scanCursors[p - partitions].forget(id) }
     p.pointee.logPages -= segment.pointee.pages
     p.pointee.used -= Int(segment.pointee.used)

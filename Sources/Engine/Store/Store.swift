@@ -17,7 +17,7 @@ package enum StoreError: Error, Equatable, Sendable {
 package enum Eviction: Sendable {
   /// Writes are refused with `StoreError.full`; everything stays readable.
   case none
-  /// Records that were not read since the hand last passed make room (second chance, Corbató 1968).
+  /// The records that are least likely to be used again make room; see `Store+Eviction`.
   case lru
 }
 
@@ -146,7 +146,8 @@ package struct Store: ~Copyable {
   var hasReclaimed = false
   /// Pages that were asked for at once lately, at most.
   var requestedPages = 0
-  var evictionHand = 0
+  var hand: EvictionHand
+  var balance = EvictionBalance()
   var idle = IdleCompaction()
   /// A log is swept when this many times its dead bytes are more than it has: 2 while less than half of the memory
   /// limit is used, else 3.
@@ -236,12 +237,12 @@ package struct Store: ~Copyable {
     copyPages = min(limitPages / 16, PageAllocator.pages(8 << 20))
     // Each partition has a segment that is partly empty, and a page's rest here and there.
     let usable = (limitPages - reservePages - copyPages) << PageAllocator.pageShift - owned.count * 1536
-    mostAlive = usable / 20 * 17
+    mostAlive = usable / 20 * 18
     evictionBound = mostAlive
     let perPartition = settings.memory / max(owned.count, 1)
     toldVictims = perPartition / 32
     mostToleratedDead = max(Store.leastSegment, min(perPartition / 16, 4 * Store.leastSegment))
-    headroomPages = evicts ? min(limitPages / 32, 2 * PageAllocator.pages(settings.maximumValue)) : 0
+    headroomPages = evicts ? min(limitPages / 128, 2 * PageAllocator.pages(settings.maximumValue)) : 0
     segmentLimit = pages.pageCount + processPages / PageAllocator.pages(largestShared) + 2
     segments = .allocate(capacity: segmentLimit)
     segmentOfPage = .allocate(capacity: processPages)
@@ -254,6 +255,7 @@ package struct Store: ~Copyable {
     partitions.initialize(repeating: Partition(), count: owned.count)
     indexes = .allocate(capacity: owned.count)
     indexes.initialize(repeating: MapIndex(), count: owned.count)
+    hand = EvictionHand(partitions: owned.count)
     mapCounts = MapCounts(partitions: owned.count)
     scanCursors = .allocate(capacity: owned.count)
     scanCursors.initialize(repeating: ScanCursors(), count: owned.count)

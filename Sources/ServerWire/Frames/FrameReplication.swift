@@ -26,9 +26,10 @@ import Wire
   case invalidate = 12
   /// The answer: it is dropped.
   case invalidated = 13
-  /// A write that the receiver forwarded is done. The receiver may answer its client as soon as it holds the record
-  /// itself.
+  /// A write that the receiver forwarded is done. It may answer its client as soon as it holds the record.
   case grant = 14
+  /// Keys that a replica has read, for the owner's eviction.
+  case reads = 15
 }
 
 /// The layout of a section, which is about one partition. Little-endian, at multiples of 8 from the frame's start.
@@ -263,6 +264,7 @@ public enum SectionLayout {
     guard section.flags & ~flags(of: kind) == 0 else { return false }
     switch kind {
     case .open: return length == 16
+    case .reads: return length > 16
     case .truncate, .position: return length == 32
     case .invalidate: return length == 32 && PartitionID(hash: section.hash) == section.partition
     case .acknowledge, .refuse, .confirm, .confirmed, .invalidated: return length == 24
@@ -348,7 +350,7 @@ package struct SectionWriter: ~Copyable {
     open = 0
   }
 
-  private mutating func begin(
+  mutating func begin(
     _ kind: SectionKind, _ partition: PartitionID, _ epoch: Epoch, _ stream: UInt32, flags: UInt8 = 0, length: Int
   ) -> UnsafeMutableRawPointer {
     precondition(length <= room, "a section of \(length) bytes in \(room)")

@@ -162,6 +162,9 @@ struct SlotIterator: IteratorProtocol, Sequence {
     slot = tag > start ? end : table.firstSlot(tag: start)
   }
 
+  /// The slot that `next` returned last.
+  var current: UnsafeMutablePointer<Slot> { slot - 1 }
+
   /// A slot a little further on, whose record is worth prefetching; may be empty.
   @inline(__always) var lookahead: Slot { slot + 8 < end ? slot[8] : 0 }
 

@@ -1,0 +1,90 @@
+/// Learns how likely the keys of each `AccessClass` are to be used again, so that eviction follows frequency or
+/// recency, whichever predicts the workload (Beckmann, Chen and Cidon 2018, "LHD").
+struct ReuseModel {
+  /// By class: laps that keys began in it, and how many of those laps had a use.
+  private var laps = [Int](repeating: 0, count: AccessClass.count)
+  private var reuses = [Int](repeating: 0, count: AccessClass.count)
+  private var values = [Float](repeating: 0, count: AccessClass.count)
+
+  init() { update() }
+
+  mutating func countLap(of access: AccessClass) { laps[access.index] += 1 }
+  mutating func countReuse(of access: AccessClass) { reuses[access.index] += 1 }
+
+  /// The expected hits per lap for which a key of this class is kept.
+  func value(of access: AccessClass) -> Float { values[access.index] }
+
+  /// Reduces the weight of past observations.
+  mutating func decay() {
+    for index in laps.indices { (laps[index], reuses[index]) = (laps[index] * 3 / 4, reuses[index] * 3 / 4) }
+  }
+
+  /// Recomputes the values. A class is worth the best rate over any number of further laps, since reuse may be delayed.
+  mutating func update() {
+    for uses in 1...AccessClass.maximumUses {
+      for idle in 0..<AccessClass.maximumIdle {
+        var (best, hits, duration, remaining): (Float, Float, Float, Float) = (0, 0, 0, 1)
+        for later in idle..<AccessClass.maximumIdle {
+          let chance = chance(of: AccessClass(uses: uses, idle: later))
+          hits += remaining * chance
+          duration += remaining
+          remaining *= 1 - chance
+          best = max(best, hits / duration)
+        }
+        // Without evidence, the least recently used key goes first.
+        values[AccessClass(uses: uses, idle: idle).index] = best + Float(uses) / Float(256 * (idle + 1))
+      }
+    }
+  }
+
+  private func chance(of access: AccessClass) -> Float {
+    min(1, Float(reuses[access.index]) / Float(laps[access.index] + 32))
+  }
+}
+
+/// Selects the records with the fewest expected hits per byte, from a histogram of those that the hand has passed.
+struct EvictionThreshold {
+  private static var bucketCount: Int { 384 }
+
+  /// Bytes by rank, and bytes that were exempt.
+  private var histogram = [Int](repeating: 0, count: bucketCount)
+  private var exempt = 0
+  /// Lower ranks are evicted, and this part of the rank itself.
+  private var rank = 0
+  private var fraction: Float = 0
+  private var credit: Float = 0
+
+  mutating func countExempt(bytes: Int) { exempt += bytes }
+
+  /// Counts a record, and returns whether to evict it.
+  mutating func selects(value: Float, bytes: Int) -> Bool {
+    // The exponent and three bits of the significand: eight ranks per power of two.
+    let logarithm = Int((value / Float(bytes)).bitPattern >> 20) - Int(Float(1).bitPattern >> 20)
+    let own = max(0, Self.bucketCount - 1 + min(0, logarithm))
+    histogram[own] += bytes
+    guard own == rank else { return own < rank }
+    credit += fraction
+    guard credit >= 1 else { return false }
+    credit -= 1
+    return true
+  }
+
+  /// Aims at a seventh of all bytes per lap: less would be more exact, but cleaning copies the rest. If most records
+  /// are exempt, it takes only a third of the others.
+  mutating func update() {
+    let ranked = histogram.reduce(0, +)
+    var left = min((ranked + exempt) / 7, ranked / 3)
+    rank = 0
+    while left > histogram[rank] {
+      left -= histogram[rank]
+      rank += 1
+    }
+    fraction = Float(left + 1) / Float(histogram[rank] + 1)
+  }
+
+  /// Reduces the weight of past records.
+  mutating func decay() {
+    for index in histogram.indices { histogram[index] /= 2 }
+    exempt /= 2
+  }
+}
