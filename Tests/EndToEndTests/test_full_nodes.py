@@ -56,3 +56,20 @@ def test_eviction_spares_keys_that_are_read_and_new_keys(small):
     assert metric(node, "kvd_evicted_total") > 1000 and lost < 50
     # All keys have been read, and their histories begin only when the memory is full.
     assert sum(hot_misses[50:]) <= 10, hot_misses
+
+
+def test_resident_memory_does_not_grow_with_the_size_of_values(start):
+    node = start("--cores", "2", "--evict", "lru", memory="128MiB")
+    empty = node.resident_bytes()
+    for size in (20_000, 1_000_000, 70_000):
+        value = bytes(size)
+        writes = (request("PUT", f"/{size}-{number}", value) for number in range(200_000_000 // size))
+        assert set(statuses(node, writes, depth=4)) == {201}
+        assert node.resident_bytes() - empty < (128 << 20) * 1.15 + (8 << 20), size
+
+
+def test_one_core_of_a_cache_can_use_the_memory_of_all(start):
+    node = start("--cores", "2", "--evict", "lru", memory="64MiB")
+    assert node.call("PUT", "/v1/maps/one", b'{"mode":"atomic"}').status == 200
+    assert set(put_all(node, [f"/v1/maps/one/{number}" for number in range(450)], bytes(100_000))) == {201}
+    assert metric(node, "kvd_evicted_total") == 0

@@ -17,6 +17,7 @@ extension Core {
     let limit = shard.store.isReturningMemory ? 0 : shard.configuration.surplusLimit
     if shard.store.isReturningMemory || shard.store.surplusBytes > limit { discardSurplus(beyond: limit) }
     shard.store.updateQuota()
+    if shard.store.hasExcess { shard.discardExcess() }
     if let range = shard.store.takeWanted() { shard.effects.append(.populate(range)) }
   }
 
@@ -32,5 +33,20 @@ extension Core {
       shard.effects.append(.discard(range))
       left -= 1
     }
+  }
+}
+
+extension Shard {
+  /// Returns a bounded number of free runs to the kernel, and asks for another turn if that was not enough.
+  @inline(never)
+  fileprivate mutating func discardExcess() {
+    var (steps, bytes) = (0, 0)
+    while steps < 128, bytes < 16 << 20, store.hasExcess {
+      steps += 1
+      guard let range = store.takeExcess() else { continue }
+      effects.append(.discard(range))
+      bytes += range.count
+    }
+    if store.hasExcess { turn.hasMaintenance = true }
   }
 }

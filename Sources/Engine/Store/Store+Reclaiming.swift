@@ -104,8 +104,12 @@ extension Store {
   var isOverfull: Bool {
     guard isReplicated && isEvicting else { return false }
     let overhead = (indexPages &+ hand.historyPages &+ chargedPages) &<< PageAllocator.pageShift &+ 10 &* count
-    return liveBytes &- victimBytes &+ overhead > evictionBound &- (balance.debt > 0 ? evictionBound / 32 : 0)
+    let bound = evictionBound &+ quotaShift
+    return liveBytes &- victimBytes &+ overhead > bound &- (balance.debt > 0 ? bound / 32 : 0)
   }
+
+  /// What the quota adds to `evictionBound`, which is for an equal share of the node's memory.
+  private var quotaShift: Int { (limitPages &- marginPages &- sharePages) * PageAllocator.pageSize / 10 * 9 }
 
   /// Whether a write of so many bytes has room in a replicated store that evicts; if not, something is on its way out.
   package mutating func hasRoom(for bytes: Int, time: UInt64) -> Bool {
@@ -129,7 +133,7 @@ extension Store {
   package mutating func evictForCopy(time: UInt64) {
     guard time &- copyWasShort >= Store.barrenFor else { return }
     copyWasShort = time
-    evictionBound = min(evictionBound, liveBytes - victimBytes + 8 * count) / 64 * 63
+    evictionBound = min(evictionBound + quotaShift, liveBytes - victimBytes + 8 * count) / 64 * 63 - quotaShift
   }
 
   /// Copies that had been short of memory may have more now.

@@ -33,9 +33,8 @@ extension Store {
       return reservePages &+ (isReplicated ? copyPages : 0) &- overdraft
     case .write: break
     }
-    var kept = reservePages
+    var kept = reservePages &+ marginPages
     if !isEvicting {
-      kept &+= marginPages
       if isReplicated { kept &+= copyPages }
       if keepsRestoreMargin { kept &+= sharePages / 32 &+ partitionTotal }
     }

@@ -31,7 +31,7 @@ package struct StoreSettings: Sendable {
   /// This core's bytes of the process-wide reservation for large values; nil to take them from its other range.
   package var extents: Range<Int>?
   package var geometry = StoreGeometry.standard
-  /// Lets the store use more or less than `memory`, by what the other cores use. A store that evicts ignores it.
+  /// Lets the store use more or less than `memory`, by what the other cores use.
   package var quota: MemoryQuota?
 
   package init(
@@ -149,6 +149,7 @@ package struct Store: ~Copyable {
   var hand: EvictionHand
   var balance = EvictionBalance()
   var idle = IdleCompaction()
+  var trim = ResidentTrim()
   /// A log is swept when this many times its dead bytes are more than it has: 2 while less than half of the memory
   /// limit is used, else 3.
   var cleaningFactor = 3
@@ -229,7 +230,7 @@ package struct Store: ~Copyable {
     maximumValue = settings.maximumValue
     limitPages = min(settings.memory, range.count + (settings.extents?.count ?? 0)) >> PageAllocator.pageShift
     sharePages = limitPages
-    quota = evicts ? nil : settings.quota
+    quota = settings.quota
     maximumSegment = min(max(floorPowerOfTwo(settings.memory / 256), 4 << 10), settings.geometry.maximumSegment)
     largestShared = max(maximumSegment / 8, 4 << 10)
     reservePages = min(limitPages / 8, owned.count + 2 * PageAllocator.pages(maximumSegment))

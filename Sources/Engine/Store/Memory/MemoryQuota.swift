@@ -42,6 +42,9 @@ package struct MemoryQuota: Sendable {
   /// Pages that the writes of a core that uses so many leave to the cores below their share.
   func margin(using used: Int) -> Int { min(max(0, used - share), share / 16) }
 
+  /// The same where cores evict: one that uses more than the average evicts first, so busy cores end up equal.
+  func evictionMargin(using used: Int) -> Int { min(max(0, used - share + unclaimed / cores) / 2, share / 16) }
+
   /// Whether the core holds much freed memory while the node runs short. A core with little data may keep less,
   /// because its compaction is cheap.
   func isHoarding(using used: Int) -> Bool {
@@ -74,8 +77,10 @@ extension Store {
   mutating func updateQuota() {
     guard quota != nil else { return }
     // The overdraft is not claimed: that would raise the limit, and with it the overdraft's end.
-    quota!.update(used: min(countedPages, quota!.limit), resident: countedPages &+ pages.surplusPages)
-    (limitPages, marginPages) = (min(quota!.limit, restoreLimit), quota!.margin(using: countedPages))
+    // Nor are the free pages of a cache, which would never give them up; `ResidentTrim` returns them if others grow.
+    quota!.update(used: min(countedPages, quota!.limit), resident: isEvicting ? 0 : countedPages &+ pages.surplusPages)
+    limitPages = min(quota!.limit, restoreLimit)
+    marginPages = isEvicting ? quota!.evictionMargin(using: countedPages) : quota!.margin(using: countedPages)
   }
 
   /// Raises the limit for one large allocation, if the node as a whole has room for it.
@@ -83,7 +88,7 @@ extension Store {
     guard quota != nil, countedPages + count < restoreLimit else { return }
     updateQuota()
     let wanted = countedPages + count
-    marginPages = quota!.margin(using: wanted)
+    if !isEvicting { marginPages = quota!.margin(using: wanted) }
     quota!.extend(to: wanted, leaving: max(0, keptPages(from: claim)))
     limitPages = min(quota!.limit, restoreLimit)
   }

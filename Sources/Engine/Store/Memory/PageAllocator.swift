@@ -40,6 +40,8 @@ struct PageAllocator: ~Copyable {
   private var frontier: Int
   /// Pages handed out now.
   private(set) var usedPages = 0
+  /// By page number within the range.
+  var resident = ResidentBlocks()
   /// Runs of 1, 2, 4 … 32 pages that came back last, used in the tree, to be handed out next: a log in steady state
   /// frees and takes such runs in turns, and these are still in the processor's cache. Behind them, how many there are
   /// of each size.
@@ -119,6 +121,7 @@ struct PageAllocator: ~Copyable {
     frontier = max(frontier, start &+ count)
     set(start, count: count, free: false)
     usedPages &+= count
+    resident.insert(start..<start &+ count)
     for area in start >> Self.areaShift...(start &+ count &- 1) >> Self.areaShift {
       let bit = 1 << UInt64(area & 63) as UInt64
       if dirty[area >> 6] & bit == 0 {
@@ -180,6 +183,7 @@ struct PageAllocator: ~Copyable {
       else { continue }
       dirty[area >> 6] = dirty[area >> 6] & ~(1 << UInt64(area & 63))
       dirtyAreas -= 1
+      resident.remove(area << Self.areaShift..<(area + 1) << Self.areaShift)
       if area == reportedArea { reportedArea = 0 }
       let start = (firstPage + area << Self.areaShift) << Self.pageShift
       return start..<start + 1 << 21

@@ -14,6 +14,8 @@ struct PageZones: ~Copyable {
   /// Pages of each zone that were freed since `takeHole` went through, and probably not used again.
   private var freedSmallPages = 0
   private var freedExtentPages = 0
+  /// Pages that were freed since the start.
+  private(set) var freedTotal = 0
   /// The page from which `takeHole` goes on; nil when it has found all.
   private(set) var nextHole: Int?
 
@@ -42,8 +44,30 @@ struct PageZones: ~Copyable {
   var dirtyAreas: Int { small.dirtyAreas + (large?.pointee.dirtyAreas ?? 0) }
 
   /// Pages that are probably resident but not in use.
-  var surplusPages: Int {
-    min(freedSmallPages, small.surplusPages) + min(freedExtentPages, large?.pointee.surplusPages ?? 0)
+  @inline(__always) var surplusPages: Int {
+    let freed = min(freedSmallPages, small.surplusPages) + min(freedExtentPages, large?.pointee.surplusPages ?? 0)
+    return min(freed, residentPages - usedPages)
+  }
+
+  /// Pages that the kernel has had to provide, used or not.
+  @inline(__always) var residentPages: Int { small.resident.pages &+ (large?.pointee.resident.pages ?? 0) }
+
+  /// See `PageAllocator.freeRun`.
+  func freeRun(from page: Int) -> Range<Int>? { small.freeRun(from: page) ?? large?.pointee.freeRun(from: page) }
+
+  /// Notes that free pages go back to the kernel. Returns whether any of them was resident.
+  mutating func markReturned(_ run: Range<Int>) -> Bool {
+    guard !small.owns(page: run.lowerBound), let large else {
+      return small.resident.remove(run.lowerBound - small.firstPage..<run.upperBound - small.firstPage)
+    }
+    let first = large.pointee.firstPage
+    return large.pointee.resident.remove(run.lowerBound - first..<run.upperBound - first)
+  }
+
+  /// Makes all free pages visible to `freeRun`.
+  mutating func flushRecent() {
+    forgetRecent()
+    large?.pointee.flushRecent(keeping: 0)
   }
 
   /// Whether this process-wide page is of one of the zones.
@@ -68,6 +92,7 @@ struct PageZones: ~Copyable {
   /// Takes back any run of pages that are handed out.
   mutating func free(_ page: Int, count: Int) {
     Poison.poison(base + page << PageAllocator.pageShift, count: count << PageAllocator.pageShift)
+    freedTotal &+= count
     if small.owns(page: page) {
       small.free(page, count: count)
       freedSmallPages &+= count
@@ -82,8 +107,7 @@ struct PageZones: ~Copyable {
 
   /// Lets `takeHole` go through what lies beyond the compacted runs.
   mutating func beginHoles() {
-    forgetRecent()
-    large?.pointee.flushRecent(keeping: 0)
+    flushRecent()
     nextHole = small.firstPage + small.usedPages
   }
 
@@ -91,11 +115,12 @@ struct PageZones: ~Copyable {
   /// areas may never be empty.
   mutating func takeHole() -> Range<Int>? {
     guard let from = nextHole else { return nil }
-    guard let run = small.freeRun(from: from) ?? large?.pointee.freeRun(from: from) else {
+    guard let run = freeRun(from: from) else {
       (nextHole, freedSmallPages, freedExtentPages) = (nil, 0, 0)
       return nil
     }
     nextHole = run.upperBound
+    _ = markReturned(run)
     return run.lowerBound << PageAllocator.pageShift..<run.upperBound << PageAllocator.pageShift
   }
 

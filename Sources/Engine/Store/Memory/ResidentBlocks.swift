@@ -1,0 +1,84 @@
+/// Which 4-KiB blocks of a zone have been handed out since they were last returned to the kernel: one bit each.
+struct ResidentBlocks {
+  private static var pagesPerBlock: Int { 8 }
+
+  /// It grows with the highest page that was used.
+  private var words: [UInt64] = []
+  /// Pages of all marked blocks.
+  private(set) var pages = 0
+
+  /// Marks the blocks that overlap these pages.
+  mutating func insert(_ run: Range<Int>) {
+    let blocks = run.lowerBound / Self.pagesPerBlock..<(run.upperBound + Self.pagesPerBlock - 1) / Self.pagesPerBlock
+    while words.count * 64 < blocks.upperBound { words.append(0) }
+    set(blocks, to: .max)
+  }
+
+  /// Unmarks the blocks of an aligned run. Returns whether any was marked.
+  @discardableResult
+  mutating func remove(_ run: Range<Int>) -> Bool {
+    let before = pages
+    set(
+      (run.lowerBound / Self.pagesPerBlock..<run.upperBound / Self.pagesPerBlock).clamped(to: 0..<words.count * 64),
+      to: 0)
+    return pages < before
+  }
+
+  private mutating func set(_ blocks: Range<Int>, to bits: UInt64) {
+    var block = blocks.lowerBound
+    while block < blocks.upperBound {
+      let count = min(64 - block & 63, blocks.upperBound - block)
+      let mask = (UInt64.max >> (64 - count)) << (block & 63)
+      let old = words[block >> 6]
+      let new = old & ~mask | bits & mask
+      if new != old {
+        words[block >> 6] = new
+        pages += (new.nonzeroBitCount - old.nonzeroBitCount) * Self.pagesPerBlock
+      }
+      block += count
+    }
+  }
+}
+
+/// The search for free pages to return to the kernel, because the store's resident memory exceeds its limit.
+///
+/// Freed pages are normally reused. They are not when the sizes of values change, or when another core takes over the
+/// capacity.
+struct ResidentTrim {
+  /// The page at which the search continues; nil between rounds.
+  fileprivate var cursor: Int?
+  /// `PageZones.freedTotal` at the start of the round.
+  fileprivate var freedBefore = 0
+}
+
+extension Store {
+  /// Pages that are resident but not in use.
+  var idlePages: Int { pages.residentPages &- pages.usedPages }
+
+  /// Whether `takeExcess` has work to do.
+  @inline(__always) var hasExcess: Bool {
+    let unused = partitionTotal == 0 ? 0 : max(0, limitPages &- countedPages)
+    guard idlePages > unused &+ max(sharePages / 64, 1024) else { return false }
+    return trim.cursor != nil || pages.freedTotal &- trim.freedBefore > sharePages / 64
+  }
+
+  /// Free bytes to return to the kernel before anything else is allocated; nil if a bounded search found none.
+  mutating func takeExcess() -> Range<Int>? {
+    if trim.cursor == nil {
+      pages.flushRecent()
+      (trim.cursor, trim.freedBefore) = (0, pages.freedTotal)
+    }
+    for _ in 0..<8 {
+      guard let from = trim.cursor, let run = pages.freeRun(from: from) else {
+        trim.cursor = nil
+        return nil
+      }
+      let part = run.prefix(1 << PageAllocator.areaShift)
+      trim.cursor = part.upperBound
+      if pages.markReturned(part) {
+        return part.lowerBound << PageAllocator.pageShift..<part.upperBound << PageAllocator.pageShift
+      }
+    }
+    return nil
+  }
+}
