@@ -39,6 +39,10 @@ package struct Limits: Sendable, Equatable {
   /// Bytes of answers one connection may have waiting; its requests wait beyond.
   package var unsentBytes = 1 << 20
 
+  /// Bytes outside `--memory`, per node, for small responses and again for those of batches; see `BufferBudget`.
+  package static var responseBytes: Int { 12 << 20 }
+  /// Chunks of output that a connection may have even when that is used up. Fewer would cost too many sends.
+  package static var throttledChunks: Int { 8 }
   /// Values above this size are shared by the streams that send them, and encoded as their sockets drain. It is what a
   /// stream may have unsent anyway.
   package static var largeValue: Int { 32 << 10 }

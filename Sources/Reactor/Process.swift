@@ -73,3 +73,9 @@ package struct Processors: Equatable, Sendable {
     self.quota = quota
   }
 }
+
+/// The allocator of the C library.
+package enum Heap {
+  /// Keeps large responses from staying resident. By default, each thread may retain 64 MiB after they are freed.
+  package static func returnLargeBlocks() { kvd_return_large_blocks(2 << 20) }
+}

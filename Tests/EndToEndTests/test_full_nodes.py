@@ -1,6 +1,7 @@
 """Nodes and clusters whose memory is full."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -73,3 +74,27 @@ def test_one_core_of_a_cache_can_use_the_memory_of_all(start):
     assert node.call("PUT", "/v1/maps/one", b'{"mode":"atomic"}').status == 200
     assert set(put_all(node, [f"/v1/maps/one/{number}" for number in range(450)], bytes(100_000))) == {201}
     assert metric(node, "kvd_evicted_total") == 0
+
+
+@pytest.mark.parametrize("kind", ["batches", "pipelines"])
+def test_slow_readers_wait_instead_of_taking_memory(start, kind):
+    node = start("--cores", "2", memory="32MiB")
+    paths = fill(node, "/", VALUE)[:1000]
+    if kind == "batches":
+        batch = json.dumps([{"op": "get", "key": path[1:]} for path in paths * 2]).encode()
+        clients, requests = 30, [request("POST", "/v1/batch", batch)]
+    else:
+        clients, requests = 300, [request("GET", path) for path in paths[:128]]
+    before = node.resident_bytes()
+    connections = [node.connect(receive_buffer=1 << 16) for _ in range(clients)]
+    for connection in connections:
+        connection.send(b"".join(requests))
+
+    def read(connection):
+        with connection:
+            return sum(connection.response().body.count(VALUE) for _ in requests), node.resident_bytes()
+
+    with ThreadPoolExecutor(30) as pool:
+        values, resident = zip(*pool.map(read, connections))
+    assert set(values) == {2000 if kind == "batches" else 128}
+    assert max(resident) - before < 80 << 20

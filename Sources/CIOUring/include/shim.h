@@ -67,3 +67,6 @@ int kvd_ignores_signal(int number);
 void kvd_unmap_program(void);
 /* The words of the command line, as the kernel gave them to the process, with a NULL behind the last. */
 char *_Nullable const *_Nonnull kvd_arguments(void);
+
+/// Makes the allocator return blocks of at least this size to the kernel as soon as they are freed.
+void kvd_return_large_blocks(int bytes);

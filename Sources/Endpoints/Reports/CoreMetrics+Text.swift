@@ -44,6 +44,7 @@ extension CoreMetrics {
     text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(self[.longestTurn]))")
     text.describe("kvd_idempotency_window_seconds", "gauge", "The age up to which every retry is recognized.")
     text.add("kvd_idempotency_window_seconds \(MetricsText.seconds(self[.retryWindow] * 1_000_000))")
+    appendMemory(to: &text)
     report.appendClusterMetrics(to: &text)
     if report.view != nil { text.addDatagrams(values[(Metrics.valueCount + Gauge.allCases.count)...]) }
     text.describe("kvd_info", "gauge", "Version and name of the node.")
@@ -51,6 +52,15 @@ extension CoreMetrics {
     text.describe("kvd_uptime_seconds", "gauge", "Seconds since the node started.")
     text.add("kvd_uptime_seconds \(report.uptime)")
     return text.bytes
+  }
+
+  private func appendMemory(to text: inout MetricsText) {
+    let kinds: [(Gauge, String)] = [
+      (.storeBytes, "data"), (.idleBytes, "free"), (.metadataBytes, "metadata"), (.resultBytes, "retry_results"),
+      (.outputBytes, "output"), (.collectedBytes, "bodies"), (.inputBytes, "connections"),
+    ]
+    text.describe("kvd_memory_bytes", "gauge", "Bytes of resident memory, by kind.")
+    for (gauge, kind) in kinds { text.add("kvd_memory_bytes{kind=\"\(kind)\"} \(self[gauge])") }
   }
 
   private func appendLatencies(to text: inout MetricsText) {

@@ -8,6 +8,8 @@ final class BatchTask: HTTPTask, RequestTask {
   private let isAtomic: Bool
   /// Its bytes are counted in `Connections.collectedBytes`.
   private var results: BatchResults
+  /// A guess at the size of the results, which keeps further batches from starting before these arrive.
+  private var reserved = 0
 
   /// Operations whose records are prefetched together.
   private static var groupSize: Int { 16 }
@@ -29,6 +31,8 @@ final class BatchTask: HTTPTask, RequestTask {
     }
     if request.items.isEmpty { return finish(results.finish(context.configuration), &context) }
     if context.cluster.routes.isRouted { order(&request.items) }
+    reserved = min(context.limits.batchAnswer, request.items.count { !$0.operation.kind.isWrite } * (64 << 10))
+    context.reserveResponse(bytes: reserved)
     request.items.withUnsafeBufferPointer { submit($0, &context) }
   }
 
@@ -78,6 +82,7 @@ final class BatchTask: HTTPTask, RequestTask {
       return result.status.isError ? finish(SavedFailure(result), &context) : finish([UInt8](result.value), &context)
     }
     guard let response = results.collect(result, at: index, &context) else { return }
+    context.reserveResponse(bytes: -reserved)
     finish(response, &context)
   }
 }

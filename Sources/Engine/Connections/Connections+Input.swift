@@ -81,12 +81,14 @@ extension Connections {
     let (gaps, unsent) = (Int(connection.pointee.output.gaps), connection.pointee.output.unsent)
     switch connection.pointee.client {
     case .http:
+      if isShortOfChunks && hasShareOfChunks(gaps: gaps, unsent: unsent) { return true }
       return gaps >= shard.limits.pipelinedRequests || unsent >= shard.limits.unsentBytes
         || gaps >= 16 && shard.hasMail(beyond: shard.limits.mailbox)
     case .frames(let peer):
       // Two nodes that each waited for the other to read would deadlock, and so would writes whose acknowledgements
       // are behind requests. What a node sends is bounded at the sender (`limits.linkBytes`, `limits.waitingAnswers`).
       if peer.pointee.link >= 0 || peer.pointee.isNode { return false }
+      if isShortOfChunks && hasShareOfChunks(gaps: 0, unsent: unsent) { return true }
       return gaps >= shard.limits.pendingOperations || unsent >= shard.limits.unsentBytes
         || gaps > 0 && shard.hasMail(beyond: shard.limits.mailbox / 2)
     }

@@ -23,6 +23,7 @@ package struct Connections: ~Copyable {
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.
   var collectedBytes = 0
+  var budget = BufferBudget()
   /// Large responses and values that several connections send.
   var shared = SharedBuffers()
   var hangUps = HangUps()

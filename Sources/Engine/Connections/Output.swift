@@ -65,6 +65,9 @@ struct ChunkPool: ~Copyable {
     for slab in slabs { slab.deallocate() }
   }
 
+  /// Bytes of all chunks, used or not.
+  var footprint: Int { slabs.count * Self.stride * Self.slabChunks }
+
   /// An empty chunk that isn't a gap.
   @inline(__always) mutating func take() -> UnsafeMutablePointer<Chunk> {
     if free == nil { addSlab() }

@@ -37,6 +37,8 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ bytes: UnsafeRawPointer, _ count: Int
   ) -> Int {
     let body = connection.pointee.body!
+    let headBytes = body.pointee.headBytes.assumingMemoryBound(to: UInt8.self)
+    if count > 0, mustWaitForMemory(connection, &body.pointee.head, headBytes) { return 0 }
     let used: Int
     do {
       used =
@@ -102,6 +104,7 @@ extension Core {
     } else {
       guard connections.collectedBytes + count <= limits.collectedBytes else { throw .overloaded }
       connections.collectedBytes += count
+      connections.budget.bodyBytes += count
       body.pointee.collected.append(bytes, count)
     }
   }
@@ -142,6 +145,7 @@ extension Core {
     _ body: UnsafeMutablePointer<BodyState>, of connection: UnsafeMutablePointer<Connection>
   ) {
     connections.collectedBytes -= body.pointee.collected.count
+    connections.budget.bodyBytes -= body.pointee.collected.count
     body.pointee.collected.removeAll()
     if let staged = body.pointee.staged { connections.discard(staged, of: connection, &shard) }
     body.pointee.headBytes.deallocate()

@@ -94,7 +94,8 @@ extension Core {
         connections.block(connection, &shard)
         break
       }
-      if requests.count == RequestBatch.capacity { runBatch() }
+      // Requests count against their connection only once they have run.
+      if requests.count >= (connections.isShortOfChunks ? Limits.throttledChunks : RequestBatch.capacity) { runBatch() }
       let taken = shard.cluster.gate == .open ? receivePlain(connection, bytes + used, count &- used) : 0
       if taken > 0 {
         connection.pointee.templateMisses = 0
@@ -125,6 +126,7 @@ extension Core {
         connections.block(connection, &shard)
         break
       }
+      if mustWaitForMemory(connection, requests.head, bytes + used) { return used }
       learn(connection, requests.head, bytes + used)
       let headCount = Int(requests.head.pointee.headCount)
       let bodyCount = requests.head.pointee.contentLength

@@ -12,6 +12,7 @@ package struct CoreMetrics {
     case retryWindow
     case connections, keys, usedBytes, limitBytes, liveBytes, deadBytes, expired, evicted, commits
     case linksUp, linksDown, waiting, relaying, committed, lost
+    case storeBytes, idleBytes, metadataBytes, resultBytes, outputBytes, collectedBytes, inputBytes
   }
 
   /// The values of `Metrics`, then the gauges, then the `DatagramCounts`.
@@ -51,6 +52,20 @@ package struct CoreMetrics {
     set(.linksDown, links.count(isUp: false))
     set(.relaying, links.all.reduce(0) { $0 + $1.pointee.operations })
     set(.committed, commits.total)
+  }
+
+  /// Samples the memory of each kind.
+  mutating func setMemory(_ store: borrowing Store, _ connections: borrowing Connections, results: Int) {
+    set(.storeBytes, store.pages.usedPages << PageAllocator.pageShift)
+    set(.idleBytes, store.idlePages << PageAllocator.pageShift)
+    // Each page has a segment number and two bytes of the allocator's tree.
+    let mappedPages = store.pages.dirtyAreas << PageAllocator.areaShift
+    set(.metadataBytes, 6 * mappedPages + Int(store.segmentCount) * MemoryLayout<Segment>.stride)
+    set(.resultBytes, results)
+    set(.outputBytes, connections.chunks.footprint)
+    set(.collectedBytes, connections.collectedBytes)
+    let slots = connections.slots
+    set(.inputBytes, (0..<connections.high).reduce(0) { $0 + MemoryLayout<Connection>.stride + slots[$1].input.count })
   }
 
   /// The value of a gauge.

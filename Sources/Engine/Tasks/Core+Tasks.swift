@@ -60,6 +60,7 @@ extension Core {
     metrics.set(.connections, connections.open)
     metrics.set(.waiting, operations.postponed.count)
     metrics.set(.lost, replicator.lostWrites)
+    metrics.setMemory(shard.store, connections, results: keyspace.results.footprint)
     metrics.set(.retryWindow, keyspace.results.window(now: wall, limits: limits))
     guard withDigests else { return metrics.bytes }
     return metrics.bytes + samples.digests.sample(&shard, slot: replicator.ownSlot).bytes

@@ -95,6 +95,8 @@ package protocol TaskContext: ~Copyable {
   mutating func countResponse(_ route: Route, _ status: Status)
   /// Bytes of responses that tasks of this core hold in memory.
   var collectedBytes: Int { get set }
+  /// Sets memory aside for a response that is being built, or releases it if `bytes` is negative.
+  mutating func reserveResponse(bytes: Int)
   /// Whether a response of this size may be built now.
   func hasCapacity(forResponse count: Int) -> Bool
   /// Takes ownership of a heap block that several connections may send.
