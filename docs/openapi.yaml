@@ -2274,6 +2274,15 @@ components:
           pattern: '^[0-9]+([kKmMgGtT]([iI]?[bB]|[iI])?|[bB])?$'
           minimum: 0
           maximum: 4611686018427387904
+        evict:
+          description: Whether the map's keys may be evicted. By default, `--evict` decides.
+          type: [boolean, 'null']
+        quota:
+          description: The memory for one copy of the map, in the same form as `history`; 0 for no limit.
+          type: [string, integer]
+          pattern: '^[0-9]+([kKmMgGtT]([iI]?[bB]|[iI])?|[bB])?$'
+          minimum: 0
+          maximum: 4611686018427387904
     MapSettingsShown:
       type: object
       required: [replicas, mode, ttl, history]
@@ -2289,6 +2298,11 @@ components:
         history:
           type: integer
           minimum: 0
+        evict:
+          type: boolean
+        quota:
+          type: integer
+          minimum: 1
     MapSummary:
       type: object
       required: [name, keys, settings]
@@ -2298,6 +2312,14 @@ components:
           type: string
         keys:
           description: The number of keys, not counting replicas.
+          type: integer
+          minimum: 0
+        bytes:
+          description: The size of the map's records, not counting replicas. It needs 0.4.0 on all nodes.
+          type: integer
+          minimum: 0
+        evictions:
+          description: Keys that the running nodes have evicted from the map.
           type: integer
           minimum: 0
         settings:

@@ -46,7 +46,7 @@ package struct Limits: Sendable, Equatable {
   /// Values above this size are shared by the streams that send them, and encoded as their sockets drain. It is what a
   /// stream may have unsent anyway.
   package static var largeValue: Int { 32 << 10 }
-  /// Maps whose keys a core counts for `/v1/maps`. Each takes about 4 KiB per node outside `--memory`.
+  /// Maps whose keys a core counts for `/v1/maps`. Each takes about 12 KiB per node outside `--memory`.
   package static var countedMaps: Int { 4096 }
   /// Entries in a page of `/v1/maps` or `/v1/logs`, and their bytes in one core's reply: less than a quarter of the
   /// smallest mailbox.

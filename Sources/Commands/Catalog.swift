@@ -56,8 +56,11 @@ struct Maps: ClientCommand {
   var json: Bool { options.json }
 
   func execute() throws {
-    try options.print("maps", header: ["NAME", "KEYS", "MODE", "TTL", "REPLICAS", "HISTORY"]) { map in
-      [map.cell("name"), map.cell("keys")] + MapSettingsReport(map["settings"]).fields.map(\.value)
+    let header = ["NAME", "KEYS", "MODE", "TTL", "REPLICAS", "HISTORY", "EVICT", "QUOTA", "BYTES", "EVICTIONS"]
+    try options.print("maps", header: header) { map in
+      let settings = MapSettingsReport(map["settings"])
+      let memory = [settings.evict ?? "default", settings.quota ?? "none", map.cell("bytes"), map.cell("evictions")]
+      return [map.cell("name"), map.cell("keys")] + settings.fields.map(\.value) + memory
     }
   }
 }

@@ -11,12 +11,17 @@ struct MapSettingsReport {
   var replicas: Int64?
   /// A size.
   var history: String
+  /// `on` or `off`, and a size; nil if they are not set.
+  var evict: String?
+  var quota: String?
 
   init(_ object: JSONValue?) {
     mode = object?["mode"]?.plainText ?? "replicated"
     ttl = object?["ttl"]?.plainText ?? "0ms"
     replicas = object?["replicas"]?.integer
     history = "\(object?["history"]?.integer ?? 0)"
+    evict = object?["evict"]?.boolean.map { $0 ? "on" : "off" }
+    quota = object?["quota"]?.integer.map { "\($0)" }
   }
 
   /// The default time to live in milliseconds; 0 for none.
@@ -28,6 +33,11 @@ struct MapSettingsReport {
       ("mode", mode), ("ttl", timeToLive == 0 ? "none" : ttl), ("replicas", replicas.map { "\($0)" } ?? "default"),
       ("history", history),
     ]
+  }
+
+  /// Those of the memory settings that are set.
+  var memoryFields: [(name: String, value: String)] {
+    [("evict", evict), ("quota", quota)].compactMap { name, value in value.map { (name, $0) } }
   }
 
   /// Requests a page of a map's keys, which includes its settings.
@@ -55,6 +65,9 @@ struct MapCommand: ClientCommand {
   var replicas: String?
   @Option(help: ArgumentHelp("Changes that each core keeps for watchers, such as 16MiB.", valueName: "size"))
   var history: String?
+  @Option(help: "Whether keys may be evicted: on, off or default.") var evict: String?
+  @Option(help: ArgumentHelp("Memory for one copy of the map, such as 1GiB, or none.", valueName: "size"))
+  var quota: String?
   @Flag(help: "Change the mode even if that hides the map's keys.") var force = false
   @Flag(help: "Print the settings as a JSON object.") var json = false
   @OptionGroup var connection: NodeOptions
@@ -65,6 +78,9 @@ struct MapCommand: ClientCommand {
     if let mode, !["replicated", "cache", "atomic", "checked"].contains(mode) {
       throw ValidationError("--mode expects replicated, cache, atomic or checked, not \"\(mode)\".")
     }
+    if let evict, !["on", "off", "default"].contains(evict) {
+      throw ValidationError("--evict expects on, off or default, not \"\(evict)\".")
+    }
     if let replicas, replicas != "default", Int64(replicas) == nil {
       throw ValidationError("--replicas expects a number or default, not \"\(replicas)\".")
     }
@@ -73,14 +89,15 @@ struct MapCommand: ClientCommand {
   func execute() throws {
     let node = try connection.address()
     var response = try MapSettingsReport.request(map, at: node)
-    if mode != nil || ttl != nil || replicas != nil || history != nil {
+    if [mode, ttl, replicas, history, evict, quota].contains(where: { $0 != nil }) {
       let current = try response.readJSON(from: node.authority) { MapSettingsReport($0["settings"]) }
       if let mode, !force { try protectKeys(from: current.mode, to: mode, at: node) }
       response = try node.target(mapPath(map)).request("PUT", body: body(changing: current))
     }
     let text = try response.readJSON(from: node.authority) { document in
       if json { return (document["settings"]?.bytes.string ?? "{}") + "\n" }
-      return MapSettingsReport(document["settings"]).fields.map { "\($0.name): \($0.value)\n" }.joined()
+      let settings = MapSettingsReport(document["settings"])
+      return (settings.fields + settings.memoryFields).map { "\($0.name): \($0.value)\n" }.joined()
     }
     try StandardOutput.write(text)
   }
@@ -94,6 +111,8 @@ struct MapCommand: ClientCommand {
     if let count = replicas == nil ? current.replicas : replicas.flatMap({ Int64($0) }) {
       object.add("replicas", json: "\(count)".utf8)
     }
+    if let evict = evict ?? current.evict, evict != "default" { object.add("evict", json: "\(evict == "on")".utf8) }
+    if let quota = quota ?? current.quota, quota != "none" { object.add("quota", quota) }
     return object.line()
   }
 

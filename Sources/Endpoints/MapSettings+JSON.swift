@@ -19,7 +19,7 @@ extension Problem {
 }
 
 extension MapSettings {
-  /// Reads the body of `PUT /v1/maps/{map}`: an object of the four settings, each optional.
+  /// Reads the body of `PUT /v1/maps/{map}`: an object of settings, each optional.
   init(_ body: UnsafeRawBufferPointer) throws(Problem) {
     self.init()
     let document: JSONValue
@@ -35,7 +35,7 @@ extension MapSettings {
   }
 
   private mutating func read(_ member: JSONMember) throws(Problem) {
-    let names: [StaticString] = ["replicas", "mode", "ttl", "history"]
+    let names: [StaticString] = ["replicas", "mode", "ttl", "history", "evict", "quota"]
     if member.value.kind == .null, names.contains(where: member.name.isString) { return }
     if member.name.isString("replicas") {
       guard let count = member.value.wholeNumber, count >= 1, count <= 64 else {
@@ -65,8 +65,16 @@ extension MapSettings {
         throw Problem(.invalid, "history must be a size such as 64MiB.")
       }
       history = bytes
+    } else if member.name.isString("evict") {
+      guard let flag = member.value.boolean else { throw Problem(.invalid, "evict must be true, false or null.") }
+      evicts = flag
+    } else if member.name.isString("quota") {
+      guard let bytes = member.value.parse(\.asSize) else {
+        throw Problem(.invalid, "quota must be a size such as 64MiB; 0 for none.")
+      }
+      quota = bytes
     } else {
-      throw Problem(.invalid, "Unsupported setting. The settings are replicas, mode, ttl and history.")
+      throw Problem(.invalid, "Unsupported setting. The settings are replicas, mode, ttl, history, evict and quota.")
     }
   }
 
@@ -79,6 +87,9 @@ extension MapSettings {
       $0.add("mode", mode.name.description)
       $0.add("ttl", utf8: duration.span.bytes)
       $0.add("history", history)
+      // Omitted by default, because earlier releases reject them in a snapshot.
+      if let evicts { $0.add("evict", evicts) }
+      if quota > 0 { $0.add("quota", quota) }
     }
     return json.bytes
   }

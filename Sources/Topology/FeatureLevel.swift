@@ -56,6 +56,8 @@ package enum Feature: CaseIterable, Sendable {
   case overdrafts
   /// Replicas tell owners which keys they have read: a section of its own.
   case readReports
+  /// Eviction and quotas per map: fields of a map's settings.
+  case mapMemory
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -66,7 +68,7 @@ package enum Feature: CaseIterable, Sendable {
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory: 3
-    case .overdrafts, .readReports: 3
+    case .overdrafts, .readReports, .mapMemory: 3
     }
   }
 }

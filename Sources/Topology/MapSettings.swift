@@ -32,8 +32,15 @@ package struct MapSettings: Equatable, Sendable {
   package var timeToLive: UInt64 = 0
   /// Bytes of history kept for change streams; 0 for the default.
   package var history: UInt64 = 0
+  /// Whether its keys may be evicted; nil to follow `--evict`.
+  package var evicts: Bool?
+  /// Bytes that one copy of its records may take; 0 for no limit.
+  package var quota: UInt64 = 0
   /// How many times the map's settings were set. In a command: how many times they must have been set before.
   package var version: UInt64 = 0
+
+  /// Whether it has settings that need `Feature.mapMemory`.
+  package var limitsMemory: Bool { evicts != nil || quota > 0 }
 
   package init() {}
 }
@@ -79,10 +86,13 @@ extension BeaconWriter {
     u8(UInt8(entry.name.count))
     for byte in entry.name { u8(byte) }
     u16(entry.settings.replicas)
-    u8(entry.settings.mode.rawValue)
+    u8(entry.settings.mode.rawValue | (entry.settings.limitsMemory ? 0x80 : 0))
     u64(entry.settings.timeToLive)
     u64(entry.settings.history)
     u64(entry.settings.version)
+    guard entry.settings.limitsMemory else { return }
+    u8(entry.settings.evicts.map { $0 ? 2 : 1 } ?? 0)
+    u64(entry.settings.quota)
   }
 }
 
@@ -92,11 +102,17 @@ extension BeaconReader {
     for _ in 0..<(try count8(atMost: 200)) { name.append(try u8()) }
     var settings = MapSettings()
     settings.replicas = try u16()
-    guard let mode = MapSettings.Mode(rawValue: try u8()) else { throw .malformed }
+    let modeAndFlag = try u8()
+    guard let mode = MapSettings.Mode(rawValue: modeAndFlag & 0x7F) else { throw .malformed }
     settings.mode = mode
     settings.timeToLive = try u64()
     settings.history = try u64()
     settings.version = try u64()
+    if modeAndFlag & 0x80 != 0 {
+      settings.evicts = [nil, false, true][try count8(atMost: 2)]
+      settings.quota = try u64()
+      guard settings.limitsMemory else { throw .malformed }
+    }
     return MapEntry(name: name, settings: settings)
   }
 }

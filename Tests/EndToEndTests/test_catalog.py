@@ -51,7 +51,8 @@ class TestMaps:
     def test_a_new_node_has_only_the_default_map(self, start):
         node = start()
         assert get(node, "/v1/maps") == {
-            "maps": [{"name": "default", "keys": 0, "settings": DEFAULTS}], "next": None, "warnings": []}
+            "maps": [{"name": "default", "keys": 0, "settings": DEFAULTS, "bytes": 0, "evictions": 0}],
+            "next": None, "warnings": []}
         assert get(node, "/v1/logs") == {"logs": [], "next": None, "warnings": []}
         fill(node, "default", 30)
         fill(node, "other", 5)
@@ -73,7 +74,7 @@ class TestMaps:
     def test_a_map_with_settings_is_listed_until_they_are_reset(self, node):
         write(node, "PUT", "/v1/maps/configured", '{"ttl":"1h"}')
         assert get(node, "/v1/maps?prefix=configured")["maps"] == [
-            {"name": "configured", "keys": 0, "settings": {**DEFAULTS, "ttl": "1h"}}]
+            {"name": "configured", "keys": 0, "settings": {**DEFAULTS, "ttl": "1h"}, "bytes": 0, "evictions": 0}]
         write(node, "PUT", "/v1/maps/configured", "{}")
         assert sizes(node, "prefix=configured") == {}
 

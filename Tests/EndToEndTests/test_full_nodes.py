@@ -98,3 +98,45 @@ def test_slow_readers_wait_instead_of_taking_memory(start, kind):
         values, resident = zip(*pool.map(read, connections))
     assert set(values) == {2000 if kind == "batches" else 128}
     assert max(resident) - before < 80 << 20
+
+
+def configure(node, name, **settings):
+    assert node.call("PUT", f"/v1/maps/{name}", json.dumps(settings).encode()).status == 200
+
+
+def summary(node, name):
+    return node.call("GET", f"/v1/maps?prefix={name}").json()["maps"][0]
+
+
+def keys(name, count):
+    return [f"/v1/maps/{name}/{number}" for number in range(count)]
+
+
+@pytest.mark.parametrize("default", ["none", "lru"])
+def test_a_cache_does_not_evict_other_maps(small, default):
+    node, value = small("--evict", default), bytes(10_000)
+    configure(node, "pages", evict=True if default == "none" else None)
+    configure(node, "locks", evict=False if default == "lru" else None)
+    configure(node, "bank", mode="atomic", evict=False)
+    kept = keys("locks", 100) + keys("bank", 100)
+    assert set(put_all(node, kept + keys("pages", 6000), value)) == {201}
+    assert summary(node, "pages")["evictions"] > 2000 and summary(node, "locks")["evictions"] == 0
+    more = fill(node, "/v1/maps/locks/more", value)
+    assert len(more) > 2000, "the cache gives way"
+    assert set(get_all(node, kept + more)) == {200}
+
+
+def test_a_map_stays_within_its_quota(small):
+    node = small()
+    configure(node, "pages", evict=True, quota="2MiB")
+    configure(node, "files", quota="2MiB")
+    assert set(put_all(node, keys("pages", 2000), VALUE)) == {201}
+    stored = fill(node, "/v1/maps/files/", VALUE)
+    for name in ("pages", "files"):
+        assert 0.95 < summary(node, name)["bytes"] / (2 << 20) <= 1
+    assert summary(node, "pages")["evictions"] == 2000 - summary(node, "pages")["keys"]
+    assert metric(node, 'kvd_map_evicted_total{map="pages"}') > 0
+    assert set(get_all(node, keys("pages", 2000)[-50:]) + put_all(node, stored, VALUE)) == {200}
+    assert b"quota" in node.call("PUT", stored[0], bytes(100_000)).body
+    configure(node, "files")
+    assert node.call("PUT", stored[0], bytes(100_000)).status == 200

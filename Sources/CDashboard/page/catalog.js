@@ -55,13 +55,17 @@ function showChoices(list, entries, chosen, describe) {
   });
 }
 
-function showMapFacts({ keys, settings }) {
+function showMapFacts({ keys, settings, bytes: size, evictions }) {
   showFacts(byId('map-facts'), !settings ? [] : [
     ['Keys', keys === undefined ? '–' : count(keys)],
     ['Mode', settings.mode],
     ['Default time to live', settings.ttl === '0ms' ? 'none' : settings.ttl],
     ['Replicas', settings.replicas === null ? 'cluster default' : count(settings.replicas)],
     ['History', settings.history ? bytes(settings.history, true) : 'none'],
+    ['Memory', size === undefined ? '–' : bytes(size, true)],
+    ['Quota', settings.quota ? bytes(settings.quota, true) : 'none'],
+    ['Eviction', { true: 'on', false: 'off' }[settings.evict] || 'cluster default'],
+    ['Evicted keys', evictions === undefined ? '–' : count(evictions)],
   ]);
 }
 

@@ -79,3 +79,18 @@ extension CoreMetrics {
     }
   }
 }
+
+extension MapMetrics {
+  /// Its part of `/metrics`, for a token that is limited to these prefixes, if any.
+  func text(prefixes: [[UInt8]]) -> [UInt8] {
+    var text = MetricsText()
+    let visible = maps.filter { map in prefixes.isEmpty || prefixes.contains { map.key.utf8.starts(with: $0) } }
+    let sorted = visible.sorted { $0.key < $1.key }
+    text.describe(
+      "kvd_map_bytes", "gauge", "Bytes of records on this node, for the default map and maps with settings.")
+    for (name, usage) in sorted { text.add("kvd_map_bytes{map=\"\(name)\"} \(usage.bytes)") }
+    text.describe("kvd_map_evicted_total", "counter", "Keys that this node has evicted, for the same maps.")
+    for (name, usage) in sorted { text.add("kvd_map_evicted_total{map=\"\(name)\"} \(usage.evictions)") }
+    return text.bytes
+  }
+}

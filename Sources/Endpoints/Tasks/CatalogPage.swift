@@ -53,6 +53,9 @@ struct CatalogPage {
     return text("maps") { json, entry in
       json.add("keys", entry.values.first ?? 0)
       json.add("settings", json: settings[entry.name, default: MapSettings()].json)
+      guard entry.values.count >= 3 else { return }
+      json.add("bytes", entry.values[1])
+      json.add("evictions", entry.values[2])
     }
   }
 

@@ -40,6 +40,7 @@ final class MapSettingsTask: RequestTask {
       throw .needs(.atomicBatches)
     }
     guard settings.mode != .checked || context.cluster.permits(.handlers) else { throw .needs(.handlers) }
+    guard !settings.limitsMemory || context.cluster.permits(.mapMemory) else { throw .needs(.mapMemory) }
     if let view = context.cluster.view {
       guard let topology = view.topology, !view.isForming else { throw context.noCluster }
       guard settings.replicas <= UInt16(topology.copies) else { throw .tooManyReplicas }

@@ -9,11 +9,14 @@ final class MetricsTask: HTTPTask, RequestTask {
   }
 
   private let page: Page
+  /// The maps that the client's token is limited to.
+  private let prefixes: [[UInt8]]
   private var sum: MetricsSum
   private var missing = 0
 
   init(_ entry: BatchEntry, _ page: Page) {
     self.page = page
+    prefixes = entry.connection.pointee.credential?.pointee.grant.prefixes ?? []
     sum = MetricsSum(withDigests: page != .metrics)
     super.init(entry)
   }
@@ -36,7 +39,8 @@ final class MetricsTask: HTTPTask, RequestTask {
     switch page {
     case .metrics:
       let external = context.configuration.externalMetrics?() ?? ""
-      finish(sum.metricsText(context.report) + external.utf8, contentType: ContentType.metrics, &context)
+      let text = sum.metricsText(context.report) + sum.maps.text(prefixes: prefixes)
+      finish(text + external.utf8, contentType: ContentType.metrics, &context)
     case .cluster(let showsData): finish(sum.clusterText(context.report, showsData: showsData), &context)
     }
   }
@@ -46,15 +50,17 @@ final class MetricsTask: HTTPTask, RequestTask {
 struct MetricsSum {
   private var metrics = CoreMetrics()
   private var digests: DigestTable?
+  private(set) var maps = MapMetrics()
 
   /// - Parameter withDigests: whether the samples include digests, which `clusterText` requires.
   init(withDigests: Bool) { digests = withDigests ? DigestTable() : nil }
 
   /// Adds one core's sample.
   mutating func add(_ sample: RawSpan) {
-    let end = digests == nil ? sample.byteCount : CoreMetrics.wordCount * 8
+    let end = CoreMetrics.wordCount * 8
     metrics.add(sample.extracting(first: end))
     digests?.add(sample.extracting(droppingFirst: end))
+    if digests == nil { maps.add(sample.extracting(droppingFirst: end)) }
   }
 
   /// The body of `/metrics`.

@@ -34,6 +34,7 @@ extension Core {
     }
     if let topology = view.topology {
       adopt(topology: topology, me: view.identity.id)
+      keyspace.maps.applyPolicies(to: &shard.store)
     } else {
       shard.cluster.id = view.cluster
       shard.cluster.life = ClusterState.life(of: view.cluster)

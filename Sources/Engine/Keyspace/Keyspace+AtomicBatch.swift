@@ -27,7 +27,8 @@ extension Keyspace {
       let space = batch.room(map: operation.pointee.key.mapCount)
       guard space.bytes <= AtomicBatch.maximumBytes else { return OperationResult(.batchTooLarge) }
       do throws(StoreError) {
-        let claim = batch.hasValues ? try shard.store.admit(space.claim) : .removal
+        let claim =
+          batch.hasValues ? try shard.store.admit(space.claim, operation.pointee.key, growth: space.growth) : .removal
         guard shard.store.hasRoom(space, in: partition) else {
           try shard.store.reserve(space, in: partition, for: claim, time: shard.wall)
           continue

@@ -57,11 +57,18 @@ extension Keyspace {
       if shard.store.mapCounts.untrackedKeys(partition: index) > 0 { summary.hasUntrackedKeys = true }
     }
     let items = candidates.filter { request.includes($0.key) }.map { (name: $0.key, item: $0.value) }
+    let defaultUsage = shard.store.mapCounts.usage(of: UnsafeRawBufferPointer(start: nil, count: 0))!.pointee
+    func figures(_ usage: MapUsage, in counted: [Int]) -> [UInt64] {
+      [UInt64(counted.reduce(0) { $0 + usage.partitionBytes[$1] }), UInt64(owned.isEmpty ? 0 : usage.evictions)]
+    }
     summary.fill(with: items, limit: request.limit) { name, entry in
-      guard let entry else { return [name == defaultName ? UInt64(defaultKeys) : 0] }
+      guard let entry else {
+        return name == defaultName ? [UInt64(defaultKeys)] + figures(defaultUsage, in: all) : [0, 0, 0]
+      }
       // Nodes other than the owner have only some of a cache's keys.
-      let keys = (KeyRef.isCache(entry.name) ? owned : all).reduce(0) { $0 + UInt64(entry.keys[$1]) }
-      return keys > 0 || configured[name] != nil ? [keys] : nil
+      let counted = KeyRef.isCache(entry.name) ? owned : all
+      let keys = counted.reduce(0) { $0 + UInt64(entry.keys[$1]) }
+      return keys > 0 || configured[name] != nil ? [keys] + figures(entry.usage, in: counted) : nil
     }
   }
 
@@ -128,7 +135,9 @@ extension Keyspace {
 }
 
 extension MapSettings {
-  fileprivate var isDefault: Bool { replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 }
+  fileprivate var isDefault: Bool {
+    replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 && !limitsMemory
+  }
 }
 
 extension MapSettings.Mode {

@@ -16,6 +16,8 @@ package struct MapTable: ~Copyable {
   private var marked: [UnsafeMutableRawBufferPointer] = []
   /// Those of them under which keys are stored.
   private var movedNames: Set<[UInt8]> = []
+  /// Whether the entries have changed since `applyPolicies`.
+  private var hasNewPolicies = false
   /// The partitions that have a map in mode `atomic`.
   private(set) var atomicPartitions = PartitionSet()
 
@@ -72,6 +74,7 @@ package struct MapTable: ~Copyable {
   }
 
   private mutating func mark() -> Bool {
+    hasNewPolicies = true
     for name in marked { name.deallocate() }
     marked = entries.map { entry in
       let name = UnsafeMutableRawBufferPointer.allocate(byteCount: entry.name.count + 1, alignment: 1)
@@ -104,6 +107,17 @@ package struct MapTable: ~Copyable {
     guard hasModes, let position = position(of: name) else { return name }
     let mode = entries[position].settings.mode
     return mode == .cache || mode == .atomic ? UnsafeRawBufferPointer(marked[position]) : name
+  }
+
+  /// Gives a store the settings that it enforces, if they have changed.
+  mutating func applyPolicies(to store: inout Store) {
+    guard exchange(&hasNewPolicies, with: false) else { return }
+    var policies: [(name: [UInt8], policy: MapPolicy)] = []
+    for entry in entries where entry.settings.limitsMemory {
+      let policy = MapPolicy(evicts: entry.settings.evicts, quota: Int(min(entry.settings.quota, 1 << 50)))
+      policies.append((entry.name.withUnsafeBytes { [UInt8](marked($0)) }, policy))
+    }
+    store.setPolicies(policies)
   }
 
   /// Whether workers check the writes of this map.

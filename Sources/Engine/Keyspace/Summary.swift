@@ -7,7 +7,7 @@ import Wire
 package struct SummaryRequest: Equatable {
   /// What can be summarized.
   package enum Subject: UInt8 {
-    /// One entry per map, with its number of keys.
+    /// One entry per map, with its keys and, since 0.4.0, its bytes and evictions.
     case maps
     /// One entry per log, with the values of `LogSummary`.
     case logs

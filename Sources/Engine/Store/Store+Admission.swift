@@ -21,11 +21,12 @@ extension Store {
     if isUrgent || isInRun { return .removal }
     guard checksWrites || !fits(PageAllocator.pages(room + 2 << 20)) else { return .write }
     let old = peek(key).map { (room: $0.room, value: $0.value.count) } ?? (room: 0, value: 0)
-    return try admit(Store.claim(room: room, value: value, replacing: old))
+    return try admit(Store.claim(room: room, value: value, replacing: old), key, growth: room - old.room)
   }
 
   /// The same for a claim that is already known.
-  mutating func admit(_ claim: Claim) throws(StoreError) -> Claim {
+  mutating func admit(_ claim: Claim, _ key: KeyRef, growth: Int) throws(StoreError) -> Claim {
+    if claim == .write && hasQuotas { try checkQuota(of: key, growth: growth) }
     if claim == .write && isReplicaFull { throw .replicaFull }
     if isEvicting { return .write }
     return claim

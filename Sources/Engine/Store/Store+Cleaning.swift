@@ -53,7 +53,8 @@ extension Store {
     let isPlenty = countedPages * 2 < limitPages
     cleaningFactor = isPlenty ? 2 : 3
     toleratedDead = isPlenty ? mostToleratedDead : Store.leastSegment
-    return needsMaintenance(now) ? work(now: now, budget: budget) : false
+    let isOverQuota = !policies.isEmpty && enforcePolicies(time: now)
+    return needsMaintenance(now) && work(now: now, budget: budget) || isOverQuota
   }
 
   /// Whether there is anything to do for `maintain`; most turns have nothing.
@@ -63,7 +64,7 @@ extension Store {
   }
 
   /// Whether eviction has to go on for so many pages to fit.
-  func lacks(_ count: Int, for claim: Claim = .write) -> Bool { evicts && !fits(count, for: claim) }
+  func lacks(_ count: Int, for claim: Claim = .write) -> Bool { isEvicting && !fits(count, for: claim) }
 
   /// Whether eviction has something to do ahead of the writes.
   @inline(__always)

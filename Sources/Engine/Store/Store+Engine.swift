@@ -34,6 +34,8 @@ extension Problem {
     switch error {
     case .full: self = .full
     case .replicaFull: self = .copyFull
+    case .overQuota:
+      self = Problem(.outOfMemory, "Not applied: the map has reached its quota. Delete keys, or raise the quota.")
     case .collision: self = .collision
     case .tooLarge: self = .valueTooLarge
     }

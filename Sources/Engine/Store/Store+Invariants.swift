@@ -8,7 +8,8 @@ extension Store {
     for index in 0..<partitionTotal {
       let p = partitions + index
       settle(p)
-      if let wrong = checkLog(p, &sums) ?? checkTable(p, &sums) ?? checkHeap(p, &sums) ?? checkIndex(p) {
+      if let wrong = checkLog(p, &sums) ?? checkTable(p, &sums) ?? checkHeap(p, &sums) ?? checkIndex(p) ?? checkUsage(p)
+      {
         return "partition \(id(p).rawValue): \(wrong)"
       }
     }
@@ -27,6 +28,16 @@ extension Store {
     if indexed != indexPages { return "\(indexed) pages of indexes, counted \(indexPages)" }
     let earliest = (0..<partitionTotal).map { due[dueLeaves + $0] }.min() ?? .max
     return earliest == due[1] ? nil : "the tournament's minimum is \(due[1])"
+  }
+
+  private func checkUsage(_ p: UnsafeMutablePointer<Partition>) -> String? {
+    guard !mapCounts.hasOverflowed else { return nil }
+    var sums: [UnsafeMutablePointer<MapUsage>?: Int] = [:]
+    for word in p.pointee.table.slots() {
+      sums[mapCounts.usage(of: record(of: word).map), default: 0] += record(of: word).room
+    }
+    let index = p - partitions
+    return sums.allSatisfy { $0.key?.pointee.partitionBytes[index] == $0.value } ? nil : "a map's bytes are miscounted"
   }
 
   private struct Sums {

@@ -130,10 +130,14 @@ extension Store {
       place.slot.pointee = old & ~TableLayout.positionMask | position(record)
       let oldRecord = self.record(of: old)
       oldExpiry = oldRecord.expiry
-      if room != oldRecord.room { balance.writtenBytes &+= max(0, room &- oldRecord.room) }
+      if room != oldRecord.room {
+        balance.writtenBytes &+= max(0, room &- oldRecord.room)
+        countBytes(room &- oldRecord.room, of: record.map, p)
+      }
       existed = oldExpiry == 0 || oldExpiry > time
       if notesChanges { replace(p, oldRecord, by: offset) } else { kill(p, oldRecord) }
     }
+    if hasQuotas { markWritten(place.slot, p) }
     if expiry != 0 { addExpiry(p, expiry, key.hash, isKnown: oldExpiry == expiry) }
     return existed
   }
@@ -209,7 +213,10 @@ extension Store {
       countTombstone(p, p.pointee.open, room: room)
     }
     if kind == .expire { expiredTotal += 1 }
-    if kind == .evict { evictedTotal += 1 }
+    if kind == .evict {
+      evictedTotal += 1
+      mapCounts.usage(of: record.map)?.pointee.evictions += 1
+    }
     if !hasRoom { p.pointee.forgotten = offset }
     if notesChanges { replace(p, record, by: offset) } else { kill(p, record) }
     return Revision(partition: id(p), epoch: Epoch(p.pointee.epoch), offset: Offset(offset))

@@ -12,10 +12,12 @@ extension Store {
     makeRoomForRestore(count, for: claim, time: time)
     guard count <= max(limitPages, sharePages) - reservePages else { return fits(count, for: claim) }
     _ = expireDue(now: time, budget: 64 << 10)
-    if evicts && !isReplicated {
+    if isEvicting && !isReplicated {
       var work = 0
       let bound = 4 << 20 + 16 * count << PageAllocator.pageShift
-      while lacks(count, for: claim) && work < 2 * bound {
+      // The hand may have to pass a large map that does not evict.
+      let most = 2 * bound + (policies.isEmpty ? 0 : liveBytes)
+      while lacks(count, for: claim) && work < most {
         let step = evict(isForced: work >= bound, time: time)
         if step == 0 { break }
         work += step
@@ -34,7 +36,7 @@ extension Store {
   /// the largest of them lately took.
   @inline(__always)
   func lacksSpare(_ time: UInt64) -> Bool {
-    guard isReplicated || !evicts else { return false }
+    guard isReplicated || !isEvicting else { return false }
     let ahead = isEvicting ? copyPages : 0
     return !fits(sharePages / 64 + min(requestedPages, sharePages / 32) + ahead) && mayReclaim(time)
   }
@@ -95,9 +97,6 @@ extension Store {
   }
 
   // MARK: Evicting where others have copies
-
-  /// Whether this store lets go of what wasn't read lately.
-  package var isEvicting: Bool { evicts && !isEvictionVetoed }
 
   /// Whether a replicated store has more alive than it is to keep.
   @inline(__always)

@@ -22,6 +22,7 @@ extension Store {
     }
     if p.pointee.isPassive != isPassive {
       p.pointee.isPassive = isPassive
+      policies.areLimitsStale = true
       updateDue(p)
     }
   }
@@ -252,6 +253,7 @@ extension Store {
       }
       if victim != 0 {
         slot.pointee = slot.pointee & ~TableLayout.positionMask | victim
+        countBytes(victimRoom - room, of: record.map, p)
       } else {
         deleteSlot(p, slot)
       }

@@ -7,6 +7,8 @@ package enum StoreError: Error, Equatable, Sendable {
   case full
   /// Another node that has a copy of the partition is full.
   case replicaFull
+  /// The key's map has reached its quota.
+  case overQuota
   /// Too many keys whose hashes agree; only keys made for it come to this.
   case collision
   /// The key, the map's name or the value has more bytes than a record can say.
@@ -74,7 +76,13 @@ package struct Store: ~Copyable {
   let segmentOfPage: UnsafeMutablePointer<Segment.ID>
   let firstPartition: Int
   let partitionTotal: Int
-  let evicts: Bool
+  /// Whether any map may evict, so that reads are tracked; and whether the node's own setting says so.
+  var evicts: Bool
+  let isEvictionEnabled: Bool
+  /// Whether the store evicts when it is full; see `updateIsEvicting`.
+  package internal(set) var isEvicting: Bool
+  var policies = MapPolicies()
+  var hasQuotas = false { didSet { updateChecks() } }
   /// No partition removes anything by itself, neither what expired nor what may be evicted; see `Partition.isPassive`.
   package var isPassive = false
   let processPages: Int
@@ -117,7 +125,7 @@ package struct Store: ~Copyable {
   /// When a copy was short of memory last, in milliseconds.
   var copyWasShort: UInt64 = 0
   /// The cluster doesn't evict, whatever this node's own setting is: not all of its nodes are to.
-  package var isEvictionVetoed = false
+  package var isEvictionVetoed = false { didSet { updateIsEvicting() } }
   /// Whether writes leave a 32nd of the memory free. A restore fills the store in another order, and so may need a
   /// little more for the same data.
   var keepsRestoreMargin = false
@@ -230,6 +238,7 @@ package struct Store: ~Copyable {
     maximumValue = settings.maximumValue
     limitPages = min(settings.memory, range.count + (settings.extents?.count ?? 0)) >> PageAllocator.pageShift
     sharePages = limitPages
+    (isEvictionEnabled, isEvicting) = (evicts, evicts)
     quota = settings.quota
     maximumSegment = min(max(floorPowerOfTwo(settings.memory / 256), 4 << 10), settings.geometry.maximumSegment)
     largestShared = max(maximumSegment / 8, 4 << 10)
@@ -243,7 +252,7 @@ package struct Store: ~Copyable {
     let perPartition = settings.memory / max(owned.count, 1)
     toldVictims = perPartition / 32
     mostToleratedDead = max(Store.leastSegment, min(perPartition / 16, 4 * Store.leastSegment))
-    headroomPages = evicts ? min(limitPages / 128, 2 * PageAllocator.pages(settings.maximumValue)) : 0
+    headroomPages = min(limitPages / 128, 2 * PageAllocator.pages(settings.maximumValue))
     segmentLimit = pages.pageCount + processPages / PageAllocator.pages(largestShared) + 2
     segments = .allocate(capacity: segmentLimit)
     segmentOfPage = .allocate(capacity: processPages)
@@ -406,7 +415,7 @@ package struct Store: ~Copyable {
   /// Bytes that are probably resident but not in use.
   package var surplusBytes: Int { pages.surplusPages << PageAllocator.pageShift }
 
-  private mutating func updateChecks() { checksWrites = isOverdrawn || isReplicaFull }
+  private mutating func updateChecks() { checksWrites = isOverdrawn || isReplicaFull || hasQuotas }
 
   mutating func addToCount(_ change: Int) { count &+= change }
 }

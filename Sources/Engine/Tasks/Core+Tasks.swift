@@ -29,7 +29,9 @@ extension Core {
   private mutating func answer(_ query: CoreQuery) -> OperationResult {
     var bytes: [UInt8] = []
     switch query.kind {
-    case .setMap(let settings): if query.map.withUnsafeBytes({ keyspace.maps.set($0, settings) }) { resetFeed() }
+    case .setMap(let settings):
+      if query.map.withUnsafeBytes({ keyspace.maps.set($0, settings) }) { resetFeed() }
+      keyspace.maps.applyPolicies(to: &shard.store)
     case .metrics(let withDigests): bytes = sampleMetrics(withDigests: withDigests)
     case .lost(let limit):
       query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
@@ -62,7 +64,7 @@ extension Core {
     metrics.set(.lost, replicator.lostWrites)
     metrics.setMemory(shard.store, connections, results: keyspace.results.footprint)
     metrics.set(.retryWindow, keyspace.results.window(now: wall, limits: limits))
-    guard withDigests else { return metrics.bytes }
+    guard withDigests else { return metrics.bytes + MapMetrics(keyspace.maps, shard.store).bytes }
     return metrics.bytes + samples.digests.sample(&shard, slot: replicator.ownSlot).bytes
   }
 

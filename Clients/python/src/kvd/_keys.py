@@ -277,7 +277,8 @@ class KeyOperations(Generic[V]):
     def _parse_settings(self, response: Response) -> Settings:
         fields = json.loads(check(response).body)["settings"]
         self._note_mode(fields["mode"])
-        return Settings(fields["mode"], parse_duration(fields["ttl"]) or None, fields["replicas"], fields["history"])
+        return Settings(fields["mode"], parse_duration(fields["ttl"]) or None, fields["replicas"], fields["history"],
+                        fields.get("evict"), fields.get("quota", 0))
 
     @operation
     def settings(self, *, timeout: Duration | None = None) -> Op[Settings]:
@@ -286,9 +287,12 @@ class KeyOperations(Generic[V]):
 
     @operation
     def configure(self, *, mode: Mode = "replicated", ttl: Duration | None = None, replicas: int | None = None,
-                  history: int = 0, timeout: Duration | None = None) -> Op[Settings]:
+                  history: int = 0, evict: bool | None = None, quota: int = 0,
+                  timeout: Duration | None = None) -> Op[Settings]:
         """Replaces all settings of the map."""
         fields: dict[str, object] = {"mode": mode, "replicas": replicas, "history": history}
+        if evict is not None or quota:
+            fields.update(evict=evict, quota=quota)
         if ttl is not None:
             fields["ttl"] = format_duration(ttl)
         return self._parse_settings((yield from self._core.call(

@@ -56,6 +56,8 @@ class Settings:
     ttl: float | None
     replicas: int | None
     history: int
+    evict: bool | None = None
+    quota: int = 0
 
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")

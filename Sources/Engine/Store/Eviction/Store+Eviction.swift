@@ -126,8 +126,8 @@ extension Store {
   }
 
   private func isEvictable(_ record: RecordView, time: UInt64) -> Bool {
-    if record.isAppendResult { return time > record.time + Limits.guaranteedRetryWindow }
-    return !KeyRef.isInternal(record.map)
+    if record.isAppendResult { return evictsByDefault && time > record.time + Limits.guaranteedRetryWindow }
+    return !KeyRef.isInternal(record.map) && mayEvict(from: record.map)
   }
 
   /// Updates a key's history, clears its reference bit, and returns whether to evict it.

@@ -29,7 +29,8 @@ extension Store {
 
   /// Collects and clears the reference bits of the next slots that are due. Returns their partition; nil if none are.
   mutating func takeReads(into tags: inout [UInt32]) -> PartitionID? {
-    let roundBytes = max(64 << 10, liveBytes / 32)
+    let quota = policies.smallestQuota / partitionCount * partitionTotal
+    let roundBytes = max(32 << 10, count / 2, min(liveBytes, quota) / 32)
     if balance.writtenBytes * 16 >= roundBytes {
       let round = count + partitionTotal
       balance.dueSlots = min(round, balance.dueSlots + round * min(roundBytes, balance.writtenBytes) / roundBytes)

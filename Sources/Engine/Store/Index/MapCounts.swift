@@ -7,7 +7,7 @@ import Wire
 /// At most `Limits.countedMaps` maps are tracked at a time; the keys of further maps are only counted together. A count
 /// is never too high, and it is exact in a partition without such untracked keys.
 struct MapCounts: ~Copyable {
-  /// A tracked map. It has at least one key.
+  /// A tracked map. It has at least one key, or a policy.
   struct Entry {
     fileprivate var next: UnsafeMutablePointer<Entry>?
     fileprivate var number: UInt64 = 0
@@ -16,6 +16,9 @@ struct MapCounts: ~Copyable {
     fileprivate let nameBuffer = UnsafeMutableRawPointer.allocate(byteCount: Int(UInt8.max), alignment: 8)
     /// Keys by partition index.
     let keys: UnsafeMutablePointer<UInt32>
+    var usage: MapUsage
+
+    fileprivate var isUnused: Bool { total == 0 && usage.policy == MapPolicy() }
 
     /// The name as it is stored, with the mark of the map's mode.
     var name: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: nameBuffer, count: nameCount) }
@@ -33,6 +36,7 @@ struct MapCounts: ~Copyable {
   private var allocated = 0
   /// Keys that no entry counts, by partition index.
   private let untracked: UnsafeMutablePointer<Int>
+  private let defaultUsage = UnsafeMutablePointer<MapUsage>.allocate(capacity: 1)
 
   init(partitions: Int, capacity: Int = Limits.countedMaps) {
     partitionTotal = partitions
@@ -41,6 +45,7 @@ struct MapCounts: ~Copyable {
     buckets.initialize(repeating: nil, count: Self.bucketCount)
     untracked = .allocate(capacity: partitions)
     untracked.initialize(repeating: 0, count: partitions)
+    defaultUsage.initialize(to: MapUsage(partitions: partitions))
   }
 
   deinit {
@@ -50,6 +55,7 @@ struct MapCounts: ~Copyable {
         next = entry.pointee.next
         entry.pointee.nameBuffer.deallocate()
         entry.pointee.keys.deallocate()
+        entry.pointee.usage.partitionBytes.deallocate()
         entry.deallocate()
       }
     }
@@ -57,6 +63,8 @@ struct MapCounts: ~Copyable {
     free(spare)
     buckets.deallocate()
     untracked.deallocate()
+    defaultUsage.pointee.partitionBytes.deallocate()
+    defaultUsage.deallocate()
   }
 
   /// The pointer that leads to a map's entry, or the nil at the end of its bucket.
@@ -95,7 +103,29 @@ struct MapCounts: ~Copyable {
     }
     entry.pointee.keys[partition] -= 1
     entry.pointee.total -= 1
-    if entry.pointee.total == 0 { retire(link) }
+    if entry.pointee.isUnused { retire(link) }
+  }
+
+  /// The usage of a map, by its stored name; nil if it isn't tracked. Valid while the map has keys or a policy.
+  @inline(__always)
+  func usage(of name: UnsafeRawBufferPointer) -> UnsafeMutablePointer<MapUsage>? {
+    guard !name.isEmpty else { return defaultUsage }
+    guard let entry = link(to: name, MapIndex.number(name.baseAddress!, name.count)).pointee else { return nil }
+    return (UnsafeMutableRawPointer(entry) + MemoryLayout<Entry>.offset(of: \.usage)!).assumingMemoryBound(
+      to: MapUsage.self)
+  }
+
+  /// Sets a map's policy. A map that has one is tracked even beyond the capacity.
+  mutating func setPolicy(_ policy: MapPolicy, of name: UnsafeRawBufferPointer) {
+    guard !name.isEmpty else {
+      defaultUsage.pointee.policy = policy
+      return
+    }
+    let number = MapIndex.number(name.baseAddress!, name.count)
+    let link = link(to: name, number)
+    if link.pointee == nil { link.pointee = makeEntry(name, number, isRequired: true) }
+    link.pointee!.pointee.usage.policy = policy
+    if link.pointee!.pointee.isUnused { retire(link) }
   }
 
   /// Forgets all keys of a partition.
@@ -106,16 +136,18 @@ struct MapCounts: ~Copyable {
       while let entry = link.pointee {
         entry.pointee.total -= Int(entry.pointee.keys[partition])
         entry.pointee.keys[partition] = 0
-        if entry.pointee.total == 0 { retire(link) } else { link = entry.pointer(to: \.next)! }
+        entry.pointee.usage.add(-.max, partition: partition, isOwned: false)
+        if entry.pointee.isUnused { retire(link) } else { link = entry.pointer(to: \.next)! }
       }
     }
   }
 
   @inline(never)
-  private mutating func makeEntry(_ name: UnsafeRawBufferPointer, _ number: UInt64) -> Chain {
-    if spare == nil, allocated < capacity {
+  private mutating func makeEntry(_ name: UnsafeRawBufferPointer, _ number: UInt64, isRequired: Bool = false) -> Chain {
+    if spare == nil, allocated < capacity || isRequired {
       let entry = UnsafeMutablePointer<Entry>.allocate(capacity: 1)
-      entry.initialize(to: Entry(keys: .allocate(capacity: partitionTotal)))
+      entry.initialize(
+        to: Entry(keys: .allocate(capacity: partitionTotal), usage: MapUsage(partitions: partitionTotal)))
       entry.pointee.keys.initialize(repeating: 0, count: partitionTotal)
       spare = entry
       allocated += 1
@@ -129,10 +161,17 @@ struct MapCounts: ~Copyable {
 
   private mutating func retire(_ link: UnsafeMutablePointer<Chain>) {
     let entry = link.pointee!
+    entry.pointee.usage.evictions = 0
+    if entry.pointee.usage.bytes > 0 {
+      for partition in 0..<partitionTotal { entry.pointee.usage.add(-.max, partition: partition, isOwned: false) }
+    }
     link.pointee = entry.pointee.next
     entry.pointee.next = spare
     spare = entry
   }
+
+  /// Whether some keys may ever have gone uncounted.
+  var hasOverflowed: Bool { allocated >= capacity }
 
   /// All tracked maps, in no particular order; valid until the store changes.
   var entries: [Entry] {

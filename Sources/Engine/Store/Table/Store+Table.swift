@@ -51,11 +51,14 @@ extension Store {
     if p.pointee.table.insert(word, at: slot, gap: gap) { scheduleCompaction(p) }
     addToCount(1)
     if key.mapCount > 0 { noteKey(p, key) }
+    countBytes(record.room, of: record.map, p)
   }
 
   /// Empties a slot. Those after it in its chunk may move back by one.
   mutating func deleteSlot(_ p: UnsafeMutablePointer<Partition>, _ slot: UnsafeMutablePointer<Slot>) {
-    if case let record = record(of: slot.pointee), record.mapCount > 0 { noteRemoval(p, of: record) }
+    let record = record(of: slot.pointee)
+    countBytes(-record.room, of: record.map, p)
+    if record.mapCount > 0 { noteRemoval(p, of: record) }
     if p.pointee.table.remove(slot) { scheduleCompaction(p) }
     addToCount(-1)
     // The end of a sweep shrinks it.
@@ -140,6 +143,8 @@ extension Store {
   mutating func clearTable(_ p: UnsafeMutablePointer<Partition>) {
     for index in 0..<p.pointee.table.chunkCount { free(p.pointee.table[index]) }
     addToCount(-p.pointee.table.count)
+    countBytes(-.max, of: UnsafeRawBufferPointer(start: nil, count: 0), p)
+    policies.areLimitsStale = true
     p.pointee.table.deallocate()
     p.pointee.table = KeyTable()
   }

@@ -1,0 +1,131 @@
+import Wire
+
+/// The maps of a store that have a `MapPolicy`.
+struct MapPolicies {
+  fileprivate var maps: [(name: [UInt8], usage: UnsafeMutablePointer<MapUsage>)] = []
+  /// Whether partitions have changed their owner or were reset since the limits were computed.
+  var areLimitsStale = false
+  /// The smallest quota of a map that evicts.
+  fileprivate(set) var smallestQuota = Int.max
+
+  var isEmpty: Bool { maps.isEmpty }
+}
+
+// A map's quota is divided equally among its partitions. Each core enforces the sum for those that it owns, so no
+// coordination is needed.
+extension Store {
+  /// Whether keys of maps without a policy may be evicted.
+  var evictsByDefault: Bool { isEvictionEnabled && !isEvictionVetoed }
+
+  /// Replaces all policies. The names are those under which keys are stored.
+  mutating func setPolicies(_ new: [(name: [UInt8], policy: MapPolicy)]) {
+    guard partitionTotal > 0 else { return }
+    for (name, usage) in policies.maps {
+      usage.pointee.limit = .max
+      name.withUnsafeBytes { mapCounts.setPolicy(MapPolicy(), of: $0) }
+    }
+    policies = MapPolicies()
+    policies.areLimitsStale = true
+    for (name, policy) in new {
+      name.withUnsafeBytes {
+        mapCounts.setPolicy(policy, of: $0)
+        policies.maps.append((name, mapCounts.usage(of: $0)!))
+      }
+      if policy.quota > 0, policy.evicts != false { policies.smallestQuota = min(policies.smallestQuota, policy.quota) }
+    }
+    evicts = isEvictionEnabled || new.contains { $0.policy.evicts == true }
+    hasQuotas = new.contains { $0.policy.quota > 0 }
+    hand.barrenAt = nil
+    updateIsEvicting()
+  }
+
+  /// A store with hardly anything to evict behaves like one that doesn't evict: when it is full, it refuses writes.
+  mutating func updateIsEvicting() {
+    var (bytes, isEnabled) = (evictsByDefault ? liveBytes - victimBytes : 0, evictsByDefault)
+    for (_, usage) in policies.maps where usage.pointee.policy.evicts == !evictsByDefault {
+      bytes += evictsByDefault ? -usage.pointee.bytes : usage.pointee.bytes
+      isEnabled = true
+    }
+    isEvicting = isEnabled && bytes >= (liveBytes - victimBytes) / 64
+  }
+
+  /// Whether the keys of a map may be evicted.
+  func mayEvict(from map: UnsafeRawBufferPointer) -> Bool {
+    (policies.isEmpty ? nil : mapCounts.usage(of: map)?.pointee.policy.evicts) ?? evictsByDefault
+  }
+
+  /// Counts a change in the size of a map's records.
+  @inline(never)
+  func countBytes(_ change: Int, of map: UnsafeRawBufferPointer, _ p: UnsafeMutablePointer<Partition>) {
+    mapCounts.usage(of: map)?.pointee.add(change, partition: p - partitions, isOwned: !p.pointee.isPassive)
+  }
+
+  /// Throws if a map may not grow by so many bytes. One that evicts makes room at the end of the turn.
+  mutating func checkQuota(of key: KeyRef, growth: Int) throws(StoreError) {
+    if policies.areLimitsStale { updateLimits() }
+    guard let usage = mapCounts.usage(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)) else { return }
+    let kept = usage.pointee.policy.evicts ?? evictsByDefault ? 0 : usage.pointee.ownedBytes
+    if kept + growth > usage.pointee.limit { throw .overQuota }
+  }
+
+  private mutating func updateLimits() {
+    policies.areLimitsStale = false
+    let owned = (0..<partitionTotal).filter { !partitions[$0].isPassive }
+    for (name, usage) in policies.maps where usage.pointee.policy.quota > 0 {
+      let quota = usage.pointee.policy.quota
+      usage.pointee.ownedBytes = owned.reduce(0) { $0 + usage.pointee.partitionBytes[$1] }
+      usage.pointee.limit = name.first == KeyRef.atomicMark ? quota : quota * owned.count / partitionCount
+    }
+  }
+
+  /// Evicts from maps that exceed their quota. Returns whether more work waits.
+  @inline(never)
+  mutating func enforcePolicies(time: UInt64) -> Bool {
+    updateIsEvicting()
+    guard hasQuotas, !isPassive else { return false }
+    if policies.areLimitsStale { updateLimits() }
+    var steps = 1024
+    for (name, usage) in policies.maps where usage.pointee.policy.evicts ?? evictsByDefault {
+      var laps = 0
+      // Two whole laps evict everything that can be evicted.
+      while usage.pointee.ownedBytes > usage.pointee.limit, laps < 3 {
+        guard steps > 0 else { return true }
+        name.withUnsafeBytes { evictForQuota($0, usage, time: time) }
+        steps -= 1
+        if usage.pointee.cursor == nil { laps += 1 }
+      }
+    }
+    return false
+  }
+
+  /// Gives the next few keys of a map a second chance (Corbató 1968). It follows the map's index, so the cost does not
+  /// depend on other maps.
+  private mutating func evictForQuota(
+    _ map: UnsafeRawBufferPointer, _ usage: UnsafeMutablePointer<MapUsage>, time: UInt64
+  ) {
+    var records = RecordList(capacity: 16)
+    usage.pointee.cursor = list(
+      map: map, prefix: UnsafeRawBufferPointer(start: nil, count: 0),
+      from: usage.pointee.cursor ?? ListCursor(partition: PartitionID(0), tag: 0), maximumKeys: 16, maximumSlots: 256,
+      now: time, into: &records)
+    for index in 0..<records.count where usage.pointee.ownedBytes > usage.pointee.limit {
+      let (record, hash) = (records[index], records[index].hash)
+      let p = partition(hash)
+      guard !p.pointee.isPassive, let slot = slot(p, hash, position(record)) else { continue }
+      if slot.pointee & TableLayout.referenced != 0 {
+        slot.pointee &= ~TableLayout.referenced
+      } else {
+        _ = try? drop(p, slot, record, kind: .evict, time: time)
+      }
+    }
+  }
+
+  /// In a map with a quota, a write earns a second chance as a read does.
+  @inline(never)
+  func markWritten(_ slot: UnsafeMutablePointer<Slot>, _ p: UnsafeMutablePointer<Partition>) {
+    guard !p.pointee.isPassive, mapCounts.usage(of: record(of: slot.pointee).map)?.pointee.policy.quota ?? 0 > 0 else {
+      return
+    }
+    slot.pointee |= TableLayout.referenced
+  }
+}

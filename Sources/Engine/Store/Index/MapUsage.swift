@@ -1,0 +1,37 @@
+/// How a map's settings restrict its memory.
+struct MapPolicy: Equatable {
+  /// Nil to follow the node's setting.
+  var evicts: Bool?
+  /// Bytes in the whole cluster, for one copy; 0 for no limit.
+  var quota = 0
+}
+
+/// The memory that one map takes in a store. A trivial handle; `MapCounts` owns it.
+struct MapUsage {
+  /// Bytes of records by partition index.
+  let partitionBytes: UnsafeMutablePointer<Int>
+  /// Their sum, and for a map with a policy the sum over the partitions that this node owns.
+  private(set) var bytes = 0
+  var ownedBytes = 0
+  /// Keys that this store has evicted.
+  var evictions = 0
+  var policy = MapPolicy()
+  /// The part of the quota for the partitions that this node owns.
+  var limit = Int.max
+  /// Where eviction for the quota continues.
+  var cursor: ListCursor?
+
+  init(partitions: Int) {
+    partitionBytes = .allocate(capacity: partitions)
+    partitionBytes.initialize(repeating: 0, count: partitions)
+  }
+
+  /// The count never falls below zero, although the map may have keys from before it was tracked.
+  @inline(__always)
+  mutating func add(_ change: Int, partition: Int, isOwned: Bool) {
+    let change = max(change, -partitionBytes[partition])
+    partitionBytes[partition] &+= change
+    bytes &+= change
+    if isOwned { ownedBytes &+= change }
+  }
+}
