@@ -128,10 +128,10 @@ def valkey(name="Valkey", on=machine.SERVER_CORE, options=()):
     return Server(name, command, port, scheme="redis", cores=on)
 
 
-def memcached(threads, on):
+def memcached(threads, on, mebibytes=4096):
     port = machine.free_port()
     command = ["memcached", "--user", "nobody", "--listen", "127.0.0.1", "--port", port, "--threads", threads,
-               "--memory-limit", 4096]
+               "--memory-limit", mebibytes]
     return Server("memcached", command, port, scheme="memcached", cores=on)
 
 
