@@ -15,6 +15,7 @@ from dataset import partition_of
 from figures import mebibytes
 from fleet import CONNECTION_ERRORS, Client, process_memory
 from followers import LogFollower, Mirror, Worker
+from full_cache import full_cache
 from http1 import request
 from partial_faults import FAULTS, LARGE_VALUE_BYTES, RECOVERY_SECONDS, Roles, isolated_leader, slow_links
 from writers import Writers
@@ -395,4 +396,5 @@ PHASES = [
     ("check restored", check_restored, False),
     ("full crash", full_crash, False),
     ("check after crash", check_restored, False),
+    ("full cache", full_cache, False),
 ]
