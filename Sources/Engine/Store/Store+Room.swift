@@ -50,6 +50,7 @@ extension Store {
   /// Between `minimum` and `preferred` pages within the limit, or nil.
   mutating func takePages(atLeast minimum: Int, preferring preferred: Int, for claim: Claim) -> Range<Int>? {
     guard fits(minimum, for: claim) else { return nil }
+    if isTight { pages.beginPacking() }
     return pages.allocate(atLeast: minimum, preferring: fits(preferred, for: claim) ? preferred : minimum)
   }
 

@@ -42,6 +42,8 @@ struct PageAllocator: ~Copyable {
   private(set) var usedPages = 0
   /// By page number within the range.
   var resident = ResidentBlocks()
+  /// The pages that were freed since `beginPacking`.
+  private var holes: HoleIndex?
   /// Runs of 1, 2, 4 … 32 pages that came back last, used in the tree, to be handed out next: a log in steady state
   /// frees and takes such runs in turns, and these are still in the processor's cache. Behind them, how many there are
   /// of each size.
@@ -99,6 +101,7 @@ struct PageAllocator: ~Copyable {
       usedPages &+= preferred
       return page..<page &+ preferred
     }
+    if let hole = holes?.first(atLeast: minimum) { return take(hole.lowerBound, count: min(preferred, hole.count)) }
     let wanted = Self.full(Self.order(minimum))
     if tree[1] < wanted {
       flushRecent(keeping: 0)
@@ -113,11 +116,25 @@ struct PageAllocator: ~Copyable {
     }
     var start = (node << order) &- (1 << topOrder)
     var count = min(preferred, 1 << order)
-    if minimum < preferred, start &+ 1 << order > frontier {
+    if minimum < preferred || holes != nil && minimum <= HoleIndex.longest, start &+ 1 << order > frontier {
       // In new memory one such run follows the other. Aligned, each would leave a hole too small for the next.
       start = min(start, (frontier &+ Self.grain &- 1) & ~(Self.grain &- 1))
       count = min(preferred, pageCount &- start)
     }
+    return take(start, count: count)
+  }
+
+  /// From now on, allocations fill unaligned holes too, which takes more time.
+  mutating func beginPacking() {
+    guard holes == nil else { return }
+    holes = HoleIndex()
+    flushRecent(keeping: 0)
+  }
+
+  /// Hands out free pages, given by their number within the range.
+  private mutating func take(_ start: Int, count: Int) -> Range<Int> {
+    if start > frontier { holes?.insert(frontier..<start) }
+    holes?.remove(start..<start &+ count)
     frontier = max(frontier, start &+ count)
     set(start, count: count, free: false)
     usedPages &+= count
@@ -164,7 +181,8 @@ struct PageAllocator: ~Copyable {
     precondition(owns(page: page) && page &+ count <= firstPage &+ pageCount && count > 0, "\(page) \(count)")
     usedPages &-= count
     barrenAreas = 0
-    if !pushRecent(page, count) { set(page &- firstPage, count: count, free: true) }
+    holes?.insert(page &- firstPage..<page &- firstPage &+ count)
+    if holes != nil || !pushRecent(page, count) { set(page &- firstPage, count: count, free: true) }
   }
 
   /// A 2-MiB area, in bytes from the process-wide base, that holds nothing but may still cost memory; it is reported

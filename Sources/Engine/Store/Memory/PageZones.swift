@@ -3,9 +3,8 @@ import Basics
 /// The pages of one core: one zone for tables and segments that many records share, and optionally one for extents of
 /// large values.
 ///
-/// A large value takes an aligned hole of the next power of two, whose rest stays free. In the zone of small runs such
-/// rests are filled, and huge pages pay; among large extents they often aren't, so there the reactor advises no huge
-/// pages and the untouched rests cost address space only.
+/// A value of more than 256 KiB takes an aligned hole of the next power of two, whose rest often stays free. So the
+/// zone of extents gets no huge pages, and those rests cost only address space.
 struct PageZones: ~Copyable {
   private let anchor = Anchor()
   private let base: UnsafeMutableRawPointer
@@ -26,6 +25,7 @@ struct PageZones: ~Copyable {
     if let extents {
       large = .allocate(capacity: 1)
       large?.initialize(to: PageAllocator(range: extents))
+      large?.pointee.beginPacking()
     } else {
       large = nil
     }
@@ -129,6 +129,9 @@ struct PageZones: ~Copyable {
 
   /// The page before which the runs that are in use would end if they lay close together.
   var compactEnd: Int { small.firstPage + small.usedPages + small.usedPages / 64 }
+
+  /// See `PageAllocator.beginPacking`.
+  mutating func beginPacking() { small.beginPacking() }
 
   /// Makes the next run the lowest that is free, instead of the one that came back last.
   mutating func forgetRecent() { small.flushRecent(keeping: 0) }

@@ -11,32 +11,16 @@ struct ResidentBlocks {
   mutating func insert(_ run: Range<Int>) {
     let blocks = run.lowerBound / Self.pagesPerBlock..<(run.upperBound + Self.pagesPerBlock - 1) / Self.pagesPerBlock
     while words.count * 64 < blocks.upperBound { words.append(0) }
-    set(blocks, to: .max)
+    pages += words.setBits(blocks, to: true) * Self.pagesPerBlock
   }
 
   /// Unmarks the blocks of an aligned run. Returns whether any was marked.
   @discardableResult
   mutating func remove(_ run: Range<Int>) -> Bool {
-    let before = pages
-    set(
-      (run.lowerBound / Self.pagesPerBlock..<run.upperBound / Self.pagesPerBlock).clamped(to: 0..<words.count * 64),
-      to: 0)
-    return pages < before
-  }
-
-  private mutating func set(_ blocks: Range<Int>, to bits: UInt64) {
-    var block = blocks.lowerBound
-    while block < blocks.upperBound {
-      let count = min(64 - block & 63, blocks.upperBound - block)
-      let mask = (UInt64.max >> (64 - count)) << (block & 63)
-      let old = words[block >> 6]
-      let new = old & ~mask | bits & mask
-      if new != old {
-        words[block >> 6] = new
-        pages += (new.nonzeroBitCount - old.nonzeroBitCount) * Self.pagesPerBlock
-      }
-      block += count
-    }
+    let blocks = run.lowerBound / Self.pagesPerBlock..<run.upperBound / Self.pagesPerBlock
+    let removed = words.setBits(blocks.clamped(to: 0..<words.count * 64), to: false)
+    pages -= removed * Self.pagesPerBlock
+    return removed > 0
   }
 }
 
