@@ -8,10 +8,11 @@ extension Replicator {
   /// Tells owners which of their keys were read here, so that they don't evict them. Reports may be lost.
   @inline(never)
   mutating func reportReads(_ shard: inout Shard) {
+    shard.store.balance.hasOlderMembers = !shard.cluster.permits(.readReports)
     var tags: [UInt32] = []
     for _ in 0..<partitionCount / 4 {
       guard let id = shard.store.takeReads(into: &tags) else { return }
-      guard !tags.isEmpty, shard.cluster.permits(.readReports), let owner = state[shard.part(id)].replica.source,
+      guard !tags.isEmpty, !shard.store.balance.hasOlderMembers, let owner = state[shard.part(id)].replica.source,
         state.isConnected(owner), mayTake(Int(owner))
       else { continue }
       makeRoom(SectionLayout.headCount + FrameLayout.padded(4 * tags.count), Int(owner), isAwaited: false, &shard)

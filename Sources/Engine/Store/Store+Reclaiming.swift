@@ -104,7 +104,8 @@ extension Store {
     guard isReplicated && isEvicting else { return false }
     let overhead = (indexPages &+ hand.historyPages &+ chargedPages) &<< PageAllocator.pageShift &+ 10 &* count
     let bound = evictionBound &+ quotaShift
-    return liveBytes &- victimBytes &+ overhead > bound &- (balance.debt > 0 ? bound / 32 : 0)
+    return liveBytes &- victimBytes &+ overhead > bound
+      &- (balance.debt > 0 ? bound / (balance.hasOlderMembers ? 8 : 32) : 0)
   }
 
   /// What the quota adds to `evictionBound`, which is for an equal share of the node's memory.

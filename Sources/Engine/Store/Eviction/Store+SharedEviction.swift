@@ -5,6 +5,8 @@ struct EvictionBalance {
   /// Bytes that this store must evict to keep pace with the other owners. Without it, the node that reaches its limit
   /// first would make room for all, until its own partitions were empty.
   var debt = 0
+  /// Whether a member is older than 0.4.0. It starts to evict sooner, so debts must be paid sooner too.
+  var hasOlderMembers = false
   /// Live bytes of the partitions that this node owns, divided by those of the others.
   var ownedRatio = 0.0
   /// Bytes that were written since reads were last reported.
