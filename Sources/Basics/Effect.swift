@@ -14,11 +14,17 @@ import Wire
 }
 
 /// The severity of a log line, ordered as in swift-log.
-@frozen public enum LogLevel: UInt8, Comparable, Sendable {
+@frozen public enum LogLevel: UInt8, CaseIterable, Comparable, Sendable {
   case trace, debug, info, notice, warning, error, critical
 
   /// Whether a is less severe than b.
   @inlinable public static func < (a: LogLevel, b: LogLevel) -> Bool { a.rawValue < b.rawValue }
+}
+
+/// The log level of a process, which all its threads share.
+package protocol LogControl: AnyObject, Sendable {
+  /// Lines below this level are dropped.
+  var level: LogLevel { get set }
 }
 
 /// What a core asks of the world. Trivial values in a reused buffer: the engine never calls the kernel.

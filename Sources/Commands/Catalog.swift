@@ -85,5 +85,5 @@ struct Logs: ClientCommand {
 
 extension JSONValue {
   /// A member's string or number.
-  fileprivate func cell(_ name: String) -> String { self[name].map { $0.plainText ?? $0.bytes.string } ?? "-" }
+  func cell(_ name: String) -> String { self[name].map { $0.plainText ?? $0.bytes.string } ?? "-" }
 }

@@ -85,6 +85,11 @@ extension TaskContext where Self: ~Copyable {
   var state: EndpointState { unsafeDowncast(endpoints, to: EndpointState.self) }
   /// The current state of the node and its cluster.
   var report: NodeReport { NodeReport(self) }
+  /// The cores that a task may wait for. A stalled core would never respond.
+  var responsiveCores: [Int] {
+    let stalled = health.stalledCores
+    return (0..<coreCount).filter { !stalled.contains($0) }
+  }
 }
 
 extension Core {

@@ -7,7 +7,7 @@ extension Endpoint {
   /// Every resource of the API beside keys and maps.
   static let table = EndpointTable([
     .status, .live, .ready, .health, .metrics, .batch, .cluster, .ring, .lost, .recover, .watch, .session,
-    .snapshot, .maps, .logs, .usage,
+    .snapshot, .maps, .logs, .usage, .logLevel,
   ])
 }
 
@@ -34,6 +34,11 @@ extension Endpoint {
 
   fileprivate static let usage = Endpoint(path: "v1/usage", route: .status) { (core, request) throws(Problem) in
     try UsageTask(request, &core).start(&core)
+  }
+
+  fileprivate static let logLevel = Endpoint(path: "v1/log-level", route: .status, takesBoth: true) {
+    (core, request) throws(Problem) in
+    try LogLevelTask(request, &core).start(&core)
   }
 
   fileprivate static let batch = Endpoint(

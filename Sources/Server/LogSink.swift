@@ -2,16 +2,30 @@ import Basics
 import Glibc
 import Logging
 import Reactor
+import Synchronization
 import Wire
 
 /// Where log lines go: standard error, one `write` per line, as JSON objects or as text.
-final class LogSink: Sendable {
-  let level: LogLevel
+final class LogSink: LogControl {
+  private let threshold: Atomic<UInt8>
   let isJSON: Bool
 
   init(level: LogLevel, isJSON: Bool) {
-    self.level = level
+    threshold = Atomic(level.rawValue)
     self.isJSON = isJSON
+  }
+
+  var level: LogLevel {
+    get { LogLevel(rawValue: threshold.load(ordering: .relaxed))! }
+    set {
+      let old = level
+      guard newValue != old else { return }
+      // The change is logged under the more verbose of the two levels.
+      let fields = [("type", "SETTING"), ("old", "\(old)"), ("new", "\(newValue)")]
+      if newValue > old { write(.notice, "log level changed", fields) }
+      threshold.store(newValue.rawValue, ordering: .relaxed)
+      if newValue < old { write(.notice, "log level changed", fields) }
+    }
   }
 
   /// Writes a line whose fields are a JSON object's without its braces.

@@ -107,6 +107,7 @@ final class SharedState: @unchecked Sendable {
       configuration.memoryQuota = count == 1 ? nil : isShard ? quota : stagingQuota
       configuration.keys = keys
       configuration.page = page
+      configuration.logControl = log
       configuration.access = settings.access.table
       configuration.externalMetrics = { [tls, placement, hasTLS = settings.tls.isEnabled] in
         placement.metricsText() + (hasTLS ? tls.metricsText() : "")

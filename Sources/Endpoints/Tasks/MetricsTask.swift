@@ -22,9 +22,7 @@ final class MetricsTask: HTTPTask, RequestTask {
   }
 
   func start(_ context: inout some TaskHost) {
-    // A stalled core would never respond, and these pages are where operators learn of it.
-    let stalled = context.report.stalledCores
-    let cores = (0..<context.coreCount).filter { !stalled.contains($0) }
+    let cores = context.responsiveCores
     missing = cores.count
     for core in cores {
       let sample = context.ask(core, CoreQuery(kind: .metrics(withDigests: page != .metrics))) { target(&$0) }

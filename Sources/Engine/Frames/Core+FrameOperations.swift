@@ -144,7 +144,7 @@ extension Core {
         ahead &+= 1
       }
     }
-    let logs = shard.configuration.logLevel <= .debug
+    let logs = shard.logLevel <= .debug
     var gets: UInt32 = 0
     var position = 0
     while position < count {
@@ -260,7 +260,7 @@ extension Core {
         result, of: operation.pointee.kind, pin: .none, connection, id: entry.pointee.id,
         index: Int(entry.pointee.index), &connections, &shard)
     }
-    if shard.configuration.logLevel <= .debug {
+    if shard.logLevel <= .debug {
       let (id, place) = (entry.pointee.id, Int(entry.pointee.index))
       log(operation.pointee.kind, operation.pointee.key, result, id, place, connection)
     }
@@ -327,7 +327,7 @@ extension Core {
     } else {
       connections.release(pin, of: result.value, &shard)
     }
-    if shard.configuration.logLevel <= .debug {
+    if shard.logLevel <= .debug {
       log(element.kind, nil, result, request.id, Int(element.index), connection)
     }
     connection.pointee.output.gaps -= 1

@@ -36,7 +36,7 @@ extension Replicator {
       return entry.replicas.contains(own) && !entry.synced.contains(own)
     }
     guard missing == 0 || shard.monotonic >= state.syncSince + ReplicationState.syncInterval else { return }
-    for progress in state.syncNews where shard.configuration.logLevel <= .notice {
+    for progress in state.syncNews where shard.logLevel <= .notice {
       logSync(progress, missing: missing, &shard)
     }
     state.syncNews.removeAll(keepingCapacity: true)

@@ -13,6 +13,8 @@ package struct CoreConfiguration {
   package var version: String
   package var logLevel: LogLevel
   package var eviction: Eviction
+  /// Changes the log level at run time; `logLevel` is the initial one.
+  package var logControl: (any LogControl)?
   /// The process-wide reservation and its length; this core's parts of it, in bytes from its start: for tables and
   /// small records, and for large values.
   package var memory: UnsafeMutableRawPointer

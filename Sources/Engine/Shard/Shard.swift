@@ -20,6 +20,7 @@ package struct Shard: ~Copyable {
   var pages = PagePool()
   var fullNodes = FullNodes()
   var usage = UsageRelay()
+  var logLevel: LogLevel
   /// The node is stopping: it accepts no connections, and nothing starts to wait.
   var isShuttingDown = false
 
@@ -34,6 +35,7 @@ package struct Shard: ~Copyable {
         extents: configuration.extents, geometry: configuration.storeGeometry, quota: configuration.memoryQuota))
     outboxes = (0..<configuration.count).map { _ in Outbox() }
     cluster = ClusterState(node: UniqueID(high: configuration.nodeID.0, low: configuration.nodeID.1))
+    logLevel = configuration.logLevel
     turn = Turn(Chance(seed: configuration.nodeID.0 &+ UInt64(configuration.index)))
   }
 
@@ -46,7 +48,7 @@ package struct Shard: ~Copyable {
   @inline(__always) var coreCount: Int { configuration.count }
   @inline(__always) var limits: Limits { configuration.limits }
   /// Whether every request is logged.
-  @inline(__always) var logsRequests: Bool { configuration.logLevel <= .debug }
+  @inline(__always) var logsRequests: Bool { logLevel <= .debug }
 
   /// The time of this turn: the cluster's clock in milliseconds since 1970 (see `ClusterClock`), and the monotonic
   /// clock in nanoseconds and in milliseconds.
@@ -143,7 +145,7 @@ package struct Shard: ~Copyable {
   /// Logs a line with the given fields, if the level is enabled.
   @inline(never)
   mutating func log(_ level: LogLevel, _ message: String, type: String, _ fields: (inout JSONWriter) -> Void) {
-    guard configuration.logLevel <= level else { return }
+    guard logLevel <= level else { return }
     var json = JSONWriter()
     json.add("message", message)
     json.add("type", type)
@@ -154,7 +156,7 @@ package struct Shard: ~Copyable {
 
   /// Logs a line, given the members of its JSON object.
   mutating func log(_ level: LogLevel, _ fields: [UInt8]) {
-    guard configuration.logLevel <= level else { return }
+    guard logLevel <= level else { return }
     let text = turn.messages.copy(fields)
     effects.append(.log(level, text.baseAddress!, count: text.count))
   }

@@ -36,6 +36,11 @@ extension Core {
     case .lost(let limit):
       query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
     case .list(let slice): return list(slice, query)
+    case .reloadLogLevel:
+      shard.logLevel = shard.configuration.logControl?.level ?? shard.logLevel
+      // Requests that match a template are not logged.
+      requests.templates.removeAll()
+      requests.appends.removeAll()
     }
     return OperationResult(value: shard.turn.scratch.copy(bytes))
   }

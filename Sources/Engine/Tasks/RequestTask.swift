@@ -44,6 +44,8 @@ package struct CoreQuery {
     case list(FrameListing)
     /// Lost writes behind the cursor in `prefix`.
     case lost(limit: UInt32)
+    /// Adopt the level of `CoreConfiguration.logControl`.
+    case reloadLogLevel
   }
 
   /// What precedes the bytes of the arrays in mail.
