@@ -31,7 +31,9 @@ struct ClusterReport {
   var hasQuorum = false
   var commits: Int64 = 0
   var checksum: String?
-  /// Numbers of partitions' data, by the revision that the partition ends with.
+  /// The number of its partitions that have been written to; nil before version 0.4.0.
+  var dataPartitions: Int64?
+  /// Checksums of partitions, by the revision at which they were computed.
   var data: [String: String] = [:]
   var members: [Member] = []
   var warnings: [String] = []
@@ -88,7 +90,8 @@ struct ClusterReport {
         stalled = value["stalled"]?.integer ?? 0
         ownerless = (value["total"]?.integer ?? 0) - (value["active"]?.integer ?? 0)
       case "checksum": checksum = value.plainText
-      case "data":
+      case "data_partitions": dataPartitions = value.integer
+      case "data", "recent_data":
         var members = value.members()
         while let member = members.next() { data[member.name.plainText ?? ""] = member.value.plainText }
       case "members":
@@ -150,9 +153,13 @@ struct ClusterTable {
   private let failures: [String: ClientFailure]
   /// The addresses at which members answered.
   private(set) var addresses: [String] = []
+  private var comparison: CopyComparison
 
   /// Asks a node, and then every member that should be there.
-  init(asking address: String) throws {
+  ///
+  /// - Parameter previous: a table whose comparison of copies is continued.
+  init(asking address: String, after previous: ClusterTable? = nil) throws {
+    comparison = previous?.comparison ?? CopyComparison()
     report = try ClusterReport(asking: address)
     var answers = [report.node: report]
     var failures: [String: ClientFailure] = [:]
@@ -179,29 +186,22 @@ struct ClusterTable {
     }
     self.answers = answers
     self.failures = failures
+    comparison.add(answers.values)
   }
 
-  /// Whether all who answered have said what their data is.
-  var isComplete: Bool { answers.values.allSatisfy { $0.checksum != nil } }
+  /// Whether every node that answered has a checksum, or has had all its partitions compared.
+  var isComplete: Bool { answers.values.allSatisfy { $0.checksum != nil || comparison.coverage(of: $0) == 100 } }
 
   /// Members that don't answer.
   var silent: [ClusterReport.Member] {
     report.members.filter { answers[$0.id] == nil && failures[$0.id] == nil }
   }
 
-  /// Of each node that answered, how many partitions' data differ from what others have of the same revision: from what
-  /// most have, or, where no more have one than another, from any.
-  private var differences: [String: Int] {
-    var counts: [String: [String: Int]] = [:]
-    for answer in answers.values {
-      for (revision, sum) in answer.data { counts[revision, default: [:]][sum, default: 0] += 1 }
-    }
-    return answers.mapValues { answer in
-      answer.data.count { revision, sum in
-        let others = counts[revision]!
-        return others.count > 1 && others.contains { $0.key != sum && $0.value >= others[sum]! }
-      }
-    }
+  /// A member's checksum or, while any node's data keeps changing, the result of the comparison.
+  private func checksum(of member: ClusterReport.Member) -> String? {
+    guard let answer = answers[member.id] else { return nil }
+    let isChanging = answers.values.contains { $0.checksum == nil }
+    return (isChanging ? comparison.verdict(on: answer) : nil) ?? answer.checksum.map { String($0.prefix(12)) }
   }
 
   /// The lines of the table.
@@ -215,7 +215,7 @@ struct ClusterTable {
       "cluster \(report.clusterName)\(cluster), \(leader), epoch \(report.epoch), \(quorum), level \(report.level)", "",
     ]
     var rows = [["NAME", "ID", "PARTITIONS", "REPLICAS", "COMMITS", "CHECKSUM", "STATE", "VERSION"]]
-    let differences = differences
+    let differences = comparison.differing.mapValues(\.count)
     for member in report.members {
       let answer = answers[member.id]
       let stalled = answer?.stalledCopies ?? 0
@@ -223,7 +223,7 @@ struct ClusterTable {
       let absence = failures[member.id]?.isRefused == true ? "refuses the token" : "doesn't answer"
       rows.append([
         member.name, String(member.id.prefix(8)), "\(member.partitions)", "\(member.replicas)",
-        answer.map { "\($0.commits)" } ?? "-", answer?.checksum.map { String($0.prefix(12)) } ?? "-",
+        answer.map { "\($0.commits)" } ?? "-", checksum(of: member) ?? "-",
         ([member.state] + (member.role == "goose" ? ["goose"] : [])
           + (member.status == "Healthy" ? [] : [member.status.lowercased()])
           + (answer == nil ? [absence] : [])
@@ -249,7 +249,7 @@ struct ClusterTable {
     let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max()! }
     for (index, row) in rows.enumerated() {
       var cells = zip(row, widths).map { $0 + String(repeating: " ", count: $1 - $0.count) }
-      if isColoured, index > 0, answers[report.members[index - 1].id]?.checksum != nil {
+      if isColoured, index > 0, checksum(of: report.members[index - 1]) != nil {
         let isAgreed = differences[report.members[index - 1].id, default: 0] == 0
         cells[5] = "\u{1B}[\(isAgreed ? 32 : 31)m\(cells[5])\u{1B}[0m"
       }

@@ -10,7 +10,8 @@ struct List: ClientCommand {
     discussion: """
       PARTITIONS is the number of partitions that a node owns, REPLICAS the number that it stores, and COMMITS the \
       number of writes in its logs. CHECKSUM is green if the node's data matches the other replicas at the same \
-      revision, and red if it differs.
+      revision, and red if it differs. While writes continue, it shows the result and the share of partitions that \
+      were compared, as in match(98%).
       """,
     aliases: ["list"])
   @Argument(help: ArgumentHelp("Same as --node.", valueName: "node")) var address: String?
@@ -39,10 +40,10 @@ struct List: ClientCommand {
   private func printOnce(_ address: String) throws {
     let isColoured = isatty(1) == 1 && getenv("NO_COLOR") == nil
     var table = try ClusterTable(asking: address)
-    // Nodes compute their checksums only after the first request.
-    for _ in 0..<10 where !table.isComplete {
-      usleep(100_000)
-      table = try ClusterTable(asking: address)
+    // Nodes compute their checksums only after the first request. Under writes, a round takes about a second.
+    for attempt in 0..<10 where !table.isComplete {
+      usleep(attempt < 3 ? 100_000 : 300_000)
+      table = try ClusterTable(asking: address, after: table)
     }
     try StandardOutput.write(table.lines(isColoured: isColoured).map { $0 + "\n" }.joined())
   }

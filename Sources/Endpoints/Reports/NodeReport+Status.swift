@@ -75,7 +75,7 @@ extension NodeReport {
   }
 
   /// The body of `/v1/cluster`, given the sums over all cores.
-  func clusterText(_ metrics: CoreMetrics, _ digests: DigestTable, showsData: Bool) -> [UInt8] {
+  func clusterText(_ metrics: CoreMetrics, _ digests: DigestTable, recent: DigestTable?, showsData: Bool) -> [UInt8] {
     var json = JSONWriter()
     json.object {
       appendNode(to: &$0)
@@ -87,6 +87,7 @@ extension NodeReport {
       $0.add("commits", metrics[.commits])
       $0.add("keys", metrics[.keys])
       $0.add("topology", view?.topology.map { String($0.checksum, radix: 16) })
+      recent?.appendChecksums("recent_data", to: &$0)
       digests.append(to: &$0, showsAll: showsData)
       appendMembers(to: &$0)
       appendPartitions(to: &$0)

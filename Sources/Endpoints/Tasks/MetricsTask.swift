@@ -23,15 +23,22 @@ final class MetricsTask: HTTPTask, RequestTask {
 
   func start(_ context: inout some TaskHost) {
     let cores = context.responsiveCores
-    missing = cores.count
+    var queries = [CoreQuery(kind: .metrics(withDigests: page != .metrics))]
+    if page == .cluster(showsData: true) {
+      queries.append(CoreQuery(kind: .sweep))
+      sum.recent = DigestTable()
+    }
+    missing = cores.count * queries.count
     for core in cores {
-      let sample = context.ask(core, CoreQuery(kind: .metrics(withDigests: page != .metrics))) { target(&$0) }
-      if let sample { receive(sample, element: 0, &context) }
+      for (element, query) in queries.enumerated() {
+        let sample = context.ask(core, query) { target(element: element, &$0) }
+        if let sample { receive(sample, element: element, &context) }
+      }
     }
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
-    sum.add(result.value.bytes)
+    if element == 0 { sum.add(result.value.bytes) } else { sum.recent?.add(result.value.bytes) }
     missing -= 1
     guard missing == 0 else { return }
     switch page {
@@ -49,6 +56,8 @@ struct MetricsSum {
   private var metrics = CoreMetrics()
   private var digests: DigestTable?
   private(set) var maps = MapMetrics()
+  /// The checksums of the cores' sweeps, if they were requested.
+  var recent: DigestTable?
 
   /// - Parameter withDigests: whether the samples include digests, which `clusterText` requires.
   init(withDigests: Bool) { digests = withDigests ? DigestTable() : nil }
@@ -67,6 +76,6 @@ struct MetricsSum {
   /// The body of `/v1/cluster`.
   func clusterText(_ report: NodeReport, showsData: Bool) -> [UInt8] {
     guard let digests else { preconditionFailure("the samples have no digests") }
-    return report.clusterText(metrics, digests, showsData: showsData)
+    return report.clusterText(metrics, digests, recent: recent, showsData: showsData)
   }
 }

@@ -149,9 +149,9 @@ package struct Core: ~Copyable {
 
   /// When the core wants a turn even if nothing happens: monotonic nanoseconds, `.max` for never.
   package var deadline: UInt64 {
-    if shard.turn.hasMaintenance || samples.digests.part != nil { return 0 }
+    if shard.turn.hasMaintenance { return 0 }
     var next = min(connections.deadline, tasks.deadline, operations.deadline(now: monotonic))
-    next = min(next, shard.usage.deadline)
+    next = min(next, min(shard.usage.deadline, samples.deadline))
     if tasks.areInUse { next = min(next, endpoints.deadline) }
     next = min(
       next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.waitDeadline, shutdown.deadline)

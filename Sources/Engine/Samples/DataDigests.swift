@@ -128,7 +128,13 @@ package struct DigestTable {
     }
     json.add("checksum", isKnown ? String(sum, radix: 16) : nil)
     guard showsAll else { return }
-    json.object("data") {
+    json.add("data_partitions", (0..<partitionCount).count { self[$0, .offset] > 0 })
+    appendChecksums("data", to: &json)
+  }
+
+  /// Appends an object with the known checksums, keyed by revision.
+  package func appendChecksums(_ name: String, to json: inout JSONWriter) {
+    json.object(name) {
       for partition in 0..<partitionCount where self[partition, .offset] > 0 && self[partition, .isKnown] == 1 {
         $0.add(
           "\(partition)-\(self[partition, .epoch])-\(self[partition, .offset])",

@@ -110,7 +110,7 @@ extension Core {
   /// What resources go on with once per turn.
   mutating func turnResources() {
     turnTasks()
-    if samples.digests.part != nil { samples.digests.advance(&shard) }
+    if monotonic >= samples.deadline { samples.advance(&shard, slot: replicator.ownSlot) }
     if monotonic >= keyspace.nextHoldReview { keyspace.releaseRemovals(&shard) }
     if shard.store.hasLogs, keyspace.nextTrim == .max { keyspace.nextTrim = monotonic + 1_000_000_000 }
     if monotonic >= keyspace.nextTrim { keyspace.trimLogs(&shard) }

@@ -33,6 +33,7 @@ extension Core {
       if query.map.withUnsafeBytes({ keyspace.maps.set($0, settings) }) { resetFeed() }
       keyspace.maps.applyPolicies(to: &shard.store)
     case .metrics(let withDigests): bytes = sampleMetrics(withDigests: withDigests)
+    case .sweep: bytes = samples.sweep.sample(shard).bytes
     case .lost(let limit):
       query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
     case .list(let slice): return list(slice, query)
@@ -42,6 +43,7 @@ extension Core {
       requests.templates.removeAll()
       requests.appends.removeAll()
     }
+    samples.deadline = 0
     return OperationResult(value: shard.turn.scratch.copy(bytes))
   }
 
