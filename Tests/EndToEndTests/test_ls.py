@@ -3,12 +3,14 @@
 import json
 import os
 import pty
+import re
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
+import streams
 from node import BINARY, run_kvd, until
 
 HOSTS = 5
@@ -72,6 +74,28 @@ class TestListing:
         assert "can't fail over safely" in listed.stdout
 
 
+def test_copies_are_compared_while_writes_continue(io):
+    with streams.nodes(io, 3) as (cluster, _):
+        node = cluster[0]
+        bench = [BINARY, "bench", "--url", node.url, "--workload", "put", "--rate", "500", "--duration", "100s"]
+
+        def coverage():
+            text = run_kvd("ls", node.url).stdout
+            assert "differ" not in text
+            return [int(percent) > 50 for percent in re.findall(r"match\((\d+)%\)", text)]
+
+        def shares_old_revisions():
+            views = [node.call("GET", "/v1/cluster?data").json() for node in cluster]
+            return set.intersection(*(set(view["recent_data"].items() - view["data"].items()) for view in views))
+
+        with subprocess.Popen(bench, stdout=subprocess.DEVNULL) as load:
+            try:
+                until(lambda: coverage() == [True] * 3, "most partitions are compared", 40)
+                until(shares_old_revisions, "partitions that have changed since are comparable", 20, every=0.2)
+            finally:
+                load.kill()
+
+
 class Impostor(ThreadingHTTPServer):
     """Says of a cluster whatever it is told to."""
 
@@ -97,7 +121,8 @@ class Impostor(ThreadingHTTPServer):
 
 
 @pytest.mark.parametrize("planted", [False, True])
-def test_ls_shows_whose_data_differs(planted):
+@pytest.mark.parametrize("is_changing", [False, True])
+def test_ls_shows_whose_data_differs(planted, is_changing):
     servers = [Impostor() for _ in range(3)]
     try:
         members = [{"name": f"n{number}", "id": f"{number:032x}", "http": "127.0.0.1:%d" % server.server_port,
@@ -112,6 +137,8 @@ def test_ls_shows_whose_data_differs(planted):
                 "node": {"name": f"n{number}", "id": f"{number:032x}"}, "leader": "n0", "epoch": 1, "quorum": True,
                 "cluster": {"name": "kvd", "id": "0" * 32}, "commits": 14, "checksum": f"{number}f", "data": data,
                 "members": members, "warnings": []}
+            if is_changing:
+                server.report |= {"checksum": None, "data": {}, "recent_data": data, "data_partitions": 2}
         terminal, other = pty.openpty()
         result = subprocess.run([BINARY, "ls", "--once", members[0]["http"]], stdout=other, timeout=20,
                                 env={name: value for name, value in os.environ.items() if name != "NO_COLOR"})
@@ -122,6 +149,8 @@ def test_ls_shows_whose_data_differs(planted):
         assert ["\x1b[31m" in row for row in rows] == [False, False, planted]
         assert ["\x1b[32m" in row for row in rows] == [True, True, not planted]
         assert ["1 partitions differ" in row for row in rows] == [False, False, planted]
+        if is_changing:
+            assert "match(100%)" in rows[0] and ("differs" if planted else "match(50%)") in rows[2]
     finally:
         for server in servers:
             server.shutdown()
