@@ -1520,6 +1520,16 @@ paths:
                       the revision of its last record. Nodes at the same revision should have the same checksum.
                     additionalProperties:
                       type: string
+                  recent_data:
+                    type: object
+                    description: |
+                      With `data`: checksums of recent revisions. For about a second after such a request, nodes compute
+                      them at the same instants, so that they can be compared while writes continue.
+                    additionalProperties:
+                      type: string
+                  data_partitions:
+                    type: integer
+                    description: With `data`, the number of local partitions that have been written to.
                   members:
                     type: array
                     items:
@@ -1640,6 +1650,72 @@ paths:
                       version 0.3.0 or later.
                     items:
                       type: string
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+  /v1/top:
+    get:
+      operationId: getTop
+      tags: [node]
+      summary: Get the cluster's hot keys, largest keys, slow and failed requests, and clients
+      description: A token that is limited to some maps sees only those, and no list of clients.
+      parameters:
+        - name: limit
+          in: query
+          description: The most rows of each list.
+          schema: {type: integer, minimum: 1, maximum: 100, default: 10}
+      responses:
+        '200':
+          description: The activity of the members that replied.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Top'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+  /v1/log-level:
+    get:
+      operationId: getLogLevel
+      tags: [node]
+      summary: Get this node's log level
+      responses:
+        '200':
+          description: The current level.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeLogLevel'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+    post:
+      operationId: setLogLevel
+      tags: [node]
+      summary: Change this node's log level until it restarts
+      description: Requires the role admin for all maps.
+      parameters:
+        - name: level
+          in: query
+          required: true
+          schema:
+            $ref: '#/components/schemas/LogLevel'
+      responses:
+        '200':
+          description: The new level is in effect.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/NodeLogLevel'
         '400':
           $ref: '#/components/responses/BadRequest'
         '401':
@@ -2164,6 +2240,100 @@ components:
         type: string
         pattern: '^[0-9]+ms$'
   schemas:
+    LogLevel:
+      type: string
+      enum: [trace, debug, info, notice, warning, error, critical]
+    NodeLogLevel:
+      type: object
+      required: [node, level]
+      properties:
+        node: {type: string}
+        level: {$ref: '#/components/schemas/LogLevel'}
+    Top:
+      allOf:
+        - $ref: '#/components/schemas/TopTotals'
+        - type: object
+          required: [time, window_seconds, nodes, missing, hot_keys, maps, largest_keys, scanning, slow_requests,
+                     failed_requests, clients]
+          properties:
+            time: {type: integer, description: Milliseconds since 1970.}
+            window_seconds: {type: integer, description: The period that all counts of requests cover.}
+            nodes:
+              type: array
+              items:
+                allOf:
+                  - $ref: '#/components/schemas/TopTotals'
+                  - {type: object, required: [name], properties: {name: {type: string}}}
+            missing:
+              type: array
+              description: The members that didn't reply; all others until every node runs version 0.4.0 or later.
+              items: {type: string}
+            hot_keys: {type: array, items: {$ref: '#/components/schemas/TopTraffic'}}
+            maps: {type: array, items: {$ref: '#/components/schemas/TopTraffic'}}
+            largest_keys:
+              type: array
+              items:
+                allOf:
+                  - $ref: '#/components/schemas/TopTarget'
+                  - {type: object, required: [bytes], properties: {bytes: {type: integer}}}
+            scanning: {type: boolean, description: Whether `largest_keys` may still lack values below 32 KiB.}
+            slow_requests: {type: array, items: {$ref: '#/components/schemas/TopRequest'}}
+            failed_requests: {type: array, items: {$ref: '#/components/schemas/TopRequest'}}
+            clients: {type: array, items: {$ref: '#/components/schemas/TopClient'}}
+    TopTotals:
+      type: object
+      required: [requests, slow, failed, connections]
+      properties:
+        requests: {type: integer, description: Estimated operations on the maps and logs that the token covers.}
+        slow: {type: integer}
+        failed: {type: integer}
+        connections: {type: integer}
+    TopTarget:
+      type: object
+      description: A key, a map or a log. All fields are absent if the target is unknown.
+      properties:
+        map: {type: string}
+        log: {type: string}
+        key: {type: string}
+        truncated: {type: boolean, description: The key is longer than the 200 bytes shown.}
+    TopTraffic:
+      allOf:
+        - $ref: '#/components/schemas/TopTarget'
+        - type: object
+          required: [reads, writes, written_bytes, top_client]
+          properties:
+            reads: {type: integer}
+            writes: {type: integer}
+            written_bytes: {type: integer}
+            top_client: {type: [string, 'null'], description: The host that sent the most to any one core.}
+    TopRequest:
+      allOf:
+        - $ref: '#/components/schemas/TopTarget'
+        - type: object
+          required: [time, node, client, route, duration_ms]
+          properties:
+            time: {type: integer, description: 'When it ended, in milliseconds since 1970.'}
+            node: {type: string}
+            client: {type: [string, 'null']}
+            route: {type: string, description: As in the label of `kvd_requests_total`.}
+            status: {type: integer}
+            duration_ms: {type: integer}
+            waited_for: {type: string, enum: [client, node, owner, failover, replicas, worker]}
+            error: {type: string}
+    TopClient:
+      type: object
+      required: [node, address, protocol, state, stalled_ms, age_ms, idle_ms, requests, pending, unsent_bytes]
+      properties:
+        node: {type: string}
+        address: {type: [string, 'null']}
+        protocol: {type: string, enum: [http, binary]}
+        state: {type: string, enum: [idle, active, waiting, streaming, reading, sending]}
+        stalled_ms: {type: integer, description: How long the node has waited for it in the last two states.}
+        age_ms: {type: integer}
+        idle_ms: {type: integer}
+        requests: {type: integer}
+        pending: {type: integer, description: Requests that have no response yet.}
+        unsent_bytes: {type: integer}
     JSONObject:
       type: object
       additionalProperties: true

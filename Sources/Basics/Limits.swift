@@ -52,6 +52,23 @@ package struct Limits: Sendable, Equatable {
   /// smallest mailbox.
   package static var summaryEntries: Int { 1000 }
   package static var summaryBytes: Int { 60 << 10 }
+  /// Seconds over which `/v1/top` counts requests, and the most rows of each of its lists.
+  package static var activitySeconds: Int { 10 }
+  package static var activityRows: Int { 100 }
+  /// Requests that a core samples per second: a key with 5 % of the traffic gets six of them.
+  package static var samplesPerSecond: Int { 128 }
+  /// Samples that a core keeps, and the bytes of their keys: enough for `activitySeconds`, in 256 KiB.
+  package static var keptSamples: Int { 2048 }
+  package static var sampledKeyBytes: Int { 128 << 10 }
+  /// Bytes of a key that `/v1/top` shows: more than fit on a line.
+  package static var shownKey: Int { 200 }
+  /// Slow requests, and failed ones, that a core records per second and keeps, and for how long they are shown: until
+  /// somebody has responded to an alert.
+  package static var eventsPerSecond: Int { 8 }
+  package static var keptEvents: Int { 128 }
+  package static var eventSeconds: UInt64 { 3600 }
+  /// Sets of maps for which a core remembers the largest keys: one for each kind of token that is watching.
+  package static var largestKeySearches: Int { 8 }
   /// Dead members that `/health` names after their removal, and for how long: longer than most checks are apart.
   package static var removedMembers: Int { 64 }
   package static var removedMemberSeconds: UInt64 { 600 }
@@ -92,6 +109,8 @@ package struct Limits: Sendable, Equatable {
   /// How long an answer waits for other nodes when the request names no timeout (504 then): longer than a failover
   /// takes, shorter than most clients wait.
   package var writeTimeout = 5_000
+  /// From when `/v1/top` lists a request or client as slow: well above a round trip between zones.
+  package var slowRequest = 100
 
   /// From dialing another node to its WELCOME.
   package var linkGreeting = 1_000
@@ -235,6 +254,7 @@ extension Limits {
     Limit("jobBytes", \.jobBytes, 1 << 20...1 << 40),
     Limit("jobTimeout", \.jobTimeout, 100...86_400_000),
     Limit("writeTimeout", \.writeTimeout, 1...86_400_000),
+    Limit("slowRequest", \.slowRequest, 1...86_400_000),
     Limit("linkBytes", \.linkBytes, 1 << 16...1 << 30),
     Limit("linkChunk", \.linkChunk, 1 << 10...512 << 10),  // at most one send
     Limit("linkGreeting", \.linkGreeting, 10...60_000),

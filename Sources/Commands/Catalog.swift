@@ -35,22 +35,23 @@ struct CatalogOptions: ParsableArguments {
         return page["next"]?.plainText.map { "&after=" + URLText.encode($0, inQuery: true) }
       }
     }
-    if !json { try StandardOutput.show(Array(CatalogOptions.table(rows).utf8)) }
+    if !json { try StandardOutput.show(Array(alignColumns(rows).map { $0 + "\n" }.joined().utf8)) }
     for warning in warnings { printNotice("warning: \(warning)") }
   }
+}
 
-  private static func table(_ rows: [[String]]) -> String {
-    let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
-    return rows.map { row in
-      let padded = zip(row.dropLast(), widths).map { $0 + String(repeating: " ", count: $1 - $0.count + 2) }
-      return padded.joined() + row[row.count - 1] + "\n"
-    }.joined()
+/// Returns the lines of a table. A cell that exceeds `widest` only shifts its own row.
+func alignColumns(_ rows: [[String]], widest: Int = .max) -> [String] {
+  let widths = rows[0].indices.map { column in rows.map { $0[column].count }.filter { $0 <= widest }.max() ?? 0 }
+  return rows.map { row in
+    let padded = zip(row.dropLast(), widths).map { $0 + String(repeating: " ", count: max(0, $1 - $0.count) + 2) }
+    return padded.joined() + row[row.count - 1]
   }
 }
 
 /// `kvd maps`: lists the maps of a cluster.
 struct Maps: ClientCommand {
-  static let configuration = CommandConfiguration(abstract: "List maps with their sizes and settings.")
+  static let configuration = CommandConfiguration(abstract: "List maps with their key counts and settings.")
   @OptionGroup var options: CatalogOptions
 
   var json: Bool { options.json }

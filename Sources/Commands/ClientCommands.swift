@@ -9,7 +9,7 @@ package enum ClientCommands {
     [
       DemoCommand.self, Get.self, Set.self, Increment.self, Delete.self, Keys.self, Maps.self, MapCommand.self,
       Watch.self, Logs.self, LogCommands.self, ExportCommand.self, ImportCommand.self, SnapshotCommand.self,
-      RestoreCommand.self, List.self, health, LogLevelCommand.self, Recover.self, Bench.self,
+      RestoreCommand.self, List.self, TopCommand.self, health, LogLevelCommand.self, Recover.self, Bench.self,
     ]
   }
 }

@@ -28,10 +28,15 @@ extension EndpointState: EndpointService {
     task.start(&core)
   }
 
-  func serveSettings(
+  func startTask(
     _ operation: UnsafePointer<Operation>, _ core: inout Core, _ target: (inout Core) -> ReplyTarget
   ) -> OperationResult? {
-    MapSettingsTask.serve(operation, &core, target)
+    guard operation.pointee.kind == .summarize else { return MapSettingsTask.serve(operation, &core, target) }
+    guard let request = try? SummaryRequest(decoding: operation.pointee.body) else {
+      return OperationResult(.badSummary)
+    }
+    NodeActivityTask(request, node: core.cluster.node, replyTo: target(&core)).start(&core)
+    return nil
   }
 
   func readLog(_ request: LogRequest, position: UInt64?, _ core: inout Core) throws(Problem) {

@@ -7,7 +7,7 @@ extension Endpoint {
   /// Every resource of the API beside keys and maps.
   static let table = EndpointTable([
     .status, .live, .ready, .health, .metrics, .batch, .cluster, .ring, .lost, .recover, .watch, .session,
-    .snapshot, .maps, .logs, .usage, .logLevel,
+    .snapshot, .maps, .logs, .usage, .logLevel, .top,
   ])
 }
 
@@ -36,6 +36,10 @@ extension Endpoint {
     try UsageTask(request, &core).start(&core)
   }
 
+  fileprivate static let top = Endpoint(path: "v1/top", route: .status) { (core, request) throws(Problem) in
+    try TopTask(request, &core).start(&core)
+  }
+
   fileprivate static let logLevel = Endpoint(path: "v1/log-level", route: .status, takesBoth: true) {
     (core, request) throws(Problem) in
     try LogLevelTask(request, &core).start(&core)
@@ -45,6 +49,10 @@ extension Endpoint {
     path: "v1/batch", route: .batch, takesPost: true, concernsKeys: true, bodyLimit: { $0.batchBody },
     serve: { (core, request) throws(Problem) in
       let batch = try BatchRequest(request, &core)
+      core.shard.sample(batch.items.count) { index in
+        guard batch.items[index].problem == nil else { return nil }
+        return withUnsafePointer(to: batch.items[index].operation) { SampledRequest($0, on: request.entry.connection) }
+      }
       BatchTask(request.entry, batch).start(&core)
     })
 

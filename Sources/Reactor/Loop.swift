@@ -226,7 +226,10 @@ package struct Loop: ~Copyable {
   }
 
   /// The other end's address, nil if the connection is broken. A system call: for logs.
-  package func peerAddress(_ socket: SocketID) -> SocketAddress? { remoteAddress(of: open(socket).pointee.descriptor) }
+  package func peerAddress(_ socket: SocketID) -> SocketAddress? {
+    guard let slot = find(socket), !slot.pointee.flags.contains(.closing) else { return nil }
+    return remoteAddress(of: slot.pointee.descriptor)
+  }
 
   /// Sockets held now, those that are being closed included.
   package var socketCount: Int {

@@ -113,6 +113,12 @@ extension SocketAddress {
   init(_ address: PeerAddress) { self.init(high: address.high, low: address.low, port: address.port) }
 }
 
+extension Loop {
+  /// The address of a connection's client; `.none` if it is already gone. A system call.
+  @inline(never)
+  func clientAddress(_ socket: SocketID) -> PeerAddress { peerAddress(socket).map { PeerAddress($0) } ?? .none }
+}
+
 extension PeerAddress {
   /// The kernel's address as nodes tell it each other.
   init(_ address: SocketAddress) {

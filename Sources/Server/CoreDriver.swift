@@ -198,8 +198,9 @@ struct CoreDriver: ~Copyable {
     case .accepted:
       listenerDrain.noteAccepted()
       let (isPeer, isExcess) = (event.pointee.tag == Self.peerTag, isBeyondLimit())
-      if tls.isEnabled, tls.accept(socket, isPeerPort: isPeer, isBeyondLimit: isExcess) { return }
-      core.opened(id, isPeer: isPeer, isBeyondLimit: isExcess)
+      let address = loop.clientAddress(socket)
+      if tls.isEnabled, tls.accept(socket, isPeerPort: isPeer, isBeyondLimit: isExcess, from: address) { return }
+      core.opened(id, isPeer: isPeer, isBeyondLimit: isExcess, from: address)
     case .ended: core.ended(id)
     case .failed: core.failed(id)
     case .closed:

@@ -58,6 +58,8 @@ package enum Feature: CaseIterable, Sendable {
   case readReports
   /// Eviction and quotas per map: fields of a map's settings.
   case mapMemory
+  /// Nodes report their activity for `/v1/top`: a subject of summaries.
+  case activity
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -67,8 +69,8 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
-    case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory: 3
     case .overdrafts, .readReports, .mapMemory: 3
+    case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     }
   }
 }

@@ -135,6 +135,9 @@ def use_node(api):
     assert api("get_liveness", 200).parsed == api("get_readiness", 200).parsed == "ok\n"
     assert api("get_cluster", 200).parsed.members[0].name == api("get_usage", 200).parsed.nodes[0].name == name
     assert api("get_ring", 200, key="k").parsed.owner == api("get_ring", 200).parsed.nodes[0].name == name
+    assert api("get_top", 200).parsed.largest_keys[0].key
+    level = api("get_log_level", 200).parsed.level
+    assert api("set_log_level", 200, level=level).parsed.level == "info"
     assert api("list_lost_writes", 200).parsed.lost == []
     assert "kvd_keys" in api("get_metrics", 200).parsed
     assert api("recover", 409, data=True).parsed.status == 409

@@ -83,6 +83,8 @@ REQUESTS = [
     ("GET", "/v1/nothing", None, "read"), ("GET", "/v1/snapshot", None, "read"),
     ("POST", "/v1/snapshot", b"", "write"),
     ("GET", "/v1/maps", None, "read"), ("GET", "/v1/logs", None, "read"), ("GET", "/v1/usage", None, "read"),
+    ("GET", "/v1/top", None, "read"), ("GET", "/v1/log-level", None, "read"),
+    ("POST", "/v1/log-level?level=none", b"", "admin"),
 ]
 ROLES = {"read": READER, "write": WRITER, "admin": ADMIN}
 

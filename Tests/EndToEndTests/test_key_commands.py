@@ -53,7 +53,7 @@ class TestSelectingANode:
         commands = [
             ["set", space, "1"], ["get", space], ["incr", space], ["keys"], ["del", space], ["map", space], ["ls"],
             ["log", "append", space, "m"], ["log", "tail", space, "--once"], ["snapshot", file], ["restore", file],
-            ["recover"], ["health"], ["bench", "-r", "10", "-l", "1"]]
+            ["recover"], ["health"], ["top"], ["log-level"], ["bench", "-r", "10", "-l", "1"]]
         # The invalid variables would fail any command that used them.
         for option, variables in ((["--node", address], {"KVD_NODE": "no node", "KVD_HTTP": "no node"}),
                                   ([], {"KVD_NODE": address, "KVD_HTTP": "no node"})):

@@ -78,6 +78,7 @@ private struct FakeContext: TaskContext, ~Copyable {
   }
   mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) { connections.markDirty(connection) }
   mutating func flushFirst(_ id: ConnectionID) { connections.flushFirst(id) }
+  mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64) {}
   mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
   mutating func reserveResponse(bytes: Int) { connections.budget.reserved += bytes }
   var collectedBytes: Int {

@@ -51,7 +51,7 @@ let permittedImports: [String: Set<String>] = [
 /// The folders of the engine, in their order, with the members of `Core` that hold their state. A file names only types
 /// and state of its own folder and of those before it.
 let engineFolders: [(name: String, state: [String])] = [
-  ("Access", []), ("Store", []), ("Cluster", []), ("Replication", []),
+  ("Access", []), ("Store", []), ("Cluster", []), ("Replication", []), ("Activity", []),
   ("Shard", ["shard"]), ("Connections", ["connections"]), ("Keyspace", ["keyspace"]), ("Replicator", ["replicator"]),
   ("Operations", ["operations"]), ("HTTP", ["requests", "responses"]), ("Frames", ["frames", "links", "replies"]),
   ("Samples", ["samples"]), ("Tasks", ["endpoints", "tasks"]), ("Core", []),

@@ -81,6 +81,7 @@ final class BatchTask: HTTPTask, RequestTask {
     if isAtomic {
       return result.status.isError ? finish(SavedFailure(result), &context) : finish([UInt8](result.value), &context)
     }
+    if result.status.isServerError { context.recordFailure(result, inBatchOf: connection, since: entry.started) }
     guard let response = results.collect(result, at: index, &context) else { return }
     context.reserveResponse(bytes: -reserved)
     finish(response, &context)

@@ -9,6 +9,8 @@ class HTTPTask {
   final let entry: BatchEntry
   final let connection: ConnectionID
   fileprivate final var gap: ReplyTarget?
+  /// What its last slow operation waited for.
+  fileprivate final var delay = Delay.none
 
   init(_ entry: BatchEntry) {
     self.entry = entry
@@ -60,10 +62,18 @@ extension RequestTask where Self: HTTPTask {
 
   func didReceiveElement(_ context: inout some TaskHost) { context.findConnection(connection)?.pointee.elements -= 1 }
 
+  func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
+    if result.delay != .none { delay = result.delay }
+    receive(result, element: element, &context)
+    context.release(pin, of: result.value)
+  }
+
   /// Responds, and ends the task.
   func finish(_ result: OperationResult, pin: Pin = .none, _ context: inout some TaskHost) {
     guard let gap else { return context.respond(entry, result, pin: pin) }
     context.unregister(id)
+    var result = result
+    if result.delay == .none { result.delay = delay }
     context.finish(gap, result, pin: pin)
   }
 

@@ -78,6 +78,9 @@ package struct Connection {
   var lent: UnsafeMutableRawPointer?
   /// That staged value, if it was given up meanwhile.
   var orphan: UnsafeMutablePointer<StagedValue>?
+  /// When it was accepted (monotonic milliseconds), and from where.
+  var openedAt: UInt64
+  var address = PeerAddress.none
 
   /// The state of the frame protocol; nil for HTTP.
   @inline(__always) var peer: UnsafeMutablePointer<PeerState>? {
@@ -110,6 +113,7 @@ package struct Connection {
     state = .open
     activity = now
     phaseStart = now
+    openedAt = now
   }
 }
 

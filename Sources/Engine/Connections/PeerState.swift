@@ -59,6 +59,7 @@ struct PeerState {
   var sentAck: UInt64 = 0
   var isAckDue = false
   var pending = PendingRequests()
+  var tracked = TrackedOperation()
   /// Why the connection ends, while answers of other cores are still to come.
   var farewell: CloseReason?
   /// The value that is being received behind its frame.

@@ -1,13 +1,16 @@
 import Basics
+import Wire
 
 // What happens to connections, as the reactor tells it, and what is asked of it.
 extension Core {
   /// A connection was accepted, on the `--peer` port or on that for HTTP. One beyond the node's limit is told so and
   /// closed, unless the node has opened it itself.
   package mutating func opened(
-    _ id: ConnectionID, isPeer: Bool = false, isBeyondLimit: Bool = false, isInternal: Bool = false
+    _ id: ConnectionID, isPeer: Bool = false, isBeyondLimit: Bool = false, isInternal: Bool = false,
+    from address: PeerAddress = .none
   ) {
     let connection = occupy(id)
+    connection.pointee.address = address
     if isPeer { becomePeer(connection) }
     if isShuttingDown, isPeer || !shutdown.servesNewClients {
       fail(connection, .goingDown, route: .other)

@@ -89,6 +89,8 @@ extension Core {
     case .plainReply:
       let reply = payload.assumingMemoryBound(to: PlainReply.self)
       guard let connection = connections.find(reply.pointee.connection) else { return }
+      let isReplicated = shard.isReplicated
+      shard.record(reply.pointee.slowResult(isReplicated: isReplicated), in: reply.pointee.gap, of: connection)
       PlainReply.fill(reply, connection, &connections, &responses.plainHead, &shard.metrics, now: shard.turn.monotonic)
       connections.unblock(connection, &shard)
     case .unpin: shard.store.unpin(payload.load(as: UInt32.self))

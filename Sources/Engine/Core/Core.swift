@@ -145,6 +145,7 @@ package struct Core: ~Copyable {
   /// Notes the latency of this turn's answers: monotonic nanoseconds after its sends were handed over.
   package mutating func turnEnded(monotonic end: UInt64) {
     shard.metrics.endTurn(nanoseconds: end &- monotonic)
+    if end >= monotonic &+ shard.activity.threshold { shard.recordSlowTurn(nanoseconds: end &- monotonic) }
   }
 
   /// When the core wants a turn even if nothing happens: monotonic nanoseconds, `.max` for never.

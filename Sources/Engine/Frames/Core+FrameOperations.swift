@@ -135,6 +135,9 @@ extension Core {
   mutating func runFrameBatch() {
     let count = frames.count
     frames.count = 0
+    shard.sample(count) { [batch = frames.operations, entries = frames.entries] in
+      SampledRequest(batch + $0, on: entries[$0].connection)
+    }
     endFetches(frames.fetches + count)
     if shard.isReplicated { replicator.fetchParts(frames.operations, frames.fetches, count, shard) }
     var ahead = count
@@ -222,8 +225,8 @@ extension Core {
     }
     let place = Destination(rawValue: Int(entry.pointee.core))
     let immediate =
-      operation.pointee.kind.concernsSettings
-      ? serveSettings(operation, entry)
+      Operation.needsTask(operation)
+      ? startTask(operation, entry)
       : submit(operation, at: place, over: connection) { $0.wait(operation, entry, connection) }
     guard var result = immediate else { return }
     if operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
@@ -244,6 +247,9 @@ extension Core {
       entry.pointee.id, isWrite: kind.isWrite, operationsBefore: entry.pointee.operationsBefore, now: monotonic)
     connection.pointee.output.gaps += 1
     let isLongPoll = operation.pointee.mayLongPoll && !kind.isWrite
+    if let peer = connection.pointee.peer, peer.pointee.tracked.request == 0, !peer.pointee.isNode, !isLongPoll {
+      peer.pointee.tracked.track(Operation.shownKey(operation), request: number, index: entry.pointee.index)
+    }
     return .frame(
       connection.pointee.id, request: number,
       FrameTarget(index: entry.pointee.index, answer: entry.pointee.answer, kind: kind, isLongPoll: isLongPoll))
@@ -255,6 +261,11 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ entry: UnsafePointer<FrameEntry>,
     _ operation: UnsafePointer<Operation>, _ result: OperationResult
   ) {
+    if result.status.isFailure {
+      shard.record(result, operation.pointee.kind.route, nanoseconds: 0, on: connection) {
+        RequestTarget(Operation.shownKey(operation))
+      }
+    }
     if entry.pointee.answer.wantsResult(result.status.rawValue) {
       replies.write(
         result, of: operation.pointee.kind, pin: .none, connection, id: entry.pointee.id,
@@ -272,6 +283,9 @@ extension Core {
     runBatch()
     shard.metrics.count(.badRequests)
     shard.metrics.answered(operation.pointee.kind.route, problem.status)
+    shard.record(OperationResult(problem), operation.pointee.kind.route, nanoseconds: 0, on: entry.connection) {
+      RequestTarget()
+    }
     if entry.answer != .none {
       replies.write(
         OperationResult(problem), of: operation.pointee.kind, pin: .none, entry.connection, id: entry.id,
@@ -320,6 +334,12 @@ extension Core {
     }
     let duration = element.isLongPoll ? 0 : monotonic &- request.started
     shard.metrics.answered(element.kind.route, result.status, nanoseconds: duration)
+    let isTracked = peer.pointee.tracked.finish(request: number, index: element.index)
+    if shard.activity.isNotable(result.status, nanoseconds: duration) {
+      shard.record(result, element.kind.route, nanoseconds: duration, on: connection, hasKey: isTracked) {
+        peer.pointee.tracked.target
+      }
+    }
     if element.answer.wantsResult(result.status.rawValue) && connection.pointee.state == .open {
       replies.write(
         result, of: element.kind, pin: pin, connection, id: request.id, index: Int(element.index),

@@ -10,6 +10,9 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ request: UnsafePointer<BatchEntry>, _ result: OperationResult,
     pin: Pin = .none
   ) {
+    if shard.activity.isNotable(result.status, nanoseconds: monotonic &- request.pointee.started) {
+      shard.record(result, of: request, in: requests)
+    }
     responses.respond(connection, request, result, pin: pin, &connections, &shard)
   }
 

@@ -216,6 +216,7 @@ extension Core {
     let connection = request.pointee.connection
     request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
     let gap = responses.openGap(connection, request, &connections, &shard)
+    gap.keep(operation.pointee.key)
     awaitMajority(status, revision, for: Requester(reply: .http(connection.pointee.id, gap: gap), core: index))
   }
 
@@ -229,6 +230,7 @@ extension Core {
     }
     guard let connection = connections.find(id) else { return }
     let started = gap.pending.pointee.started
+    shard.record(OperationResult(status: status).delayed(by: .concern), in: gap, of: connection)
     connection.pointee.output.close(gap)
     let count = responses.plainHead.writeStored(
       isNew: status == .created, revision: revision, to: gap.bytes + Int(gap.pointee.count))

@@ -74,6 +74,7 @@ extension Core {
       operation.pointee.takesFastPath && request.pointee.keepAlive && head.pointee.http11
       && head.pointee.method != .head
       && !shard.logsRequests && !operation.pointee.key.isCached && !connection.pointee.isShared
+      && (started == monotonic || monotonic &- started < shard.activity.threshold)
     if isPlain, core < 0, operation.pointee.kind == .put, !shard.isHere(operation.pointee.key.hash) {
       core = shard.relayingCore(of: operation)
     }
@@ -117,6 +118,9 @@ extension Core {
   mutating func runFullBatch() {
     let count = requests.count
     requests.count = 0
+    shard.sample(count) { [batch = requests.operations, entries = requests.entries] in
+      SampledRequest(batch + $0, on: entries[$0].connection)
+    }
     endFetches(requests.fetches + count)
     if shard.isReplicated { replicator.fetchParts(requests.operations, requests.fetches, count, shard) }
     var ahead = count
@@ -164,6 +168,7 @@ extension Core {
       operations.postponed.count == 0 || !hasItsShare(connection)
     {
       let gap = responses.openGap(connection, request, &connections, &shard)
+      if operation.pointee.kind == .put { gap.keep(operation.pointee.key) }
       if !shard.isReplicated || operation.pointee.kind == .get {
         connection.pointee.output.expectSoon(gap, now: monotonic)
       }
@@ -175,8 +180,9 @@ extension Core {
       return respond(connection, request, result)
     }
     let result = submit(operation, at: place, over: connection) { core in
-      ReplyTarget.http(
-        connection.pointee.id, gap: core.responses.openGap(connection, request, &core.connections, &core.shard))
+      let gap = core.responses.openGap(connection, request, &core.connections, &core.shard)
+      gap.keep(operation.pointee.key)
+      return ReplyTarget.http(connection.pointee.id, gap: gap)
     }
     if let result { respond(connection, request, result) }
   }

@@ -54,6 +54,7 @@ extension ResponseWriter {
     var result = given
     guard let connection = connections.find(id) else { return connections.release(pin, of: result.value, &shard) }
     let style = gap.pending.pointee
+    shard.record(given, in: gap, of: connection, isFailure: given.status.isFailure)
     connection.pointee.output.close(gap)
     if style.nameCount > 0, result.status == .created {
       // The response is about to overwrite the name.

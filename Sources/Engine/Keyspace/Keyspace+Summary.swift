@@ -18,6 +18,7 @@ extension Keyspace {
     switch request.subject {
     case .maps: addMaps(in: readable, request, to: &summary, shard)
     case .logs: addLogs(in: readable, request, to: &summary, &shard)
+    case .activity: return OperationResult(.ownerUnreachableRead)  // its link broke before it was sent
     case .usage:
       for figure in UsageFigure.allCases {
         summary.entries.append(Summary.Entry(name: Array(figure.rawValue.utf8), values: [figure.value(shard)]))

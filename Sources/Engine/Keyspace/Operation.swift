@@ -254,6 +254,8 @@ package struct OperationResult {
   package var form = Form.value
   /// Bytes that the value begins with which say where something was made, for `Location`.
   var locationCount: UInt8 = 0
+  /// What the operation waited for, if that took long.
+  package var delay = Delay.none
   /// Of a read: whether something newer may have been acknowledged.
   package var staleness = Staleness.none
   package var contentType = RecordContentType()

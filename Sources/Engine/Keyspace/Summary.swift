@@ -13,6 +13,8 @@ package struct SummaryRequest: Equatable {
     case logs
     /// One entry per `UsageFigure`.
     case usage
+    /// An `ActivityReport` of all cores, instead of a `Summary` of one.
+    case activity
   }
 
   /// What is summarized.
@@ -54,7 +56,7 @@ package struct SummaryRequest: Equatable {
 }
 
 extension SummaryRequest {
-  init(decoding bytes: UnsafeRawBufferPointer) throws(BeaconError) {
+  package init(decoding bytes: UnsafeRawBufferPointer) throws(BeaconError) {
     var reader = BeaconReader(bytes)
     guard let subject = Subject(rawValue: try reader.u8()) else { throw .malformed }
     self.init(subject: subject, prefixes: [])
@@ -62,6 +64,16 @@ extension SummaryRequest {
     limit = try reader.count16(atMost: Limits.summaryEntries)
     after = try reader.block()
     while reader.remaining > 0 { prefixes.append(try reader.block()) }
+  }
+}
+
+extension Operation {
+  /// Whether an operation of a frame involves all cores, so that a task serves it.
+  @inline(__always)
+  static func needsTask(_ operation: UnsafePointer<Operation>) -> Bool {
+    let kind = operation.pointee.kind
+    guard kind == .summarize else { return kind.concernsSettings }
+    return operation.pointee.body.first == SummaryRequest.Subject.activity.rawValue
   }
 }
 
@@ -207,7 +219,7 @@ extension BeaconReader {
 }
 
 extension Problem {
-  static var badSummary: Problem {
+  package static var badSummary: Problem {
     Problem(.invalid, "Only nodes can request summaries. Use GET /v1/maps, /v1/logs or /v1/usage.")
   }
 }

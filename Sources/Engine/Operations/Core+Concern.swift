@@ -259,7 +259,11 @@ extension Core {
 
   /// Gives an answer that waited, and frees what it kept.
   mutating func give(_ answer: PostponedOperation, _ result: OperationResult, pin: Pin = .none) {
-    deliver(answer.target, result, pin: pin)
+    if monotonic &- answer.since &* 1_000_000 >= shard.activity.threshold / 2 {
+      deliver(answer.target, result.delayed(by: answer.reason), pin: pin)
+    } else {
+      deliver(answer.target, result, pin: pin)
+    }
     free(answer)
   }
 
@@ -272,7 +276,9 @@ extension Core {
   mutating func deliver(_ target: Requester, _ result: OperationResult, pin: Pin = .none) {
     if target.core == index {
       finish(target.reply, result, pin: pin)
-    } else if target.isPlainPut, result.isPlainlyStored, pin.kind == .none, case .http(let id, let gap) = target.reply {
+    } else if target.isPlainPut, result.isPlainlyStored, result.delay == .none, pin.kind == .none,
+      case .http(let id, let gap) = target.reply
+    {
       PlainReply.post(stored: result.status, result.revision, for: id, gap, to: &shard.outboxes[target.core])
     } else {
       reply(to: target.core, target.reply, result, isShared: pin.kind == .shared)

@@ -75,6 +75,14 @@ struct PlainReply: BitwiseCopyable {
   private var isFound = false
   private var isNew = false
 
+  private var status: Status { isNew ? .created : .ok }
+
+  /// What `/v1/top` records if the reply is late.
+  func slowResult(isReplicated: Bool) -> OperationResult {
+    let result = OperationResult(status: status)
+    return isReplicated && !isFound ? result.delayed(by: .concern) : result
+  }
+
   /// Answers a GET with a record that `RecordView.hasPlainAnswer`.
   @inline(__always)
   static func post(
@@ -121,7 +129,7 @@ struct PlainReply: BitwiseCopyable {
     } else {
       at += head.writeStored(isNew: reply.pointee.isNew, revision: reply.pointee.revision, to: at)
     }
-    metrics.answered(pending.route, reply.pointee.isNew ? .created : .ok, nanoseconds: now &- pending.started)
+    metrics.answered(pending.route, reply.pointee.status, nanoseconds: now &- pending.started)
     connections.advance(connection, gap, at + count - gap.bytes)
   }
 }

@@ -50,6 +50,8 @@ struct PendingResponse {
   var isLongPoll: Bool
   /// Of an append: the length of the log's name, which follows.
   var nameCount: UInt8 = 0
+  /// Of other requests: the key, which follows if it was kept.
+  var key = CopiedKey()
 }
 
 extension UnsafeMutablePointer where Pointee == Chunk {

@@ -7,6 +7,7 @@ struct CoreSamples: ~Copyable {
   var stalledCores: [Int] = []
   var digests = DataDigests()
   var sweep = DigestSweep()
+  var largestKeys = LargestKeys()
   var commitCount = CommitCount()
   /// What the control plane sent and received, on the core that runs it.
   var datagrams = DatagramCounts()
@@ -18,6 +19,13 @@ struct CoreSamples: ~Copyable {
   mutating func advance(_ shard: inout Shard, slot: MemberSlot?) {
     if shard.monotonic >= sweep.deadline { sweep.advance(shard, slot: slot) }
     if digests.part != nil { digests.advance(&shard) }
-    deadline = digests.part != nil ? 0 : sweep.deadline
+    if largestKeys.isScanning { largestKeys.advance(shard) }
+    deadline = digests.part != nil || largestKeys.isScanning ? 0 : sweep.deadline
+  }
+
+  /// Returns this core's encoded `ActivityReport` for an encoded `SummaryRequest`.
+  mutating func activity(_ query: [UInt8], _ shard: borrowing Shard, _ connections: borrowing Connections) -> [UInt8] {
+    guard let request = query.withUnsafeBytes({ try? SummaryRequest(decoding: $0) }) else { return [] }
+    return ActivityReport(request, shard, connections, &largestKeys).encoded(rows: request.limit)
   }
 }

@@ -13,6 +13,7 @@ package struct Shard: ~Copyable {
   /// A read-only view of the `Replicator`'s state, by part. Nil while the node has never had other members.
   var replicas: UnsafePointer<PartitionReplication>?
   var metrics = Metrics()
+  var activity: Activity
   /// What the turn asks of the world, in order. The core's owner carries it out and empties it.
   package var effects = EffectBuffer()
   /// Mail for the other cores, by core.
@@ -36,6 +37,7 @@ package struct Shard: ~Copyable {
     outboxes = (0..<configuration.count).map { _ in Outbox() }
     cluster = ClusterState(node: UniqueID(high: configuration.nodeID.0, low: configuration.nodeID.1))
     logLevel = configuration.logLevel
+    activity = Activity(configuration.limits, seed: configuration.nodeID.1 &+ UInt64(configuration.index))
     turn = Turn(Chance(seed: configuration.nodeID.0 &+ UInt64(configuration.index)))
   }
 

@@ -7,20 +7,12 @@ extension Store {
   /// says. Starts at a tag and reads about `count` keys, which it subtracts. Returns the tag to continue from, nil at
   /// the table's end. What changes meanwhile may or may not be counted.
   package func addDigest(of id: PartitionID, from start: UInt64, count: inout Int, to sum: inout UInt64) -> UInt64? {
-    var slots = partition(id).pointee.table.slots(from: start)
-    var tag = start
-    while let word = slots.next() {
-      if count <= 0 && TableLayout.tag(of: word) != tag { return TableLayout.tag(of: word) }
-      tag = TableLayout.tag(of: word)
-      count -= 1
-      prefetchRecord(of: slots.lookahead)
-      let record = self.record(of: word)
+    visitRecords(of: id, from: start, count: &count) { record in
       // Only the owner stores cached values, so they would make equal copies differ.
-      if record.mapCount > 0, KeyRef.isCache(record.map) { continue }
+      if record.mapCount > 0, KeyRef.isCache(record.map) { return }
       // Spread over all bits, so that sums of many differ in all of them.
       sum &+= (UInt64(record.checksum) | 1 << 32) &* 0x9E37_79B9_7F4A_7C15
     }
-    return nil
   }
 
   /// Bytes of the values and keys that a partition has now.

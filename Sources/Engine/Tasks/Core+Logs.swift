@@ -15,6 +15,10 @@ extension Core {
       position = UInt64(number)
     }
     try request.head.pointee.refuseConditions()
+    shard.sample(1) { _ in
+      let bytes = request.entry.method.isWrite ? request.body.count : nil
+      return SampledRequest(.log(request.name), .log, writing: bytes, on: request.entry.connection)
+    }
     switch request.head.pointee.method {
     case .get, .head: try endpoints.readLog(request, position: position, &self)
     case .post where position == nil: try serveAppend(request)
@@ -162,6 +166,7 @@ extension Core {
     let body = UnsafeRawBufferPointer(start: bytes + template.pointee.count, count: template.pointee.bodyCount)
     let key = KeyRef.log(name, hash: template.pointee.hash)
     let entry = BatchEntry(append: connection, started: monotonic)
+    shard.sample(1) { _ in SampledRequest(key, .log, writing: body.count, on: connection) }
     guard !shard.isReplicated, shard.isHere(key.hash), shard.cluster.mayWrite(key.partition) else {
       var operation = Operation(.appendMessage, log: name, body: body)
       operation.contentType = RecordContentType(code: template.pointee.contentType)

@@ -77,6 +77,7 @@ extension Core {
         try serveWorker(name, head, bytes, body, entry)
       } else if isRead {
         entry.route = .list
+        shard.sample(1) { _ in SampledRequest(.wholeMap(name), .list, writing: nil, on: entry.connection) }
         try head.pointee.refuseConditions()
         try endpoints.listMap(name, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
       } else if head.pointee.method == .put {

@@ -87,6 +87,11 @@ extension Core: TaskContext {
   package mutating func flushFirst(_ id: ConnectionID) { connections.flushFirst(id) }
   /// Counts a response that a task has written itself.
   package mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
+  /// Lists a failed operation of a batch in `/v1/top`; the batch itself gets 200.
+  package mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64) {
+    guard let connection = connections.find(client) else { return }
+    shard.record(result, .batch, nanoseconds: monotonic &- start, on: connection, hasKey: false) { RequestTarget() }
+  }
   /// Bytes of responses that tasks of this core hold in memory.
   package var collectedBytes: Int {
     _read { yield connections.collectedBytes }
@@ -123,6 +128,7 @@ extension Core: TaskContext {
   /// Reserves the position of a later response.
   package mutating func openGap(_ request: BatchEntry) -> ReplyTarget {
     let gap = withUnsafePointer(to: request) { responses.openGap(request.connection, $0, &connections, &shard) }
+    request.withKey { gap.keep($0) }
     return .http(request.connection.pointee.id, gap: gap)
   }
 

@@ -3,11 +3,11 @@ import Wire
 
 // Queries between cores, and the turns of tasks.
 extension Core {
-  /// Serves a frame's operation on the settings of a map. Returns nil if it is answered later.
-  mutating func serveSettings(
+  /// Serves a frame's operation for which `Operation.needsTask` holds. Returns nil if it is answered later.
+  mutating func startTask(
     _ operation: UnsafePointer<Operation>, _ entry: UnsafePointer<FrameEntry>
   ) -> OperationResult? {
-    endpoints.serveSettings(operation, &self) { $0.wait(operation, entry, entry.pointee.connection) }
+    endpoints.startTask(operation, &self) { $0.wait(operation, entry, entry.pointee.connection) }
   }
 
   /// Queries a core. Returns the result, or nil if that goes to `target` later.
@@ -37,6 +37,7 @@ extension Core {
     case .lost(let limit):
       query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
     case .list(let slice): return list(slice, query)
+    case .activity: bytes = samples.activity(query.options, shard, connections)
     case .reloadLogLevel:
       shard.logLevel = shard.configuration.logControl?.level ?? shard.logLevel
       // Requests that match a template are not logged.

@@ -13,8 +13,8 @@ package protocol EndpointService: AnyObject {
   func listMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
   /// Serves `PUT /v1/maps/{map}`.
   func configureMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
-  /// Serves a frame's operation on the settings of a map. Returns the result, or nil if that goes to `target` later.
-  func serveSettings(
+  /// Serves a frame's operation that involves all cores. Returns the result, or nil if that goes to `target` later.
+  func startTask(
     _ operation: UnsafePointer<Operation>, _ core: inout Core, _ target: (inout Core) -> ReplyTarget
   ) -> OperationResult?
   /// Serves a read of a log, or of the message at `position`.

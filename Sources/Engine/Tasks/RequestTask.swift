@@ -48,6 +48,8 @@ package struct CoreQuery {
     case lost(limit: UInt32)
     /// Adopt the level of `CoreConfiguration.logControl`.
     case reloadLogLevel
+    /// An `ActivityReport` for the `SummaryRequest` in `options`.
+    case activity
   }
 
   /// What precedes the bytes of the arrays in mail.

@@ -93,6 +93,8 @@ package protocol TaskContext: ~Copyable {
   mutating func flushFirst(_ id: ConnectionID)
   /// Counts a response that a task has written itself.
   mutating func countResponse(_ route: Route, _ status: Status)
+  /// Lists a failed operation of a batch in `/v1/top`; the batch itself gets 200.
+  mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64)
   /// Bytes of responses that tasks of this core hold in memory.
   var collectedBytes: Int { get set }
   /// Sets memory aside for a response that is being built, or releases it if `bytes` is negative.

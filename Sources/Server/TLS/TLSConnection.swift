@@ -1,6 +1,7 @@
 import Basics
 import Reactor
 import TLS
+import Wire
 
 /// The state of a connection that `TLSTransport` manages.
 final class TLSConnection {
@@ -41,6 +42,7 @@ final class TLSConnection {
   /// Whether the engine already uses the connection while its handshake runs.
   var isUpgrade = false
   var isBeyondLimit = false
+  var address = PeerAddress.none
   /// When the current state times out, in monotonic nanoseconds.
   var deadline = UInt64.max
 

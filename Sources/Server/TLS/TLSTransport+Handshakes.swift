@@ -68,7 +68,9 @@ extension TLSTransport {
   private func open(_ connection: TLSConnection, _ core: inout Core) {
     connection.deadline = .max
     connection.isKnownToEngine = true
-    core.opened(connection.id, isPeer: connection.origin == .peerPort, isBeyondLimit: connection.isBeyondLimit)
+    core.opened(
+      connection.id, isPeer: connection.origin == .peerPort, isBeyondLimit: connection.isBeyondLimit,
+      from: connection.address)
   }
 
   private mutating func rejectPlain(_ connection: TLSConnection, _ loop: inout Loop, _ core: inout Core) {

@@ -2,6 +2,7 @@ import Basics
 import Engine
 import Reactor
 import TLS
+import Wire
 
 /// Encrypts a core's connections, between its loop and its engine. The engine sees only plaintext.
 ///
@@ -68,10 +69,11 @@ struct TLSTransport: ~Copyable {
   // MARK: Events
 
   /// Takes over an accepted connection if it may use TLS. Returns false if it goes to the engine directly.
-  mutating func accept(_ socket: SocketID, isPeerPort: Bool, isBeyondLimit: Bool) -> Bool {
+  mutating func accept(_ socket: SocketID, isPeerPort: Bool, isBeyondLimit: Bool, from address: PeerAddress) -> Bool {
     guard isPeerPort || serverContext != nil else { return false }
     let connection = TLSConnection(socket, isPeerPort ? .peerPort : .httpPort, .detecting)
     connection.isBeyondLimit = isBeyondLimit
+    connection.address = address
     insert(connection)
     let limits = shared.settings.limits
     setTimeout(isBeyondLimit ? limits.lingerTimeout : isPeerPort ? limits.headTimeout : limits.idleTimeout, connection)

@@ -1,0 +1,83 @@
+import Basics
+import Wire
+
+extension ActivityReport {
+  /// Reports on one core, omitting the maps and logs that the request's prefixes don't cover.
+  init(
+    _ request: SummaryRequest, _ shard: borrowing Shard, _ table: borrowing Connections, _ largest: inout LargestKeys
+  ) {
+    self.init(node: shard.cluster.node)
+    let (prefixes, second, wall) = (request.prefixes, shard.monotonic / 1_000_000_000, shard.wall)
+    let requestsByClient = addTraffic(shard.activity.sampler, prefixes, now: shard.monotonic)
+    let found = largest.report(prefixes, shard)
+    (largestKeys, isScanning) = (found.keys, !found.isComplete)
+    func isShown(_ event: RequestEvent) -> Bool {
+      event.time + Limits.eventSeconds * 1000 > wall && event.target.isVisible(to: prefixes)
+    }
+    slow = shard.activity.slow.events.reversed().filter(isShown)
+    failed = shard.activity.failed.events.reversed().filter(isShown)
+    slowCount = UInt64(shard.activity.slow.recentCount(second: second))
+    failedCount = UInt64(shard.activity.failed.recentCount(second: second))
+    var top = TopList<Client>(capacity: max(1, request.limit))
+    for index in 0..<table.high {
+      let connection = table.slots + index
+      guard connection.pointee.state == .open, !connection.pointee.isNode else { continue }
+      connections += 1
+      let client = Client(connection, requests: requestsByClient[connection.pointee.address] ?? 0, shard)
+      top.add(client, rank: client.rank)
+    }
+    // A connection belongs to no map.
+    if prefixes.contains([]) { clients = top.items }
+  }
+
+  /// Aggregates the samples. Returns the estimated requests of each connection.
+  mutating func addTraffic(_ sampler: borrowing RequestSampler, _ prefixes: [[UInt8]], now: UInt64)
+    -> [PeerAddress: UInt64]
+  {
+    let window = UInt64(Limits.activitySeconds) * 1_000_000_000
+    let (samples, isComplete) = sampler.samples(since: now - min(now, window))
+    // If the oldest samples were overwritten, the others represent the whole window.
+    let covered = isComplete ? window : max(now - (samples.last?.sample.time ?? 0), 1_000_000_000)
+    var byClient: [PeerAddress: UInt64] = [:]
+    for (sample, target) in samples where target.isVisible(to: prefixes) {
+      let weight = UInt64((Double(sample.weight) * Double(window) / Double(covered)).rounded())
+      var row = Traffic(
+        target: target, hash: sample.hash, reads: sample.isWrite ? 0 : weight, writes: sample.isWrite ? weight : 0,
+        writtenBytes: weight &* UInt64(sample.bytes), samples: 1, client: sample.client, clientRequests: weight)
+      requests += weight
+      byClient[sample.client, default: 0] += weight
+      if !target.key.isEmpty { hotKeys.append(row) }
+      row.target = target.container
+      row.hash = target.name.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: target.isLog ? 1 : 0) }
+      maps.append(row)
+    }
+    hotKeys = Self.combine(Self.combine(hotKeys, byClient: true))
+    maps = Self.combine(Self.combine(maps, byClient: true))
+    return byClient
+  }
+}
+
+extension ActivityReport.Client {
+  fileprivate init(_ connection: UnsafeMutablePointer<Connection>, requests: UInt64, _ shard: borrowing Shard) {
+    let (now, threshold) = (shard.monotonicMilliseconds, UInt64(shard.limits.slowRequest))
+    func elapsed(_ time: UInt64) -> UInt64 { now - min(now, time) }
+    let output = connection.pointee.output
+    let unsent = output.unsent + (output.inFlight.map { $0.pointee.tailCount - $0.pointee.tailSent } ?? 0)
+    self.init(
+      node: shard.cluster.node, address: connection.pointee.address, isBinary: connection.pointee.peer != nil,
+      state: .idle, age: elapsed(connection.pointee.openedAt), idle: elapsed(connection.pointee.activity), stalled: 0,
+      requests: requests, pending: UInt64(clamping: output.gaps), unsentBytes: UInt64(clamping: unsent))
+    let isReceiving = connection.pointee.phase != .idle && !connection.pointee.isBlocked
+    if output.inFlight != nil, elapsed(connection.pointee.sendStart) >= threshold {
+      (state, stalled) = (.reading, elapsed(connection.pointee.sendStart))
+    } else if isReceiving, elapsed(connection.pointee.phaseStart) >= threshold {
+      (state, stalled) = (.sending, elapsed(connection.pointee.phaseStart))
+    } else if connection.pointee.stream != 0 {
+      state = .streaming
+    } else if idle < 1000 {
+      state = .active
+    } else if pending > 0 {
+      state = .waiting
+    }
+  }
+}
