@@ -37,6 +37,8 @@ static const unsigned char script[] = {
   ,
 #embed "page/catalog.js"
   ,
+#embed "page/top.js"
+  ,
 #embed "page/main.js"
 };
 

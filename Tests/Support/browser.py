@@ -63,6 +63,15 @@ class Browser:
     def open(self, url):
         self._call("POST", "/url", {"url": url})
 
+    def new_tab(self, kind="tab"):
+        """Opens a tab or a window, switches to it, and returns its handle."""
+        handle = self._call("POST", "/window/new", {"type": kind})["handle"]
+        self.switch_to(handle)
+        return handle
+
+    def switch_to(self, handle):
+        self._call("POST", "/window", {"handle": handle})
+
     def run(self, script, *arguments):
         """What a function's body returns in the page."""
         return self._call("POST", "/execute/sync", {"script": script, "args": arguments})

@@ -78,7 +78,8 @@ function partitionsOf(ring, cluster) {
     const nodes = [partition.owner, ...others].slice(0, copiesIn(cluster));
     const copies = nodes.map((name) => ({ name, isThere: up.has(name) && synced.has(name) }));
     const missing = copiesIn(cluster) - copies.filter((copy) => copy.isThere).length;
-    return { copies, missing, state: partition.state };
+    // Without a majority no partition accepts writes, and nobody can record that in the topology.
+    return { copies, missing, state: cluster.quorum ? partition.state : 'stalled' };
   });
 }
 
@@ -149,7 +150,8 @@ function circle(radius) {
 }
 
 function showHealthOfData(partitions, cluster) {
-  const { total, stalled, lost } = cluster.partitions;
+  const { total, lost } = cluster.partitions;
+  const stalled = partitions.filter((partition) => partition.state === 'stalled').length;
   const short = partitions.filter((partition) => partition.missing > 0).length;
   const moving = partitions.filter((partition) => partition.state === 'fenced').length;
   const [number, words] = stalled ? [stalled, 'stalled'] : short ? [short, 'under-replicated'] : [total, 'partitions'];

@@ -301,11 +301,11 @@ function showNotice(text) {
 function showGone(current) {
   opened = null;
   entry.replaceChildren(entryTitle(current), make('p', { class: 'empty', role: 'status' }, 'Deleted.'));
-  if (!source && listing.map === current.map && listing.keys.delete(current.key)) showList();
+  if (!watched && listing.map === current.map && listing.keys.delete(current.key)) showList();
 }
 
 function addToList({ map, key }) {
-  if (source || listing.map !== map || !key.startsWith(listing.prefix) || listing.keys.has(key)) return;
+  if (watched || listing.map !== map || !key.startsWith(listing.prefix) || listing.keys.has(key)) return;
   // A key beyond the sorted part appears with a later page.
   if (!listing.unsorted && listing.next !== null && compareKeys(key, listing.next) > 0) return;
   listing.keys.add(key);

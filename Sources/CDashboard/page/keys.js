@@ -38,7 +38,7 @@ byId('new').addEventListener('click', () => {
 function showKeys({ map, prefix = '', key, watch }, reload) {
   map ||= 'default';
   watch = watch && !['false', '0'].includes(watch);
-  if (reload || map !== listing.map || prefix !== listing.prefix || Boolean(watch) !== Boolean(source)) {
+  if (reload || map !== listing.map || prefix !== listing.prefix || Boolean(watch) !== Boolean(watched)) {
     stopWatching();
     [find.map.value, find.prefix.value] = [map, prefix];
     listing = newListing(map, prefix);

@@ -1,5 +1,5 @@
-// Following a log. Long polls are used instead of a stream: they include each message's time, and can skip ahead when
-// a log grows faster than anybody can read.
+// Following a log. Polls are used instead of a stream: they include each message's time, can skip ahead when a log
+// grows faster than anybody can read, and don't occupy one of the browser's six connections to the node.
 /* global byId, make, say, count, bytes, ask, pause, pushRoute, showRoute, route, parseExactly, formatJSON, textOf */
 
 const messagesPerPoll = 100;
@@ -44,8 +44,7 @@ async function follow(log) {
   let isConnected = false;
   while (!signal.aborted && route().view === 'logs') {
     try {
-      // The first request doesn't wait, so that the status is known at once.
-      const page = await readMessages(log, isConnected ? '&wait=20s' : '', signal);
+      const page = await readMessages(log, signal);
       if (signal.aborted) return;
       isConnected = log.from !== null;
       addMessages(log, page);
@@ -57,18 +56,18 @@ async function follow(log) {
       isConnected = false;
       await pause(2000);
     }
-    if (isConnected) await pause(250);
+    if (isConnected) await pause(500);
   }
 }
 
-async function readMessages({ name, from }, wait, signal) {
+async function readMessages({ name, from }, signal) {
   // A request is also given up if the node hangs.
   const request = new AbortController();
   const abort = () => request.abort();
-  const timer = setTimeout(abort, 30000);
+  const timer = setTimeout(abort, 10000);
   signal.addEventListener('abort', abort);
   try {
-    const query = `from=${from === null ? 'now' : from}&limit=${messagesPerPoll}&ids=cursor${wait}`;
+    const query = `from=${from === null ? 'now' : from}&limit=${messagesPerPoll}&ids=cursor`;
     const response = await ask(`v1/logs/${encodeURIComponent(name)}?${query}`, { signal: request.signal });
     return parseExactly(await response.text());
   } finally {

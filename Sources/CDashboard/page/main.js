@@ -20,6 +20,7 @@ async function update() {
     known.at = performance.now();
   }
   updateCatalog();
+  updateTop();
   await updateUsage();
 }
 
@@ -31,8 +32,8 @@ async function updateCluster() {
     known.ring = await askJSON('v1/ring').catch((error) => (error.status === 503 ? null : Promise.reject(error)));
   }
   known.cluster = cluster;
-  const { node, members, partitions, epoch, warnings } = cluster;
-  const shown = JSON.stringify([node, members, partitions, epoch, warnings]);
+  const { node, members, partitions, epoch, quorum, warnings } = cluster;
+  const shown = JSON.stringify([node, members, partitions, epoch, quorum, warnings]);
   if (shown !== known.shown) {
     showCluster(cluster);
     showRing(known.ring, cluster);

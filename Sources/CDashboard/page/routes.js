@@ -1,10 +1,10 @@
 // The URL's fragment names the view, as in #keys?map=users&key=ada. A fragment also works below a proxy's path.
-/* global byId, showKeys, leaveKeys, showLog, stopFollowing, updateCatalog */
+/* global byId, showKeys, leaveKeys, showLog, stopFollowing, updateCatalog, updateTop */
 
 /** The current view and its parameters. */
 export function route() {
   const [name, ...query] = location.hash.slice(1).split('?');
-  const view = ['keys', 'logs'].includes(name) ? name : 'cluster';
+  const view = ['top', 'keys', 'logs'].includes(name) ? name : 'cluster';
   return { view, parameters: Object.fromEntries(new URLSearchParams(query.join('?'))) };
 }
 
@@ -23,7 +23,7 @@ export function pushRoute(view, parameters) {
 /** Shows the view that the URL names. With `reload`, it is loaded again even if it is already shown. */
 export function showRoute({ reload = false } = {}) {
   const { view, parameters } = route();
-  for (const name of ['cluster', 'keys', 'logs']) {
+  for (const name of ['cluster', 'top', 'keys', 'logs']) {
     byId(`${name}-view`).hidden = name !== view;
     byId(`${name}-link`).setAttribute('aria-current', name === view ? 'page' : 'false');
   }
@@ -32,6 +32,7 @@ export function showRoute({ reload = false } = {}) {
   if (view === 'logs') showLog(parameters.log || '');
   else stopFollowing();
   updateCatalog();
+  updateTop();
 }
 
 addEventListener('hashchange', () => showRoute());

@@ -24,6 +24,16 @@ const rates = new Plot(byId('rate'), {
   format: count,
 });
 
+const errors = new Plot(byId('errors'), {
+  title: 'Error rate',
+  lines: [
+    { name: 'failed', label: 'Failed (5xx)' },
+    { name: 'rejected', label: '4xx, including 404' },
+  ],
+  scale: linearScale,
+  format: (percent) => `${count(percent)} %`,
+});
+
 const percentiles = [0.5, 0.9, 0.99];
 
 const latencies = new Plot(byId('latency'), {
@@ -69,6 +79,18 @@ function percentile(buckets, share) {
   return low;
 }
 
+/** The percentages of requests between two readings that got 5xx and 4xx. */
+function errorRates(before, now) {
+  const sums = { all: 0, '4xx': 0, '5xx': 0 };
+  for (const name of now.keys()) {
+    const [, route, code] = /^kvd_requests_total\{route="(\w+)",code="(\w+)"\}$/.exec(name) ?? [];
+    if (!route || ['probe', 'metrics', 'status'].includes(route)) continue;
+    sums.all += growth(before, now, name);
+    if (code in sums) sums[code] += growth(before, now, name);
+  }
+  return ['5xx', '4xx'].map((code) => 100 * sums[code] / Math.max(1, sums.all));
+}
+
 let reading = null;
 
 /** Takes a new reading of /metrics into the plots and numbers. */
@@ -81,6 +103,7 @@ function showTraffic(metrics) {
   const answered = (route) => growth(before.metrics, metrics, `kvd_request_duration_seconds_count{route="${route}"}`);
   const rate = (names) => names.reduce((sum, name) => sum + answered(name), 0) / seconds;
   rates.add(now.time, Object.values(routes).map(rate));
+  errors.add(now.time, errorRates(before.metrics, metrics));
   const measured = buckets(before.metrics, metrics);
   latencies.add(now.time, percentiles.map((share) => percentile(measured, share)));
   showNumbers(metrics);
@@ -92,6 +115,7 @@ function showNoTraffic() {
   const time = performance.now() / 1000;
   if (rates.points.length === 0) return;
   rates.add(time, null);
+  errors.add(time, null);
   latencies.add(time, null);
 }
 

@@ -6,26 +6,67 @@ const changeWords = { put: 'written', delete: 'deleted', expire: 'expired', evic
 const changes = [];
 let source = null;
 
-byId('watch').addEventListener('click', () => submitFind({ watch: source ? '' : 'true' }));
+byId('watch').addEventListener('click', () => submitFind({ watch: watched ? '' : 'true' }));
+
+// A browser opens six connections to a node for all its tabs together, and each stream occupies one. So only the most
+// recently used visible tabs keep their streams. The others resume from their last event when they are used again.
+const mostStreams = 3;
+const tabs = new BroadcastChannel('streams');
+const tabID = Math.random();
+/** The tabs whose streams are newer than this one's. */
+const newerStreams = new Set();
+/** What is watched, and the id to resume from. */
+let watched = null;
+
+tabs.addEventListener('message', ({ data: { tab, isOpen } }) => {
+  if (isOpen) newerStreams.add(tab);
+  else newerStreams.delete(tab);
+  if (newerStreams.size >= mostStreams) suspendWatching();
+});
+document.addEventListener('visibilitychange', () => (document.hidden ? suspendWatching() : resumeWatching()));
+for (const name of ['focus', 'pointerdown']) addEventListener(name, resumeWatching);
 
 function startWatching(map, prefix) {
   byId('watch').setAttribute('aria-pressed', 'true');
-  const path = `v1/watch?from=now&map=${encodeURIComponent(map)}&prefix=${encodeURIComponent(prefix)}`;
+  changes.length = 0;
+  watched = { map, prefix, from: 'now' };
+  resumeWatching();
+}
+
+function resumeWatching() {
+  if (!watched || source || document.hidden) return;
+  const { map } = watched;
+  const query = Object.entries(watched).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+  const path = `v1/watch?${query.join('&')}`;
   source = new EventSource(path);
+  newerStreams.clear();
+  tabs.postMessage({ tab: tabID, isOpen: true });
   const status = (text) => say(byId('list-status'), text);
   status('Connecting…');
   source.addEventListener('open', () => status('Waiting for changes…'));
   source.addEventListener('error', () => explain(source, path, status));
-  changes.length = 0;
+  source.addEventListener('mark', (event) => { watched.from = event.lastEventId; });
   for (const kind of Object.keys(changeWords)) {
     source.addEventListener(kind, (event) => note({ map, kind, time: new Date(), ...parseExactly(event.data) }));
   }
-  source.addEventListener('reset', () => status('Some changes may be missing: a node was lost.'));
+  source.addEventListener('reset', () => status('Some changes may be missing.'));
+}
+
+function suspendWatching() {
+  if (source) say(byId('list-status'), 'Paused while other windows watch. Click to resume.');
+  closeStream();
+}
+
+function closeStream() {
+  if (!source) return;
+  source.close();
+  source = null;
+  tabs.postMessage({ tab: tabID, isOpen: false });
 }
 
 function stopWatching() {
-  source?.close();
-  source = null;
+  closeStream();
+  watched = null;
   byId('watch').setAttribute('aria-pressed', 'false');
 }
 
@@ -56,13 +97,13 @@ function note(change) {
 
 /** Shows what is new, unless the user is about to choose a key: then nothing may move. */
 function showChanges() {
-  if (!source) return;
+  if (!watched) return;
   if (find.list.matches(':hover, :focus-within')) {
     say(byId('list-status'), 'Paused while you choose');
     setTimeout(showChanges, 250);
     return;
   }
-  say(byId('list-status'), 'Newest first');
+  if (source) say(byId('list-status'), 'Newest first');
   const latest = changes.findLast((change) => change.map === opened?.map && change.key === opened.key);
   if (latest) noticeChange(latest.revision);
   find.list.prepend(...changes.splice(0).reverse().map(changeItem));
