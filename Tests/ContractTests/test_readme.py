@@ -60,8 +60,8 @@ def test_a_page_prints_what_it_shows(start, page):
     assert not wrong, "\n".join(wrong)
 
 
-def test_the_cluster_of_the_readme_survives_a_kill_and_then_stops(tmp_path):
-    [script] = re.findall(r"^```sh\n(.*?)^```$", PAGES["README.md"], re.DOTALL | re.MULTILINE)
+def test_the_cluster_of_the_manual_survives_a_kill_and_then_stops(tmp_path):
+    [script] = re.findall(r"^```sh\n(.*?)^```$", PAGES["docs/cluster.md"], re.DOTALL | re.MULTILINE)
     # Other tests run at the same time, so the nodes get free ports and a cluster name of their own.
     http, peer = ([0, *(free_port() for _ in range(3))] for _ in range(2))
     edits = {".build/release/kvd": shlex.quote(str(BINARY)), "--cluster trial": f"--cluster {own_cluster()}",

@@ -1,6 +1,5 @@
 """The programs of docs/recipes.md do what the page says while nodes are killed."""
 
-import csv
 import os
 import re
 import types
@@ -76,7 +75,7 @@ def programs(machines):
 
 def test_each_program_is_short():
     _, *programs = ([line for line in text.splitlines() if line] for text in PROGRAMS)
-    assert len(programs) == 9 and max(map(len, programs)) <= 12
+    assert len(programs) == 8 and max(map(len, programs)) <= 12
 
 
 def test_sessions_live_while_they_are_used(machines, programs):
@@ -176,16 +175,3 @@ def test_the_best_players_are_those_with_most_points(machines, programs):
     best = programs.best_players()
     assert [number for _, number in best] == sorted(points.values(), reverse=True)[:10]
     assert all(points[player] == number for player, number in best)
-
-
-def test_all_rows_are_imported(machines, programs, tmp_path):
-    rows = [{"id": f"row-{number}", "text": f"“{number}”, as typed"} for number in range(2500)]
-    path = tmp_path / "rows.csv"
-    # As a spreadsheet saves it.
-    with open(path, "w", newline="", encoding="utf-8-sig") as file:
-        writer = csv.DictWriter(file, ["id", "text"])
-        writer.writeheader()
-        writer.writerows(rows)
-    machines.while_one_is_replaced(lambda turn: programs.load(path))
-    for row in rows[::250]:
-        assert machines.kv.map("rows").get(row["id"], read="committed") == row

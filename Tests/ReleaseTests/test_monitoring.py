@@ -26,7 +26,7 @@ def test_rules_do_what_they_say():
 
 
 def test_the_manual_explains_each_alert():
-    manual = (ROOT / "docs/kubernetes.md").read_text()
+    manual = (ROOT / "docs/monitoring.md").read_text()
     names = re.findall(r"alert: (\w+)", RULES)
     assert len(names) > 10 and [name for name in names if f"| `{name}` |" not in manual] == []
 
