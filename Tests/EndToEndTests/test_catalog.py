@@ -209,7 +209,8 @@ class TestCluster:
             cluster[2].send_signal(signal.SIGSTOP)
             page = get(cluster[0], "/v1/maps?prefix=users")
             assert (page["maps"][0]["keys"], page["warnings"]) == (500, [])
-            assert names(cluster[1], "logs") == self.LOGS
+            # A replica shows a message once it knows that a majority has it, which may take until the failover.
+            until(lambda: names(cluster[1], "logs") == self.LOGS, "all logs are listed")
             assert get(cluster[0], "/v1/usage")["missing"] == ["n3"]
 
     def test_partitions_without_a_reachable_replica_cause_a_warning(self, io):
