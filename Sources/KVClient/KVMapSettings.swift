@@ -23,6 +23,10 @@ public struct KVMapSettings: Hashable, Sendable {
   public var replicas: Int?
   /// Bytes of changes that each core keeps for watchers that are slow or reconnect.
   public var history: Int
+  /// Whether keys may be evicted when memory is full; nil for the nodes' default. Requires version 0.4.0.
+  public var evict: Bool?
+  /// Bytes that one copy of the map may take; nil for no limit. Requires version 0.4.0.
+  public var quota: Int?
 
   /// Creates settings.
   public init(mode: Mode = .replicated, ttl: Duration? = nil, replicas: Int? = nil, history: Int = 0) {
@@ -66,16 +70,21 @@ struct SettingsDocument: Decodable {
   let ttl: String
   let replicas: Int?
   let history: Int
+  let evict: Bool?
+  let quota: Int?
 
   init(_ settings: KVMapSettings) {
     // Zero would mean that keys never expire.
     ttl = "\(settings.ttl.map { max(1, $0.milliseconds) } ?? 0)ms"
     (mode, replicas, history) = (settings.mode.rawValue, settings.replicas, settings.history)
+    (evict, quota) = (settings.evict, settings.quota)
   }
 
   var bytes: [UInt8] {
     let replicas = replicas.map(String.init) ?? "null"
-    return Array(#"{"mode":"\#(mode)","ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)}"#.utf8)
+    // Older nodes refuse these two.
+    let memory = (evict.map { #","evict":\#($0)"# } ?? "") + (quota.map { #","quota":\#($0)"# } ?? "")
+    return Array(#"{"mode":"\#(mode)","ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)\#(memory)}"#.utf8)
   }
 }
 
@@ -87,5 +96,6 @@ extension KVMapSettings {
     self.init(
       mode: mode, ttl: milliseconds == 0 ? nil : .milliseconds(milliseconds), replicas: document.replicas,
       history: document.history)
+    (evict, quota) = (document.evict, document.quota)
   }
 }

@@ -7,7 +7,11 @@ extension Checks {
     try await accounts.update("before", to: 1)
     await expectRefusal(409) { _ = try await accounts.batch([.increment("ann", by: 5)]) }
 
-    let settings = KVMapSettings(mode: .atomic, ttl: .seconds(5400), replicas: 1, history: 1 << 20)
+    let settings = {
+      var settings = KVMapSettings(mode: .atomic, ttl: .seconds(5400), replicas: 1, history: 1 << 20)
+      (settings.evict, settings.quota) = (false, 1 << 30)
+      return settings
+    }()
     try await accounts.configure(settings)
     expect(try await accounts.settings() == settings)
     _ = try await accounts.batch([.increment("ann", by: 5)])

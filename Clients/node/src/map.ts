@@ -42,6 +42,10 @@ export interface MapSettings {
   replicas: number | null;
   /** Bytes of changes that are kept for slow watchers. */
   history: number;
+  /** Whether keys may be evicted when memory is full. By default the nodes' `--evict` decides. */
+  evict?: boolean;
+  /** Bytes that one copy of the map may take. */
+  quota?: number;
 }
 
 const MILLISECONDS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
