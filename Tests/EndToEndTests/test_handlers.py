@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import streams
 import worker
 from node import Node, lasts, own_cluster, until
 from worker import ask
@@ -141,3 +142,16 @@ def test_swift_programs_serve_requests_beside_others(programs, nodes, workers):
         lasts(3)
 
     count_once(nodes, 20, 1000, disturb)
+
+
+def test_a_node_that_is_cut_off_sends_its_workers_elsewhere(io):
+    with streams.nodes(io, 3) as (cluster, _):
+        def poll():
+            return cluster[0].call("GET", "/v1/maps/counters?handle=add&wait=100ms").status
+
+        until(lambda: all(member["voter"] for member in cluster[0].call("GET", "/v1/cluster").json()["members"]),
+              "all nodes vote")
+        until(lambda: poll() == 204, "there are no jobs")
+        for node in cluster[1:]:
+            node.send_signal(signal.SIGSTOP)
+        until(lambda: poll() == 503, "the worker is refused")

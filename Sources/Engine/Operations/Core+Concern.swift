@@ -234,6 +234,11 @@ extension Core {
         continue
       }
       if answer.kind == .readChanges, answer.reason == .message { renewChanges(answer.result) }
+      // A node that is cut off cannot see the jobs of others. Told that there are none, its workers would stay.
+      if answer.kind == .takeJob, !shard.cluster.hasLease, !isWindingDown, case .http = answer.target.reply {
+        give(answer, OperationResult(shard.noLease))
+        continue
+      }
       if answer.reason == .owner || answer.reason == .message || answer.reason == .worker {
         give(answer, answer.result)
         continue
