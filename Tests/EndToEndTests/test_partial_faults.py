@@ -169,7 +169,7 @@ def test_a_large_value_crosses_slow_links_once_and_delays_no_other_write(cluster
         assert all(write.was_ready for write in writes), "no node is taken out of service"
     # Writes to the same partition follow the value in its log.
     delayed = {ring(write.key)["partition"] for write in writes if not write.is_acknowledged}
-    assert delayed <= {ring("large")["partition"]}
+    assert delayed <= {ring("large")["partition"]}, str([write for write in writes if not write.is_acknowledged])
     assert [node.call("GET", "/large").body == value for node in roles] == [True] * 3
     assert writers.lost(owner) == []
 
