@@ -84,6 +84,14 @@ groups:
           summary: "kvd was restored from a snapshot of {{ $value | humanizeTimestamp }}"
           description: Writes after that time are lost, and deleted keys may be back. See restored in GET /v1/lost.
 
+      - alert: KvdJournalLagging
+        expr: kvd_journal_lag_seconds{job="kvd"} > 1 or kvd_journal_failed{job="kvd"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The journal of kvd node {{ $labels.instance }} is lagging"
+          description: Its disk is slow, full or failing, so a crash could lose more than one second of writes.
+
       - alert: KvdSnapshotFailed
         expr: kvd_snapshot_failed{job="kvd"} > 0
         for: 5m

@@ -138,6 +138,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="KvdSnapshotFailed"}', value: 1}
 
+  - name: A slow disk, a failed one, and one that stalls briefly
+    interval: 15s
+    input_series:
+      - {series: 'kvd_journal_lag_seconds{job="kvd", instance="n1"}', values: 1.5x10}
+      - {series: 'kvd_journal_lag_seconds{job="kvd", instance="n2"}', values: 0x10}
+      - {series: 'kvd_journal_failed{job="kvd", instance="n2"}', values: 1x10}
+      - {series: 'kvd_journal_lag_seconds{job="kvd", instance="n3"}', values: 0.3x6 2x3}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing", alertname="KvdJournalLagging"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{instance="n1"}', value: 1}
+          - {labels: '{instance="n2"}', value: 1}
+
   - name: Clusters of one job are judged separately
     interval: 15s
     input_series:
