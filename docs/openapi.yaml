@@ -162,6 +162,7 @@ paths:
         - $ref: '#/components/parameters/ttl'
         - $ref: '#/components/parameters/renew'
         - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/read'
         - $ref: '#/components/parameters/minRevision'
@@ -242,6 +243,7 @@ paths:
         - $ref: '#/components/parameters/ttl'
         - $ref: '#/components/parameters/renew'
         - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/read'
         - $ref: '#/components/parameters/minRevision'
@@ -293,6 +295,7 @@ paths:
       parameters: &deleteParameters
         - $ref: '#/components/parameters/at'
         - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/read'
         - $ref: '#/components/parameters/minRevision'
@@ -351,6 +354,7 @@ paths:
       parameters: &patchParameters
         - $ref: '#/components/parameters/ttl'
         - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/read'
         - $ref: '#/components/parameters/minRevision'
@@ -715,6 +719,7 @@ paths:
         was executed. With an Idempotency-Key, a batch can have up to `limits.idempotencyKeys` writes per partition.
       parameters:
         - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/read'
         - $ref: '#/components/parameters/idempotencyKey'
@@ -923,6 +928,7 @@ paths:
             type: string
             enum: [lines]
         - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/idempotencyKey'
       requestBody:
@@ -1247,6 +1253,7 @@ paths:
       summary: Append to the log `messages`
       parameters:
         - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/idempotencyKey'
       requestBody:
@@ -2132,6 +2139,14 @@ components:
       schema:
         type: string
         pattern: '^(0*([1-9][0-9]{0,2}|10[01][0-9]|102[0-4])|majority|all)$'
+    sync:
+      name: sync
+      in: query
+      description: |
+        Acknowledge the write only once a majority of its copies is on disk. Without data directories the status is
+        409. `false` does not override the map's setting.
+      schema:
+        type: boolean
     timeout:
       name: timeout
       in: query
@@ -2453,6 +2468,9 @@ components:
           pattern: '^[0-9]+([kKmMgGtT]([iI]?[bB]|[iI])?|[bB])?$'
           minimum: 0
           maximum: 4611686018427387904
+        sync:
+          description: Whether every write behaves as with `sync=true`. Invalid in mode `cache`.
+          type: [boolean, 'null']
     MapSettingsShown:
       type: object
       required: [replicas, mode, ttl, history]
@@ -2473,6 +2491,8 @@ components:
         quota:
           type: integer
           minimum: 1
+        sync:
+          type: boolean
     MapSummary:
       type: object
       required: [name, keys, settings]
@@ -2589,6 +2609,8 @@ components:
           pattern: '^(0*([1-9][0-9]{0,2}|10[01][0-9]|102[0-4])|majority|all)$'
           minimum: 1
           maximum: 1024
+        sync:
+          type: boolean
         read:
           type: string
           enum: [local, committed, linearizable]
@@ -2668,8 +2690,8 @@ components:
     Conflict:
       description: |
         The operation can't be applied: the value isn't JSON or lacks the structure that the pointer or patch requires,
-        a `test` failed, the value isn't an integer, or the sum would overflow or exceed `min` or `max`. Nothing
-        changed.
+        a `test` failed, the value isn't an integer, the sum would overflow or exceed `min` or `max`, or the write needs
+        `sync` and there are no data directories. Nothing changed.
       content: *problem
     PreconditionFailed:
       description: The If-Match or If-None-Match condition failed. Nothing changed.
@@ -2697,7 +2719,9 @@ components:
       description: The token doesn't permit the request, or it is a cross-origin write.
       content: *problem
     PositionUnknown:
-      description: A node before 0.4.0 applied this append, and the log was deleted before the retry.
+      description: |
+        The append asks for `sync` and there are no data directories. Or a node before 0.4.0 applied it, and the log was
+        deleted before the retry.
       content: *problem
     KeyReused:
       description: The Idempotency-Key was used for a different write.

@@ -100,6 +100,10 @@ extension Bench {
     plan.maker = client
     plan.slides = sliding || servers != nil
     plan.countsOnce = countsOnce
+    plan.syncs = sync.isOn
+    guard !plan.syncs || servers == nil && (wire == .http || wire == .binary) else {
+      throw ReactorError(.badAddress, "--sync requires HTTP or the binary protocol, without --servers.")
+    }
     // Nodes that it starts ask for none.
     if servers == nil, wire == .http || wire == .binary {
       do { plan.token = try ClientToken.current() } catch { throw ReactorError(.badAddress, error.description) }

@@ -71,6 +71,7 @@ struct Bench: ClientCommand {
     name: .customLong("idempotent"),
     help: "Binary protocol: send an idempotency key with each write.")
   var countsOnce = false
+  @OptionGroup var sync: SyncOption
   @Option(help: "RESP: follow each write with a WAIT for this many replicas.") var wait = 0
   @Option(
     name: [.customShort("c"), .long],

@@ -57,11 +57,12 @@ struct Maps: ClientCommand {
   var json: Bool { options.json }
 
   func execute() throws {
-    let header = ["NAME", "KEYS", "MODE", "TTL", "REPLICAS", "HISTORY", "EVICT", "QUOTA", "BYTES", "EVICTIONS"]
+    let header = ["NAME", "KEYS", "MODE", "TTL", "REPLICAS", "HISTORY", "EVICT", "QUOTA", "BYTES", "EVICTIONS", "SYNC"]
     try options.print("maps", header: header) { map in
       let settings = MapSettingsReport(map["settings"])
       let memory = [settings.evict ?? "default", settings.quota ?? "none", map.cell("bytes"), map.cell("evictions")]
       return [map.cell("name"), map.cell("keys")] + settings.fields.map(\.value) + memory
+        + [settings.syncs ? "on" : "off"]
     }
   }
 }

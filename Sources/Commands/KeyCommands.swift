@@ -19,13 +19,13 @@ struct KeyOptions: ParsableArguments {
 
   /// If the argument looks like a URL or a path of the API, deletes the key of that name, which `kvd keys` may have
   /// printed. Returns whether there was one.
-  func deleteAmbiguousKey(_ key: String) throws -> Bool {
+  func deleteAmbiguousKey(_ key: String, syncs: Bool) throws -> Bool {
     let isURL = isURL(key)
     guard isURL || map == nil && key.hasPrefix("v1/"),
       let home = try isURL ? connection.homeAddress() : connection.address()
     else { return false }
     do {
-      let response = try home.target("/v1/maps/default/" + URLText.encode(key)).request("DELETE")
+      let response = try home.target("/v1/maps/default/" + URLText.encode(key).addingSync(syncs)).request("DELETE")
       guard response.status < 500 else { throw response.failure(from: home.authority) }
       return response.status < 300
     } catch {
@@ -111,6 +111,7 @@ struct Set: ClientCommand {
   @Option(help: ArgumentHelp("Time to live, such as 30s or 1h.", valueName: "duration")) var ttl: String?
   @Option(help: "Content type to store with the value, such as application/json.") var type: String?
   @Flag(help: "Print a JSON object with the new revision.") var json = false
+  @OptionGroup var sync: SyncOption
   @OptionGroup var options: KeyOptions
 
   func validate() throws {
@@ -123,7 +124,8 @@ struct Set: ClientCommand {
   func execute() throws {
     let body = try value.map { Array($0.utf8) } ?? StandardInput.readAll()
     let fields = type.map { ["Content-Type: \($0)"] } ?? []
-    let response = try options.request("PUT", key, query: ["ttl": ttl], body: body, fields: fields)
+    let response = try options.request(
+      "PUT", key, query: ["ttl": ttl, "sync": sync.parameter], body: body, fields: fields)
     guard json else { return }
     var object = JSONObjectWriter()
     object.add("created", json: "\(response.status == 201)".utf8)
@@ -146,13 +148,18 @@ struct Increment: ClientCommand {
   var max: Int64?
   @Option(help: ArgumentHelp("New time to live, such as 30s or 1h.", valueName: "duration")) var ttl: String?
   @Flag(help: "Print a JSON object with the new value and revision.") var json = false
+  @OptionGroup var sync: SyncOption
   @OptionGroup var options: KeyOptions
 
   func validate() throws { _ = try ttl.map(parseTimeToLive) }
 
   func execute() throws {
     let response = try options.request(
-      "POST", key, query: ["op": "incr", "by": "\(by)", "min": min?.description, "max": max?.description, "ttl": ttl])
+      "POST", key,
+      query: [
+        "op": "incr", "by": "\(by)", "min": min?.description, "max": max?.description, "ttl": ttl,
+        "sync": sync.parameter,
+      ])
     guard json else { return try StandardOutput.show(response.body + [UInt8(ascii: "\n")]) }
     var object = JSONObjectWriter()
     object.add("value", json: response.body)
@@ -170,6 +177,7 @@ struct Delete: ClientCommand {
   @Flag(help: "Delete all keys of the map.") var all = false
   @Flag(help: "With --prefix or --all: only count the keys.") var dryRun = false
   @Flag(help: "Print a JSON object with the number of deleted keys.") var json = false
+  @OptionGroup var sync: SyncOption
   @OptionGroup var options: KeyOptions
 
   func validate() throws {
@@ -184,7 +192,9 @@ struct Delete: ClientCommand {
   func execute() throws {
     var count = 1
     if let key {
-      if try !options.deleteAmbiguousKey(key) { _ = try options.request("DELETE", key) }
+      if try !options.deleteAmbiguousKey(key, syncs: sync.isOn) {
+        _ = try options.request("DELETE", key, query: ["sync": sync.parameter])
+      }
     } else {
       count = try deleteMatchingKeys()
     }
@@ -218,6 +228,7 @@ struct Delete: ClientCommand {
       operation.add("op", "delete")
       operation.add("map", map)
       key.withUnsafeBytes { operation.add("key", utf8: $0) }
+      operation.add(sync: sync.isOn)
       return operation.line()
     }
     var refusal: String?

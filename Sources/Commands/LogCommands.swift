@@ -19,6 +19,7 @@ struct LogAppend: ClientCommand {
   @Argument(help: "Name of the log.") var log: String
   @Argument(help: "Message to append. (default: each line of standard input)") var message: String?
   @Flag(help: "Print the positions of the appended messages as JSON.") var json = false
+  @OptionGroup var sync: SyncOption
   @OptionGroup var connection: NodeOptions
 
   /// Bytes that are sent at once.
@@ -43,7 +44,7 @@ struct LogAppend: ClientCommand {
 
   /// Sends messages until a node has them: under one idempotency key, so that they are stored once.
   private func send(_ body: [UInt8], _ query: String, wasReached: Bool = false) throws {
-    let target = try Target.log(log, query, at: connection.address())
+    let target = try Target.log(log, query.addingSync(sync.isOn), at: connection.address())
     let key = String(UInt64.random(in: 1 ... .max), radix: 16)
     let response = try Retry.untilAnswered(wasReached: wasReached) {
       try target.request("POST", body: body, fields: ["Idempotency-Key: \(key)"])

@@ -14,6 +14,7 @@ struct MapSettingsReport {
   /// `on` or `off`, and a size; nil if they are not set.
   var evict: String?
   var quota: String?
+  var syncs: Bool
 
   init(_ object: JSONValue?) {
     mode = object?["mode"]?.plainText ?? "replicated"
@@ -22,6 +23,7 @@ struct MapSettingsReport {
     history = "\(object?["history"]?.integer ?? 0)"
     evict = object?["evict"]?.boolean.map { $0 ? "on" : "off" }
     quota = object?["quota"]?.integer.map { "\($0)" }
+    syncs = object?["sync"]?.boolean ?? false
   }
 
   /// The default time to live in milliseconds; 0 for none.
@@ -35,9 +37,10 @@ struct MapSettingsReport {
     ]
   }
 
-  /// Those of the memory settings that are set.
-  var memoryFields: [(name: String, value: String)] {
-    [("evict", evict), ("quota", quota)].compactMap { name, value in value.map { (name, $0) } }
+  /// The settings that are shown only if they are set.
+  var optionalFields: [(name: String, value: String)] {
+    [("evict", evict), ("quota", quota), ("sync", syncs ? "on" : nil)]
+      .compactMap { name, value in value.map { (name, $0) } }
   }
 
   /// Requests a page of a map's keys, which includes its settings.
@@ -68,6 +71,7 @@ struct MapCommand: ClientCommand {
   @Option(help: "Whether keys may be evicted: on, off or default.") var evict: String?
   @Option(help: ArgumentHelp("Memory for one copy of the map, such as 1GiB, or none.", valueName: "size"))
   var quota: String?
+  @Option(help: "Whether every write waits for the disk: on or off.") var sync: String?
   @Flag(help: "Change the mode even if that hides the map's keys.") var force = false
   @Flag(help: "Print the settings as a JSON object.") var json = false
   @OptionGroup var connection: NodeOptions
@@ -81,6 +85,7 @@ struct MapCommand: ClientCommand {
     if let evict, !["on", "off", "default"].contains(evict) {
       throw ValidationError("--evict expects on, off or default, not \"\(evict)\".")
     }
+    if let sync, !["on", "off"].contains(sync) { throw ValidationError("--sync expects on or off, not \"\(sync)\".") }
     if let replicas, replicas != "default", Int64(replicas) == nil {
       throw ValidationError("--replicas expects a number or default, not \"\(replicas)\".")
     }
@@ -89,7 +94,7 @@ struct MapCommand: ClientCommand {
   func execute() throws {
     let node = try connection.address()
     var response = try MapSettingsReport.request(map, at: node)
-    if [mode, ttl, replicas, history, evict, quota].contains(where: { $0 != nil }) {
+    if [mode, ttl, replicas, history, evict, quota, sync].contains(where: { $0 != nil }) {
       let current = try response.readJSON(from: node.authority) { MapSettingsReport($0["settings"]) }
       if let mode, !force { try protectKeys(from: current.mode, to: mode, at: node) }
       response = try node.target(mapPath(map)).request("PUT", body: body(changing: current))
@@ -97,7 +102,7 @@ struct MapCommand: ClientCommand {
     let text = try response.readJSON(from: node.authority) { document in
       if json { return (document["settings"]?.bytes.string ?? "{}") + "\n" }
       let settings = MapSettingsReport(document["settings"])
-      return (settings.fields + settings.memoryFields).map { "\($0.name): \($0.value)\n" }.joined()
+      return (settings.fields + settings.optionalFields).map { "\($0.name): \($0.value)\n" }.joined()
     }
     try StandardOutput.write(text)
   }
@@ -113,6 +118,7 @@ struct MapCommand: ClientCommand {
     }
     if let evict = evict ?? current.evict, evict != "default" { object.add("evict", json: "\(evict == "on")".utf8) }
     if let quota = quota ?? current.quota, quota != "none" { object.add("quota", quota) }
+    if sync.map({ $0 == "on" }) ?? current.syncs { object.add("sync", json: "true".utf8) }
     return object.line()
   }
 

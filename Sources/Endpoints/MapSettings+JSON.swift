@@ -1,4 +1,5 @@
 import Basics
+import Engine
 import Topology
 import Wire
 
@@ -32,10 +33,11 @@ extension MapSettings {
     try document.refuseRepeatedSettings()
     var members = document.members()
     while let member = members.next() { try read(member) }
+    if syncs, mode == .cache { throw .cacheSync }
   }
 
   private mutating func read(_ member: JSONMember) throws(Problem) {
-    let names: [StaticString] = ["replicas", "mode", "ttl", "history", "evict", "quota"]
+    let names: [StaticString] = ["replicas", "mode", "ttl", "history", "evict", "quota", "sync"]
     if member.value.kind == .null, names.contains(where: member.name.isString) { return }
     if member.name.isString("replicas") {
       guard let count = member.value.wholeNumber, count >= 1, count <= 64 else {
@@ -73,8 +75,12 @@ extension MapSettings {
         throw Problem(.invalid, "quota must be a size such as 64MiB; 0 for none.")
       }
       quota = bytes
+    } else if member.name.isString("sync") {
+      guard let flag = member.value.boolean else { throw .badSync }
+      syncs = flag
     } else {
-      throw Problem(.invalid, "Unsupported setting. The settings are replicas, mode, ttl, history, evict and quota.")
+      throw Problem(
+        .invalid, "Unsupported setting. The settings are replicas, mode, ttl, history, evict, quota and sync.")
     }
   }
 
@@ -90,6 +96,7 @@ extension MapSettings {
       // Omitted by default, because earlier releases reject them in a snapshot.
       if let evicts { $0.add("evict", evicts) }
       if quota > 0 { $0.add("quota", quota) }
+      if syncs { $0.add("sync", true) }
     }
     return json.bytes
   }

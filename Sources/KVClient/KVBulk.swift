@@ -70,7 +70,7 @@ extension KVMap {
   ) async throws -> Int {
     try check(keys, values)
     var terms = terms
-    if concern != .majority { terms.concern = FrameConcern(write: WriteConcern(rawValue: concern.code)) }
+    if concern != .majority { terms.concern = concern.frameConcern }
     var (count, errors): (Int, [String: KVError]) = (0, [:])
     for start in stride(from: 0, to: keys.count, by: ClientOperations.maximumCount) {
       let part = part(of: keys, from: start)

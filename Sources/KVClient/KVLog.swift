@@ -15,7 +15,7 @@ public struct KVLog<Message: Codable & Sendable>: Sendable {
     var terms = ClientTerms()
     terms.contentType = contentType
     terms.once = client.idempotencyNumbers(1)
-    if concern != .majority { terms.concern = FrameConcern(write: WriteConcern(rawValue: concern.code)) }
+    if concern != .majority { terms.concern = concern.frameConcern }
     let answer = try await client.call(.appendMessage, map: [], key: name, value: bytes, terms: terms)
     guard answer.bytes.count >= 8 else { throw KVError.refused(status: answer.status, reason: answer.sentence) }
     return Int(answer.bytes.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) })

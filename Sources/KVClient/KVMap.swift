@@ -197,7 +197,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     var terms = ClientTerms()
     terms.revision = condition?.revision
     terms.once = client.idempotencyNumbers(1)
-    if concern != .majority { terms.concern = FrameConcern(write: WriteConcern(rawValue: concern.code)) }
+    if concern != .majority { terms.concern = concern.frameConcern }
     return terms
   }
 }

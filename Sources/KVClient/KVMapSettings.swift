@@ -27,6 +27,8 @@ public struct KVMapSettings: Hashable, Sendable {
   public var evict: Bool?
   /// Bytes that one copy of the map may take; nil for no limit. Requires version 0.4.0.
   public var quota: Int?
+  /// Whether every write waits for the disk, as with ``KVConcern/synced``. Not for caches. Requires version 0.4.0.
+  public var sync = false
 
   /// Creates settings.
   public init(mode: Mode = .replicated, ttl: Duration? = nil, replicas: Int? = nil, history: Int = 0) {
@@ -72,19 +74,22 @@ struct SettingsDocument: Decodable {
   let history: Int
   let evict: Bool?
   let quota: Int?
+  let sync: Bool?
 
   init(_ settings: KVMapSettings) {
     // Zero would mean that keys never expire.
     ttl = "\(settings.ttl.map { max(1, $0.milliseconds) } ?? 0)ms"
     (mode, replicas, history) = (settings.mode.rawValue, settings.replicas, settings.history)
-    (evict, quota) = (settings.evict, settings.quota)
+    (evict, quota, sync) = (settings.evict, settings.quota, settings.sync)
   }
 
   var bytes: [UInt8] {
     let replicas = replicas.map(String.init) ?? "null"
-    // Older nodes refuse these two.
-    let memory = (evict.map { #","evict":\#($0)"# } ?? "") + (quota.map { #","quota":\#($0)"# } ?? "")
-    return Array(#"{"mode":"\#(mode)","ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)\#(memory)}"#.utf8)
+    // Older nodes refuse these.
+    let newer =
+      (evict.map { #","evict":\#($0)"# } ?? "") + (quota.map { #","quota":\#($0)"# } ?? "")
+      + (sync == true ? #","sync":true"# : "")
+    return Array(#"{"mode":"\#(mode)","ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)\#(newer)}"#.utf8)
   }
 }
 
@@ -96,6 +101,6 @@ extension KVMapSettings {
     self.init(
       mode: mode, ttl: milliseconds == 0 ? nil : .milliseconds(milliseconds), replicas: document.replicas,
       history: document.history)
-    (evict, quota) = (document.evict, document.quota)
+    (evict, quota, sync) = (document.evict, document.quota, document.sync ?? false)
   }
 }

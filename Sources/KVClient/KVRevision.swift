@@ -53,6 +53,7 @@ public enum KVCondition: Hashable, Sendable {
 /// How many nodes must hold a write before it counts as done.
 public struct KVConcern: Hashable, Sendable {
   let code: UInt16
+  var sync = SyncMode.inherited
 
   /// More than half of the copies: no failover loses the write.
   public static let majority = KVConcern(code: WriteConcern.majority.rawValue)
@@ -62,6 +63,15 @@ public struct KVConcern: Hashable, Sendable {
   public static let owner = KVConcern(code: WriteConcern.one.rawValue)
   /// This many nodes, from 1 to 1024.
   public static func nodes(_ count: Int) -> KVConcern { KVConcern(code: UInt16(min(max(count, 1), 1024))) }
+  /// More than half of the copies, on disk: the write survives a power failure of all nodes.
+  ///
+  /// Requires version 0.4.0. A cluster without data directories refuses the write with status 409.
+  public static let synced = majority.withSync()
+
+  /// This concern, and also that of ``synced``.
+  public func withSync() -> KVConcern { KVConcern(code: code, sync: .required) }
+
+  var frameConcern: FrameConcern { FrameConcern(write: WriteConcern(rawValue: code), sync: sync) }
 }
 
 /// How new a value must be.

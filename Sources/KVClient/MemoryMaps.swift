@@ -10,6 +10,9 @@ struct MemoryMaps: Sendable {
     for name in checked { settings[Array(name.utf8)] = KVMapSettings(mode: .checked) }
   }
 
+  static var cacheSync: ClientAnswer { ClientAnswer(error: 400, "A map in mode cache does not support sync.") }
+
+  func isCache(_ map: [UInt8]) -> Bool { settings[map]?.mode == .cache }
   func isAtomic(_ map: [UInt8]) -> Bool { settings[map]?.mode == .atomic }
   func isChecked(_ map: [UInt8]) -> Bool { settings[map]?.mode == .checked }
 
@@ -46,6 +49,7 @@ struct MemoryMaps: Sendable {
     guard new.mode == .replicated || !map.isEmpty else {
       return ClientAnswer(error: 400, "The default map's mode cannot be changed. Use a named map.")
     }
+    guard !new.sync || new.mode != .cache else { return Self.cacheSync }
     settings[map] = new
     return read(map)
   }

@@ -78,6 +78,9 @@ final class MemoryNode: Backend {
       if view.record.value.count > MemoryLimits.editedValue, isJob(operation) {
         return .success(MemoryLimits.tooLarge("A value of a checked map"))
       }
+      if view.concern?.sync == .required, data.withLock({ $0.maps.isCache([UInt8](view.record.map)) }) {
+        return .success(MemoryMaps.cacheSync)
+      }
       guard let concern = view.concern, concern.write.nodes(copies: 1) > 1 else { return nil }
       return .failure(.unavailable("The write concern requires more nodes than this cluster has."))
     }

@@ -369,7 +369,7 @@ package struct ClientCore: ~Copyable {
       return true
     }
     if operation.version > Greeting.currentVersion, link(speaking: operation.version) == nil {
-      let release = operation.version == Greeting.ringVersion ? "0.2.0" : "0.3.0"
+      let release = [Greeting.ringVersion: "0.2.0", Greeting.settingsVersion: "0.3.0"][operation.version] ?? "0.4.0"
       refuse(tag, 503, "This feature requires kvd \(release) or later on all nodes.")
       return true
     }

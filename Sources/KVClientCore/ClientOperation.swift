@@ -125,8 +125,11 @@ package struct ClientOperation: Sendable {
       operation.rawValue > FrameOperation.lost.rawValue || terms.range != nil || terms.bounds != nil
       || (operation == .increment && terms.pointer != nil)
     version =
-      operation == .readMapSettings || operation == .setMapSettings
-      ? Greeting.settingsVersion : isNew ? Greeting.ringVersion : Greeting.currentVersion
+      switch operation {
+      case .readMapSettings, .setMapSettings: Greeting.settingsVersion
+      case _ where terms.concern?.sync == .required: Greeting.syncVersion
+      default: isNew ? Greeting.ringVersion : Greeting.currentVersion
+      }
     isContent =
       (operation == .get || operation == .pointerGet) && terms.minimum == nil && terms.concern?.read != .linearizable
     let own: PartitionID

@@ -129,6 +129,7 @@ private struct LibraryTask {
   private let map: KVMap<[UInt8]>
   private let log: KVLog<[UInt8]>
   private let workload: LoadWorkload
+  private let concern: KVConcern
   private let prefix: String
   private let keys: [String]
   private var random: SplitMix64
@@ -140,6 +141,7 @@ private struct LibraryTask {
   init(_ client: KVClient, _ plan: LoadPlan, _ keys: [String], number: Int) {
     map = client.map("default")
     log = client.log("load")
+    concern = plan.syncs ? .synced : .majority
     (workload, prefix, self.keys) = (plan.workload, plan.prefix, keys)
     random = SplitMix64(seed: plan.seed &+ UInt64(number))
     chooser = KeyChooser(count: plan.keys, plan.distribution)
@@ -163,7 +165,7 @@ private struct LibraryTask {
       if isWrite {
         var values = [String: [UInt8]](minimumCapacity: count)
         for _ in 0..<count { values[nextKey()] = value }
-        try await map.update(values)
+        try await map.update(values, concern: concern)
         return (isWrite, 200, values.count)
       }
       var names: [String] = []
@@ -184,9 +186,9 @@ private struct LibraryTask {
     let name = nextKey(key)
     do {
       if key == nil, workload == .append {
-        try await log.append(value)
+        try await log.append(value, concern: concern)
       } else if isWrite {
-        try await map.update(name, to: value)
+        try await map.update(name, to: value, concern: concern)
       } else if try await map[name] == nil {
         return (isWrite, 404, 1)
       }

@@ -141,6 +141,8 @@ package struct LoadPlan: Sendable {
   package var batch = 1
   /// Whether each write of the binary protocol has an idempotency key. Those of the client library always do.
   package var countsOnce = false
+  /// Whether each write waits for the disk.
+  package var syncs = false
   /// Replicas whose confirmation each write of RESP waits for, by a WAIT of its own.
   package var waits = 0
   /// Requests a second over all connections of an open loop; nil for a closed loop.
@@ -178,6 +180,11 @@ package struct LoadPlan: Sendable {
     HTTPRequest(method, target.path + name, host: target.host, token: token)
   }
 
+  /// What follows the name in the target of a write.
+  func writeQuery(after name: String) -> String {
+    syncs ? ((target.path + name).contains("?") ? "&" : "?") + "sync=true" : ""
+  }
+
   /// One line that names the run.
   var title: String {
     var text = "\(wire.rawValue) \(workload.name)"
@@ -186,6 +193,7 @@ package struct LoadPlan: Sendable {
     text += ", \(keys) keys \(distribution.name), \(sizes) B values, \(connections) connections"
     text += ", pipeline \(pipeline)" + (slides ? " sliding" : "")
     if owners != nil { text += " to the keys' owners" }
+    if syncs { text += ", synced" }
     if waits > 0 { text += ", each waits for \(waits) replicas" }
     if maker == .swift { return text + (batch > 1 ? ", \(batch) a call" : "") + ", by the client library" }
     if wire == .binary { text += ", \(batch) a frame, answer \(answer)" + (countsOnce ? ", idempotent" : "") }

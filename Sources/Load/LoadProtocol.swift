@@ -52,9 +52,9 @@ struct RequestEncoder: ~Copyable {
       self.init(text, digits: before.utf8.count)
     }
 
-    /// The head of a request whose target ends with the digits.
-    init(_ request: HTTPRequest, bodyCount: Int?) {
-      self.init(request.head(bodyCount: bodyCount), digits: request.targetEnd - RequestEncoder.keyDigits)
+    /// The head of a request whose target ends with the digits and then `suffixCount` bytes.
+    init(_ request: HTTPRequest, bodyCount: Int?, suffixCount: Int = 0) {
+      self.init(request.head(bodyCount: bodyCount), digits: request.targetEnd - suffixCount - RequestEncoder.keyDigits)
     }
 
     init(_ request: [UInt8], digits: Int) {
@@ -103,9 +103,9 @@ struct RequestEncoder: ~Copyable {
     let (prefix, valueBytes) = (plan.prefix, plan.valueBytes)
     key = Template(prefix, "")
     let value = RequestEncoder.value(valueBytes)
-    let once = plan.countsOnce ? RequestEncoder.firstIdempotencyKey() : []
+    let options = WriteOptions(idempotencyKey: plan.countsOnce ? Self.firstIdempotencyKey() : [], syncs: plan.syncs)
     countsOnce = plan.countsOnce
-    longRecordStart = Template.recordStart(once)
+    longRecordStart = options.recordStart
     var trailer: [UInt8] = []
     switch plan.wire {
     case .http:
@@ -127,12 +127,12 @@ struct RequestEncoder: ~Copyable {
       read = Template(operation: .get, .reply, key: name, digits: digits)
       write =
         valueBytes < RequestEncoder.largeBody
-        ? Template(operation: .put, plan.answer, key: name, digits: digits, value: value, once: once)
-        : Template(longPut: plan.answer, key: name, digits: digits, value: value, once: once)
+        ? Template(operation: .put, plan.answer, key: name, digits: digits, value: value, options: options)
+        : Template(longPut: plan.answer, key: name, digits: digits, value: value, options: options)
     }
     if plan.workload == .append {
       write.bytes.deallocate()
-      write = Template(append: plan, value, once: once)
+      write = Template(append: plan, value, options: options)
     }
     mixed = plan.largestValue.map { [trailer] largest in
       MixedWrites(sizes: valueBytes...largest, trailer: trailer) { RequestEncoder.textHead(plan, $0) }
@@ -148,10 +148,11 @@ struct RequestEncoder: ~Copyable {
   /// What a write of HTTP, RESP or memcached has before a value of so many bytes.
   private static func textHead(_ plan: LoadPlan, _ bytes: Int) -> Template {
     let name = key(0, prefix: plan.prefix)
+    let query = plan.writeQuery(after: name)
     return switch plan.wire {
     case .resp: Template("*3\r\n$3\r\nSET\r\n$\(name.utf8.count)\r\n\(plan.prefix)", "\r\n$\(bytes)\r\n")
     case .memcached: Template("set \(plan.prefix)", " 0 0 \(bytes)\r\n")
-    default: Template(plan.request("PUT", name), bodyCount: bytes)
+    default: Template(plan.request("PUT", name + query), bodyCount: bytes, suffixCount: query.utf8.count)
     }
   }
 

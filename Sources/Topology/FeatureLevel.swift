@@ -58,6 +58,8 @@ package enum Feature: CaseIterable, Sendable {
   case readReports
   /// Eviction and quotas per map: fields of a map's settings.
   case mapMemory
+  /// Writes that wait for the disk: a field of the write concern, and a flag in a map's settings.
+  case syncedWrites
   /// Nodes report their activity for `/v1/top`: a subject of summaries.
   case activity
 
@@ -69,7 +71,7 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
-    case .overdrafts, .readReports, .mapMemory: 3
+    case .overdrafts, .readReports, .mapMemory, .syncedWrites: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     }
   }

@@ -36,6 +36,8 @@ package struct MapSettings: Equatable, Sendable {
   package var evicts: Bool?
   /// Bytes that one copy of its records may take; 0 for no limit.
   package var quota: UInt64 = 0
+  /// Whether every write is confirmed only once it is on disk. Needs `Feature.syncedWrites`.
+  package var syncs = false
   /// How many times the map's settings were set. In a command: how many times they must have been set before.
   package var version: UInt64 = 0
 
@@ -86,7 +88,7 @@ extension BeaconWriter {
     u8(UInt8(entry.name.count))
     for byte in entry.name { u8(byte) }
     u16(entry.settings.replicas)
-    u8(entry.settings.mode.rawValue | (entry.settings.limitsMemory ? 0x80 : 0))
+    u8(entry.settings.mode.rawValue | (entry.settings.limitsMemory ? 0x80 : 0) | (entry.settings.syncs ? 0x40 : 0))
     u64(entry.settings.timeToLive)
     u64(entry.settings.history)
     u64(entry.settings.version)
@@ -102,13 +104,14 @@ extension BeaconReader {
     for _ in 0..<(try count8(atMost: 200)) { name.append(try u8()) }
     var settings = MapSettings()
     settings.replicas = try u16()
-    let modeAndFlag = try u8()
-    guard let mode = MapSettings.Mode(rawValue: modeAndFlag & 0x7F) else { throw .malformed }
+    let modeAndFlags = try u8()
+    guard let mode = MapSettings.Mode(rawValue: modeAndFlags & 0x3F) else { throw .malformed }
     settings.mode = mode
+    settings.syncs = modeAndFlags & 0x40 != 0
     settings.timeToLive = try u64()
     settings.history = try u64()
     settings.version = try u64()
-    if modeAndFlag & 0x80 != 0 {
+    if modeAndFlags & 0x80 != 0 {
       settings.evicts = [nil, false, true][try count8(atMost: 2)]
       settings.quota = try u64()
       guard settings.limitsMemory else { throw .malformed }

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+import frames
 from certificates import Authority, https
 from http1 import Closed
 from load import Load
@@ -122,6 +123,23 @@ def refuses_what_old_nodes_lack(node):
     answers = [node.call(*request) for request in requests]
     return [answer.status for answer in answers] == [503] * len(requests) and all(
         re.search(r"version 0\.\d\.0 or later", answer.json()["detail"]) for answer in answers)
+
+
+def test_sync_is_refused_while_a_released_node_is_a_member(cluster, released):
+    old, = cluster.start(cluster.network.hosts[:1], binary=released)
+    new, = cluster.start(cluster.network.hosts[1:2])
+    cluster.until_one()
+    for call in (("PUT", "/k?sync=true", "v"), ("PUT", "/v1/maps/m", '{"sync":true}'),
+                 ("POST", "/v1/batch?sync=true", '[{"op":"put","key":"k","value":1}]'),
+                 ("POST", "/v1/logs/l?sync=true", "v")):
+        is_ignored = "batch" in call[1] and LEVELS[version(released)] == 0
+        assert (is_ignored or old.call(*call).status >= 400) and new.call(*call).status == 503, call
+    member = ("POST", "/v1/batch", '[{"op":"put","key":"k","value":1,"sync":true}]')
+    assert old.call(*member).status == 400 and new.call(*member).json()[0]["status"] == 503
+    with new.host.inside(new.frames) as wire:
+        assert wire.put(b"k", b"v", sync=1).status == 503
+    with old.host.inside(old.frames) as wire, pytest.raises(frames.Closed, match="malformed"):
+        wire.put(b"k", b"v", sync=1)
 
 
 @pytest.mark.timeout(600)

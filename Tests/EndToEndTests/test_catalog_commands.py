@@ -15,9 +15,9 @@ def test_maps(start):
     kvd("map", "sessions", "--evict", "off", "--quota", "1KiB")
     kvd("map", "sessions", "--ttl", "30m", "--mode", "cache")
     assert table(kvd("maps")) == [
-        "NAME KEYS MODE TTL REPLICAS HISTORY EVICT QUOTA BYTES EVICTIONS",
-        "default 0 replicated none default 0 default none 0 0", "sessions 0 cache 30m default 0 off 1024 0 0",
-        "users 2 replicated none default 0 default none 80 0"]
+        "NAME KEYS MODE TTL REPLICAS HISTORY EVICT QUOTA BYTES EVICTIONS SYNC",
+        "default 0 replicated none default 0 default none 0 0 off", "sessions 0 cache 30m default 0 off 1024 0 0 off",
+        "users 2 replicated none default 0 default none 80 0 off"]
     assert [(row["name"], row["keys"]) for row in kvd.json("maps", "u")] == [("users", 2)]
 
 

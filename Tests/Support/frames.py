@@ -70,7 +70,7 @@ def record(
 
 
 def operation(kind, key, value=b"", answer=WITH_REPLY, revision=None, minimum=None, once=b"", page=None,
-              returns_old=False, **fields):
+              returns_old=False, sync=0, **fields):
     """One operation, without its padding; `page` is the range of a LIST: partition, end, tag, keys, slots."""
     conditions, bits = b"", 0
     if revision is not None:
@@ -82,6 +82,9 @@ def operation(kind, key, value=b"", answer=WITH_REPLY, revision=None, minimum=No
     if once:
         bits |= 4
         conditions += padded(struct.pack("<H", len(once)) + once)
+    if sync:
+        bits |= 0x40
+        conditions += struct.pack("<HBBI", 0, 0, sync, 0)
     if page:
         bits |= 0x80
         conditions += struct.pack("<HHIII", *page)
@@ -283,7 +286,7 @@ class FrameConnection:
 
     def greet(self, version=1, **fields):
         self.send(hello(self.sender, version=version, **fields))
-        return self.welcome(min(version, 3))
+        return self.welcome(min(version, 4))
 
     def welcome(self, expected=1):
         received = self.receive()

@@ -62,6 +62,7 @@ function showMapFacts({ keys, settings, bytes: size, evictions }) {
     ['Default time to live', settings.ttl === '0ms' ? 'none' : settings.ttl],
     ['Replicas', settings.replicas === null ? 'cluster default' : count(settings.replicas)],
     ['History', settings.history ? bytes(settings.history, true) : 'none'],
+    ['Synced writes', settings.sync ? 'on' : 'off'],
     ['Memory', size === undefined ? '–' : bytes(size, true)],
     ['Quota', settings.quota ? bytes(settings.quota, true) : 'none'],
     ['Eviction', { true: 'on', false: 'off' }[settings.evict] || 'cluster default'],

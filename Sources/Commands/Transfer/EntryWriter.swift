@@ -6,8 +6,8 @@ import Wire
 /// Stores entries in batches. Every request can be retried, and of two entries for one key the later one wins.
 ///
 /// A batch is sent as a small snapshot, which carries any content type and needs no parsing. That requires version
-/// 0.3.0 and a token for all maps, and would bypass the workers of checked maps. In those cases entries go through
-/// `POST /v1/batch`, or one by one if that cannot express them.
+/// 0.3.0 and a token for all maps, and would bypass `sync` and the workers of checked maps. In those cases entries go
+/// through `POST /v1/batch`, or one by one if that cannot express them.
 final class EntryWriter {
   private(set) var written = 0
   /// Entries that were not written because their keys exist.
@@ -20,7 +20,7 @@ final class EntryWriter {
   private struct MapState {
     /// Milliseconds; 0 for none.
     var defaultTTL: UInt64 = 0
-    var isChecked = false
+    var needsBatch = false
     /// Why the map cannot be written.
     var refusal: String?
   }
@@ -31,13 +31,14 @@ final class EntryWriter {
     let hash: UInt64
     let line: Int
     let hasDefaultTTL: Bool
-    let isChecked: Bool
+    let needsBatch: Bool
 
     var entry: Entry { Entry(record, ttl: record.hasExpiry || hasDefaultTTL ? record.expiry : nil) }
   }
 
   private let node: NodeAddress
   private let replaces: Bool
+  private let syncs: Bool
   private var acceptsSnapshots = false
   /// By the hash of the name.
   private var maps: [UInt64: MapState] = [:]
@@ -56,12 +57,13 @@ final class EntryWriter {
   private static var entryErrors: [Int] { [400, 403, 409, 413, 414, 415, 422, 431] }
 
   /// Connects to the node to find out what it supports.
-  init(node: NodeAddress, replaces: Bool) throws {
+  init(node: NodeAddress, replaces: Bool, syncs: Bool) throws {
     self.node = node
     self.replaces = replaces
+    self.syncs = syncs
     let response = try postSnapshot([], wasReached: false)
     if response.status == 401 { throw response.failure(from: node.authority) }
-    acceptsSnapshots = response.status == 200
+    acceptsSnapshots = response.status == 200 && !syncs
   }
 
   deinit { storage.deallocate() }
@@ -83,14 +85,14 @@ final class EntryWriter {
     let record = store(entry)
     pending.append(
       Pending(
-        record: record, hash: record.hash, line: line, hasDefaultTTL: map.defaultTTL > 0, isChecked: map.isChecked))
+        record: record, hash: record.hash, line: line, hasDefaultTTL: map.defaultTTL > 0, needsBatch: map.needsBatch))
   }
 
   /// Sends all pending entries.
   func flush() throws {
     let entries = distinctEntries()
-    if acceptsSnapshots { try sendSnapshot(entries.filter { !$0.isChecked }[...]) }
-    try sendBatches(entries.filter { $0.isChecked || !acceptsSnapshots })
+    if acceptsSnapshots { try sendSnapshot(entries.filter { !$0.needsBatch }[...]) }
+    try sendBatches(entries.filter { $0.needsBatch || !acceptsSnapshots })
     let duplicates = pending.count - entries.count
     if replaces { written += duplicates } else { skipped += duplicates }
     pending.removeAll(keepingCapacity: true)
@@ -106,7 +108,7 @@ final class EntryWriter {
       state.refusal = response.failure(from: node.authority).description
     } else {
       let settings = try response.readJSON(from: node.authority) { MapSettingsReport($0["settings"]) }
-      (state.defaultTTL, state.isChecked) = (settings.timeToLive, settings.mode == "checked")
+      (state.defaultTTL, state.needsBatch) = (settings.timeToLive, settings.mode == "checked" || settings.syncs)
     }
     if maps.count == Self.maximumCachedMaps { maps = [:] }
     maps[hash] = state
@@ -200,6 +202,7 @@ final class EntryWriter {
       operation.add("map", utf8: entry.map)
       operation.add("key", utf8: entry.key)
       operation.add(ttl: entry.ttl)
+      operation.add(sync: syncs)
       if !replaces { operation.add("if-none-match", "*") }
       guard operation.addBatchValue(of: entry) else {
         try put(entry, line: item.line)
@@ -212,7 +215,7 @@ final class EntryWriter {
   }
 
   private func put(_ entry: Entry, line: Int) throws {
-    let query = entry.ttl.map { "?ttl=\($0 == 0 ? Self.longestTTL : $0)ms" } ?? ""
+    let query = (entry.ttl.map { "?ttl=\($0 == 0 ? Self.longestTTL : $0)ms" } ?? "").addingSync(syncs)
     let target = try node.target("\(mapPath(entry.map.string))/\(URLText.encode(entry.key.string))\(query)")
     let fields = ["Content-Type: \(entry.contentType.string)"] + (replaces ? [] : ["If-None-Match: *"])
     let body = [UInt8](entry.value)

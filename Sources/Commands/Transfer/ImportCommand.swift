@@ -27,6 +27,7 @@ struct ImportCommand: ClientCommand {
   @Flag(help: "CSV: keep the apostrophes that mark cells as text in spreadsheets.") var raw = false
   @Flag(help: "CSV: remove those apostrophes even if the file lacks columns of an export.") var spreadsheet = false
   @Flag(help: "Print the summary as a JSON object.") var json = false
+  @OptionGroup var sync: SyncOption
   @OptionGroup var connection: NodeOptions
 
   /// Bytes that are read at once.
@@ -60,7 +61,7 @@ struct ImportCommand: ClientCommand {
 
   func execute() throws {
     let size = try openInput()
-    let writer = dryRun ? nil : try EntryWriter(node: connection.address(), replaces: !skipExisting)
+    let writer = dryRun ? nil : try EntryWriter(node: connection.address(), replaces: !skipExisting, syncs: sync.isOn)
     let name = file == "-" ? "standard input" : file
     let importer = Importer(name: name, writer: writer, map: map, ttl: try ttl.map(parseTimeToLive))
     defer { importer.progress.clear() }

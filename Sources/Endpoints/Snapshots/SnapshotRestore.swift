@@ -58,7 +58,10 @@ final class SnapshotRestore {
           } else if inRuns, RecordRun.takes(record), map.elementsEqual(record.map) {
             runs.add(record, of: PartitionID(hash: record.hash))
           } else {
-            writes.append((put(record, into: memory.copy(map), at: time), 1))
+            var operation = put(record, into: memory.copy(map), at: time)
+            // Like a run, it ignores the setting: a backup must also load into a cluster without data directories.
+            if maps.settings(of: name).syncs { operation.options.sync = .waived }
+            writes.append((operation, 1))
           }
         }
       case .results(let partition, let bytes):

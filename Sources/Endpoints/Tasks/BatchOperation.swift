@@ -8,7 +8,7 @@ struct BatchOperation {
   private typealias Token = JSONObjectReader.Token
 
   private enum Member: UInt8 {
-    case op, key, value, map, base64, by, min, max, ttl, renew, ifMatch, ifNoneMatch, w, read
+    case op, key, value, map, base64, by, min, max, ttl, renew, ifMatch, ifNoneMatch, w, sync, read
 
     @inline(__always)
     init?(_ name: UnsafeRawBufferPointer) {
@@ -22,6 +22,7 @@ struct BatchOperation {
       case 3 where name.equals("max"): self = .max
       case 3 where name.equals("ttl"): self = .ttl
       case 4 where name.equals("read"): self = .read
+      case 4 where name.equals("sync"): self = .sync
       case 5 where name.equals("value"): self = .value
       case 5 where name.equals("renew"): self = .renew
       case 6 where name.equals("base64"): self = .base64
@@ -108,6 +109,7 @@ struct BatchOperation {
     operation.hasOptions =
       kind == .increment || options.timeToLive > 0 || options.bounds != nil || options.concern != .majority
       || options.readLevel != .local || options.timeout > 0 || has(.ifMatch) || has(.ifNoneMatch)
+      || options.sync != .inherited
     if operation.hasOptions { operation.options = options }
   }
 
@@ -138,6 +140,7 @@ struct BatchOperation {
     case .w:
       let text = value.kind == .string ? try Self.string(value, else: .badConcern, &scratch) : value.bytes
       options.concern = try Self.require(WriteConcern(text: text), .badConcern)
+    case .sync: if try Self.require(value.boolean, .badSync) { options.sync = .required }
     case .read:
       let text = try Self.string(value, else: .badReadLevel, &scratch)
       options.readLevel = try Self.require(ReadLevel(text: text), .badReadLevel)
@@ -199,7 +202,7 @@ extension Problem {
       .invalid,
       """
       An operation of a batch supports only op, map, key, value, base64, by, min, max, ttl, renew, if-match, \
-      if-none-match, w and read.
+      if-none-match, w, sync and read.
       """
     )
   }

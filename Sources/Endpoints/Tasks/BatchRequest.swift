@@ -4,7 +4,7 @@ import ServerWire
 import Topology
 import Wire
 
-/// The operations of `POST /v1/batch`. The request's `w`, `timeout`, `read` and Idempotency-Key apply to each of them.
+/// The operations of `POST /v1/batch`. The request's query parameters and Idempotency-Key apply to each of them.
 ///
 /// They point into the request and into scratch memory, so they are only valid in the turn in which it arrived.
 struct BatchRequest {
@@ -31,6 +31,7 @@ struct BatchRequest {
     var options = OperationOptions()
     if !isAtomic {
       (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
+      options.sync = common.sync
     }
     let (limits, access) = (context.limits, context.access)
     let blank = Item(operation: Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0))))
@@ -72,13 +73,14 @@ struct BatchRequest {
         isAtomic = flag
         return
       }
-      guard name.equals("w") || name.equals("timeout") || name.equals("read") else {
+      guard name.equals("w") || name.equals("sync") || name.equals("timeout") || name.equals("read") else {
         throw context.unknownParameter(
-          name, known: "atomic, w, timeout and read; other options are set on each operation")
+          name, known: "atomic, w, sync, timeout and read; other options are set on each operation")
       }
       try KeyRequest.read(clusterWord: name, value, &operation, &context.turn)
     }
     try KeyRequest.readIdempotencyKey(head, request.bytes, &operation, limit: context.limits.idempotencyKey)
+    try context.cluster.checkLevel(of: operation.options.sync)
     common = operation.options
   }
 
@@ -130,7 +132,10 @@ struct BatchRequest {
       guard !given.key.isEmpty else { throw .keyEmpty }
       guard given.key.count <= keyLimit else { throw .keyTooLong }
       if let problem = given.misplacedMember { throw problem }
-      if item.operation.hasOptions { try item.operation.validate() }
+      if item.operation.hasOptions {
+        try item.operation.validate()
+        try context.cluster.checkLevel(of: item.operation.options.sync)
+      }
       guard item.operation.options.bounds == nil || context.cluster.permits(.bounds) else { throw .needs(.bounds) }
     } catch {
       item.problem = error
@@ -165,6 +170,7 @@ struct BatchRequest {
     let first = items[0].operation.key
     let map = UnsafeRawBufferPointer(start: first.map, count: first.mapCount)
     var body: [UInt8] = []
+    var sync = common.sync
     for (index, item) in items.enumerated() {
       if let problem = item.problem { throw context.turn.problem(problem, inOperation: index) }
       var operation = item.operation
@@ -175,6 +181,8 @@ struct BatchRequest {
       guard operation.concern == .majority, operation.options.readLevel == .local else {
         throw Problem(.invalid, "An atomic batch has one w for all its operations. Set it in the query.")
       }
+      // The writes reach the disk together, so one that asks for it syncs all.
+      if exchange(&operation.options.sync, with: .inherited) == .required { sync = .required }
       operation.key = KeyRef(map: key.key, mapCount: 0, key: key.key, keyCount: key.keyCount, hash: 0)
       withUnsafePointer(to: operation) { operation in
         let (form, start) = (RequestForm(operation), body.count)
@@ -185,6 +193,7 @@ struct BatchRequest {
     var batch = Operation(kind: .batch, key: first)
     batch.hasOptions = true
     (batch.options.concern, batch.options.timeout) = (common.concern, common.timeout)
+    batch.options.sync = sync
     batch.options.idempotencyKey = common.idempotencyKey
     batch.body = context.turn.scratch.copy(body)
     Fingerprint.assign(to: &batch)

@@ -41,6 +41,7 @@ final class MapSettingsTask: RequestTask {
     }
     guard settings.mode != .checked || context.cluster.permits(.handlers) else { throw .needs(.handlers) }
     guard !settings.limitsMemory || context.cluster.permits(.mapMemory) else { throw .needs(.mapMemory) }
+    guard !settings.syncs || context.cluster.permits(.syncedWrites) else { throw .needs(.syncedWrites) }
     if let view = context.cluster.view {
       guard let topology = view.topology, !view.isForming else { throw context.noCluster }
       guard settings.replicas <= UInt16(topology.copies) else { throw .tooManyReplicas }

@@ -135,6 +135,7 @@ package enum KeyRequest {
       }
       guard !words.isSend || head.pointee.method == .post else { throw .sendNeedsPost }
       try settle(words, operation, shard)
+      try shard.cluster.checkLevel(of: operation.pointee.options.sync)
     }
     // Other operations have their own response body, or no useful old value.
     if head.pointee.wantsOld, operation.pointee.kind == .put || operation.pointee.kind == .delete {
@@ -269,6 +270,9 @@ package enum KeyRequest {
     if name.equals("w") {
       guard let concern = WriteConcern(text: value) else { throw .badConcern }
       operation.pointee.options.concern = concern
+    } else if name.equals("sync") {
+      guard let flag = value.asBoolean else { throw .badSync }
+      operation.pointee.options.sync = flag ? .required : .inherited
     } else if name.equals("timeout") {
       guard let milliseconds = value.asDuration, milliseconds > 0, milliseconds <= 86_400_000 else {
         throw Problem(
@@ -293,7 +297,8 @@ package enum KeyRequest {
       throw turn.unknownParameter(
         name,
         known:
-          "at, op, by, min, max, ttl, touch, renew, w, timeout, wait, read, min-revision, redirect, send and answer")
+          "at, op, by, min, max, ttl, touch, renew, w, sync, timeout, wait, read, min-revision, redirect, send and answer"
+      )
     }
   }
 
@@ -396,7 +401,7 @@ extension Problem {
       .invalid, "ttl and touch must be positive durations such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
   }
   static var sendNeedsPost: Problem {
-    Problem(.invalid, "send requires POST, and can only be combined with answer, w and timeout.")
+    Problem(.invalid, "send requires POST, and can only be combined with answer, w, sync and timeout.")
   }
   package static var badBound: Problem { Problem(.invalid, "min and max must be decimal 64-bit integers.") }
   package static var badRenewal: Problem { Problem(.invalid, "renew must be true or false.") }

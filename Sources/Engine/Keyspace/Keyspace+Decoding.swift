@@ -120,6 +120,9 @@ extension Keyspace {
       operation.pointee.options.pointer = pointer
     }
     if let concern = view.concern {
+      // A node that relays it has seen the feature level, perhaps before this one.
+      if !operation.pointee.isRelayed { try shard.cluster.checkLevel(of: concern.sync) }
+      operation.pointee.options.sync = concern.sync
       operation.pointee.options.concern = concern.write
       operation.pointee.options.readLevel = concern.read
       operation.pointee.options.timeout = min(concern.timeout, 86_400_000)

@@ -302,13 +302,17 @@ extension Keyspace {
 }
 
 extension Keyspace {
-  /// The fast path of a put without conditions.
+  /// The fast path of a put without conditions. Returns nil, and stores nothing, if the put must be synced.
   @inline(always)
   mutating func putPlain(
     _ operation: UnsafePointer<Operation>, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil,
     _ shard: inout Shard
-  ) throws(StoreError) -> PutResult {
-    let expiry = expiry(of: operation, replacing: nil, shard)
+  ) throws(StoreError) -> PutResult? {
+    var expiry: UInt64 = 0
+    if operation.pointee.hasOptions || !maps.isEmpty {
+      if maps.requiresSync(operation) { return nil }
+      expiry = self.expiry(of: operation, replacing: nil, shard)
+    }
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
       // The same call with constant arguments, so that the compiler can specialize it for the common case.

@@ -137,7 +137,7 @@ extension Keyspace {
 
 extension MapSettings {
   fileprivate var isDefault: Bool {
-    replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 && !limitsMemory
+    replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 && !limitsMemory && !syncs
   }
 }
 

@@ -12,6 +12,8 @@ package struct MapTable: ~Copyable {
   private(set) var hasCaches = false
   /// Whether any has a mode of its own.
   package private(set) var hasModes = false
+  /// Whether any has the setting `sync`.
+  private(set) var hasSyncedMaps = false
   /// The names of all entries behind the mark, in their order: memory that stays where it is while the entries do.
   private var marked: [UnsafeMutableRawBufferPointer] = []
   /// Those of them under which keys are stored.
@@ -89,6 +91,7 @@ package struct MapTable: ~Copyable {
     }
     hasCaches = entries.contains { $0.settings.mode == .cache }
     hasModes = entries.contains { $0.settings.mode != .replicated }
+    hasSyncedMaps = entries.contains { $0.settings.syncs }
     atomicPartitions = PartitionSet()
     for (entry, name) in zip(entries, marked) where entry.settings.mode == .atomic {
       let name = UnsafeRawBufferPointer(name)

@@ -8,6 +8,7 @@ extension Operation {
     guard hasOptions else { return }
     if kind == .restoreRecords { throw .badRecordRun }
     if kind == .summarize { throw .badSummary }
+    if options.sync != .inherited { try validateSync() }
     if options.timeToLive > 0, !kind.takesTimeToLive { throw .needlessTimeToLive }
     if options.ifMatch.count + options.ifNoneMatch.count > 0, !kind.takesConditions { throw .needlessCondition }
     if options.pointer.count > 0, !kind.takesPointer {

@@ -123,6 +123,8 @@ package struct OperationOptions {
   package var concern = WriteConcern.majority
   package var timeout: UInt32 = 0
   package var readLevel = ReadLevel.local
+  /// See `MapTable.requiresSync`.
+  package var sync = SyncMode.inherited
   /// Of a `list`: where to continue.
   package var listing = FrameListing()
   /// Which messages of a log, or how they are appended.

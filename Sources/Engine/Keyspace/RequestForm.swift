@@ -55,8 +55,10 @@ extension OperationTerms {
     if options.ifNoneMatch.count > 0 { noneMatch = options.ifNoneMatch }
     let hasPointer = operation.pointee.kind.frameOperation.hasPointer
     if hasPointer || (operation.pointee.kind == .increment && options.pointer.count > 0) { pointer = options.pointer }
-    if options.concern != .majority || options.readLevel != .local || options.timeout > 0 {
-      concern = FrameConcern(write: options.concern, read: options.readLevel, timeout: options.timeout)
+    if options.concern != .majority || options.readLevel != .local || options.timeout > 0 || options.sync != .inherited
+    {
+      concern = FrameConcern(
+        write: options.concern, read: options.readLevel, sync: options.sync, timeout: options.timeout)
     }
     range = options.range
     bounds = options.bounds

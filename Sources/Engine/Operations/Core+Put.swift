@@ -4,7 +4,7 @@ import Wire
 // The fast path of a put without conditions, shared by HTTP, frames and mail. The callers only encode the response.
 extension Core {
   /// Stores the value. Returns nil, and changes nothing, if the put needs `submit`: its map has a mode or a number of
-  /// replicas, or it has to be relayed, held or refused.
+  /// replicas, or it has to be synced, relayed, held or refused.
   ///
   /// - Parameter connection: the client's, if it belongs to this core.
   @inline(always)

@@ -41,13 +41,14 @@ extension Core {
         guard value.equals("lines") else { throw Problem(.invalid, "split must be lines.") }
         isSplit = true
       } else {
-        guard word.equals("w") || word.equals("timeout") else {
-          throw shard.turn.unknownParameter(word, known: "split, w and timeout")
+        guard word.equals("w") || word.equals("sync") || word.equals("timeout") else {
+          throw shard.turn.unknownParameter(word, known: "split, w, sync and timeout")
         }
         if word.equals("w") { hasConcern = true }
         try KeyRequest.read(clusterWord: word, value, &operation, &shard.turn)
       }
     }
+    try shard.cluster.checkLevel(of: operation.options.sync)
     if isSplit {
       guard !request.isEnveloped else { throw Problem(.invalid, "split requires POST /v1/logs/{log}.") }
       guard !request.body.starts(with: [0xFF, 0xFE]), !request.body.starts(with: [0xFE, 0xFF]) else {

@@ -3,7 +3,7 @@
 /// ```
 /// 0  u16  write concern: see `WriteConcern`
 /// 2  u8   read level: see `ReadLevel`
-/// 3  u8   0
+/// 3  u8   sync mode: see `SyncMode`
 /// 4  u32  milliseconds until the answer is "unknown"; 0 for the node's own
 /// ```
 @frozen public struct FrameConcern: Equatable, Sendable {
@@ -11,6 +11,8 @@
   package var write: WriteConcern
   /// How new a read must be.
   package var read: ReadLevel
+  /// Whether a write must be on disk.
+  package var sync: SyncMode
   /// Milliseconds that the answer may wait for other nodes; 0 for the node's own limit.
   package var timeout: UInt32
   /// Whether all fields have values that a correct sender writes.
@@ -19,9 +21,12 @@
   /// Bytes of it.
   package static var count: Int { 8 }
 
-  package init(write: WriteConcern = .majority, read: ReadLevel = .local, timeout: UInt32 = 0) {
+  package init(
+    write: WriteConcern = .majority, read: ReadLevel = .local, sync: SyncMode = .inherited, timeout: UInt32 = 0
+  ) {
     self.write = write
     self.read = read
+    self.sync = sync
     self.timeout = timeout
     isSound = true
   }
@@ -31,14 +36,17 @@
     write = WriteConcern(rawValue: UInt16(truncatingIfNeeded: word))
     let level = ReadLevel(rawValue: UInt8(truncatingIfNeeded: word >> 16))
     read = level ?? .local
+    let mode = SyncMode(rawValue: UInt8(truncatingIfNeeded: word >> 24))
+    sync = mode ?? .inherited
     timeout = UInt32(truncatingIfNeeded: word >> 32)
     isSound =
-      level != nil && word >> 24 & 0xFF == 0
+      level != nil && mode != nil
       && (write == .all || Int(write.rawValue) <= WriteConcern.maximumNodes)
   }
 
   func write(to target: UnsafeMutableRawPointer) {
-    let word = UInt64(write.rawValue) | UInt64(read.rawValue) << 16 | UInt64(timeout) << 32
+    let modes = UInt64(read.rawValue) | UInt64(sync.rawValue) << 8
+    let word = UInt64(write.rawValue) | modes << 16 | UInt64(timeout) << 32
     target.storeBytes(of: word.littleEndian, as: UInt64.self)
   }
 }

@@ -56,8 +56,10 @@
   package static var settingsVersion: UInt16 { 3 }
   /// The first version in which a WELCOME to a client has a `nameHash`.
   package static var nameVersion: UInt16 { 3 }
+  /// The first version in which a node accepts a `SyncMode`.
+  package static var syncVersion: UInt16 { 4 }
   /// The highest version between clients and nodes.
-  package static var clientVersion: UInt16 { settingsVersion }
+  package static var clientVersion: UInt16 { syncVersion }
   /// The version that nodes of a feature level use between each other.
   package static func version(level: UInt8) -> UInt16 { currentVersion + UInt16(level) }
   /// "kvd1"

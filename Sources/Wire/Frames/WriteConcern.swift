@@ -37,3 +37,21 @@
   /// The newest state at the moment of asking.
   case linearizable = 2
 }
+
+/// Whether a write must be on disk before it is confirmed. The numbers are on the wire and never change.
+@frozen public enum SyncMode: UInt8, Sendable {
+  /// Only if its map has the setting `sync`.
+  case inherited = 0
+  /// Yes: `sync=true`.
+  case required = 1
+  /// No, whatever its map's settings are. Only nodes use it, to restore snapshots.
+  case waived = 2
+
+  /// Compares inline; the synthesized operator is a generic call from another module.
+  @inlinable public static func == (a: SyncMode, b: SyncMode) -> Bool {
+    unsafeBitCast(a, to: UInt8.self) == unsafeBitCast(b, to: UInt8.self)
+  }
+
+  /// The opposite of `==`, also inline.
+  @inlinable public static func != (a: SyncMode, b: SyncMode) -> Bool { !(a == b) }
+}

@@ -1,0 +1,46 @@
+import Basics
+import Topology
+import Wire
+
+extension MapTable {
+  /// Whether an operation is a write that must be on disk before it is confirmed, because it asks for that or its map
+  /// has the setting `sync`.
+  @inline(__always)
+  package func requiresSync(_ operation: UnsafePointer<Operation>) -> Bool {
+    if operation.pointee.hasOptions, operation.pointee.options.sync != .inherited {
+      return operation.pointee.options.sync == .required && operation.pointee.kind.isWrite
+    }
+    return hasSyncedMaps && writesSyncedMap(operation)
+  }
+
+  @inline(never)
+  private func writesSyncedMap(_ operation: UnsafePointer<Operation>) -> Bool {
+    let (kind, key) = (operation.pointee.kind, operation.pointee.key)
+    // A key may still be marked as cached if its map has just changed its mode.
+    guard kind.isWrite, kind.isOrdered || kind == .finishJob, !key.isCached else { return false }
+    return settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).syncs
+  }
+}
+
+extension Operation {
+  /// The part of `validate` for an operation whose sync mode is not `inherited`.
+  func validateSync() throws(Problem) {
+    guard options.sync == .required else { throw Problem(.invalid, "Only nodes may waive a map's sync setting.") }
+    if kind == .setMapSettings || kind == .finishJob {
+      throw Problem(.invalid, "sync applies only to writes of keys and logs.")
+    }
+    if kind.isWrite, key.isCached { throw .cacheSync }
+  }
+}
+
+extension ClusterState {
+  /// Refuses a sync mode while older nodes are members.
+  package func checkLevel(of sync: SyncMode) throws(Problem) {
+    guard sync == .inherited || permits(.syncedWrites) else { throw .needs(.syncedWrites) }
+  }
+}
+
+extension Problem {
+  package static var badSync: Problem { Problem(.invalid, "sync must be true or false.") }
+  package static var cacheSync: Problem { Problem(.invalid, "A map in mode cache does not support sync.") }
+}
