@@ -371,6 +371,7 @@ struct CoreDriver: ~Copyable {
     switch stopRequest.take(signal, now: now) {
     case .nothing: break
     case .leave:
+      ServiceNotifier.beginShutdown()
       clusterDeadline = 0
       cluster?.leave(now: now)
     case .end:

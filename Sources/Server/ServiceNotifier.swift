@@ -3,28 +3,47 @@ import CommandSupport
 import Glibc
 import KVClientCore
 import Reactor
+import Synchronization
 import Topology
 
-/// Tells systemd when the node has started (sd_notify(3)), so that `systemctl start` returns when the data is there.
+/// Reports the node's state to systemd (sd_notify(3)), so that `systemctl start` returns when the data is there, and a
+/// node that is still handing over data is not killed. Does nothing unless the service manager has named a socket.
 enum ServiceNotifier {
-  /// Nanoseconds after which the start counts as finished although the node isn't ready.
-  private static var timeout: UInt64 { 300_000_000_000 }
+  private static let socketPath = getenv("NOTIFY_SOCKET").map { String(cString: $0) } ?? ""
+  /// Locked while sending, so that `READY` never follows `STOPPING`.
+  private static let state = Mutex(ServiceState(now: Clock.monotonic()))
 
-  /// Does nothing unless the service manager has named a socket.
   static func start(_ shared: SharedState) throws {
-    guard let socket = getenv("NOTIFY_SOCKET").map({ String(cString: $0) }), !socket.isEmpty else { return }
-    let deadline = Clock.monotonic() + timeout
+    guard !socketPath.isEmpty else { return }
     try Thread.start(name: "kvd-notify") {
-      // A node that waits for others must not hold up whoever is about to start them.
-      while [nil, .verifyingSnapshot].contains(shared.newestView()?.view.waiting), Clock.monotonic() < deadline,
-        !isReady(shared)
-      {
-        usleep(50_000)
-      }
-      if !send("READY=1", to: socket) {
-        shared.log.write(.warning, "can't notify the service manager", [("type", "SETTING"), ("socket", socket)])
+      var hasWarned = false
+      while true {
+        let isStarting = state.withLock { $0.isStarting }
+        if !report(shared.newestView()?.view, isReady: isStarting && isReady(shared)), !hasWarned {
+          shared.log.write(.warning, "can't notify the service manager", [("type", "SETTING"), ("socket", socketPath)])
+          hasWarned = true
+        }
+        usleep(isStarting && !hasWarned ? 50_000 : 1_000_000)
       }
     }.detach()
+  }
+
+  /// Reports the first signal at once, since the process may exit before the next periodic report.
+  static func beginShutdown() {
+    guard !socketPath.isEmpty else { return }
+    state.withLock { $0.isStopping = true }
+    _ = report(nil, isReady: false)
+  }
+
+  /// Sends what has changed. Returns false if that failed; the next report then repeats it.
+  private static func report(_ view: ClusterView?, isReady: Bool) -> Bool {
+    state.withLock { state in
+      var next = state
+      let lines = next.update(view, isReady: isReady, now: Clock.monotonic())
+      guard lines.isEmpty || send(lines.joined(separator: "\n"), to: socketPath) else { return false }
+      state = next
+      return true
+    }
   }
 
   private static func isReady(_ shared: SharedState) -> Bool {
@@ -46,7 +65,7 @@ enum ServiceNotifier {
     guard name.count < MemoryLayout.size(ofValue: address.sun_path) else { return false }
     if name[0] == UInt8(ascii: "@") { name[0] = 0 }
     withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: name) }
-    let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)
     guard descriptor >= 0 else { return false }
     defer { close(descriptor) }
     let length = socklen_t(MemoryLayout<sa_family_t>.size + name.count)
@@ -54,5 +73,61 @@ enum ServiceNotifier {
       sendto(
         descriptor, message, message.utf8.count, 0, bytes.baseAddress!.assumingMemoryBound(to: sockaddr.self), length)
     } >= 0
+  }
+}
+
+/// What the service manager has been sent.
+private struct ServiceState {
+  var isStopping = false
+  private var hasSentReady = false
+  private var hasSentStopping = false
+  private var status = ""
+  /// When the start counts as finished although the node isn't ready (monotonic nanoseconds).
+  private let startDeadline: UInt64
+  private var nextExtension: UInt64 = 0
+  /// The fewest bytes that were left to hand over.
+  private var remainingBytes = Int.max
+
+  /// Asks for 30 s from now. It never shortens the unit's own timeout.
+  private static var timeoutExtension: String { "EXTEND_TIMEOUT_USEC=30000000" }
+
+  init(now: UInt64) { startDeadline = now + 300_000_000_000 }
+
+  var isStarting: Bool { !hasSentReady && !isStopping }
+
+  /// Returns the assignments to send.
+  mutating func update(_ view: ClusterView?, isReady: Bool, now: UInt64) -> [String] {
+    var lines = isStopping ? stopping(view?.departure) : isStarting ? starting(view, isReady: isReady, now: now) : []
+    let current = String(describe(view).map { $0.isNewline ? " " : $0 })
+    if exchange(&status, with: current) != current { lines.append("STATUS=\(current)") }
+    return lines
+  }
+
+  private mutating func starting(_ view: ClusterView?, isReady: Bool, now: UInt64) -> [String] {
+    // A node that waits for others must not hold up whoever is about to start them.
+    hasSentReady = isReady || now >= startDeadline || ![nil, .verifyingSnapshot].contains(view?.waiting)
+    if hasSentReady { return ["READY=1"] }
+    guard now >= nextExtension else { return [] }
+    nextExtension = now + 5_000_000_000
+    return [Self.timeoutExtension]
+  }
+
+  /// Only progress extends the timeout, so that a node that is stuck is still killed.
+  private mutating func stopping(_ departure: Departure?) -> [String] {
+    guard exchange(&hasSentStopping, with: true) else { return ["STOPPING=1"] }
+    guard let bytes = departure?.bytes, bytes > 0, bytes < remainingBytes else { return [] }
+    remainingBytes = bytes
+    return [Self.timeoutExtension]
+  }
+
+  private func describe(_ view: ClusterView?) -> String {
+    if isStopping {
+      guard let view, let departure = view.departure, !departure.isEmpty else { return "Stopping" }
+      return "Stopping. \(departure.sentence(hasLeader: view.leader != nil))"
+    }
+    if let reason = view?.waiting?.sentence ?? view?.awaitedData { return reason }
+    guard let view, let topology = view.topology else { return "Starting" }
+    if topology.isRestoring { return "Restoring data" }
+    return isStarting ? "Starting" : view.leader == nil ? "Waiting for a leader" : "Running"
   }
 }

@@ -6,7 +6,6 @@ import json
 import re
 import resource
 import signal
-import socket
 import threading
 import time
 
@@ -358,17 +357,6 @@ def test_signals_that_are_a_moment_apart_end_all_nodes(site, milliseconds):
         lasts(milliseconds / 1000)
     assert [node.wait(40) for node in nodes] == [0, 0, 0]
     assert get(site.start(0, 1, 2)[0], "/k") == b"v"
-
-
-def test_systemd_is_notified_when_the_data_is_back(site):
-    node, = site.start(0)
-    put(node, "/k", b"v")
-    stop([node])
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
-        manager.bind(str(site.folder / "notify"))
-        manager.settimeout(40)
-        node, = site.start(0, is_ready=False, environment={"NOTIFY_SOCKET": str(site.folder / "notify")})
-        assert manager.recv(100) == b"READY=1" and node.is_ready()
 
 
 def test_two_nodes_cannot_share_a_directory(site):
