@@ -60,6 +60,8 @@ package enum Feature: CaseIterable, Sendable {
   case mapMemory
   /// Writes that wait for the disk: a field of the write concern, and a flag in a map's settings.
   case syncedWrites
+  /// A page of a snapshot can end at a given tag, so that several can be requested at once.
+  case snapshotRanges
   /// Nodes report their activity for `/v1/top`: a subject of summaries.
   case activity
 
@@ -71,7 +73,7 @@ package enum Feature: CaseIterable, Sendable {
       .snapshots, .skippedEpochs:
       1
     case .restarts, .summaries, .zones, .confirmedSettings: 2
-    case .overdrafts, .readReports, .mapMemory, .syncedWrites: 3
+    case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     }
   }

@@ -91,6 +91,18 @@ final class SnapshotStream {
     FrameListing(partition: UInt16(partition), end: UInt16(partition) + 1, tag: tag, keys: .max, slots: .max)
   }
 
+  /// The next page that can be read ahead.
+  var cursor: SnapshotReadAhead.Cursor {
+    guard isBehindKeys else { return .init(partition: partition, tag: tag) }
+    return log.name.isEmpty ? .logs(of: partition) : .init(partition: partition + 1)
+  }
+
+  /// Whether `question` is for that page.
+  var isAtCursor: Bool { question == .keys || question == .log && log.name.isEmpty }
+
+  /// The first byte of a request for keys.
+  var keysMark: UInt8 { kind == .final ? PartitionPage.finalKeysMark : Keyspace.keysMark }
+
   // MARK: Answers
 
   /// Whether a partition's atomic maps change faster than the snapshot follows, or it couldn't follow too often.

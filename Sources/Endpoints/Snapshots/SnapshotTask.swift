@@ -4,19 +4,25 @@ import ServerWire
 import Topology
 import Wire
 
-/// `GET /v1/snapshot`: reads one partition after the other at its owner, a page at a time.
+/// `GET /v1/snapshot`: reads one partition after the other at its owner.
 ///
-/// The next page is requested when the client has taken the last one, and no sooner than `limits.catchUpRate` permits.
-/// So a client that stops reading costs one page or one large value, and a fast one leaves time for others.
+/// The next page is written when the client has taken the last one, and no sooner than `limits.catchUpRate` permits.
+/// So a client that stops reading costs the pages that were read ahead and one large value, and a fast one leaves time
+/// for others.
 final class SnapshotTask: HTTPTask, RequestTask {
   private let snapshot: SnapshotStream
   /// The origin and the maps' settings, until `start`.
   private var preamble: [UInt8]
   private var stream: StreamedResponse?
   private var isReading = false
+  /// Nil on a lone node and for a partial snapshot, which read one page at a time.
+  private var readAhead: SnapshotReadAhead?
+  private var awaitsPage = false
 
   /// Empty pages that one turn reads.
   private static var pagesPerTurn: Int { 64 }
+  /// Pages that are requested for each one that is written. This limits the work of a turn.
+  private static var requestsPerPage: Int { 4 }
   /// Nanoseconds until a partition without an owner is requested again, and until the snapshot is aborted.
   private static var retryInterval: UInt64 { 100_000_000 }
   private static var timeout: UInt64 { 60_000_000_000 }
@@ -47,6 +53,10 @@ final class SnapshotTask: HTTPTask, RequestTask {
     }
     snapshot = SnapshotStream(writer, kind: kind, isChunked: !request.entry.isHTTP10, now: context.monotonic)
     preamble = text
+    if context.cluster.routes.isRouted, kind != .partial {
+      // Only the keys of a final snapshot prove that their owner accepts no new logs.
+      readAhead = SnapshotReadAhead(usesRanges: context.cluster.permits(.snapshotRanges), includesLogs: kind != .final)
+    }
     super.init(request.entry)
   }
 
@@ -74,6 +84,11 @@ final class SnapshotTask: HTTPTask, RequestTask {
           continue
         }
       }
+      requestPages(&context)
+      if readAhead != nil, snapshot.isAtCursor {
+        guard addPage(request, &context) else { return }
+        continue
+      }
       isReading = true
       guard let result = read(request, &context) else { return }
       isReading = false
@@ -83,6 +98,11 @@ final class SnapshotTask: HTTPTask, RequestTask {
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    guard element == 0 else {
+      readAhead?.receive(result, id: UInt32(element), life: context.cluster.life, now: context.monotonic)
+      if exchange(&awaitsPage, with: false) { context.wake(id) }
+      return
+    }
     isReading = false
     guard let request = snapshot.question, add(result, request, isHere: false, &context) else { return }
     // Otherwise it resumes when the client has taken what was written.
@@ -90,6 +110,46 @@ final class SnapshotTask: HTTPTask, RequestTask {
   }
 
   func cancel(_ context: inout some TaskHost) { stream?.end(&context) }
+
+  // MARK: Reading ahead
+
+  private func requestPages(_ context: inout some TaskHost) {
+    if snapshot.isAtCursor, readAhead?.hasRequested(snapshot.cursor) == false { requestPage(snapshot.cursor, &context) }
+    let atomic = context.maps.atomicPartitions
+    let missing = readAhead?.advance(to: snapshot.cursor) { atomic.contains($0) } ?? []
+    for cursor in missing.prefix(Self.requestsPerPage) { requestPage(cursor, &context) }
+  }
+
+  private func requestPage(_ cursor: SnapshotReadAhead.Cursor, _ context: inout some TaskHost) {
+    let end = readAhead!.end(of: cursor)?.description ?? ""
+    let key: [UInt8] = [cursor.isLogs ? Keyspace.logsMark : snapshot.keysMark] + end.utf8
+    key.withUnsafeBytes { key in
+      let (partition, none) = (UInt16(cursor.partition), UnsafeRawBufferPointer(start: nil, count: 0))
+      var operation = Operation(kind: .readPartition, key: KeyRef.listing(none, key, PartitionID(partition)))
+      (operation.hasOptions, operation.options.readLevel) = (true, .committed)
+      operation.options.listing = FrameListing(
+        partition: partition, end: partition + 1, tag: cursor.isLogs ? 0 : cursor.tag, keys: .max, slots: .max)
+      let element = readAhead!.didRequest(cursor, from: context.destination(of: &operation), now: context.monotonic)
+      if let result = context.submit(operation, replyTo: .task(id, element: element, client: connection)) {
+        readAhead!.receive(result, id: element, life: context.cluster.life, now: context.monotonic)
+      }
+    }
+  }
+
+  /// Writes the page at the cursor. Returns false if it has not arrived, or as `add` does.
+  private func addPage(_ request: SnapshotStream.Question, _ context: inout some TaskHost) -> Bool {
+    guard let reply = readAhead?.take(snapshot.cursor) else {
+      awaitsPage = true
+      return false
+    }
+    // Its partition may have restarted empty since, so it is read again.
+    guard reply.life == context.cluster.life else { return true }
+    return reply.bytes.withUnsafeBytes { bytes in
+      var result = OperationResult(status: reply.status)
+      result.value = bytes
+      return add(result, request, isHere: false, &context)
+    }
+  }
 
   // MARK: Reading
 
@@ -103,7 +163,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
         case .changes: [Keyspace.changesMark] + Array("\(snapshot.known!)".utf8)
         case .results: [PartitionPage.resultsMark] + Array("\(snapshot.nextResult!)".utf8)
         case .log: [Keyspace.logsMark] + snapshot.log.name
-        default: [snapshot.kind == .final ? PartitionPage.finalKeysMark : Keyspace.keysMark]
+        default: [snapshot.keysMark]
         }
       return key.withUnsafeBytes { key in
         var operation = Operation(
@@ -120,8 +180,9 @@ final class SnapshotTask: HTTPTask, RequestTask {
     case .messages:
       return snapshot.log.name.withUnsafeBytes { name in
         var operation = Operation(kind: .readMessages, key: KeyRef.log(name))
+        let bytes = Keyspace.snapshotPage * min(readAhead?.window ?? 1, Self.requestsPerPage)
         operation.options.range = FrameRange(
-          from: snapshot.nextMessage, count: UInt32(MessagePage.maximumCount), bytes: UInt32(Keyspace.snapshotPage))
+          from: snapshot.nextMessage, count: UInt32(MessagePage.maximumCount), bytes: UInt32(bytes))
         return submit(&operation, &context)
       }
     }

@@ -16,6 +16,9 @@ package struct PartitionPage {
   /// Replaces `Keyspace.keysMark` to read saved results of idempotent writes, starting at the number that follows.
   package static var resultsMark: UInt8 { UInt8(ascii: "#") }
 
+  /// The number of tags. A request for keys may name one after its mark, before which the page ends.
+  package static var tagCount: UInt32 { 1 << TableLayout.tagBits }
+
   /// The encoded size in bytes.
   package static var count: Int { FrameListing.count + 8 }
 
@@ -78,19 +81,20 @@ extension Keyspace {
     let key = operation.pointee.key.name
     let rest = UnsafeRawBufferPointer(rebasing: key[1...])
     guard key[0] != PartitionPage.finalKeysMark || shard.cluster.isClosing else { return OperationResult(.noOwnerRead) }
+    let text = rest.bindMemory(to: UInt8.self)
+    let number = text.isEmpty ? nil : Text.parseDecimal(text.baseAddress!, text.count)
     switch key[0] {
     case Keyspace.logsMark: readLog(behind: rest, &page, into: &bytes, &shard)
     case Keyspace.changesMark, PartitionPage.resultsMark:
-      let text = rest.bindMemory(to: UInt8.self)
-      guard let known = text.baseAddress.flatMap({ Text.parseDecimal($0, text.count) }) else {
-        return OperationResult(.badChanges)
-      }
+      guard let known = number else { return OperationResult(.badChanges) }
       if key[0] == Keyspace.changesMark {
         readChanged(behind: known, &page, into: &bytes, &shard)
       } else {
         SavedResult.read(results, from: known, &page, into: &bytes, now: shard.wall) { shard.stillHas($0) }
       }
-    default: readKeys(from: slice.tag, isFinal: key[0] == PartitionPage.finalKeysMark, &page, into: &bytes, &shard)
+    default:
+      let isFinal = key[0] == PartitionPage.finalKeysMark
+      readKeys(from: slice.tag, before: number ?? .max, isFinal: isFinal, &page, into: &bytes, &shard)
     }
     bytes.withUnsafeMutableBytes { page.write(to: $0.baseAddress!) }
     var result = OperationResult(status: .ok)
@@ -99,15 +103,16 @@ extension Keyspace {
   }
 
   private mutating func readKeys(
-    from tag: UInt32, isFinal: Bool, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard
+    from tag: UInt32, before end: UInt64, isFinal: Bool, _ page: inout PartitionPage, into bytes: inout [UInt8],
+    _ shard: inout Shard
   ) {
     let id = PartitionID(page.listing.partition)
     var records = RecordList()
     records.showsValues = true
     var isWhole = tag == 0
     let next = shard.store.listAll(
-      id, from: tag, maximumSlots: Keyspace.sliceSlots, maximumBytes: Keyspace.snapshotPage, now: shard.wall,
-      into: &records)
+      id, from: tag, before: end, maximumSlots: Keyspace.sliceSlots, maximumBytes: Keyspace.snapshotPage,
+      now: shard.wall, into: &records)
     bytes.reserveCapacity(2 * Keyspace.snapshotPage)
     for index in 0..<records.count {
       let record = records[index]

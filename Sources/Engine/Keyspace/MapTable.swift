@@ -21,7 +21,7 @@ package struct MapTable: ~Copyable {
   /// Whether the entries have changed since `applyPolicies`.
   private var hasNewPolicies = false
   /// The partitions that have a map in mode `atomic`.
-  private(set) var atomicPartitions = PartitionSet()
+  package private(set) var atomicPartitions = PartitionSet()
 
   deinit { for name in marked { name.deallocate() } }
 

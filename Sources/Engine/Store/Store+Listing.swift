@@ -72,6 +72,8 @@ extension Store {
     let maximumBytes: Int
     /// Whether the keys of all maps are wanted.
     var isOfAll = false
+    /// The tag before which a page of the table ends.
+    var endTag = UInt64.max
     var visited = 0
     var empty = 0
     var sorted = 0
@@ -136,13 +138,14 @@ extension Store {
   /// One page of all keys of a partition, whatever their maps, from a tag on: each exactly once, as those of `list`.
   /// Answers the tag that the next page starts with, nil behind the last key.
   func listAll(
-    _ id: PartitionID, from tag: UInt32, maximumSlots: Int, maximumBytes: Int, now: UInt64,
+    _ id: PartitionID, from tag: UInt32, before end: UInt64 = .max, maximumSlots: Int, maximumBytes: Int, now: UInt64,
     into list: inout RecordList
   ) -> UInt32? {
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     var page = Page(
       map: none, prefix: none, now: now, lastCount: .max, maximumSlots: maximumSlots, maximumBytes: maximumBytes)
     page.isOfAll = true
+    page.endTag = end
     let p = partition(id)
     return p.pointee.count == 0 ? nil : listTable(p, UInt64(tag), &page, into: &list).map { UInt32($0) }
   }
@@ -159,6 +162,7 @@ extension Store {
       page.visited += 1
       prefetchRecord(of: slots.lookahead)
       let found = TableLayout.tag(of: word)
+      if found >= page.endTag { return page.endTag }
       if found != page.previous && page.hasMoved && page.isFull(list) { return found }
       take(word, found, &page, into: &list)
     }
