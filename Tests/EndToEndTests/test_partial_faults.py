@@ -34,6 +34,9 @@ def client(network):
 @pytest.fixture
 def roles(cluster, request):
     cluster.cores = 2
+    # The default of Linux. When a link suddenly becomes slow, BBR keeps its old rate for over a second and holds the
+    # interface's queue full, so that the kernel drops all other packets of the host. That is a cut, not a slow link.
+    cluster.network.set_congestion_control("cubic")
     copies = getattr(request, "param", 3)
     options = () if copies == 3 else ("--replicas", str(copies))
     if "stuck" in request.node.name:
@@ -145,7 +148,8 @@ def bytes_sent(node):
     return int(line.partition(":")[2].split()[8])
 
 
-@pytest.mark.extended
+# It judges time: with a tenth of a processor, copying the value takes a node longer than its lease lasts.
+@pytest.mark.alone
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("rate", ["100mbit", "20mbit"])
 def test_a_large_value_crosses_slow_links_once_and_delays_no_other_write(cluster, roles, writers, rate):

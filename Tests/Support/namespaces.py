@@ -231,6 +231,11 @@ class Network:
         shape = ["replace", *root, "tbf", "rate", rate, "burst", "256k", "latency", "20ms"] if rate else ["del", *root]
         _run(_tool("tc"), "-n", host.namespace, "qdisc", *shape)
 
+    def set_congestion_control(self, name):
+        """Applies to new connections. Otherwise hosts inherit the algorithm of this machine."""
+        for host in self.hosts:
+            self._ip(host.namespace, f"route replace {self.subnet}.0/24 dev eth0 src {host.address} congctl {name}")
+
     def unplug(self, host):
         """Takes a host's cable out: unlike with `cut`, the host sees that (no carrier)."""
         self._ip(self.switch, f"link set {host.port} down")
