@@ -56,6 +56,8 @@ export class Connection {
   /** The operations without a reply, by their `Traffic`. */
   readonly inFlight = [0, 0, 0];
   isOpen = false;
+  /** Whether the socket's buffer is full. */
+  isCongested = false;
   /** The id of the node. */
   node = "";
   private isClosed = false;
@@ -72,7 +74,9 @@ export class Connection {
   private lastRequest = 0;
   /** By request id. An operation is removed when its reply arrives. */
   private readonly requests = new Map<number, { operations: (Operation | undefined)[]; remaining: number }>();
+  /** The operations of the next frame, and an upper bound for its size. */
   private batch: Operation[] = [];
+  private batchSize = HEAD;
   private readonly unsent: Uint8Array[] = [];
 
   private readonly reply = new Reply();
@@ -91,7 +95,9 @@ export class Connection {
     const buffer = Buffer.allocUnsafeSlow(64 << 10);
     const view = viewOf(buffer);
     const onread = { buffer, callback: (length: number) => this.onRead(buffer, view, length) };
-    const options = { host: address.host, port: address.port, autoSelectFamily: true, onread };
+    // Before Node.js 22 the mark is 16 KiB, and each larger frame costs a `drain` event.
+    const highWaterMark = 64 << 10;
+    const options = { host: address.host, port: address.port, autoSelectFamily: true, onread, highWaterMark };
     const name = address.node && net.isIP(address.host) ? settings.firstHost : address.host;
     this.socket = settings.tls ? tls.connect({ ...identity(name, settings.tls), ...options }) : net.connect(options);
     if (!net.isIP(address.host)) this.silentTicks = -LOOKUP_TICKS;
@@ -109,10 +115,6 @@ export class Connection {
 
   get isIdle(): boolean {
     return this.requests.size === 0;
-  }
-
-  get isCongested(): boolean {
-    return this.socket.writableNeedDrain;
   }
 
   /** Returns an error if the node would not accept the operation. */
@@ -134,17 +136,18 @@ export class Connection {
   /** Adds an operation to the current frame. Call `flush` before returning to the event loop. */
   add(operation: Operation): void {
     const size = sizeBound(operation);
-    if (frame.end + size > this.frameLimit) this.flush();
+    if (this.batchSize + size > this.frameLimit) this.flush();
     operation.isInFlight = true;
     this.inFlight[operation.traffic]++;
     if (HEAD + size > this.frameLimit) return this.sendAlone(operation);
-    if (this.batch.length === 0) frame.end = HEAD;
     this.batch.push(operation);
-    frame.operation(operation);
+    this.batchSize += size;
   }
 
   flush(): void {
     if (this.batch.length === 0) return;
+    frame.end = this.batchSize = HEAD;
+    frame.operations(this.batch);
     this.seal(frame, Kind.request, 0, this.batch.length, this.register(this.batch));
     this.batch = [];
     const bytes = frame.buffer.subarray(0, frame.end);
@@ -230,12 +233,13 @@ export class Connection {
   private write(bytes: Uint8Array): void {
     this.bytesSinceRead += bytes.length;
     if (this.isCongested) this.unsent.push(bytes);
-    else this.socket.write(bytes);
+    else this.isCongested = !this.socket.write(bytes);
   }
 
   private onDrain(): void {
     this.silentTicks = 0;
-    while (this.unsent.length > 0 && !this.isCongested) this.socket.write(this.unsent.shift()!);
+    this.isCongested = false;
+    while (this.unsent.length > 0 && !this.isCongested) this.isCongested = !this.socket.write(this.unsent.shift()!);
     this.listener.onCapacity(this);
   }
 

@@ -13,6 +13,8 @@ import { Written } from "./written";
 const MAX_CALLS = 1_000_000;
 /** Operations in flight, by `Traffic`. With 8192 in all, a node would stop reading from the connection. */
 const MAX_IN_FLIGHT = [2048, 4000, 2048];
+/** A lone call with this many operations is sent at once. Waiting for others would cost more than sharing saves. */
+const FULL_FRAME = 32;
 /** Milliseconds for which a long poll waits at the node. */
 export const POLL = 5000;
 /** Milliseconds that a node gets after the timeout of `send` to report that the request was not applied. */
@@ -166,12 +168,14 @@ export class Dispatcher implements ConnectionListener {
       operation.call = call;
       operation.index = index;
       operation.assignIdempotencyKey();
-      this.queue.push(operation);
     }
+    if (this.queue.length === 0) this.queue = operations.slice();
+    else for (const operation of operations) this.queue.push(operation);
     if (!options.isBackground && this.foregroundCalls++ === 0) this.timer?.ref();
     if (deadline < this.firstDeadline) this.firstDeadline = deadline;
     if (this.timer === undefined || deadline < this.timerDue) this.startTimer(now);
-    this.scheduleFlush();
+    if (remaining >= FULL_FRAME && this.foregroundCalls === 1 && !this.isFlushScheduled) this.flush();
+    else this.scheduleFlush();
   }
 
   private listen(signal: AbortSignal, call: Call): void {
@@ -316,7 +320,9 @@ export class Dispatcher implements ConnectionListener {
         this.send(connection, operation);
       }
     }
-    for (const operation of this.window.ready.splice(0)) if (!operation.isDone) this.send(connection, operation);
+    if (this.window.ready.length > 0) {
+      for (const operation of this.window.ready.splice(0)) if (!operation.isDone) this.send(connection, operation);
+    }
     const queue = this.queue;
     while (this.queueStart < queue.length && !connection.isCongested) {
       if (connection.inFlight[Traffic.ordinary] >= MAX_IN_FLIGHT[Traffic.ordinary]) break;

@@ -5,6 +5,7 @@ import { types } from "node:util";
 import type { Codec } from "./codecs";
 import type { Call } from "./dispatcher";
 import type { IncrementOptions, ReadOptions } from "./options";
+import { isShortText, Staging } from "./staging";
 import { digest, xxh3 } from "./xxh3";
 
 export const enum Code {
@@ -35,7 +36,12 @@ const INT64_MAX = BigInt("0x7fffffffffffffff");
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 /** The length of an idempotency key, and its first 14 characters, which are random for each process or thread. */
 const IDEMPOTENCY_PREFIX = viewOf(Buffer.from(`\x16\0${randomBytes(12).toString("base64url")}`));
+const PREFIX_START = IDEMPOTENCY_PREFIX.getFloat64(0, true);
+const PREFIX_END = IDEMPOTENCY_PREFIX.getFloat64(8, true);
 let lastSequence = 0;
+const staging = new Staging();
+/** From Node.js 20 on. Unlike the regular expression, it does not have to scan Latin-1 strings. */
+const { isWellFormed } = String.prototype as { isWellFormed?: (this: string) => boolean };
 export const EMPTY = Buffer.alloc(0);
 
 /** The conditions that most operations lack. */
@@ -155,8 +161,8 @@ export interface Position {
 export function checkText(value: string, name: string): string {
   if (typeof value !== "string") throw new TypeError(`The ${name} must be a string, but is ${typeof value}.`);
   // UTF-8 would replace it, so that different keys would collide.
-  if (UNPAIRED_SURROGATE.test(value)) throw new TypeError(`The ${name} contains an unpaired surrogate.`);
-  return value;
+  if (isWellFormed ? isWellFormed.call(value) : !UNPAIRED_SURROGATE.test(value)) return value;
+  throw new TypeError(`The ${name} contains an unpaired surrogate.`);
 }
 
 export function checkName(name: string): string {
@@ -252,6 +258,7 @@ export function sizeBound(operation: Operation): number {
 export class Writer {
   readonly view: DataView;
   end = 0;
+  private isStaged = false;
 
   constructor(readonly buffer: Buffer) {
     this.view = viewOf(buffer);
@@ -297,6 +304,12 @@ export class Writer {
     while (this.end & 7) this.buffer[this.end++] = 0;
   }
 
+  operations(operations: readonly Operation[]): void {
+    this.isStaged = staging.load(operations);
+    for (const operation of operations) this.operation(operation);
+    this.isStaged = false;
+  }
+
   /** Writes an operation. With `longValue`, it ends where that value would start. */
   operation(operation: Operation, longValue?: Uint8Array): void {
     const start = this.end;
@@ -319,6 +332,13 @@ export class Writer {
     this.end += 28;
     if (ttl) this.u64(ttl);
     this.bytes(contentType);
+    if (this.isStaged && isShortText(value)) {
+      const length = map.length + key.length + value.length;
+      staging.copy(view, this.end, length);
+      this.end += length;
+      view.setUint16(start + 24, key.length, true);
+      return view.setUint32(start, this.end - start, true);
+    }
     this.string(map);
     view.setUint16(start + 24, this.string(key), true);
     if (longValue !== undefined) view.setInt32(start + 4, recordChecksum(view, start, this.end, longValue), true);
@@ -350,9 +370,12 @@ export class Writer {
 
   /** The sequence number takes 8 characters of 6 bits each. */
   private idempotencyKey(sequence: number): void {
-    for (let at = 0; at < 16; at += 4) this.u32(IDEMPOTENCY_PREFIX.getUint32(at, true));
-    this.u32(spread(sequence & 0xffffff));
-    this.u32(spread((sequence / 2 ** 24) & 0xffffff));
+    const { view, end } = this;
+    view.setFloat64(end, PREFIX_START, true);
+    view.setFloat64(end + 8, PREFIX_END, true);
+    view.setUint32(end + 16, spread(sequence & 0xffffff), true);
+    view.setUint32(end + 20, spread((sequence / 2 ** 24) & 0xffffff), true);
+    this.end = end + 24;
   }
 
   private optional(bytes: Uint8Array | undefined, flag: Flag): number {

@@ -20,7 +20,7 @@ export class Written {
   /** By partition, the epoch and the offset. */
   private readonly last = new Float64Array(2 * 1024);
   /** By partition, the id of the node that acknowledged the write. */
-  private readonly nodes = new Array<string | undefined>(1024).fill(undefined);
+  private readonly nodes = new Array<string>(1024).fill("");
   /** The maps whose mode places their keys differently. A cluster has at most 1024 of them. */
   private readonly marks = new Map<string, Mark>();
   private readonly knownMaps = new Set<string>();
@@ -52,13 +52,16 @@ export class Written {
 
   note(map: string, { partition, epoch, offset }: Position, node: string): void {
     if (this.markOf(map) === Mark.cache) return;
-    this.onlyNode = this.isEmpty || this.onlyNode === node ? node : undefined;
-    this.isEmpty = false;
+    if (this.onlyNode !== node) {
+      if (this.isEmpty) this.nodes.fill(node);
+      this.onlyNode = this.isEmpty ? node : undefined;
+      this.isEmpty = false;
+    }
     const last = this.last;
     if (epoch > last[2 * partition] || (epoch === last[2 * partition] && offset > last[2 * partition + 1])) {
       last[2 * partition] = epoch;
       last[2 * partition + 1] = offset;
-      this.nodes[partition] = node;
+      if (this.onlyNode === undefined) this.nodes[partition] = node;
     }
   }
 
@@ -67,9 +70,9 @@ export class Written {
     const mark = this.markOf(map);
     if (this.isEmpty || mark === Mark.cache || (this.onlyNode === node && ring.ownsAll(node))) return undefined;
     const partition = partitionOf(mark, map, key);
-    const writer = this.nodes[partition];
-    if (writer === undefined || (writer === node && ring.owns(node, partition))) return undefined;
-    return { partition, epoch: this.last[2 * partition], offset: this.last[2 * partition + 1] };
+    const offset = this.last[2 * partition + 1];
+    if (offset === 0 || (this.nodes[partition] === node && ring.owns(node, partition))) return undefined;
+    return { partition, epoch: this.last[2 * partition], offset };
   }
 
   private markOf(map: string): Mark {
