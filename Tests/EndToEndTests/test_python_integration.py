@@ -88,3 +88,16 @@ def test_calls_share_a_name_lookup_that_hangs(node, space, monkeypatch):
         finally:
             resumed.set()
         assert kv.map(space).get("k") is None
+
+
+def test_small_calls_do_not_set_the_timeout_of_their_socket(kv, space, monkeypatch):
+    """Each time costs a system call."""
+    def settimeout(sock, seconds):
+        timeouts.append(seconds)
+        original(sock, seconds)
+
+    timeouts, original = [], socket.socket.settimeout
+    monkeypatch.setattr(socket.socket, "settimeout", settimeout)
+    for length in range(200):
+        kv.map(space).set("k", "x" * length)
+    assert len(timeouts) < 100

@@ -187,7 +187,9 @@ class Core:
         is_write = method != "GET" and not is_read
         if method != "GET":
             headers += f"Content-Length: {len(body)}\r\n"
-            wait += len(body) / BYTES_PER_SECOND
+            # Small requests share one timeout, so that the socket can keep it.
+            if len(body) > MAX_GROUPED_BYTES:
+                wait += len(body) / BYTES_PER_SECOND
         may_be_applied = False
         reason = ""
         refusals = 0

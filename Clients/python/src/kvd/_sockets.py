@@ -3,6 +3,7 @@
 import contextlib
 import os
 import socket
+import ssl
 import threading
 import weakref
 from collections.abc import Callable
@@ -59,6 +60,9 @@ class Connection:
         self.generation = address.generation
         self.parser = Parser()
         self.idle_since = 0.0
+        # The socket rounds its own copy, and setting that is a system call.
+        self._timeout = 0.0
+        self._is_plain = os.name == "posix" and not isinstance(sock, ssl.SSLSocket)
 
     def close(self) -> None:
         # Sends nothing if another process has the socket too.
@@ -71,7 +75,11 @@ class Connection:
 
     def send(self, data: bytes, silence: float, deadline: float) -> None:
         try:
-            sent = self._wait(self.socket.send, data[:SEND_BYTES], silence, deadline)
+            try:
+                # A socket with a timeout is non-blocking, and its `send` would call poll first.
+                sent = os.write(self.socket.fileno(), data) if self._is_plain else 0
+            except BlockingIOError:
+                sent = 0
             while sent < len(data):
                 sent += self._wait(self.socket.send, data[sent:sent + SEND_BYTES], silence, deadline)
         except (BrokenPipeError, ConnectionResetError):
@@ -88,8 +96,9 @@ class Connection:
         now = monotonic()
         timeout = silence if now + silence < deadline else deadline - now
         if timeout > 0:
-            if timeout != self.socket.timeout:
+            if timeout != self._timeout:
                 self.socket.settimeout(timeout)
+                self._timeout = timeout
             try:
                 return function(argument)
             except TimeoutError as error:
@@ -102,6 +111,7 @@ class Connection:
             return False
         if now < self.idle_since + TRUSTED_IDLE:
             return True
+        self._timeout = 0
         self.socket.settimeout(0)
         try:
             socket.socket.recv(self.socket, 1, socket.MSG_PEEK)
