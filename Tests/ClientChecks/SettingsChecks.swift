@@ -37,6 +37,14 @@ extension Checks {
     try await accounts.update("cached", to: 2)
     expect(try await accounts["cached"] == 2)
     expect(try await accounts.settings().mode == .cache)
+
+    await expectRefusal(400) { try await accounts.update("cached", to: 3, concern: .synced) }
+    var synced = KVMapSettings()
+    synced.sync = true
+    try await accounts.configure(synced)
+    expect(try await accounts.settings().sync)
+    synced.mode = .cache
+    await expectRefusal(400) { [synced] in try await accounts.configure(synced) }
   }
 
   /// Several instances configure the same maps at once, and use them immediately.

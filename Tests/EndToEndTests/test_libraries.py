@@ -50,6 +50,17 @@ def fence(revision):
     return [int(number) for number in revision.split("-")[1:]]
 
 
+def test_a_synced_write_is_refused_without_data_directories(kv, space):
+    assert failure(kv.set, map=space, key="k", value="v", concern="synced") == ("refused", 409)
+
+
+@each_library
+def test_a_synced_write_is_confirmed_with_a_data_directory(library, tmp_path):
+    with running("--data-dir", str(tmp_path)) as node, Driver(library, [node]) as kv:
+        kv.set(map="m", key="k", value="v", concern="synced")
+        assert kv.get(map="m", key="k") == "v"
+
+
 def test_keys_and_conditions(kv, space):
     assert kv.get(map=space, key="k") is None
     first = kv.set(map=space, key="k", value="one", if_="absent")

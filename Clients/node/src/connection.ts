@@ -12,7 +12,9 @@ const enum Kind { hello = 1, welcome, request, reply, ack, ping, pong, close }
 const HEAD = 24;
 const LONG_VALUE = 1;
 const MAGIC = "kvd1";
-const VERSION = 3;
+/** The oldest protocol version that is supported, and the newest, which adds synced writes. */
+const MIN_VERSION = 3;
+const VERSION = 4;
 /** Pages of changes are the longest frames, at about 16 MiB. */
 const MAX_FRAME = 64 << 20;
 /** Large values are written in chunks of this size, so that their progress shows. */
@@ -65,6 +67,7 @@ export class Connection {
   private readonly id = randomBytes(16);
   private sendBinding = new Int32Array(2);
   private receiveBinding = new Int32Array(2);
+  private version = 0;
   private frameLimit = 0;
   private valueLimit = 0;
   private keyLimit = 0;
@@ -119,6 +122,9 @@ export class Connection {
 
   /** Returns an error if the node would not accept the operation. */
   check(operation: Operation): RefusedError | undefined {
+    if (this.version < VERSION && operation.conditions?.sync) {
+      return new RefusedError(400, "Synced writes require kvd 0.4.0 or later on all nodes.");
+    }
     if (sizeBound(operation) <= this.safeSize) return undefined;
     if (Buffer.byteLength(operation.key) > this.keyLimit) {
       return new RefusedError(414, `The key exceeds the limit of ${this.keyLimit} bytes.`);
@@ -337,7 +343,8 @@ export class Connection {
   }
 
   private onWelcome(welcome: Buffer): void {
-    if (welcome.readUInt16LE(28) < VERSION) throw new UnavailableError("This client requires kvd 0.3.0 or later.");
+    this.version = welcome.readUInt16LE(28);
+    if (this.version < MIN_VERSION) throw new UnavailableError("This client requires kvd 0.3.0 or later.");
     const [cluster, node, session] = [welcome.subarray(32, 48), welcome.subarray(48, 64), welcome.subarray(80, 88)];
     this.sendBinding = binding([cluster, this.id, node, session]);
     this.receiveBinding = binding([cluster, node, this.id, session]);

@@ -46,6 +46,8 @@ export interface MapSettings {
   evict?: boolean;
   /** Bytes that one copy of the map may take. */
   quota?: number;
+  /** Whether every write waits for the disk, as with the concern `"synced"`. */
+  sync?: boolean;
 }
 
 const MILLISECONDS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };

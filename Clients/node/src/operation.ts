@@ -51,6 +51,7 @@ export interface Conditions {
   ifNoneMatch?: string;
   pointer?: string;
   concern?: number;
+  sync?: boolean;
   read?: number;
   /** Milliseconds for which the node may delay its reply. */
   wait?: number;
@@ -139,7 +140,9 @@ export class Operation {
       return this.with({ read: READ_LEVELS.indexOf(read) });
     }
     if (options.if !== undefined) this.with({ revision: encodeCondition(options.if) });
-    if (concern !== undefined && concern !== "majority") {
+    if (concern === "synced") {
+      this.with({ sync: true });
+    } else if (concern !== undefined && concern !== "majority") {
       this.with({ concern: concern === "all" ? 0xffff : checkInteger(concern, "concern", 1, 1024) });
     }
     if (this.value === undefined) return this;
@@ -359,8 +362,8 @@ export class Writer {
     }
     if (conditions === NO_CONDITIONS) return flags;
     flags |= this.text(conditions.ifNoneMatch, Flag.ifNoneMatch) | this.text(conditions.pointer, Flag.pointer);
-    if (conditions.concern || conditions.read || conditions.wait) {
-      this.u32((conditions.concern ?? 0) | ((conditions.read ?? 0) << 16));
+    if (conditions.concern || conditions.sync || conditions.read || conditions.wait) {
+      this.u32((conditions.concern ?? 0) | ((conditions.read ?? 0) << 16) | (conditions.sync ? 1 << 24 : 0));
       this.u32(conditions.wait ?? 0);
       flags |= Flag.concern;
     }

@@ -6,8 +6,8 @@ export type Revision = string;
 /** What a write requires: that the key is `"absent"`, that it is `"present"`, or that it has this revision. */
 export type Condition = "absent" | "present" | (Revision & {});
 
-/** How many nodes must hold a write before it is acknowledged. */
-export type Concern = "majority" | "all" | number;
+/** How many nodes must hold a write before it is acknowledged. `"synced"` is a majority, on disk. */
+export type Concern = "majority" | "all" | "synced" | number;
 
 /** How current a read must be. At every level, a client reads its own writes. */
 export type ReadLevel = "local" | "committed" | "linearizable";

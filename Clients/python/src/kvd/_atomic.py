@@ -12,7 +12,7 @@ from ._effects import Op, operation
 from ._errors import refusal
 from ._keys import KeyOperations
 from ._types import (
-    Concern, Condition, Duration, Entry, Revision, check_key, condition_field, format_duration, parameter)
+    Concern, Condition, Duration, Entry, Revision, check_key, concern_parameter, condition_field, format_duration)
 
 V = TypeVar("V")
 
@@ -72,7 +72,7 @@ class AtomicOperations(KeyOperations[V]):
         version = core.writes.version
         deadline = core.deadline(timeout)
         call = core.call(
-            "POST", "/v1/batch", "&atomic=true" + parameter("w", concern), deadline,
+            "POST", "/v1/batch", "&atomic=true" + concern_parameter(concern), deadline,
             f"atomic {self.name} {concern}", core.idempotency_key() if is_write else "", body, is_read=not is_write,
             is_grouped=concern is None)
         response = yield from self._in_window(None, 1, deadline, call) if is_write else call

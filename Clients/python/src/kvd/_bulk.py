@@ -11,7 +11,8 @@ from ._core import FIRST_ATTEMPT, RETRYABLE, backoff, check, is_before
 from ._effects import Op, operation
 from ._errors import KVError, PartialError, UnavailableError, UnknownOutcomeError, refusal
 from ._keys import JOB_TIME, KeyOperations
-from ._types import Concern, Duration, ReadLevel, check_key, format_duration, parameter, ttl_parameters
+from ._types import (
+    Concern, Duration, ReadLevel, check_key, concern_parameter, format_duration, parameter, ttl_parameters)
 
 V = TypeVar("V")
 Result = dict[str, Any]
@@ -175,7 +176,7 @@ class BulkOperations(KeyOperations[V]):
             written, version = keys[start:end], writes.version
             try:
                 results = yield from self._in_window(None, len(written), deadline, self._execute(
-                    body, len(written), parameter("w", concern), deadline, True))
+                    body, len(written), concern_parameter(concern), deadline, True))
             except KVError as error:
                 errors.update(dict.fromkeys(written, error))
                 continue

@@ -12,7 +12,7 @@ from ._core import check
 from ._effects import Invoke, Op, Parallel, operation
 from ._errors import ClosedError, DecodeError, KVError, RefusedError
 from ._keys import JOB_TIME, KeyOperations
-from ._types import Concern, Duration, format_duration, parameter, quote_key
+from ._types import Concern, Duration, concern_parameter, format_duration, parameter, quote_key
 
 V = TypeVar("V")
 Job = dict[str, Any]
@@ -70,7 +70,7 @@ class HandlerOperations(KeyOperations[V]):
         With `answer="ack"` it returns None once the key's owner has the request, and with "none" once any node has it.
         """
         core, data = self._core, codec.encode(body)
-        query = parameter("send", type) + parameter("answer", answer) + parameter("w", concern)
+        query = parameter("send", type) + parameter("answer", answer) + concern_parameter(concern)
         headers = f"Content-Type: {content_type(codec, data)}\r\n" + core.idempotency_key()
         version, deadline = core.writes.version, core.deadline(timeout)
         call = core.call("POST", self._path + "/" + quote_key(key), query, deadline,

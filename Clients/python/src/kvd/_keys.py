@@ -13,8 +13,8 @@ from ._effects import Op, Runtime, operation
 from ._errors import KVError
 from ._http import Response
 from ._types import (
-    Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, condition_field,
-    format_duration, parameter, parse_duration, quote_key, ttl_parameters)
+    Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, concern_parameter,
+    condition_field, format_duration, parameter, parse_duration, quote_key, ttl_parameters)
 from ._windows import Ticket
 
 T = TypeVar("T")
@@ -72,8 +72,10 @@ class KeyOperations(Generic[V]):
         if condition is not None:
             headers += "%s: %s\r\n" % condition_field(condition)
         if concern is not None:
-            query += parameter("w", concern)
-        is_grouped = mode != "checked" and concern in (None, "majority", 1)
+            query += concern_parameter(concern)
+        is_grouped = mode != "checked" and concern in (None, "majority", 1, "synced")
+        # Responses are in order, so writes that wait for the disk are pipelined only with each other.
+        lane = self._path if is_grouped and concern != "synced" else f"{self._path} waiting {is_grouped}"
         version, began = core.writes.version, monotonic()
         # This is `_in_window` without its generator, since this is the hot path.
         ticket = Ticket(self.name if mode in (None, "atomic") else (self.name, key), key, 1, deadline)
@@ -81,7 +83,7 @@ class KeyOperations(Generic[V]):
             if not core.windows.enter(ticket):
                 yield from core.await_admission(ticket, self._learn_mode)
             response = yield from core.call(
-                method, path, query, deadline, self._path if is_grouped else self._path + " waiting",
+                method, path, query, deadline, lane,
                 headers + core.idempotency_key(), body, is_grouped=is_grouped,
                 wait=JOB_TIME if mode == "checked" else FIRST_ATTEMPT)
         finally:
@@ -278,7 +280,7 @@ class KeyOperations(Generic[V]):
         fields = json.loads(check(response).body)["settings"]
         self._note_mode(fields["mode"])
         return Settings(fields["mode"], parse_duration(fields["ttl"]) or None, fields["replicas"], fields["history"],
-                        fields.get("evict"), fields.get("quota", 0))
+                        fields.get("evict"), fields.get("quota", 0), fields.get("sync", False))
 
     @operation
     def settings(self, *, timeout: Duration | None = None) -> Op[Settings]:
@@ -287,12 +289,14 @@ class KeyOperations(Generic[V]):
 
     @operation
     def configure(self, *, mode: Mode = "replicated", ttl: Duration | None = None, replicas: int | None = None,
-                  history: int = 0, evict: bool | None = None, quota: int = 0,
+                  history: int = 0, evict: bool | None = None, quota: int = 0, sync: bool = False,
                   timeout: Duration | None = None) -> Op[Settings]:
         """Replaces all settings of the map."""
         fields: dict[str, object] = {"mode": mode, "replicas": replicas, "history": history}
         if evict is not None or quota:
             fields.update(evict=evict, quota=quota)
+        if sync:
+            fields["sync"] = True
         if ttl is not None:
             fields["ttl"] = format_duration(ttl)
         return self._parse_settings((yield from self._core.call(

@@ -9,7 +9,7 @@ from ._codec import Codec, content_type, decode, dumps, scan_object, scanned_byt
 from ._core import Core, check
 from ._effects import Emit, Items, Op, Runtime, iteration, operation
 from ._errors import ClosedError
-from ._types import Concern, Duration, check_name, format_duration, parameter
+from ._types import Concern, Duration, check_name, concern_parameter, format_duration, parameter
 from ._windows import Ticket
 
 V = TypeVar("V")
@@ -61,8 +61,8 @@ class LogOperations(Generic[V]):
         headers = f"Content-Type: {content_type(self._codec, body)}\r\n" + core.idempotency_key()
         deadline = core.deadline(timeout)
         response = yield from core.in_window(Ticket(self._path, None, 1, deadline), core.call(
-            "POST", self._path, parameter("w", concern), deadline, f"append {self.name} {concern}", headers, body,
-            is_grouped=concern in (None, "majority", 1)))
+            "POST", self._path, concern_parameter(concern), deadline, f"append {self.name} {concern}", headers, body,
+            is_grouped=concern in (None, "majority", 1, "synced")))
         return int(json.loads(check(response).body)["position"])
 
     @iteration

@@ -32,7 +32,7 @@ class Revision(NamedTuple):
 
 
 Duration = float | timedelta
-Concern = Literal["majority", "all"] | int
+Concern = Literal["majority", "all", "synced"] | int
 ReadLevel = Literal["local", "committed", "linearizable"]
 Condition = Literal["absent", "present"] | Revision
 Order = Literal["hash", "key", "-key", "value", "-value"]
@@ -58,6 +58,7 @@ class Settings:
     history: int
     evict: bool | None = None
     quota: int = 0
+    sync: bool = False
 
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
@@ -89,6 +90,10 @@ def quote_key(key: str) -> str:
 
 def parameter(name: str, value: object) -> str:
     return "" if value is None else f"&{name}={quote(value if isinstance(value, str) else str(value), safe='')}"
+
+
+def concern_parameter(concern: Concern | None) -> str:
+    return "&sync=true" if concern == "synced" else parameter("w", concern)
 
 
 def seconds(duration: Duration) -> float:
