@@ -108,9 +108,11 @@ class KVDCluster(Cluster):
         raise RuntimeError("no partition of that kind")
 
 
-def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), threads=1):
+def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), threads=1, disk=None):
     """Nodes of the shipped binary, or of another one, that find each other and hold each key `count` times. `before`
-    has the words in front of the first nodes' commands, for a tool that watches them; `options` are more of all."""
+    has the words in front of the first nodes' commands, for a tool that watches them; `options` are more of all.
+    With `disk`, each has a temporary data directory below that folder."""
+    folder = disk and Path(tempfile.mkdtemp(prefix="kvd-bench-", dir=disk))
     ports = [(machine.free_port(), machine.free_port()) for _ in range(count)]
     name = cluster_name(ports[0])
     join = ",".join(f"127.0.0.1:{peer}" for _, peer in ports)
@@ -119,9 +121,11 @@ def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), thread
         tool = before[number] if number < len(before) else ()
         command = [*tool, *kvd_command(port, peer, memory, name, join, binary, threads),
                    "--expect", str(count), "--name", f"n{number}", *options]
+        if folder:
+            command += ["--data-dir", folder / str(number)]
         starts.append(lambda number=number, command=command, port=port, peer=peer: Server(
             f"kvd node {number}", command, port, peer_port=peer))
-    return started(f"kvd, {count} nodes", starts, KVDCluster.is_in_step, KVDCluster)
+    return started(f"kvd, {count} nodes", starts, KVDCluster.is_in_step, KVDCluster, folder)
 
 
 def kvd_command(port, peer, memory, name, join, binary=None, threads=1):
@@ -350,9 +354,9 @@ end
 """
 
 
-def etcd_nodes(count=3):
-    """Nodes of etcd with their data in memory (tmpfs), so that no disk is waited for."""
-    folder = Path(tempfile.mkdtemp(prefix="kvd-bench-", dir="/dev/shm"))
+def etcd_nodes(count=3, disk="/dev/shm"):
+    """Nodes of etcd with their data below `disk`: by default in memory (tmpfs), so that no disk is waited for."""
+    folder = Path(tempfile.mkdtemp(prefix="kvd-bench-", dir=disk))
     ports = [(machine.free_port(), machine.free_port()) for _ in range(count)]
     members = ",".join(f"e{number}=http://127.0.0.1:{peer}" for number, (_, peer) in enumerate(ports))
     starts = []

@@ -33,6 +33,7 @@ class Load:
     client: str | None = None
     # Whether each write has an idempotency key, as those of the client library.
     idempotent: bool = False
+    sync: bool = False
     warmup: str = "200ms"
     # Before everyone else on its core, as on a machine of its own: for a rate that leaves the others time.
     urgent: bool = False
@@ -52,7 +53,7 @@ class Load:
             "largest-value": self.largest_value,
         }
         texts = [text for name, value in options.items() if value is not None for text in (f"--{name}", str(value))]
-        flags = {"sliding": self.sliding, "to-owners": self.to_owners, "idempotent": self.idempotent}
+        flags = {"sliding": self.sliding, "to-owners": self.to_owners, "idempotent": self.idempotent, "sync": self.sync}
         return texts + [f"--{name}" for name, is_set in flags.items() if is_set]
 
 
@@ -84,7 +85,7 @@ def fill(server, load, on=machine.LOAD_CORE):
     """Writes each key of the load once."""
     protocol = None if load.protocol == "binary" else load.protocol
     plain = load.but(protocol=protocol, workload="put", pipeline=1, rate=None, records=None, answer=None, batch=None,
-                     sliding=False, distribution="uniform", to_owners=False, idempotent=False)
+                     sliding=False, distribution="uniform", to_owners=False, idempotent=False, sync=False)
     arguments = plain.arguments(server)
     bench([*arguments, "--fill", "--duration", "0s"], on)
 

@@ -1,0 +1,191 @@
+"""The journal of `--data-dir`, beside Valkey's append-only file and etcd on the same disk."""
+
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from harness import clusters, machine, servers
+from harness.load import Load, fill, measure
+from harness.results import Result, Samples, at_least, at_most, format_microseconds, format_number
+
+from cases.restart import BOTH_CORES, KEYS, TIMEOUT, Restart, valkey_command, wait_until
+
+NO_SNAPSHOTS = ["--snapshot-every", "off"]
+PLAIN = "kvd without --data-dir"
+
+
+def start_kvd(folder: Path, **options: Any) -> servers.Server:
+    return servers.kvd(options=["--data-dir", folder / "kvd", *NO_SNAPSHOTS], seconds=TIMEOUT, **options)
+
+
+def start_valkey(folder: Path, **options: Any) -> servers.Server:
+    return servers.valkey(options=["--dir", folder, "--appendonly", "yes", "--appendfsync", "everysec"], **options)
+
+
+def is_checkpointing(server: servers.Server) -> bool:
+    if server.metric("kvd_journal_failed"):
+        raise RuntimeError("kvd cannot write its journal")
+    return bool(server.metric("kvd_journal_checkpointing"))
+
+
+def is_rewriting(server: servers.Server) -> bool:
+    if server.name == "Valkey":
+        return b"aof_rewrite_in_progress:1" in valkey_command(server, "INFO persistence")
+    return is_checkpointing(server)
+
+
+def journal_bytes(folder: Path) -> int:
+    total = 0
+    for path in [*folder.glob("journal*"), *folder.glob("journal*/*")]:
+        # A checkpoint deletes files.
+        with suppress(FileNotFoundError):
+            total += path.stat().st_size
+    return total
+
+
+@contextmanager
+def sampled_sizes(folder: Path) -> Iterator[list[int]]:
+    """The sizes of a journal during a `with` block."""
+    def sample() -> None:
+        while not done.wait(0.05):
+            sizes.append(journal_bytes(folder))
+
+    sizes, done = [journal_bytes(folder)], threading.Event()
+    thread = threading.Thread(target=sample)
+    thread.start()
+    try:
+        yield sizes
+    finally:
+        done.set()
+        thread.join()
+
+
+def add_rows(result: Result, figure: str, samples: dict[str, Samples]) -> None:
+    result.rows += [[figure, name, format_number(each.median), each.spread] for name, each in samples.items()]
+
+
+class Journal:
+    name = "journal"
+    title = "Journal: writes, synced writes, the start, disk space and checkpoints"
+
+    def run(self, options: Any) -> Result:
+        load = Load(workload="put", keys=options.pick(KEYS, KEYS // 10, 10_000), pipeline=16)
+        result = Result(self.title, ["figure", "server", "median", "range"])
+        machine.WORK.mkdir(parents=True, exist_ok=True)
+        # Not in /tmp, which may be in memory.
+        with tempfile.TemporaryDirectory(prefix="journal-", dir=machine.WORK) as folder:
+            for step in (self.puts, self.starts, self.checkpoints):
+                step(Path(folder), load, options, result)
+        self.synced_puts(load, options, result)
+        result.notes += [
+            f"{load.keys:,} keys, without snapshots. A round of PUTs, 16 pipelined, has as many writes as there are "
+            "keys, so it includes checkpoints; the CPU time of Valkey's rewriting process is not counted.",
+            "Starts use both cores and read from the page cache. Each p99 is that of 200 ms at 5,000 requests a "
+            "second, of which a tenth are writes.",
+            "The nodes of a cluster share one core and one disk. Synced writes go to kvd's owners and to etcd's "
+            "leader; etcd holds only 10,000 keys."]
+        return result
+
+    @staticmethod
+    def puts(folder: Path, load: Load, options: Any, result: Result) -> None:
+        def settle() -> None:
+            wait_until(lambda: not any(map(is_rewriting, running)), "the end of a checkpoint")
+
+        with ExitStack() as stack:
+            running = [stack.enter_context(servers.kvd(PLAIN)), stack.enter_context(start_kvd(folder))]
+            if options.has("valkey"):
+                running.append(stack.enter_context(start_valkey(folder)))
+            for server in running:
+                fill(server, load)
+            settle()
+            rates = {server.name: Samples() for server in running}
+            for _ in range(options.rounds):
+                for server in running:
+                    before = machine.cpu_seconds(server.pid)
+                    measure(server, load.but(records=load.keys), options.seconds)
+                    settle()
+                    rates[server.name].values.append(load.keys / max(machine.cpu_seconds(server.pid) - before, 0.005))
+        add_rows(result, "PUTs per CPU-second", rates)
+        result.bars += [at_least(f"PUTs per CPU-second with a journal, to {name}", rates["kvd"].over(rates[name]), bar)
+                        for name, bar in ((PLAIN, 0.85), ("Valkey", 1.3)) if name in rates]
+
+    @staticmethod
+    def starts(folder: Path, load: Load, options: Any, result: Result) -> None:
+        seconds = {name: Samples() for name in ("kvd", "Valkey") if options.has(name)}
+        for _ in range(options.rounds):
+            began = time.monotonic()
+            with start_kvd(folder, cores="2", on=BOTH_CORES) as server:
+                seconds["kvd"].values.append(time.monotonic() - began)
+                if server.metric("kvd_keys") != load.keys:
+                    raise RuntimeError("kvd is ready without its keys")
+                Restart.stop(server)
+            if "Valkey" in seconds:
+                began = time.monotonic()
+                with start_valkey(folder, on=BOTH_CORES) as server:
+                    wait_until(lambda: valkey_command(server, "DBSIZE") == b":%d" % load.keys, "Valkey's keys")
+                    seconds["Valkey"].values.append(time.monotonic() - began)
+        add_rows(result, "seconds until ready", seconds)
+        if "Valkey" in seconds:
+            result.bars.append(at_most("time until ready with a journal, to Valkey",
+                                       seconds["kvd"].over(seconds["Valkey"]), 1))
+
+    @staticmethod
+    def checkpoints(folder: Path, load: Load, options: Any, result: Result) -> None:
+        """Each round provokes two checkpoints: one under full load for the size, and one for the latency."""
+        def p99() -> float:
+            return float(measure(server, paced, 0.2)["latency"]["p99"])
+
+        def overwrite_until(state: bool) -> bool:
+            for seed in range(options.pick(200, 200, 2)):
+                if is_checkpointing(server) == state:
+                    return True
+                measure(server, load.but(records=load.keys // 40, seed=seed), options.seconds)
+            return False
+
+        paced = load.but(workload="mixed", pipeline=1, connections=16, rate=5_000, urgent=True)
+        resting, during = Samples(), Samples()
+        with start_kvd(folder) as server, sampled_sizes(folder / "kvd") as sizes:
+            for _ in range(options.rounds):
+                wait_until(lambda: not is_checkpointing(server), "the end of a checkpoint")
+                slices = (p99() for _ in range(options.pick(10, 5, 1)))
+                resting.values += [each for each in slices if not is_checkpointing(server)]
+                if all(map(overwrite_until, (True, False, True))):
+                    deadline = time.monotonic() + TIMEOUT
+                    while is_checkpointing(server) and time.monotonic() < deadline:
+                        during.values.append(p99())
+            live = server.metric("kvd_log_live_bytes")
+        result.rows += [[figure, "kvd", format_number(size / 2**20), ""]
+                        for figure, size in (("live data, MiB", live), ("largest journal, MiB", max(sizes)))]
+        result.bars.append(at_most("journal and checkpoints, to the live data", Samples([max(sizes) / live]), 2.5))
+        if not during.values:
+            if options.size != "smoke":
+                raise RuntimeError("no checkpoint was observed")
+            return
+        for figure, each in (("p99 us without a checkpoint", resting), ("p99 us during a checkpoint", during)):
+            bounds = "–".join(map(format_microseconds, (min(each.values), max(each.values))))
+            result.rows.append([figure, "kvd", format_microseconds(each.median), bounds])
+        result.bars.append(at_most("p99 during a checkpoint, to without", Samples([during.median / resting.median]), 2))
+
+    @staticmethod
+    def synced_puts(load: Load, options: Any, result: Result) -> None:
+        synced = load.but(connections=256, pipeline=1, to_owners=True, sync=True)
+        with ExitStack() as stack:
+            running = {"kvd": stack.enter_context(clusters.kvd_nodes(options=NO_SNAPSHOTS, disk=machine.WORK))}
+            fill(running["kvd"], load)
+            wait_until(lambda: not any(map(is_checkpointing, running["kvd"].members)), "the end of a checkpoint")
+            if options.has("etcd"):
+                running["etcd"] = stack.enter_context(clusters.etcd_nodes(disk=machine.WORK))
+            rates = {name: Samples() for name in running}
+            for _ in range(options.rounds):
+                for name, cluster in running.items():
+                    rates[name].values.append(measure(cluster, synced, options.seconds)["requestsPerSecond"])
+        add_rows(result, "synced writes per second, 3 nodes", rates)
+        if "etcd" in rates:
+            result.bars.append(at_least("synced writes on 3 nodes, to etcd", rates["kvd"].over(rates["etcd"]), 3))
+
+
+CASES = [Journal()]
