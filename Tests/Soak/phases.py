@@ -11,6 +11,7 @@ from functools import partial
 import bulk
 import checker
 from actors import Appender, Churner, Incrementer, JobSender, KeyWriter, Transferrer, paused
+from crashes import check_older_data, crash_all, crash_majority
 from dataset import partition_of
 from figures import mebibytes
 from fleet import CONNECTION_ERRORS, Client, process_memory
@@ -396,5 +397,8 @@ PHASES = [
     ("check restored", check_restored, False),
     ("full crash", full_crash, False),
     ("check after crash", check_restored, False),
+    ("crash of a majority", crash_majority, False),
+    ("crash of all", crash_all, False),
+    ("check older data", check_older_data, False),
     ("full cache", full_cache, False),
 ]
