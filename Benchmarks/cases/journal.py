@@ -158,6 +158,8 @@ class Journal:
                     while is_checkpointing(server) and time.monotonic() < deadline:
                         during.values.append(p99())
             live = server.metric("kvd_log_live_bytes")
+        if not any(sizes):
+            raise RuntimeError("the data directory has no journal")
         result.rows += [[figure, "kvd", format_number(size / 2**20), ""]
                         for figure, size in (("live data, MiB", live), ("largest journal, MiB", max(sizes)))]
         result.bars.append(at_most("journal and checkpoints, to the live data", Samples([max(sizes) / live]), 2.5))
