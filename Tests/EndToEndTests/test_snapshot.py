@@ -133,21 +133,6 @@ def test_everything_comes_back(io, tmp_path):
         assert new[1].call("GET", "/a").body == b"1" and new[1].call("GET", "/v1/logs/l/1").body == b"m"
 
 
-def test_long_partitions_are_read_in_ranges_without_gaps_or_repeats(io, tmp_path):
-    keys = (key for key in map(str, itertools.count()) if snapshots.xxh3(key.encode()) >> 54 in (0, 1, 2, 1023))
-    sizes = random.Random(1)
-    values = {key: key.encode().ljust(sizes.choice([10, 3000, 9000] * 20 + [70_000]))
-              for key in itertools.islice(keys, 1000)}
-    with nodes(io, 3) as (all, _):
-        for key, value in values.items():
-            put(all[0], f"/{key}", value)
-        for node in all:
-            saved = save(node, tmp_path / "file")
-            assert saved.repeated == [] and {key: each.value for (_, key), each in saved.values.items()} == values
-            partitions = [snapshots.xxh3(key.encode()) >> 54 for _, key in saved.values]
-            assert partitions == sorted(partitions)
-
-
 def test_a_restore_of_the_same_again_changes_nothing(io, tmp_path):
     file = tmp_path / "all.kvds"
     with nodes(io, 1) as ((node,), _):

@@ -296,9 +296,10 @@ package enum KeyRequest {
     } else {
       throw turn.unknownParameter(
         name,
-        known:
-          "at, op, by, min, max, ttl, touch, renew, w, sync, timeout, wait, read, min-revision, redirect, send and answer"
-      )
+        known: """
+          at, op, by, min, max, ttl, touch, renew, w, sync, timeout, wait, read, min-revision, redirect, send and \
+          answer
+          """)
     }
   }
 
