@@ -86,6 +86,8 @@ export class Connection {
 
   private silentTicks = 0;
   private bytesSinceRead = 0;
+  /** Grows when a large value is sent again: buffers may have hidden its progress on a slow link. */
+  private ticksPerChunk = 1;
 
   constructor(
     readonly address: Address,
@@ -159,8 +161,8 @@ export class Connection {
 
   /** Counts ticks rather than time, so that a blocked event loop is not mistaken for a silent node. */
   tick(): void {
-    const limit = SILENT_TICKS + Math.min(Math.floor(this.bytesSinceRead / CHUNK), MAX_BUFFERED_CHUNKS);
-    if (++this.silentTicks > limit) {
+    const chunks = Math.min(Math.floor(this.bytesSinceRead / CHUNK), MAX_BUFFERED_CHUNKS);
+    if (++this.silentTicks > SILENT_TICKS + chunks * this.ticksPerChunk) {
       this.close("The node does not respond.");
     } else if (this.isOpen && this.silentTicks === PING_TICKS) {
       const ping = new Writer(Buffer.alloc(HEAD));
@@ -181,6 +183,7 @@ export class Connection {
         if (operation === undefined) continue;
         operation.isInFlight = false;
         if (operation.isWrite && id <= lastExecuted) operation.mayBeApplied = true;
+        operation.attempts++;
         unanswered.push(operation);
       }
     }
@@ -205,6 +208,7 @@ export class Connection {
   /** Sends an operation in a frame of its own, followed by its value. */
   private sendAlone(operation: Operation): void {
     const value = bytesOf(operation);
+    this.ticksPerChunk = Math.max(this.ticksPerChunk, 1 + 3 * operation.attempts);
     const isLong = value.length > 8;
     const head = new Writer(Buffer.allocUnsafe(HEAD + headBound(operation) + 8));
     head.end = HEAD;

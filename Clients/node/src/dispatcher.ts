@@ -1,11 +1,11 @@
 import { performance } from "node:perf_hooks";
-import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { Connection, ConnectionListener, ConnectionSettings, TICK, Welcome } from "./connection";
 import { describe, KVError, refusal, UnavailableError, UnknownOutcomeError } from "./errors";
 import type { Nodes } from "./nodes";
 import { Code, LINEARIZABLE, Operation, Traffic } from "./operation";
 import type { CallOptions } from "./options";
 import type { Reply } from "./reply";
+import { clearTimeout, setImmediate, setTimeout } from "./timers";
 import { WriteWindow } from "./window";
 import { Written } from "./written";
 
@@ -109,6 +109,15 @@ export class Dispatcher implements ConnectionListener {
 
   get isConnected(): boolean {
     return this.current?.isOpen === true;
+  }
+
+  /** Keeps the token, TLS keys and pending values out of logs that contain a client or a map. */
+  toJSON(): object {
+    return { isConnected: this.isConnected, isClosed: this.isClosed };
+  }
+
+  [Symbol.for("nodejs.util.inspect.custom")](): object {
+    return this.toJSON();
   }
 
   /** Executes an operation. Errors of `make` reject the promise. */

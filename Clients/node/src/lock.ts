@@ -1,11 +1,11 @@
 import { randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
-import { clearTimeout, setTimeout } from "node:timers";
 import { ConditionFailedError, falseIfConflict, KVError } from "./errors";
 import type { KVMap } from "./map";
 import { checkInteger, Code, encodeRange, Operation, parseRevision } from "./operation";
 import type { CallOptions, Revision } from "./options";
 import { pause } from "./polling";
+import { clearTimeout, setTimeout } from "./timers";
 
 export interface LockOptions extends CallOptions {
   /** Milliseconds after which the lock expires if its holder stops renewing it. The default is 30,000. */

@@ -28,6 +28,10 @@ const WRITES = [
   Code.appendMessage, Code.configureLog, Code.batch, Code.touch, Code.send, Code.finishJob, Code.configure,
 ].reduce((set, code) => set | (1 << code), 0);
 
+const WRITE_OPTIONS = ["ttl", "min", "max", "if", "timeout", "signal", "concern", "renew", "at"];
+/** Of the steps of a batch, and of options that are shared with reads. */
+const OTHER_FIELDS = ["op", "key", "value", "by", "read", "touch"];
+
 const READ_LEVELS = ["local", "committed", "linearizable"];
 export const COMMITTED = 1;
 export const LINEARIZABLE = 2;
@@ -138,6 +142,7 @@ export class Operation {
       if (!READ_LEVELS.includes(read)) throw new TypeError(`The read level must be one of ${READ_LEVELS.join(", ")}.`);
       return this.with({ read: READ_LEVELS.indexOf(read) });
     }
+    if (typeof options === "object") for (const name in options) checkWriteOption(name);
     if (options.if !== undefined) this.with({ revision: encodeCondition(options.if) });
     if (concern !== undefined && concern !== "majority") {
       this.with({ concern: concern === "all" ? 0xffff : checkInteger(concern, "concern", 1, 1024) });
@@ -163,6 +168,12 @@ export function checkText(value: string, name: string): string {
   // UTF-8 would replace it, so that different keys would collide.
   if (isWellFormed ? isWellFormed.call(value) : !UNPAIRED_SURROGATE.test(value)) return value;
   throw new TypeError(`The ${name} contains an unpaired surrogate.`);
+}
+
+/** Ignoring an option such as `EX` or `NX` would keep a value for ever, or overwrite one. */
+function checkWriteOption(name: string): void {
+  if (WRITE_OPTIONS.includes(name) || OTHER_FIELDS.includes(name)) return;
+  throw new TypeError(`Unknown option "${name}". The options of writes are ${WRITE_OPTIONS.join(", ")}.`);
 }
 
 export function checkName(name: string): string {

@@ -1,13 +1,13 @@
 // Helpers for operations that are repeated until their caller stops them.
 
 import { setMaxListeners } from "node:events";
-import { clearTimeout, setTimeout } from "node:timers";
 import { Codec, decode } from "./codecs";
 import { Dispatcher, DispatchOptions } from "./dispatcher";
 import { DecodeError, refusal, UnavailableError } from "./errors";
 import type { Operation } from "./operation";
 import type { IterationOptions } from "./options";
 import type { Reply } from "./reply";
+import { clearTimeout, setTimeout } from "./timers";
 
 /** A copy of the reply's body. Throws for 404. */
 export function body(reply: Reply): Buffer {

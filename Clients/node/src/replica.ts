@@ -1,5 +1,4 @@
 import { EventEmitter } from "node:events";
-import { clearTimeout, setTimeout } from "node:timers";
 import { checkTimeout } from "./dispatcher";
 import { DecodeError, UnavailableError } from "./errors";
 import { readFeed } from "./feed";
@@ -8,6 +7,7 @@ import type { CallOptions, Revision } from "./options";
 import { decodeOrSkip, isolated, pause, SKIPPED } from "./polling";
 import type { StoredRecord } from "./reply";
 import { onAbort } from "./signals";
+import { clearTimeout, setTimeout } from "./timers";
 
 export interface ReplicaOptions extends CallOptions {
   /** Only keys that start with this are copied. */

@@ -146,3 +146,11 @@ test("the options of a call can be reused while it is pending", async (t) => {
   options.signal = new AbortController().signal;
   assert.equal(await sum, 1);
 });
+
+test("calls work while a test of the application has replaced the timers", async () => {
+  const { stdout, stderr } = await program(`
+    const fake = () => ({ ref() {}, unref() {} });
+    for (const target of [globalThis, require("node:timers")]) target.setTimeout = target.setImmediate = fake;
+    console.log(await (await kvd.connect({ nodes })).map().get("missing"));`);
+  assert.equal(stdout, "undefined\n", stderr);
+});

@@ -4,6 +4,7 @@
 const assert = require("node:assert/strict");
 const { randomBytes } = require("node:crypto");
 const { test } = require("node:test");
+const { inspect } = require("node:util");
 const { client, collect, kvd, newMap, unique, until } = require("./support");
 
 const http = (path, options) => fetch(`http://${process.env.KVD_HTTP}${path}`, options);
@@ -243,5 +244,22 @@ test("texts of every length and alphabet can share a frame", async (t) => {
     const pairs = Array.from({ length: 450 }, (_, index) => [key + index, letter.repeat((7 * index) % 450)]);
     await Promise.all([map.get("a"), map.setMany(pairs, { ttl: 60000 }), map.increment("n")]);
     assert.deepEqual(await map.getMany(pairs.map(([name]) => name)), pairs.map(([, value]) => value));
+  }
+});
+
+test("a call rejects options that it does not know, such as those of node-redis", async (t) => {
+  const map = await newMap(t);
+  await assert.rejects(map.set("k", 1, { EX: 60 }), /Unknown option "EX"/);
+  await assert.rejects(map.setMany({ k: 1 }, { TTL: 60 }), /Unknown option "TTL"/);
+  await assert.rejects(map.increment("k", 1, { maximum: 0 }), /Unknown option "maximum"/);
+  await assert.rejects(map.batch([{ op: "set", key: "k", value: 1, NX: true }]), /Unknown option "NX"/);
+  assert.equal(await map.get("k"), undefined);
+});
+
+test("logging a client or a map does not reveal the token", async (t) => {
+  const kv = await client(t, { token: "secret-token" });
+  for (const object of [kv, kv.map(), kv.log("log")]) {
+    assert.doesNotMatch(inspect(object, { depth: null }), /secret-token/);
+    assert.doesNotMatch(JSON.stringify(object), /secret-token/);
   }
 });
