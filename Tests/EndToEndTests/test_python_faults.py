@@ -128,7 +128,7 @@ def test_errors_tell_not_applied_from_unknown(connect, proxy, space):
 
 
 def test_a_refusal_after_a_lost_response_is_no_proof(connect, proxy, space):
-    faults = [response(507, b"full"), None]
+    faults = [response(507, b"full").replace(b"\r\n", b"\r\nContent-Type: application/problem+json\r\n", 1), None]
     proxy.on_response = lambda data: faults.pop() if b"ETag" in data else data
     with pytest.raises(kvd.UnknownOutcomeError):
         connect(proxy.address).map(space).set("k", 1)

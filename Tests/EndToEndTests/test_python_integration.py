@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kvd
+from node import lasts
 from python_client import address, background
 
 
@@ -101,3 +102,20 @@ def test_small_calls_do_not_set_the_timeout_of_their_socket(kv, space, monkeypat
     for length in range(200):
         kv.map(space).set("k", "x" * length)
     assert len(timeouts) < 100
+
+
+def test_asyncio_connects_although_other_tasks_block_the_loop(node, space, monkeypatch):
+    """Connecting takes several iterations of the loop. Together they exceed its timeout."""
+    async def block():
+        while True:
+            lasts(0.02)
+            await asyncio.sleep(0)
+
+    async def main():
+        async with kvd.AsyncClient(address(node)) as kv:
+            blocker = asyncio.create_task(block())
+            assert await kv.map(space).increment("n") == 1
+            blocker.cancel()
+
+    monkeypatch.setattr("kvd._cluster.Address.connect_timeout", 0.03)
+    asyncio.run(main())

@@ -26,6 +26,8 @@ Call = tuple[Request, "asyncio.Future[Any]"]
 
 # Deadlines are checked together, at most this often (seconds), because a timer for each call would double its cost.
 TIMER_RESOLUTION = 0.01
+# Checks by which connecting may exceed its timeout. It takes several iterations of a loop that may be busy.
+CONNECT_CHECKS = 16
 # Unread bytes of an event stream at which the connection stops reading.
 MAX_UNREAD = 1 << 20
 
@@ -65,7 +67,7 @@ class Connection(asyncio.BufferedProtocol):
         self.is_stream = False
         self.was_sent = False
         self.began = self.active_at = self.silence = 0.0
-        self.unsent = self.unread = 0
+        self.unsent = self.unread = self.late_checks = 0
 
     async def connect(self) -> None:
         loop, core, address = self.pool.loop, self.pool.core, self.address
@@ -176,6 +178,9 @@ class Connection(asyncio.BufferedProtocol):
             return math.inf
         if self.unsent and self.transport and self.transport.get_write_buffer_size() != self.unsent:
             self.unsent, self.active_at = self.transport.get_write_buffer_size(), now
+        if self.connecting and now >= self.active_at + self.silence and self.late_checks < CONNECT_CHECKS:
+            self.late_checks += 1
+            self.active_at, self.silence = now, TIMER_RESOLUTION
         due = [request.deadline for request, _ in self.calls]
         needs_probes = self.was_sent and self.silence > LONG_SILENCE
         if now >= self.active_at + self.silence or due and now >= max(due) \

@@ -134,8 +134,13 @@ class Cluster:
 
     def update(self, address: Address, began: float, response: Response, discover: bool) -> None:
         """Takes the response to `GET /v1/cluster`."""
-        view = json.loads(response.body)
-        if view["cluster"]["id"] != self.id:
+        try:
+            view = json.loads(response.body)
+            identifier = view["cluster"]["id"]
+        except (ValueError, KeyError, TypeError):
+            self.fail(address, began, "The server is not a kvd node.")
+            return
+        if identifier != self.id:
             self.fail(address, began, "The node has moved to another cluster.")
             return
         self.succeeded_at = monotonic()

@@ -25,17 +25,27 @@ FIRST_ATTEMPT = 1.0
 GRACE = 1.0
 # An attempt gets another second for each of these bytes in its body.
 BYTES_PER_SECOND = 8 << 20
+# After each attempt without a response, the node may be silent for another second for each of these bytes. Buffers hide
+# the progress of a body on a slow link.
+SLOW_BYTES_PER_SECOND = 256 << 10
 MAX_GROUPED_BYTES = 16 << 10
 MAX_BACKOFF = 0.5
 REFRESH_INTERVAL = 10.0
 RECENT_WRITES = 16384
-# 408 and 502 come from proxies. A node's own 502 is the final response of a handler.
 RETRYABLE = frozenset((408, 429, 502, 503, 504))
 _NONE: dict[int, str] = {}
 
 
 def backoff(attempt: int) -> Sleep:
     return Sleep(min(MAX_BACKOFF, 0.01 * 2 ** min(attempt, 10)) * random.uniform(0.5, 1))
+
+
+def is_retryable(response: Response) -> bool:
+    if response.is_from_node:
+        # A node's own 502 is the final response of a handler.
+        return response.status in RETRYABLE and response.status != 502
+    # A proxy responds with 404 while it has no route, and with any 5xx if it has lost the node's response.
+    return response.status in RETRYABLE or response.status == 404 or response.status >= 500
 
 
 def check(response: Response) -> Response:
@@ -192,7 +202,7 @@ class Core:
                 wait += len(body) / BYTES_PER_SECOND
         may_be_applied = False
         reason = ""
-        refusals = 0
+        refusals, grace = 0, GRACE
         attempt, cluster_id = 0, cluster.id
         while now < deadline and not self.is_closed:
             address = cluster.alternative() if refusals and refusals % 2 == 0 else cluster.current
@@ -206,7 +216,7 @@ class Core:
             data = f"{method} {target} HTTP/1.1\r\n{address.headers}{headers}\r\n".encode() + body
             if is_grouped and len(data) > MAX_GROUPED_BYTES:
                 is_grouped, lane = False, f"{lane} large"
-            request = Request(address, data, lane, is_grouped, limit + GRACE, deadline, is_stream)
+            request = Request(address, data, lane, is_grouped, limit + grace, deadline, is_stream)
             result: Response | Failure = yield request
             began, now = now, monotonic()
             if isinstance(result, Failure):
@@ -214,7 +224,9 @@ class Core:
                 if now < deadline or not reason:
                     reason = f"{address.name}: {result.reason}"
                 refusals += refusals > 0
-            elif result.status in RETRYABLE and not (result.status == 502 and result.is_from_node):
+                if now - began >= limit:
+                    grace += len(body) / SLOW_BYTES_PER_SECOND
+            elif result.status >= 400 and is_retryable(result):
                 reason = result.reason
                 may_be_applied |= is_write and (result.status == 504 or not result.is_from_node)
                 refusals += 1
