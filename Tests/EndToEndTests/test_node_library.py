@@ -82,7 +82,7 @@ def test_a_python_worker_gets_the_json_values_that_node_sends(lone, space):
 
 def test_its_xxh3_agrees_with_the_reference():
     generator = random.Random(1)
-    cases = [(data, seed) for length in [*range(320), 1023, 1024, 1025, 2048, 2049, 70_001]
+    cases = [(data, seed) for length in [*range(320), 1023, 1024, 1025, 2048, 2049, 8192, 8193, 70_001]
              for data, seed in [(generator.randbytes(length), generator.getrandbits(64)),
                                 (b"\xff" * length, 2**64 - 1), (bytes(length), 0)]]
     done = run_node("-e", """

@@ -121,7 +121,10 @@ export class Connection {
 
   /** Returns an error if the node would not accept the operation. */
   check(operation: Operation): RefusedError | undefined {
-    if (sizeBound(operation) <= this.safeSize) return undefined;
+    return sizeBound(operation) <= this.safeSize ? undefined : this.checkExactly(operation);
+  }
+
+  private checkExactly(operation: Operation): RefusedError | undefined {
     if (Buffer.byteLength(operation.key) > this.keyLimit) {
       return new RefusedError(414, `The key exceeds the limit of ${this.keyLimit} bytes.`);
     }

@@ -312,7 +312,10 @@ export class Writer {
   }
 
   pad(): void {
-    while (this.end & 7) this.buffer[this.end++] = 0;
+    const { buffer } = this;
+    let { end } = this;
+    while (end & 7) buffer[end++] = 0;
+    this.end = end;
   }
 
   operations(operations: readonly Operation[]): void {
@@ -337,16 +340,16 @@ export class Writer {
   record(map: string, key: string, content: Operation, longValue?: Uint8Array): void {
     const { view, end: start } = this;
     const { value, ttl, contentType } = content;
-    for (let at = 0; at < 24; at += 8) view.setFloat64(start + at, 0);
+    view.setFloat64(start, 0, true);
+    view.setFloat64(start + 8, 0, true);
+    view.setFloat64(start + 16, 0, true);
     view.setUint8(start + 26, map.length);
     view.setUint8(start + 27, (value === undefined ? 2 : 1) | (ttl ? 0x80 : 0) | (contentType.length ? 0x40 : 0));
     this.end += 28;
     if (ttl) this.u64(ttl);
     this.bytes(contentType);
     if (this.isStaged && isShortText(value)) {
-      const length = map.length + key.length + value.length;
-      staging.copy(view, this.end, length);
-      this.end += length;
+      this.end = staging.copy(view, this.end, map.length + key.length + value.length);
       view.setUint16(start + 24, key.length, true);
       return view.setUint32(start, this.end - start, true);
     }

@@ -9,6 +9,8 @@ const MAX_VALUE = 400;
 const CAPACITY = 96 << 10;
 /** Frames that are not staged after one with text other than ASCII, whose staging was wasted. */
 const PAUSE = 64;
+const buffer = Buffer.allocUnsafeSlow(CAPACITY + 8);
+const view = new DataView(buffer.buffer);
 
 export function isShortText(value: unknown): value is string {
   return typeof value === "string" && value.length <= MAX_VALUE;
@@ -16,8 +18,6 @@ export function isShortText(value: unknown): value is string {
 
 /** The map name, key and value of each operation whose value is a short text, one after the other. */
 export class Staging {
-  private readonly buffer = Buffer.allocUnsafeSlow(CAPACITY + 8);
-  private readonly view = new DataView(this.buffer.buffer);
   private offset = 0;
   private pause = 0;
 
@@ -29,22 +29,31 @@ export class Staging {
       return false;
     }
     let text = "";
-    for (const { map, key, value } of operations) if (isShortText(value)) text = text + map + key + value;
+    for (const { map, key, value } of operations) {
+      if (!isShortText(value)) continue;
+      // Reading a character also flattens a concatenated string, which makes it cheap to copy.
+      if (value !== "" && value.charCodeAt(0) >= 0x80) return false;
+      text = text + map + key + value;
+    }
     if (text.length === 0 || text.length > CAPACITY) return false;
     this.offset = 0;
-    const isASCII = this.buffer.write(text) === text.length;
+    const isASCII = buffer.write(text) === text.length;
     // `copy` reads beyond the end.
-    this.view.setFloat64(text.length, 0);
+    view.setFloat64(text.length, 0);
     if (!isASCII) this.pause = PAUSE;
     return isASCII;
   }
 
-  /** Copies the next bytes, and overwrites up to 7 more. Eight ASCII bytes are never a NaN, which might be altered. */
-  copy(target: DataView, at: number, length: number): void {
-    const { view, offset } = this;
-    for (let done = 0; done < length; done += 8) {
-      target.setFloat64(at + done, view.getFloat64(offset + done, true), true);
+  /**
+   * Copies the next bytes, and returns their end in `target`. It overwrites up to 7 more. Eight ASCII bytes
+   * are never a NaN, which might be altered.
+   */
+  copy(target: DataView, start: number, length: number): number {
+    const end = this.offset + length;
+    for (let from = this.offset, at = start; from < end; from = (from + 8) | 0, at = (at + 8) | 0) {
+      target.setFloat64(at, view.getFloat64(from, true), true);
     }
-    this.offset = offset + length;
+    this.offset = end;
+    return start + length;
   }
 }

@@ -3,6 +3,8 @@
 // BigInt would allocate in every step, so a 64-bit number is a pair of 32-bit integers, high half first. The helpers
 // leave their result in `hi` and `lo`.
 
+import { endianness } from "node:os";
+
 /** The result of the last call of `xxh3`: its low half, then its high half. */
 export const digest = new Int32Array(2);
 
@@ -24,9 +26,14 @@ const INITIAL_LANES = Int32Array.of(
 const CARRY = 2 ** -32;
 const lanes = new Int32Array(16);
 const seededSecret = new DataView(new ArrayBuffer(192));
-/** The words of the seeded secret, and those for the last stripe, which are not aligned. */
-const stripeKeys = new Int32Array(48);
-const lastKeys = new Int32Array(16);
+/** The words of the seeded secret, and from `LAST_KEYS` on those for the last stripe, which are not aligned. */
+const keys = new Int32Array(64 + 3);
+const LAST_KEYS = 48;
+/** Long inputs are copied here in parts, because a constant array is much cheaper to read than a DataView. */
+const WINDOW = 8192;
+const words = new Int32Array(WINDOW / 4);
+const wordBytes = Buffer.from(words.buffer);
+const IS_BIG_ENDIAN = endianness() === "BE";
 let hi = 0;
 let lo = 0;
 
@@ -139,12 +146,13 @@ function hashUpTo240(data: DataView, at: number, length: number, seedHi: number,
  * Adds up to 16 stripes of 64 bytes to a pair of lanes. Each sum is kept twice: its low half exactly, and the whole
  * approximately as a double, from which `addToLane` recovers the high half.
  */
-function accumulatePair(data: DataView, at: number, stripes: number, keys: Int32Array, lane: number): void {
+function accumulatePair(start: number, stripes: number, firstKey: number, lane: number): void {
   let firstLo = 0, firstHi = 0, first = 0;
   let secondLo = 0, secondHi = 0, second = 0;
-  for (let key = lane, end = at + 64 * stripes; at < end; at += 64, key += 2) {
-    const x0 = data.getInt32(at, true), x1 = data.getInt32(at + 4, true);
-    const y0 = data.getInt32(at + 8, true), y1 = data.getInt32(at + 12, true);
+  for (let stripe = 0; stripe < stripes; stripe++) {
+    // The masks change nothing, but let the compiler omit checks for overflow and bounds.
+    const at = (start + (stripe << 4)) & (WINDOW / 4 - 4), key = (firstKey + (stripe << 1)) & 63;
+    const x0 = words[at], x1 = words[at + 1], y0 = words[at + 2], y1 = words[at + 3];
     const a = x0 ^ keys[key], b = x1 ^ keys[key + 1], c = y0 ^ keys[key + 2], d = y1 ^ keys[key + 3];
     firstLo = (firstLo + Math.imul(a, b) + y0) | 0;
     firstHi = (firstHi + y1) | 0;
@@ -163,14 +171,20 @@ function addToLane(lane: number, high: number, low: number, approximate: number)
   lanes[lane + 1] = sumLo;
 }
 
-function accumulate(data: DataView, at: number, stripes: number, keys: Int32Array): void {
-  for (let lane = 0; lane < 16; lane += 4) accumulatePair(data, at + 4 * lane, stripes, keys, lane);
+function load(data: DataView, at: number, length: number): void {
+  wordBytes.set(new Uint8Array(data.buffer, data.byteOffset + at, length));
+  if (IS_BIG_ENDIAN) wordBytes.swap32();
+}
+
+/** Adds stripes from the byte `at` of the loaded part on. */
+function accumulate(at: number, stripes: number, firstKey: number): void {
+  for (let lane = 0; lane < 16; lane += 4) accumulatePair((at >> 2) + lane, stripes, firstKey + lane, lane);
 }
 
 function scramble(): void {
   for (let i = 0; i < 16; i += 2) {
-    const high = lanes[i] ^ stripeKeys[33 + i];
-    multiply(high, lanes[i + 1] ^ (lanes[i] >>> 15) ^ stripeKeys[32 + i], 0, 0x9e3779b1 | 0);
+    const high = lanes[i] ^ keys[33 + i];
+    multiply(high, lanes[i + 1] ^ (lanes[i] >>> 15) ^ keys[32 + i], 0, 0x9e3779b1 | 0);
     lanes[i] = hi;
     lanes[i + 1] = lo;
   }
@@ -180,19 +194,19 @@ function hashLong(data: DataView, start: number, length: number, seedHi: number,
   for (let at = 0; at < 192; at += 8) {
     if (at & 8) subtract(word(SECRET, at + 4), word(SECRET, at), seedHi, seedLo);
     else add(word(SECRET, at + 4), word(SECRET, at), seedHi, seedLo);
-    seededSecret.setInt32(at, (stripeKeys[at >> 2] = lo), true);
-    seededSecret.setInt32(at + 4, (stripeKeys[(at >> 2) + 1] = hi), true);
+    seededSecret.setInt32(at, (keys[at >> 2] = lo), true);
+    seededSecret.setInt32(at + 4, (keys[(at >> 2) + 1] = hi), true);
   }
-  for (let i = 0; i < 16; i++) lastKeys[i] = word(seededSecret, 121 + 4 * i);
+  for (let i = 0; i < 16; i++) keys[LAST_KEYS + i] = word(seededSecret, 121 + 4 * i);
   lanes.set(INITIAL_LANES);
-  const end = start + length;
-  let at = start;
-  for (; end - at > 1024; at += 1024) {
-    accumulate(data, at, 16, stripeKeys);
-    scramble();
+  for (let at = 0; at < length; at += 1024) {
+    const rest = length - at;
+    if (at % WINDOW === 0) load(data, start + at, Math.min(WINDOW, rest));
+    accumulate(at % WINDOW, Math.min(16, (rest - 1) >> 6), 0);
+    if (rest > 1024) scramble();
   }
-  accumulate(data, at, (end - at - 1) >> 6, stripeKeys);
-  accumulate(data, end - 64, 1, lastKeys);
+  load(data, start + length - 64, 64);
+  accumulate(0, 1, LAST_KEYS);
   multiply(0, length, 0x9e3779b1 | 0, 0x85ebca87 | 0);
   for (let i = 0, key = 11; i < 16; i += 4, key += 16) {
     const aHi = lanes[i] ^ word(seededSecret, key + 4);

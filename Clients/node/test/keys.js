@@ -239,7 +239,7 @@ test("a codec that returns wider elements than bytes is rejected", async (t) => 
 test("texts of every length and alphabet can share a frame", async (t) => {
   const map = await newMap(t, kvd.text);
   // The client stops encoding texts together for some frames after one that is not ASCII.
-  for (const [key, letter] of [["k", "x"], ["k", "é"], ["ключ", "x"], ["k", "😀"]]) {
+  for (const [key, letter] of [["k", "x"], ["k", "é"], ["ключ", "x"], ["k", "x😀"]]) {
     for (let frame = 0; frame < 70; frame++) await map.getMany(["a", "b", "c", "d"]);
     const pairs = Array.from({ length: 450 }, (_, index) => [key + index, letter.repeat((7 * index) % 450)]);
     await Promise.all([map.get("a"), map.setMany(pairs, { ttl: 60000 }), map.increment("n")]);
