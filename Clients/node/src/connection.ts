@@ -322,19 +322,20 @@ export class Connection {
       this.verify(view, at);
       verifyLongValue(buffer, view, at, size);
     }
-    if (kind === Kind.reply) this.onReplies(buffer, view, at);
+    if (kind === Kind.reply) this.onReplies(buffer, view, at, size);
     else if (kind === Kind.welcome) this.onWelcome(buffer.subarray(at, at + size));
     else if (kind === Kind.close) this.onCloseFrame(buffer.subarray(at, at + size));
   }
 
-  private onReplies(buffer: Buffer, view: DataView, start: number): void {
+  private onReplies(buffer: Buffer, view: DataView, start: number, size: number): void {
+    this.reply.beginFrame(buffer, view, start + size);
     const id = view.getUint32(start + 16, true) + view.getUint32(start + 20, true) * 2 ** 32;
     const request = this.requests.get(id);
     for (let count = view.getUint16(start + 6, true), at = start + HEAD; count > 0 && !this.isClosed; count--) {
       const index = view.getUint16(at, true);
       const operation = request?.operations[index];
       if (request === undefined || operation === undefined) throw new Error("Received an unexpected reply.");
-      at = this.reply.read(buffer, view, at);
+      at = this.reply.read(at);
       request.operations[index] = undefined;
       if (--request.remaining === 0) this.requests.delete(id);
       operation.isInFlight = false;

@@ -99,7 +99,8 @@ export class KVMap<T> {
   /** Returns the values in the order of the keys. They are not read atomically. */
   async getMany(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]> {
     const operations = listOf(keys).map((key) => this.read(key, options));
-    const { values, errors } = await this.dispatcher.callAll(operations, this.toValue, options);
+    const decoder = (this.codec as Codec<unknown>) === text ? this.toText : this.toValue;
+    const { values, errors } = await this.dispatcher.callAll(operations, decoder, options);
     if (errors) throw errors.values().next().value;
     return values;
   }
@@ -247,6 +248,9 @@ export class KVMap<T> {
 
   private readonly toValue: Decoder<T | undefined> = (reply, { key }) =>
     reply.status === 404 ? undefined : decode(this.codec, key, reply.buffer, reply.start, reply.end);
+
+  private readonly toText: Decoder<T | undefined> = (reply, operation) =>
+    reply.status === 404 ? undefined : (reply.shortASCII() as T | undefined) ?? this.toValue(reply, operation);
 }
 
 function listOf(keys: Iterable<string>): readonly string[] {

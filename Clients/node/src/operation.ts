@@ -301,12 +301,13 @@ export class Writer {
   string(text: string): number {
     const { buffer, end } = this;
     let length = 0;
-    if (text.length <= 32) {
-      for (let unit; length < text.length && (unit = text.charCodeAt(length)) < 0x80; length++) {
+    const units = text.length;
+    if (units <= 32) {
+      for (let unit; length < units && (unit = text.charCodeAt(length)) < 0x80; length++) {
         buffer[end + length] = unit;
       }
     }
-    if (length < text.length) length = buffer.write(text, end);
+    if (length < units) length = buffer.write(text, end);
     this.end += length;
     return length;
   }
@@ -353,12 +354,12 @@ export class Writer {
       view.setUint16(start + 24, key.length, true);
       return view.setUint32(start, this.end - start, true);
     }
-    this.string(map);
+    if (map !== "") this.string(map);
     view.setUint16(start + 24, this.string(key), true);
     if (longValue !== undefined) view.setInt32(start + 4, recordChecksum(view, start, this.end, longValue), true);
     else if (typeof value === "string") this.string(value);
     else if (value !== undefined) this.bytes(value);
-    view.setUint32(start, this.end - start + (longValue?.length ?? 0), true);
+    view.setUint32(start, (this.end - start + (longValue === undefined ? 0 : longValue.length)) | 0, true);
   }
 
   private conditions(operation: Operation, conditions: Conditions): number {

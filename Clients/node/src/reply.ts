@@ -7,6 +7,11 @@ import { digest, xxh3 } from "./xxh3";
 /** The byte before the name of a map with a mode. For logs, it stands in for that name. */
 export const enum Mark { none = 0, cache = 1, log = 2, atomic = 4 }
 
+/** Values up to this length are decoded together with their neighbours. */
+const MAX_SHARED = 256;
+/** A slice keeps its parent string alive, so the parent is at most this many times as long as its first value. */
+const SHARING = 12;
+
 /** The result of an operation. The object and its buffer are reused, so it is only valid during the callback. */
 export class Reply implements Position {
   status = 0;
@@ -20,12 +25,25 @@ export class Reply implements Position {
   end = 0;
   /** When the value expires, in milliseconds since 1970; 0 for never. */
   expiry = 0;
+  private view = viewOf(EMPTY);
+  private frameEnd = 0;
+  /** A part of the frame as Latin-1, and where it starts. */
+  private decoded = "";
+  private decodedStart = 0;
+
+  beginFrame(buffer: Buffer, view: DataView, end: number): void {
+    this.buffer = buffer;
+    this.view = view;
+    this.frameEnd = end;
+    this.decoded = "";
+    this.decodedStart = 0;
+  }
 
   /** Reads the result at `at`, and returns the offset of the next one. */
-  read(buffer: Buffer, view: DataView, at: number): number {
+  read(at: number): number {
+    const { buffer, view } = this;
     const length = view.getUint32(at + 4, true);
     const body = at + 24;
-    this.buffer = buffer;
     this.status = view.getUint16(at + 2, true);
     this.partition = view.getUint16(at + 8, true);
     this.isCutOff = buffer[at + 11] === 2;
@@ -49,6 +67,21 @@ export class Reply implements Position {
 
   text(): string {
     return this.buffer.toString("utf8", this.start, this.end);
+  }
+
+  /** The value, if it is short and ASCII. Neighbours share a call of the native decoder, which is most of the cost. */
+  shortASCII(): string | undefined {
+    const { view, start, end } = this;
+    const length = end - start;
+    if (length < 4 || length > MAX_SHARED) return undefined;
+    let bits = view.getInt32(end - 4, true);
+    for (let at = start; at < end - 4; at += 4) bits |= view.getInt32(at, true);
+    if (bits & 0x80808080) return undefined;
+    if (end > this.decodedStart + this.decoded.length) {
+      this.decoded = this.buffer.toString("latin1", start, Math.min(this.frameEnd, start + SHARING * length));
+      this.decodedStart = start;
+    }
+    return this.decoded.slice(start - this.decodedStart, end - this.decodedStart);
   }
 
   copy(): Buffer {

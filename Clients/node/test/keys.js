@@ -263,3 +263,14 @@ test("logging a client or a map does not reveal the token", async (t) => {
     assert.doesNotMatch(JSON.stringify(object), /secret-token/);
   }
 });
+
+test("texts that are read together are current, and decoded as UTF-8 at every offset", async (t) => {
+  const map = await newMap(t, kvd.text);
+  const keys = Array.from({ length: 70 }, (_, index) => `k${index}`);
+  for (const letter of ["a", "b", "é"]) {
+    const values = keys.map((_, index) => `${"x".repeat(index)}${letter}`.padEnd(66, "x"));
+    await map.setMany(keys.map((key, index) => [key, values[index]]));
+    assert.deepEqual(await map.getMany(keys.slice(0, 2)), values.slice(0, 2));
+    assert.deepEqual(await map.getMany(keys), values);
+  }
+});
