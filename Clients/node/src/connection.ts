@@ -89,6 +89,8 @@ export class Connection {
 
   private silentTicks = 0;
   private bytesSinceRead = 0;
+  /** Grows when a large value is sent again: buffers may have hidden its progress on a slow link. */
+  private ticksPerChunk = 1;
 
   constructor(
     readonly address: Address,
@@ -125,7 +127,10 @@ export class Connection {
     if (this.version < VERSION && operation.conditions?.sync) {
       return new RefusedError(400, "Synced writes require kvd 0.4.0 or later on all nodes.");
     }
-    if (sizeBound(operation) <= this.safeSize) return undefined;
+    return sizeBound(operation) <= this.safeSize ? undefined : this.checkExactly(operation);
+  }
+
+  private checkExactly(operation: Operation): RefusedError | undefined {
     if (Buffer.byteLength(operation.key) > this.keyLimit) {
       return new RefusedError(414, `The key exceeds the limit of ${this.keyLimit} bytes.`);
     }
@@ -165,8 +170,8 @@ export class Connection {
 
   /** Counts ticks rather than time, so that a blocked event loop is not mistaken for a silent node. */
   tick(): void {
-    const limit = SILENT_TICKS + Math.min(Math.floor(this.bytesSinceRead / CHUNK), MAX_BUFFERED_CHUNKS);
-    if (++this.silentTicks > limit) {
+    const chunks = Math.min(Math.floor(this.bytesSinceRead / CHUNK), MAX_BUFFERED_CHUNKS);
+    if (++this.silentTicks > SILENT_TICKS + chunks * this.ticksPerChunk) {
       this.close("The node does not respond.");
     } else if (this.isOpen && this.silentTicks === PING_TICKS) {
       const ping = new Writer(Buffer.alloc(HEAD));
@@ -187,6 +192,7 @@ export class Connection {
         if (operation === undefined) continue;
         operation.isInFlight = false;
         if (operation.isWrite && id <= lastExecuted) operation.mayBeApplied = true;
+        operation.attempts++;
         unanswered.push(operation);
       }
     }
@@ -211,6 +217,7 @@ export class Connection {
   /** Sends an operation in a frame of its own, followed by its value. */
   private sendAlone(operation: Operation): void {
     const value = bytesOf(operation);
+    this.ticksPerChunk = Math.max(this.ticksPerChunk, 1 + 3 * operation.attempts);
     const isLong = value.length > 8;
     const head = new Writer(Buffer.allocUnsafe(HEAD + headBound(operation) + 8));
     head.end = HEAD;
@@ -321,19 +328,20 @@ export class Connection {
       this.verify(view, at);
       verifyLongValue(buffer, view, at, size);
     }
-    if (kind === Kind.reply) this.onReplies(buffer, view, at);
+    if (kind === Kind.reply) this.onReplies(buffer, view, at, size);
     else if (kind === Kind.welcome) this.onWelcome(buffer.subarray(at, at + size));
     else if (kind === Kind.close) this.onCloseFrame(buffer.subarray(at, at + size));
   }
 
-  private onReplies(buffer: Buffer, view: DataView, start: number): void {
+  private onReplies(buffer: Buffer, view: DataView, start: number, size: number): void {
+    this.reply.beginFrame(buffer, view, start + size);
     const id = view.getUint32(start + 16, true) + view.getUint32(start + 20, true) * 2 ** 32;
     const request = this.requests.get(id);
     for (let count = view.getUint16(start + 6, true), at = start + HEAD; count > 0 && !this.isClosed; count--) {
       const index = view.getUint16(at, true);
       const operation = request?.operations[index];
       if (request === undefined || operation === undefined) throw new Error("Received an unexpected reply.");
-      at = this.reply.read(buffer, view, at);
+      at = this.reply.read(at);
       request.operations[index] = undefined;
       if (--request.remaining === 0) this.requests.delete(id);
       operation.isInFlight = false;

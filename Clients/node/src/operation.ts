@@ -28,6 +28,10 @@ const WRITES = [
   Code.appendMessage, Code.configureLog, Code.batch, Code.touch, Code.send, Code.finishJob, Code.configure,
 ].reduce((set, code) => set | (1 << code), 0);
 
+const WRITE_OPTIONS = ["ttl", "min", "max", "if", "timeout", "signal", "concern", "renew", "at"];
+/** Of the steps of a batch, and of options that are shared with reads. */
+const OTHER_FIELDS = ["op", "key", "value", "by", "read", "touch"];
+
 const READ_LEVELS = ["local", "committed", "linearizable"];
 export const COMMITTED = 1;
 export const LINEARIZABLE = 2;
@@ -139,6 +143,7 @@ export class Operation {
       if (!READ_LEVELS.includes(read)) throw new TypeError(`The read level must be one of ${READ_LEVELS.join(", ")}.`);
       return this.with({ read: READ_LEVELS.indexOf(read) });
     }
+    if (typeof options === "object") for (const name in options) checkWriteOption(name);
     if (options.if !== undefined) this.with({ revision: encodeCondition(options.if) });
     if (concern === "synced") {
       this.with({ sync: true });
@@ -166,6 +171,12 @@ export function checkText(value: string, name: string): string {
   // UTF-8 would replace it, so that different keys would collide.
   if (isWellFormed ? isWellFormed.call(value) : !UNPAIRED_SURROGATE.test(value)) return value;
   throw new TypeError(`The ${name} contains an unpaired surrogate.`);
+}
+
+/** Ignoring an option such as `EX` or `NX` would keep a value for ever, or overwrite one. */
+function checkWriteOption(name: string): void {
+  if (WRITE_OPTIONS.includes(name) || OTHER_FIELDS.includes(name)) return;
+  throw new TypeError(`Unknown option "${name}". The options of writes are ${WRITE_OPTIONS.join(", ")}.`);
 }
 
 export function checkName(name: string): string {
@@ -293,18 +304,22 @@ export class Writer {
   string(text: string): number {
     const { buffer, end } = this;
     let length = 0;
-    if (text.length <= 32) {
-      for (let unit; length < text.length && (unit = text.charCodeAt(length)) < 0x80; length++) {
+    const units = text.length;
+    if (units <= 32) {
+      for (let unit; length < units && (unit = text.charCodeAt(length)) < 0x80; length++) {
         buffer[end + length] = unit;
       }
     }
-    if (length < text.length) length = buffer.write(text, end);
+    if (length < units) length = buffer.write(text, end);
     this.end += length;
     return length;
   }
 
   pad(): void {
-    while (this.end & 7) this.buffer[this.end++] = 0;
+    const { buffer } = this;
+    let { end } = this;
+    while (end & 7) buffer[end++] = 0;
+    this.end = end;
   }
 
   operations(operations: readonly Operation[]): void {
@@ -329,25 +344,25 @@ export class Writer {
   record(map: string, key: string, content: Operation, longValue?: Uint8Array): void {
     const { view, end: start } = this;
     const { value, ttl, contentType } = content;
-    for (let at = 0; at < 24; at += 8) view.setFloat64(start + at, 0);
+    view.setFloat64(start, 0, true);
+    view.setFloat64(start + 8, 0, true);
+    view.setFloat64(start + 16, 0, true);
     view.setUint8(start + 26, map.length);
     view.setUint8(start + 27, (value === undefined ? 2 : 1) | (ttl ? 0x80 : 0) | (contentType.length ? 0x40 : 0));
     this.end += 28;
     if (ttl) this.u64(ttl);
     this.bytes(contentType);
     if (this.isStaged && isShortText(value)) {
-      const length = map.length + key.length + value.length;
-      staging.copy(view, this.end, length);
-      this.end += length;
+      this.end = staging.copy(view, this.end, map.length + key.length + value.length);
       view.setUint16(start + 24, key.length, true);
       return view.setUint32(start, this.end - start, true);
     }
-    this.string(map);
+    if (map !== "") this.string(map);
     view.setUint16(start + 24, this.string(key), true);
     if (longValue !== undefined) view.setInt32(start + 4, recordChecksum(view, start, this.end, longValue), true);
     else if (typeof value === "string") this.string(value);
     else if (value !== undefined) this.bytes(value);
-    view.setUint32(start, this.end - start + (longValue?.length ?? 0), true);
+    view.setUint32(start, (this.end - start + (longValue === undefined ? 0 : longValue.length)) | 0, true);
   }
 
   private conditions(operation: Operation, conditions: Conditions): number {

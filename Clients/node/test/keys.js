@@ -4,6 +4,7 @@
 const assert = require("node:assert/strict");
 const { randomBytes } = require("node:crypto");
 const { test } = require("node:test");
+const { inspect } = require("node:util");
 const { client, collect, kvd, newMap, unique, until } = require("./support");
 
 const http = (path, options) => fetch(`http://${process.env.KVD_HTTP}${path}`, options);
@@ -238,10 +239,38 @@ test("a codec that returns wider elements than bytes is rejected", async (t) => 
 test("texts of every length and alphabet can share a frame", async (t) => {
   const map = await newMap(t, kvd.text);
   // The client stops encoding texts together for some frames after one that is not ASCII.
-  for (const [key, letter] of [["k", "x"], ["k", "é"], ["ключ", "x"], ["k", "😀"]]) {
+  for (const [key, letter] of [["k", "x"], ["k", "é"], ["ключ", "x"], ["k", "x😀"]]) {
     for (let frame = 0; frame < 70; frame++) await map.getMany(["a", "b", "c", "d"]);
     const pairs = Array.from({ length: 450 }, (_, index) => [key + index, letter.repeat((7 * index) % 450)]);
     await Promise.all([map.get("a"), map.setMany(pairs, { ttl: 60000 }), map.increment("n")]);
     assert.deepEqual(await map.getMany(pairs.map(([name]) => name)), pairs.map(([, value]) => value));
+  }
+});
+
+test("a call rejects options that it does not know, such as those of node-redis", async (t) => {
+  const map = await newMap(t);
+  await assert.rejects(map.set("k", 1, { EX: 60 }), /Unknown option "EX"/);
+  await assert.rejects(map.setMany({ k: 1 }, { TTL: 60 }), /Unknown option "TTL"/);
+  await assert.rejects(map.increment("k", 1, { maximum: 0 }), /Unknown option "maximum"/);
+  await assert.rejects(map.batch([{ op: "set", key: "k", value: 1, NX: true }]), /Unknown option "NX"/);
+  assert.equal(await map.get("k"), undefined);
+});
+
+test("logging a client or a map does not reveal the token", async (t) => {
+  const kv = await client(t, { token: "secret-token" });
+  for (const object of [kv, kv.map(), kv.log("log")]) {
+    assert.doesNotMatch(inspect(object, { depth: null }), /secret-token/);
+    assert.doesNotMatch(JSON.stringify(object), /secret-token/);
+  }
+});
+
+test("texts that are read together are current, and decoded as UTF-8 at every offset", async (t) => {
+  const map = await newMap(t, kvd.text);
+  const keys = Array.from({ length: 70 }, (_, index) => `k${index}`);
+  for (const letter of ["a", "b", "é"]) {
+    const values = keys.map((_, index) => `${"x".repeat(index)}${letter}`.padEnd(66, "x"));
+    await map.setMany(keys.map((key, index) => [key, values[index]]));
+    assert.deepEqual(await map.getMany(keys.slice(0, 2)), values.slice(0, 2));
+    assert.deepEqual(await map.getMany(keys), values);
   }
 });
