@@ -5,12 +5,18 @@ import Glibc
 ///
 /// All buffers are reserved as address space, but the kernel gets only a few at first. It uses them round-robin, so
 /// their number decides how much memory and cache receiving touches. When a turn runs out of buffers, the number
-/// doubles.
+/// doubles, up to `fullSized`. Further buffers take one page each: they serve many sockets with small requests, and are
+/// withdrawn when bulk data fills them.
 struct BufferRing: ~Copyable {
   static var group: UInt16 { 0 }
   static var initiallyProvided: Int { 64 }
 
+  private static var shortSize: Int { 4096 }
+
   let size: Int
+  private let fullSized: Int
+  /// Short buffers that the kernel does not have.
+  private var spare: [UInt16]
   private let id: UInt16
   private let entries: Int
   private let buffers: MemoryRegion
@@ -28,12 +34,14 @@ struct BufferRing: ~Copyable {
   /// - Parameters:
   ///   - count: a power of two.
   ///   - group: the ring's number, by which submissions name it.
-  init(size: Int, count: Int, group: UInt16 = BufferRing.group) throws(ReactorError) {
+  init(size: Int, count: Int, fullSized: Int = .max, group: UInt16 = BufferRing.group) throws(ReactorError) {
     let buffers = try MemoryRegion.reserve(size * count, hugePages: false)
     descriptors = try MemoryRegion.reserve(count * MemoryLayout<io_uring_buf>.stride, hugePages: false)
     self.buffers = buffers
     self.size = size
     entries = count
+    self.fullSized = size > Self.shortSize ? min(fullSized, count) : count
+    spare = (self.fullSized..<count).reversed().map { UInt16($0) }
     id = group
   }
 
@@ -46,7 +54,7 @@ struct BufferRing: ~Copyable {
     let result = io_uring_register_buf_ring(kernel, &registration, 0)
     guard result == 0 else { return result }
     io_uring_buf_ring_init(ring)
-    provide(min(Self.initiallyProvided, entries))
+    provide(min(Self.initiallyProvided, fullSized))
     publish()
     return 0
   }
@@ -56,7 +64,9 @@ struct BufferRing: ~Copyable {
   }
 
   /// Puts a buffer the kernel filled behind the ring's tail, for the next `publish`.
-  @inline(__always) mutating func give(_ id: Int) {
+  @inline(__always) mutating func give(_ id: Int, filled: Int = 0) {
+    if id >= fullSized, filled >= Self.shortSize { return spare.append(UInt16(id)) }
+    let size: Int = id < fullSized ? size : Self.shortSize
     io_uring_buf_ring_add(
       ring, buffer(id), UInt32(truncatingIfNeeded: size), UInt16(truncatingIfNeeded: id),
       Int32(truncatingIfNeeded: entries &- 1), Int32(truncatingIfNeeded: pending))
@@ -72,11 +82,14 @@ struct BufferRing: ~Copyable {
   }
 
   /// A turn used every buffer: hands out twice as many from now on, up to the bound. Each socket that found none asks,
-  /// the first counts.
+  /// the first counts. At the bound, each of the others gets a short buffer.
   mutating func grow() {
-    if hasGrown { return }
+    if hasGrown {
+      if provided == fullSized, let id = spare.popLast() { give(Int(id)) }
+      return
+    }
     hasGrown = true
-    provide(min(provided, entries - provided))
+    provide(min(provided, fullSized - provided))
   }
 
   private mutating func provide(_ count: Int) {

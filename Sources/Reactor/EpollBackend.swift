@@ -178,7 +178,8 @@ struct EpollBackend: ~Copyable {
   private mutating func receive(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32) {
     if slot.pointee.flags.contains(.hasTarget) { return fill(slot, index) }
     let target = arena.base + arenaUsed
-    let count = recv(slot.pointee.descriptor, target, common.options.receiveBytes, 0)
+    let limit: Int = slot.pointee.flags.contains(.throttled) ? common.throttledBytes : common.options.receiveBytes
+    let count = recv(slot.pointee.descriptor, target, limit, 0)
     if count > 0 {
       arenaUsed &+= (count &+ 63) & ~63
       common.events.append(

@@ -288,7 +288,7 @@ package struct Loop: ~Copyable {
     return epoll!.pointee.common.open(socket)
   }
 
-  private func find(_ socket: SocketID) -> UnsafeMutablePointer<Slot>? {
+  func find(_ socket: SocketID) -> UnsafeMutablePointer<Slot>? {
     if let uring { return uring.pointee.common.sockets.find(socket) }
     return epoll!.pointee.common.sockets.find(socket)
   }

@@ -26,6 +26,8 @@ package struct LoopOptions: Sendable, Equatable {
   package var fillBytes = 256 << 10
   /// The most receive buffers, a power of two. 64 are in use until a turn needs more.
   package var receiveBuffers = 512
+  /// How many of them take `receiveBytes`. The others take one page.
+  package var fullSizedBuffers: Int = .max
   /// The most bytes of one datagram. A longer one is cut and marked. The default is the IPv4 payload of an Ethernet
   /// frame, rounded up.
   package var datagramBytes = 1536
@@ -108,6 +110,8 @@ struct LoopCommon: ~Copyable {
   var listenerCount = 0
   let watches: UnsafeMutablePointer<WatchState>
   var watchCount = 0
+  /// The limit of `Loop.throttle`; 0 for none.
+  var throttledBytes: Int = 0
   var datagrams = DatagramTable()
   private let anchor = Anchor()
 
@@ -177,6 +181,7 @@ struct LoopCommon: ~Copyable {
       statistics.rejected &+= 1
       return nil
     }
+    if throttledBytes > 0 { sockets.slot(at: Int(index)).pointee.flags.insert(.throttled) }
     statistics.accepted &+= 1
     return index
   }

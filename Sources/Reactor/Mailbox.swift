@@ -18,12 +18,14 @@ package enum Mailbox {
   static var skip: UInt64 { UInt64.max }
 
   /// Creates a mailbox of at least `capacity` bytes and returns its two ends. Each may go to a thread of its own.
-  package static func make(capacity: Int) -> MailboxPair {
+  ///
+  /// - Parameter resident: the ring wraps at this offset unless a message is longer, so the rest stays untouched.
+  package static func make(capacity: Int, resident: Int = .max) -> MailboxPair {
     precondition(capacity > 0 && capacity <= 1 << 40, "a mailbox of an impossible size")
     var size = 256
     while size < capacity { size <<= 1 }
     let storage = MailboxStorage(capacity: size)
-    return MailboxPair(writer: MailboxWriter(storage), reader: MailboxReader(storage))
+    return MailboxPair(writer: MailboxWriter(storage, resident: resident), reader: MailboxReader(storage))
   }
 
   /// The room a message takes in the ring: header and padding included.
@@ -80,8 +82,10 @@ package struct MailboxWriter: ~Copyable, @unchecked Sendable {
   /// Bytes that `rewind` leaves at least, and those that it left last. They double whenever they did not suffice.
   private var window = 8 << 10
   private var rewoundAt = 0
+  private let resident: Int
 
-  init(_ storage: MailboxStorage) {
+  init(_ storage: MailboxStorage, resident: Int) {
+    self.resident = resident
     self.storage = storage
     ring = storage.ring
     tail = storage.tail
@@ -100,7 +104,7 @@ package struct MailboxWriter: ~Copyable, @unchecked Sendable {
     let room = Mailbox.room(count)
     var position = Int(truncatingIfNeeded: written) & (capacity &- 1)
     let toEnd = capacity &- position
-    let skipped = room <= toEnd ? 0 : toEnd
+    let skipped = room <= toEnd && position < max(resident, room) ? 0 : toEnd
     guard hasRoom(skipped &+ room) else {
       window = max(window, 2 &* rewoundAt)
       return nil

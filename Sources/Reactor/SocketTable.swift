@@ -67,6 +67,10 @@ struct SlotFlags: OptionSet {
   static let waitsToReceive = SlotFlags(rawValue: 1 << 21)
   /// io_uring: the send under way has a completion only if it isn't whole.
   static let quiet = SlotFlags(rawValue: 1 << 22)
+  /// See `Loop.throttle`.
+  static let throttled = SlotFlags(rawValue: 1 << 23)
+  /// io_uring: the last receive into buffers was a multishot one.
+  static let multishot = SlotFlags(rawValue: 1 << 24)
   /// Taken beyond the owner's limit of connections.
   static let overflow = SlotFlags(rawValue: 1 << 16)
 }

@@ -38,7 +38,8 @@ struct UringBackend: ~Copyable {
   /// - Throws: `ReactorError`, where the probe before should have said no already.
   init(_ options: LoopOptions, _ waker: Waker) throws(ReactorError) {
     let common = try LoopCommon(options, waker)
-    var buffers = try BufferRing(size: options.receiveBytes, count: options.receiveBuffers)
+    var buffers = try BufferRing(
+      size: options.receiveBytes, count: options.receiveBuffers, fullSized: options.fullSizedBuffers)
     let ring = UnsafeMutablePointer<io_uring>.allocate(capacity: 1)
     let refusal = UringSetup.start(ring, entries: 512, completions: 4096)
     guard refusal == 0 else {
@@ -194,10 +195,13 @@ struct UringBackend: ~Copyable {
   func armReceive(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32, isMultishot: Bool = true) {
     if isSuspended { return }
     let entry = entry()
-    if isMultishot {
+    let limit: Int = slot.pointee.flags.contains(.throttled) ? common.throttledBytes : 0
+    if isMultishot && limit == 0 {
       io_uring_prep_recv_multishot(entry, slot.pointee.descriptor, nil, 0, 0)
+      slot.pointee.flags.insert(.multishot)
     } else {
-      io_uring_prep_recv(entry, slot.pointee.descriptor, nil, 0, 0)
+      io_uring_prep_recv(entry, slot.pointee.descriptor, nil, limit, 0)
+      slot.pointee.flags.remove(.multishot)
     }
     entry.pointee.flags |= kvd_sqe_buffer_select()
     entry.pointee.buf_group = BufferRing.group
@@ -302,7 +306,7 @@ struct UringBackend: ~Copyable {
     let isHeard = slot.pointee.flags.isDisjoint(with: [.closing, .failed])
     if flags & IORING_CQE_F_BUFFER != 0 {
       let id = Int(truncatingIfNeeded: flags >> 16)
-      buffers.pointee.give(id)
+      buffers.pointee.give(id, filled: Int(result))
       if result > 0 && isHeard {
         common.events.append(
           .received, slot, index, bytes: UnsafePointer(buffers.pointee.buffer(id)),
@@ -330,7 +334,8 @@ struct UringBackend: ~Copyable {
     if slot.pointee.flags.contains(.closing) {
       if slot.pointee.inFlight == 0 { submitClose(slot, index) }
     } else if slot.pointee.wantsReceive {
-      if slot.pointee.flags.contains(.takesOne) { receiveLater(slot, index) } else { armReceive(slot, index) }
+      let takesOne: Bool = !slot.pointee.flags.isDisjoint(with: [.takesOne, .throttled])
+      if takesOne { receiveLater(slot, index) } else { armReceive(slot, index) }
     }
   }
 

@@ -4,10 +4,10 @@ import Testing
 @testable import Reactor
 
 @Suite("A mailbox") struct MailboxTests {
-  @Test("does what a dumb queue does, at every fill and wrap", arguments: [1, 2, 3] as [UInt64])
-  func twin(_ seed: UInt64) {
+  @Test("does what a dumb queue does, at every fill and wrap", arguments: [1, 2, 3] as [UInt64], [64, 300, Int.max])
+  func twin(_ seed: UInt64, resident: Int) {
     var dice = Dice(seed: seed)
-    Mailbox.make(capacity: 1024).split { writer, reader in
+    Mailbox.make(capacity: 1024, resident: resident).split { writer, reader in
       var writer = writer
       var reader = reader
       var committed: [[UInt8]] = []
