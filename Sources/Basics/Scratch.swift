@@ -49,7 +49,7 @@ package struct Scratch: ~Copyable {
   }
 
   @inline(never) private mutating func takeExtra(_ count: Int) -> UnsafeMutableRawPointer {
-    let piece = UnsafeMutableRawPointer.allocate(byteCount: max(1, count), alignment: 64)
+    let piece = UnsafeMutableRawPointer.allocate(byteCount: max(1, count), alignment: 16)
     extra.append(piece)
     return piece
   }

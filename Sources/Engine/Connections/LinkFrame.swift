@@ -40,7 +40,8 @@ struct LinkFrame {
 
   init(capacity: Int) {
     self.capacity = capacity
-    base = .allocate(byteCount: capacity, alignment: 64)
+    // With a larger alignment, glibc does not reuse freed blocks, and the heap grows by hundreds of frames.
+    base = .allocate(byteCount: capacity, alignment: 16)
     entries = .allocate(capacity: entryCapacity)
   }
 

@@ -58,7 +58,7 @@ struct FrameBatch: ~Copyable {
 
   /// Gives an empty queue a buffer for a whole frame.
   mutating func giveBlock(_ input: inout ByteQueue) {
-    let block = blocks.popLast() ?? UnsafeMutableRawPointer.allocate(byteCount: blockCount, alignment: 64)
+    let block = blocks.popLast() ?? UnsafeMutableRawPointer.allocate(byteCount: blockCount, alignment: 16)
     input.adopt(block, capacity: blockCount)
   }
 

@@ -119,7 +119,7 @@ struct PlaintextArena: ~Copyable {
   /// Returns free space for at least one whole TLS record.
   mutating func reserve() -> UnsafeMutableRawBufferPointer {
     if Self.blockBytes - used < 2 * TLSSession.recordBytes { (current, used) = (current + 1, 0) }
-    if current == blocks.count { blocks.append(.allocate(byteCount: Self.blockBytes, alignment: 64)) }
+    if current == blocks.count { blocks.append(.allocate(byteCount: Self.blockBytes, alignment: 16)) }
     return UnsafeMutableRawBufferPointer(rebasing: blocks[current][used...])
   }
 
