@@ -39,10 +39,13 @@ package struct Limits: Sendable, Equatable {
   /// Bytes of answers one connection may have waiting; its requests wait beyond.
   package var unsentBytes = 1 << 20
 
-  /// Bytes outside `--memory`, per node, for small responses and again for those of batches; see `BufferBudget`.
-  package static var responseBytes: Int { 12 << 20 }
-  /// Chunks of output that a connection may have even when that is used up. Fewer would cost too many sends.
+  /// Bytes outside `--memory`, per node, for each `BufferPool` and for small responses; a 64th of `--memory` is added.
+  /// Together they take what the program and the saved results leave of a headroom of 64 MiB plus 15 %.
+  package static var bufferBytes: Int { 6 << 20 }
+  /// Chunks of output that a connection may have when that is used up, and when it is exceeded by half. Fewer than the
+  /// first cost many sends; the second lets a request follow a long poll.
   package static var throttledChunks: Int { 8 }
+  package static var minimumChunks: Int { 2 }
   /// Values above this size are shared by the streams that send them, and encoded as their sockets drain. It is what a
   /// stream may have unsent anyway.
   package static var largeValue: Int { 32 << 10 }

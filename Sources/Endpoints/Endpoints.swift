@@ -53,7 +53,7 @@ extension Endpoint {
         guard batch.items[index].problem == nil else { return nil }
         return withUnsafePointer(to: batch.items[index].operation) { SampledRequest($0, on: request.entry.connection) }
       }
-      BatchTask(request.entry, batch).start(&core)
+      BatchTask(request.entry, batch, bodyBytes: request.body.count).start(&core)
     })
 
   fileprivate static let watch = Endpoint(

@@ -77,5 +77,12 @@ package struct Processors: Equatable, Sendable {
 /// The allocator of the C library.
 package enum Heap {
   /// Keeps large responses from staying resident. By default, each thread may retain 64 MiB after they are freed.
-  package static func returnLargeBlocks() { kvd_return_large_blocks(2 << 20) }
+  package static func returnBlocks(from bytes: Int) { kvd_return_large_blocks(Int32(bytes)) }
+}
+
+/// The resident memory of this process; 0 if it is unknown.
+package func residentBytesOfProcess() -> Int {
+  let text: String = String(decoding: readFile("/proc/self/statm", limit: 256) ?? [], as: UTF8.self)
+  let pages: Int = text.split(separator: " ").dropFirst().first.flatMap { Int($0) } ?? 0
+  return pages * Int(getpagesize())
 }

@@ -112,6 +112,7 @@ struct CoreDriver: ~Copyable {
     if core.connections.isSweepDue(now: now) { creditSendProgress(now) }
     core.endTurn()
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
+    if now >= core.connections.throttle.reviewTime { throttleInput(now) }
     if now >= monitor.earliest { checkHealth(now) }
     if abs(core.storedBytes - storedBytes) >= 1 << 20 { tellStoredBytes() }
     if let partitionRequests = core.takePartitionRequests() {
@@ -156,6 +157,12 @@ struct CoreDriver: ~Copyable {
     core.connections.creditSendProgress(now: now / 1_000_000, shared.settings.limits) {
       loop.progress(of: SocketID($0))?.sendIdleTime
     }
+  }
+
+  @inline(never)
+  private mutating func throttleInput(_ now: UInt64) {
+    let bytes: Int? = core.connections.reviewInput(now: now)
+    loop.throttle(bytes == nil ? [] : core.connections.clients.map { SocketID($0) }, to: bytes)
   }
 
   @inline(never)
@@ -261,7 +268,7 @@ struct CoreDriver: ~Copyable {
   @inline(never)
   private mutating func carryOutThroughTLS() { carryOut(throughTLS: true) }
 
-  @inline(__always)
+  @inline(always)
   private mutating func carryOut(throughTLS: Bool) {
     var position = 0
     while position < core.shard.effects.count {
@@ -347,14 +354,14 @@ struct CoreDriver: ~Copyable {
   }
 
   /// Bytes of mail that are moved into a mailbox at once.
-  private static var mailPiece: Int { 32 << 10 }
+  private var mailPiece: Int { min(32 << 10, shared.buffers.mailBytes / 2) }
 
   /// Moves mail for a core of another thread into its mailbox. Returns whether there was room for any.
   mutating func sendMail(to other: Int) -> Bool {
     guard let all = core.outbox(for: other, atMost: .max) else { return false }
     let writer = post.writer(to: other)
     writer.pointee.rewind(expecting: all.count)
-    while let mail = core.outbox(for: other, atMost: CoreDriver.mailPiece) {
+    while let mail = core.outbox(for: other, atMost: mailPiece) {
       guard writer.pointee.write(mail.baseAddress!, count: mail.count) else { break }
       core.posted(to: other, mail.count)
     }

@@ -22,7 +22,7 @@ struct Server {
     let logger = Logger(label: "kvd")
     for warning in settings.warnings { logger.warning("\(warning)", metadata: ["type": "SETTING"]) }
     SignalSource.ignoreBrokenPipes()
-    Heap.returnLargeBlocks()
+    Heap.returnBlocks(from: BufferPlan(memory: settings.memory, settings.layout).largeBlockBytes)
     let signals = try StopRequest.signals()
     let backend = try ReactorProbe.choose(settings.io)
     let descriptors = DescriptorLimit.raise()

@@ -13,6 +13,7 @@ import Wire
 /// What the cores of a node share: settings, wakers, the way down. Everything else belongs to one core.
 final class SharedState: @unchecked Sendable {
   let settings: ServerSettings
+  let buffers: BufferPlan
   let log: LogSink
   let backend: Backend
   /// Connections of the node at most, and now.
@@ -53,6 +54,7 @@ final class SharedState: @unchecked Sendable {
 
   init(settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: Int) {
     self.settings = settings
+    buffers = BufferPlan(memory: settings.memory, settings.layout)
     self.log = log
     tls = TLSState(settings.tls.certificates?.context)
     self.backend = backend
@@ -73,7 +75,7 @@ final class SharedState: @unchecked Sendable {
     let posts = (0..<count).map { CorePost(core: $0, count: count) }
     for from in 0..<count {
       for to in 0..<count where from != to {
-        Mailbox.make(capacity: settings.limits.mailbox * 2).split { writer, reader in
+        Mailbox.make(capacity: settings.limits.mailbox * 2, resident: buffers.mailBytes).split { writer, reader in
           posts[from].add(writer: writer, to: to)
           posts[to].add(reader: reader, from: from)
         }
@@ -85,6 +87,7 @@ final class SharedState: @unchecked Sendable {
     let page = BrowserPage.dashboard()
     let keys = KeyRing(settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) })
     let budget = AtomicMemoryBudget(bytes: settings.memory)
+    let ledger: LockedBufferLedger = LockedBufferLedger(memory: settings.memory, data: budget, wakers: wakers)
     let layout = settings.layout
     let share = settings.memory / layout.shards
     let quota = MemoryQuota(budget, cores: layout.shards, share: share, ceiling: plan.mostPerCore)
@@ -105,8 +108,12 @@ final class SharedState: @unchecked Sendable {
       configuration.shardCount = layout.shards
       configuration.extentEnds = (0..<count).map { plan.extents($0).upperBound }
       configuration.memoryQuota = count == 1 ? nil : isShard ? quota : stagingQuota
+      configuration.nodeMemory = settings.memory
+      configuration.bufferLedger = count == 1 ? nil : ledger
+      configuration.outboxBytes = min(configuration.outboxBytes, buffers.mailBytes)
       configuration.keys = keys
       configuration.page = page
+      configuration.residentBytes = { residentBytesOfProcess() }
       configuration.logControl = log
       configuration.access = settings.access.table
       configuration.externalMetrics = { [tls, placement, hasTLS = settings.tls.isEnabled] in
@@ -226,6 +233,7 @@ final class SharedState: @unchecked Sendable {
     var options = LoopOptions(backend: backend)
     options.allowsFallback = settings.io == .auto
     options.connections = connectionLimit
+    options.fullSizedBuffers = max(4, buffers.receiveBytes / options.receiveBytes)
     return try CoreDriver(
       shared: self, post: posts[core], configuration: configurations[core], options: options, waker: wakers[core])
   }

@@ -80,7 +80,10 @@ private struct FakeContext: TaskContext, ~Copyable {
   mutating func flushFirst(_ id: ConnectionID) { connections.flushFirst(id) }
   mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64) {}
   mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
-  mutating func reserveResponse(bytes: Int) { connections.budget.reserved += bytes }
+  var buffers: BufferBudget {
+    _read { yield connections.budget }
+    _modify { yield &connections.budget }
+  }
   var collectedBytes: Int {
     _read { yield connections.collectedBytes }
     _modify { yield &connections.collectedBytes }
@@ -149,7 +152,7 @@ private struct FakeContext: TaskContext, ~Copyable {
       let request = Endpoint.Request(head: $0, bytes: bytes, body: body, entry: entry)
       return try BatchRequest(request, &self)
     }
-    return BatchTask(entry, batch)
+    return BatchTask(entry, batch, bodyBytes: 0)
   }
 }
 

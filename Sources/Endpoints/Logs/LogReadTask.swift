@@ -150,9 +150,12 @@ final class LogReadTask: HTTPTask, RequestTask {
       return finish(result, pin: .counted, &context)
     }
     // Many clients may read the same large page.
-    let key = page.key(form, in: partition)
+    var key = page.key(form, in: partition)
+    key.pool = .pages
     var body = context.retainShared(key)
     if body == nil, context.hasCapacity(forResponse: page.byteCount) {
+      // The page is read again after a wait. A read from the end of the log would then miss its messages.
+      guard reader.range.from == .max || reservePage(bytes: page.byteCount, &context) else { return }
       body = context.share(page.body(form), as: key)
     }
     guard let body else { return fail(.overloaded) }
@@ -191,7 +194,9 @@ final class LogReadTask: HTTPTask, RequestTask {
 
   func resume(_ context: inout some TaskHost) {
     guard let stream else {
+      if awaitsMemory, !takePage(&context) { return }
       guard let client = context.findConnection(connection), client.pointee.state == .open else {
+        releaseReservation(&context)
         return context.unregister(id)
       }
       // A client that hangs up while it waits is released in time, but this one did so before.

@@ -61,6 +61,8 @@ extension CoreMetrics {
     ]
     text.describe("kvd_memory_bytes", "gauge", "Bytes of resident memory, by kind.")
     for (gauge, kind) in kinds { text.add("kvd_memory_bytes{kind=\"\(kind)\"} \(self[gauge])") }
+    let known: UInt64 = kinds.reduce(0) { $0 + self[$1.0] }
+    text.add("kvd_memory_bytes{kind=\"other\"} \(max(known, self[.residentBytes]) - known)")
   }
 
   private func appendLatencies(to text: inout MetricsText) {

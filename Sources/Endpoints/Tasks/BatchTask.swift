@@ -8,13 +8,23 @@ final class BatchTask: HTTPTask, RequestTask {
   private let isAtomic: Bool
   /// Its bytes are counted in `Connections.collectedBytes`.
   private var results: BatchResults
-  /// A guess at the size of the results, which keeps further batches from starting before these arrive.
-  private var reserved = 0
+  private let bodyBytes: Int
+  /// Whether its results can be much larger than its body.
+  private let readsValues: Bool
+  /// Bytes of results that its reservation covers.
+  private var capacity: Int {
+    get { results.reservedBytes }
+    set { results.reservedBytes = newValue }
+  }
+  /// Values beyond that, which stay pinned in their logs until there is memory.
+  private var deferred: [(result: OperationResult, pin: Pin, index: Int)] = []
 
   /// Operations whose records are prefetched together.
   private static var groupSize: Int { 16 }
 
-  init(_ entry: BatchEntry, _ request: BatchRequest) {
+  init(_ entry: BatchEntry, _ request: BatchRequest, bodyBytes: Int) {
+    self.bodyBytes = bodyBytes
+    readsValues = request.items.contains { !$0.operation.kind.isWrite || $0.operation.kind == .touch }
     self.request = request
     isAtomic = request.atomic != nil
     results = BatchResults(count: isAtomic ? 0 : request.items.count)
@@ -31,8 +41,10 @@ final class BatchTask: HTTPTask, RequestTask {
     }
     if request.items.isEmpty { return finish(results.finish(context.configuration), &context) }
     if context.cluster.routes.isRouted { order(&request.items) }
-    reserved = min(context.limits.batchAnswer, request.items.count { !$0.operation.kind.isWrite } * (64 << 10))
-    context.reserveResponse(bytes: reserved)
+    let granted: Int = context.buffers.takeGrant(in: .batches, for: .connection(connection))
+    capacity = readsValues ? granted : min(granted, BufferBudget.overhead(ofBatch: bodyBytes))
+    context.buffers.adjust(.batches, by: capacity - granted)
+    reservation = (.batches, capacity)
     request.items.withUnsafeBufferPointer { submit($0, &context) }
   }
 
@@ -51,7 +63,9 @@ final class BatchTask: HTTPTask, RequestTask {
       } else if !overloaded.isEmpty, overloaded.contains(context.destination(of: operation)) {
         add(OperationResult(.overloaded), index, &context)
       } else if let result = submit(operation, element: index, &context) {
-        add(result, index, &context)
+        if !add(result, index, mayDefer: result.isInLog, &context) {
+          deferred.append((result, context.pin(result.value), index))
+        }
       }
     }
   }
@@ -72,26 +86,93 @@ final class BatchTask: HTTPTask, RequestTask {
     }
   }
 
-  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+  func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
+    if result.delay != .none { delay = result.delay }
     didReceiveElement(&context)
-    add(result, element, &context)
+    guard add(result, element, mayDefer: pin.kind == .segment, &context) else {
+      return deferred.append((result, pin, element))
+    }
+    context.release(pin, of: result.value)
   }
 
-  private func add(_ result: OperationResult, _ index: Int, _ context: inout some TaskHost) {
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    receive(result, pin: .none, element: element, &context)
+  }
+
+  /// Returns false if the caller must keep the result in `deferred`.
+  @discardableResult
+  private func add(_ result: OperationResult, _ index: Int, mayDefer: Bool = false, _ context: inout some TaskHost)
+    -> Bool
+  {
     if isAtomic {
-      return result.status.isError ? finish(SavedFailure(result), &context) : finish([UInt8](result.value), &context)
+      if result.status.isError {
+        finish(SavedFailure(result), &context)
+      } else {
+        respond([UInt8](result.value), &context)
+      }
+      return true
     }
     if result.status.isServerError { context.recordFailure(result, inBatchOf: connection, since: entry.started) }
-    guard let response = results.collect(result, at: index, &context) else { return }
-    context.reserveResponse(bytes: -reserved)
+    switch results.collect(result, at: index, &context) {
+    case .added: break
+    case .complete: respond(results.finish(context.configuration), &context)
+    case .needsMemory:
+      if mayDefer, mustDefer(result, &context) { return false }
+      let fits: Bool = mayDefer || extendReservation(for: result, tolerance: context.limits.batchAnswer, &context)
+      add(fits ? result : OperationResult(.overloaded), index, &context)
+    }
+    return true
+  }
+
+  /// Whether a value has to wait for memory. Batches that waited for their own pool could deadlock, so this one moves
+  /// to the pool of pages.
+  @inline(never)
+  private func mustDefer(_ result: OperationResult, _ context: inout some TaskHost) -> Bool {
+    guard deferred.isEmpty else { return true }
+    if extendReservation(for: result, tolerance: 0, &context) { return false }
+    suspend(&context)
+    let (now, limits): (UInt64, Limits) = (context.monotonicMilliseconds, context.limits)
+    context.buffers.wait(for: limits.batchAnswer, in: .pages, as: .task(id), now: now, limits)
+    return true
+  }
+
+  /// Adds the deferred values, or refuses them if the wait has timed out.
+  func resume(_ context: inout some TaskHost) {
+    let granted: Int = context.buffers.takeGrant(in: .pages, for: .task(id))
+    if granted > 0 {
+      releaseReservation(&context)
+      (reservation, capacity) = ((.pages, granted), .max)
+    }
+    for (result, pin, index) in exchange(&deferred, with: []) {
+      add(granted > 0 ? result : OperationResult(.overloaded), index, &context)
+      context.release(pin, of: result.value)
+    }
+  }
+
+  /// Returns false if the pool is more than `tolerance` bytes above its limit.
+  @inline(never)
+  private func extendReservation(for result: OperationResult, tolerance: Int, _ context: inout some TaskHost) -> Bool {
+    let (needed, limit): (Int, Int) = (results.byteCount + result.value.count, context.limits.batchAnswer)
+    context.buffers.recordBatch(body: bodyBytes, response: limit / 2)
+    let added: Int = needed + needed / 8 - capacity
+    guard context.buffers.extend(.batches, by: added, tolerance: tolerance) else { return false }
+    capacity += added
+    reservation = (.batches, capacity)
+    return true
+  }
+
+  private func respond(_ response: consuming [UInt8], _ context: inout some TaskHost) {
+    if readsValues { context.buffers.recordBatch(body: bodyBytes, response: response.count) }
     finish(response, &context)
   }
 }
 
 extension BatchResults {
-  /// Adds a result within the limits on memory. Returns the response once it is complete.
+  fileprivate enum Progress { case added, complete, needsMemory }
+
+  /// Adds a result within the limits on memory, unless it needs a larger reservation.
   fileprivate mutating func collect(_ result: OperationResult, at index: Int, _ context: inout some TaskHost)
-    -> [UInt8]?
+    -> Progress
   {
     // A value is omitted if it would make this response, or all that are being built, too large. The sum of a
     // counter, at most 20 bytes, always fits.
@@ -99,10 +180,13 @@ extension BatchResults {
     let inResponse = context.limits.batchAnswer - before
     let onCore = context.limits.collectedBytes - context.collectedBytes
     let capacity = result.status.isError || result.value.count <= 20 ? Int.max : min(inResponse, onCore)
+    if before &+ result.value.count > reservedBytes, capacity != .max, result.value.count <= capacity {
+      return .needsMemory
+    }
     if !add(result, at: index, capacity: capacity) {
       add(OperationResult(onCore < inResponse ? .overloaded : .batchAnswerTooLarge), at: index)
     }
     context.collectedBytes += (isComplete ? 0 : byteCount) - before
-    return isComplete ? finish(context.configuration) : nil
+    return isComplete ? .complete : .added
   }
 }

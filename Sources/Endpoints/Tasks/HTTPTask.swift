@@ -10,7 +10,11 @@ class HTTPTask {
   final let connection: ConnectionID
   fileprivate final var gap: ReplyTarget?
   /// What its last slow operation waited for.
-  fileprivate final var delay = Delay.none
+  final var delay = Delay.none
+  /// Memory that is reserved until it finishes. A large response then stays in the pool until it is sent.
+  final var reservation: (pool: BufferPool, bytes: Int)?
+  /// Whether `reservePage` has queued it.
+  fileprivate(set) final var awaitsMemory: Bool = false
 
   init(_ entry: BatchEntry) {
     self.entry = entry
@@ -68,8 +72,34 @@ extension RequestTask where Self: HTTPTask {
     context.release(pin, of: result.value)
   }
 
+  /// Reserves memory for a page, unless the task has some. If it returns false, the task resumes later.
+  func reservePage(bytes: Int, _ context: inout some TaskHost) -> Bool {
+    guard reservation == nil else { return true }
+    if context.buffers.request(bytes, in: .pages, for: .task(id)) { return takePage(&context) }
+    suspend(&context)
+    let (now, limits): (UInt64, Limits) = (context.monotonicMilliseconds, context.limits)
+    context.buffers.wait(for: bytes, in: .pages, as: .task(id), now: now, limits)
+    awaitsMemory = true
+    return false
+  }
+
+  /// Takes the memory that the task has waited for. Without it, or without a client, it finishes and returns false.
+  func takePage(_ context: inout some TaskHost) -> Bool {
+    let bytes: Int = context.buffers.takeGrant(in: .pages, for: .task(id))
+    let isAbandoned: Bool = awaitsMemory && context.findConnection(connection) == nil
+    (reservation, awaitsMemory) = ((.pages, bytes), false)
+    if bytes > 0, !isAbandoned { return true }
+    finish(OperationResult(.overloaded), &context)
+    return false
+  }
+
+  func releaseReservation(_ context: inout some TaskHost) {
+    if let (pool, bytes) = reservation.take() { context.buffers.adjust(pool, by: -bytes) }
+  }
+
   /// Responds, and ends the task.
   func finish(_ result: OperationResult, pin: Pin = .none, _ context: inout some TaskHost) {
+    releaseReservation(&context)
     guard let gap else { return context.respond(entry, result, pin: pin) }
     context.unregister(id)
     var result = result
@@ -79,14 +109,23 @@ extension RequestTask where Self: HTTPTask {
 
   /// Responds with a body.
   func finish(
-    _ body: [UInt8], contentType: UInt8 = ContentType.json, staleness: Staleness = .none, _ context: inout some TaskHost
+    _ body: consuming [UInt8], contentType: UInt8 = ContentType.json, staleness: Staleness = .none,
+    _ context: inout some TaskHost
   ) {
-    body.withUnsafeBytes {
-      var result = OperationResult(value: $0)
-      result.contentType = RecordContentType(code: contentType)
-      result.staleness = staleness
-      finish(result, &context)
+    var result = OperationResult(status: .ok)
+    result.contentType = RecordContentType(code: contentType)
+    result.staleness = staleness
+    guard let pool = reservation?.pool, body.count > Limits.largeValue else {
+      return body.withUnsafeBytes {
+        result.value = $0
+        finish(result, &context)
+      }
     }
+    result.value = body.withUnsafeBytes { $0.heapCopy() }
+    _ = consume body
+    context.collectedBytes += result.value.count
+    reservation?.bytes -= result.value.count
+    finish(result, pin: Pin(reservedIn: pool), &context)
   }
 
   func finish(_ failure: SavedFailure, _ context: inout some TaskHost) {

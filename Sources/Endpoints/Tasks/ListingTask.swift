@@ -52,10 +52,15 @@ final class ListingTask: HTTPTask, RequestTask {
     slice.keys = UInt32(query.limit)
   }
 
-  func start(_ context: inout some TaskHost) { resume(&context) }
+  func start(_ context: inout some TaskHost) {
+    let bytes: Int = sorted == nil ? Keyspace.pageBytes : Self.valuesBytes
+    // Its buffer grows by doubling.
+    if reservePage(bytes: 2 * bytes, &context) { resume(&context) }
+  }
 
   /// Asks for the next slice.
   func resume(_ context: inout some TaskHost) {
+    if awaitsMemory, !takePage(&context) { return }
     slice.slots = UInt32(min(Keyspace.sliceSlots, slotsLeft))
     slice.end = UInt16(scope.upperBound)
     let options = sorted?.options.bytes ?? []

@@ -1,86 +1,169 @@
 import Basics
 
-/// Back-pressure that bounds the responses of all connections of a core together.
-///
-/// Limits per connection do not: a thousand slow clients may each have a megabyte of output, or a batch's response.
-struct BufferBudget {
-  /// Chunks in use beyond which each connection is limited to an equal part of them.
-  var chunkLimit = Int.max
-  /// Bytes that are set aside for the results of batches in progress.
-  var reserved = 0
-  /// Bytes of `Connections.collectedBytes` that are request bodies. They cannot shrink while their requests wait.
-  var bodyBytes = 0
-  /// Connections whose next request is a batch that waits for memory, oldest first; each is listed once.
-  fileprivate var waiting: [ConnectionID] = []
-  /// When each of them is refused (monotonic milliseconds), by the connection's index.
-  fileprivate var deadlines: [UInt32: UInt64] = [:]
-  /// The connection whose turn it is.
-  fileprivate var admitted: ConnectionID?
+/// A core's access to the node's `BufferLedger`, and its requests that wait for memory.
+package struct BufferBudget {
+  /// Who needs memory: the next request of a connection, or a task by its id.
+  package enum Owner: Equatable {
+    case connection(ConnectionID)
+    case task(UInt32)
+  }
 
-  /// Whether any batch waits.
-  var isContended: Bool { !waiting.isEmpty }
+  private struct Claim {
+    let owner: Owner
+    let pool: BufferPool
+    var bytes: Int
+    /// When it is refused (monotonic milliseconds).
+    let deadline: UInt64
+  }
 
-  /// Bytes for responses outside `--memory`.
-  static func allowance(_ configuration: CoreConfiguration) -> Int {
-    Limits.responseBytes / configuration.count + configuration.memoryLimit / 64
+  private let core: Int
+  private let shared: (any SharedBufferLedger)?
+  /// Used if there is no shared ledger.
+  private(set) var local: BufferLedger
+  /// By pool, oldest first.
+  private var waiting: [ArraySlice<Claim>] = BufferPool.allCases.map { _ in [] }
+  /// Memory that is reserved, but that its owner has not taken yet. It is released unless that happens at once.
+  private var grant: Claim?
+  /// When `takeNext` is due (monotonic nanoseconds); `.max` while there is no claim.
+  private(set) var deadline: UInt64 = .max
+  /// Bytes of response that are expected for each byte of a batch; nil until one that reads has finished.
+  private var expansion: Int?
+  /// The most that one body reserves, so that a few slow uploads cannot block all others.
+  let largestBodyClaim: Int
+
+  init(core: Int = 0, memory: Int = 0, shared: (any SharedBufferLedger)? = nil) {
+    self.core = core
+    self.shared = shared
+    local = BufferLedger(memory: memory)
+    largestBodyClaim = BufferLedger.allowance(memory: memory) / 4
+  }
+
+  @inline(__always)
+  private mutating func update(_ body: (inout BufferLedger) -> Void) {
+    if let shared { shared.update(body) } else { body(&local) }
+  }
+
+  /// Lets a core without a shared ledger use the free memory of its store.
+  mutating func noteFreeMemory(of store: borrowing Store) {
+    if shared == nil { local.freeBytes = (store.freePages - store.idlePages) << PageAllocator.pageShift }
+  }
+
+  /// Reserves bytes for `takeGrant`. If it returns false, the caller must `wait`.
+  package mutating func request(_ bytes: Int, in pool: BufferPool, for owner: Owner) -> Bool {
+    if let held = grant, held.owner == owner, held.pool == pool {
+      adjust(pool, by: bytes - held.bytes)
+      grant?.bytes = bytes
+      return true
+    }
+    releaseGrant()
+    deadline = 0
+    return waiting[pool.rawValue].isEmpty && reserve(Claim(owner: owner, pool: pool, bytes: bytes, deadline: 0))
+  }
+
+  /// Queues a request. Its owner resumes with a grant, or without one after half of `Limits.bodyTimeout`.
+  package mutating func wait(for bytes: Int, in pool: BufferPool, as owner: Owner, now: UInt64, _ limits: Limits) {
+    let claim: Claim = Claim(owner: owner, pool: pool, bytes: bytes, deadline: now + UInt64(limits.bodyTimeout / 2))
+    waiting[pool.rawValue].append(claim)
+    deadline = 0
+  }
+
+  /// Returns the bytes that were just reserved for an owner, who releases them with `adjust`; 0 if there are none.
+  package mutating func takeGrant(in pool: BufferPool, for owner: Owner) -> Int {
+    guard let held = grant, held.owner == owner, held.pool == pool else { return 0 }
+    grant = nil
+    return held.bytes
+  }
+
+  /// Changes a reservation regardless of the limit.
+  package mutating func adjust(_ pool: BufferPool, by bytes: Int) {
+    guard bytes != 0 else { return }
+    update { $0.adjust(pool, by: bytes) }
+    if bytes < 0, deadline != .max { deadline = 0 }
+  }
+
+  /// Enlarges a reservation that was too small, unless the pool exceeds its limit by more than `tolerance` bytes.
+  package mutating func extend(_ pool: BufferPool, by bytes: Int, tolerance: Int) -> Bool {
+    var fits: Bool = false
+    update {
+      fits = $0.excess(of: pool) <= tolerance
+      if fits { $0.adjust(pool, by: bytes) }
+    }
+    return fits
+  }
+
+  private mutating func reserve(_ claim: Claim) -> Bool {
+    var isGranted: Bool = false
+    update { [core] in isGranted = $0.reserve(claim.bytes, in: claim.pool, core: core) }
+    if isGranted { grant = claim }
+    return isGranted
+  }
+
+  private mutating func releaseGrant() {
+    if let held = grant.take() { adjust(held.pool, by: -held.bytes) }
+  }
+
+  /// The next owner to resume: it has a grant, or has waited too long. `now` is in monotonic milliseconds.
+  mutating func takeNext(now: UInt64) -> (owner: Owner, pool: BufferPool, isLate: Bool)? {
+    releaseGrant()
+    deadline = .max
+    for index in waiting.indices {
+      guard let claim = waiting[index].first else { continue }
+      let isGranted: Bool = reserve(claim)
+      guard isGranted || now >= claim.deadline else {
+        // Nothing signals that the store has freed memory.
+        deadline = min(deadline, min(claim.deadline, now + 250) * 1_000_000)
+        continue
+      }
+      waiting[index].removeFirst()
+      if !isGranted, waiting[index].isEmpty { update { [core] in $0.stopWaiting(for: claim.pool, core: core) } }
+      return (claim.owner, claim.pool, !isGranted)
+    }
+    return nil
+  }
+}
+
+// The size of a batch's response is unknown until it has run, so it is estimated from the batches before it.
+extension BufferBudget {
+  /// Bytes that the operations of a batch take while they are pending.
+  package static func overhead(ofBatch body: Int) -> Int { 8 * body }
+
+  /// Bytes to reserve for a batch with a body of this size.
+  func estimate(ofBatch body: Int, _ limits: Limits) -> Int {
+    Self.overhead(ofBatch: body) + min(limits.batchAnswer, body * (expansion ?? limits.batchAnswer))
+  }
+
+  /// Records the sizes of a batch that has read values. The estimate rises at once and falls slowly.
+  package mutating func recordBatch(body: Int, response: Int) {
+    expansion = max(128, 2 * response / max(1, body), (expansion ?? 0) / 8 * 7)
   }
 }
 
 extension Connections {
-  /// Whether output takes so much memory that connections must not pipeline deeply.
-  @inline(__always) var isShortOfChunks: Bool { chunks.used > budget.chunkLimit }
-
-  /// Whether a connection with so many pending responses and unsent bytes has its equal part of the chunks.
-  @inline(never) func hasShareOfChunks(gaps: Int, unsent: Int) -> Bool {
-    gaps + unsent / (Chunk.pageCount / 2) >= max(Limits.throttledChunks, budget.chunkLimit / max(1, open))
-  }
-
-  /// Responses may also use a part of the memory that data does not need yet.
-  private func hasMemoryForBatch(_ shard: borrowing Shard) -> Bool {
-    let free = max(0, shard.store.freePages - shard.store.idlePages) << PageAllocator.pageShift
-    return collectedBytes - budget.bodyBytes + budget.reserved < BufferBudget.allowance(shard.configuration) + free / 8
-  }
-
-  /// Whether a batch that arrives now has to wait.
-  @inline(__always) func delaysBatches(_ shard: borrowing Shard) -> Bool {
-    budget.isContended || collectedBytes &+ budget.reserved > 0 && !hasMemoryForBatch(shard)
-  }
-
-  /// Blocks a connection until its batch may run. Returns false if it may run now.
-  mutating func delayBatch(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) -> Bool {
-    let id = connection.pointee.id
-    guard budget.admitted != id || !hasMemoryForBatch(shard) else { return false }
-    if budget.deadlines[id.index] == nil {
-      budget.deadlines[id.index] = shard.monotonicMilliseconds + UInt64(shard.limits.bodyTimeout / 2)
-      budget.waiting.append(id)
-    }
+  /// Reserves memory for a connection's next request. Returns true if the connection has been blocked instead.
+  mutating func mustWait(
+    _ connection: UnsafeMutablePointer<Connection>, for bytes: Int, in pool: BufferPool, _ shard: inout Shard
+  ) -> Bool {
+    let owner: BufferBudget.Owner = .connection(connection.pointee.id)
+    budget.noteFreeMemory(of: shard.store)
+    if budget.request(bytes, in: pool, for: owner) { return false }
+    budget.wait(for: bytes, in: pool, as: owner, now: shard.monotonicMilliseconds, shard.limits)
     if connection.pointee.body == nil { enter(connection, .idle, &shard) }
     block(connection, &shard)
+    connection.pointee.isQueued = true
     return true
   }
 
-  /// Forgets a connection that has closed.
-  mutating func cancelBatch(_ id: ConnectionID) {
-    if budget.deadlines.removeValue(forKey: id.index) != nil { budget.waiting.removeAll { $0 == id } }
+  /// Lets a connection that has left its queue parse again.
+  mutating func dequeue(_ connection: UnsafeMutablePointer<Connection>) {
+    (connection.pointee.isQueued, connection.pointee.isBlocked) = (false, false)
+    blocked.append(connection.pointee.id.index)
   }
+}
 
-  /// The next waiting connection, if there is memory for its batch or it has waited too long. The former is unblocked.
-  mutating func takeDelayedBatch(_ shard: inout Shard) -> (connection: UnsafeMutablePointer<Connection>, isLate: Bool)?
-  {
-    budget.admitted = nil
-    guard let id = budget.waiting.first, let deadline = budget.deadlines[id.index] else { return nil }
-    let hasMemory = hasMemoryForBatch(shard)
-    guard hasMemory || shard.monotonicMilliseconds >= deadline else {
-      schedule(min(deadline, shard.monotonicMilliseconds + 250))
-      return nil
-    }
-    budget.waiting.removeFirst()
-    budget.deadlines[id.index] = nil
-    let connection = slots + Int(id.index)
-    if hasMemory {
-      budget.admitted = id
-      unblock(connection, &shard)
-    }
-    return (connection, !hasMemory)
-  }
+extension Pin {
+  /// A `counted` value whose bytes are also reserved in a pool.
+  package init(reservedIn pool: BufferPool) { self.init(kind: .counted, core: 0, segment: UInt32(pool.rawValue + 1)) }
+
+  /// The pool of a `counted` value.
+  var pool: BufferPool? { BufferPool(rawValue: Int(segment) - 1) }
 }

@@ -46,6 +46,8 @@ package struct Connection {
   var wasLent = false
   /// Parsing stopped with complete requests perhaps still in `input`.
   var isBlocked = false
+  /// It stays blocked until `BufferBudget` or `PipelineQueue` resumes it.
+  var isQueued: Bool = false
   /// Monotonic milliseconds: the last byte received or taken by the client, and the start of the current phase.
   var activity: UInt64
   /// The keys of its writes that other nodes are to execute, a bit for several of them. Cleared when it has no answers
@@ -198,6 +200,8 @@ struct BodyState {
   var remaining: Int
   var decoder = ChunkedDecoder()
   var received = 0
+  /// Bytes that it holds of `BufferPool.bodies`.
+  var reserved: Int = 0
   var isComplete = false
   /// Monotonic nanoseconds when the head came.
   var started: UInt64

@@ -108,18 +108,15 @@ extension Connections {
   /// Called when a response was written or sent. A blocked connection may then resume at the end of this turn.
   @inline(__always)
   mutating func unblock(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
-    if connection.pointee.isBlocked && !isBackedUp(connection, shard) {
-      connection.pointee.isBlocked = false
-      blocked.append(connection.pointee.id.index)
-    }
+    if connection.pointee.isBlocked && !isBackedUp(connection, shard) { resumeOrQueue(connection) }
   }
 
   /// Bounds unparsed input by pausing reads from a blocked connection.
   @inline(__always)
   mutating func boundInput(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
-    if connection.pointee.input.count > shard.limits.head + (64 << 10), connection.pointee.isBlocked,
-      !connection.pointee.isPaused
-    {
+    guard connection.pointee.isBlocked else { return }
+    throttle.noteKept(connection.pointee.input.count)
+    if connection.pointee.input.count > shard.limits.head + (64 << 10), !connection.pointee.isPaused {
       connection.pointee.isPaused = true
       shard.effects.append(.pause(connection.pointee.id))
     }

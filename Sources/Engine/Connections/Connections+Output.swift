@@ -103,11 +103,17 @@ extension Connections {
     case .page: shard.pages.give(chunk.pointee.tail)
     case .frameRest: shard.pages.give(chunk.pointee.tail.map { $0 - FrameLayout.headCount })
     case .counted:
-      collectedBytes -= chunk.pointee.tailCount
+      uncount(chunk.pointee.tailCount, chunk.pointee.pin)
       chunk.pointee.tail?.deallocate()
     case .frame: releasedFrames.append(chunk.pointee.frame!)
     case .shared: release(shared: chunk.pointee.pin)
     }
+  }
+
+  @inline(never)
+  private mutating func uncount(_ bytes: Int, _ pin: Pin) {
+    collectedBytes -= bytes
+    if let pool = pin.pool { budget.adjust(pool, by: -bytes) }
   }
 
   /// Releases a value that won't be sent.
@@ -118,7 +124,7 @@ extension Connections {
     case .segment: shard.unpin(pin)
     case .heap: value.baseAddress?.deallocate()
     case .counted:
-      collectedBytes -= value.count
+      uncount(value.count, pin)
       value.baseAddress?.deallocate()
     case .shared: release(shared: pin)
     case .page, .frame, .frameRest, .interleaved: preconditionFailure("output is never the value of a result")
@@ -171,6 +177,8 @@ extension Connections {
       return used + Int(next.pointee.count) + next.pointee.tailCount <= PagePool.pageBytes ? next : nil
     }
     guard connection.pointee.client == .http, next() != nil else { return }
+    // A client that stops reading keeps the page.
+    guard shard.pages.used * (PagePool.pageBytes / Chunk.pageCount) <= pipelines.chunkLimit / 2 else { return }
     let page = shard.pages.take()
     if let tail = first.pointee.tail { page.copyMemory(from: tail, byteCount: used) }
     releaseTail(first, &shard)

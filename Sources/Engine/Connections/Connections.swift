@@ -24,6 +24,9 @@ package struct Connections: ~Copyable {
   /// Bytes of bodies being collected in memory, over all connections.
   var collectedBytes = 0
   var budget = BufferBudget()
+  var pipelines: PipelineQueue = PipelineQueue()
+  /// Bounds the unparsed input of blocked connections.
+  package var throttle: InputThrottle = InputThrottle()
   /// Large responses and values that several connections send.
   var shared = SharedBuffers()
   var hangUps = HangUps()
@@ -51,8 +54,20 @@ package struct Connections: ~Copyable {
     slots.deallocate()
   }
 
+  /// Sizes the limits on buffers for the node's memory.
+  mutating func setBudgets(_ configuration: CoreConfiguration) {
+    let memory: Int = configuration.nodeMemory
+    let share: Int = BufferLedger.allowance(memory: memory) / configuration.count
+    budget = BufferBudget(core: configuration.index, memory: memory, shared: configuration.bufferLedger)
+    pipelines = PipelineQueue(chunkLimit: share / Chunk.pageCount)
+    throttle = InputThrottle(limit: share / 2)
+  }
+
+  /// When the requests that wait for memory need a turn (monotonic nanoseconds).
+  @inline(__always) var queueDeadline: UInt64 { min(budget.deadline, pipelines.deadline) }
+
   /// When any connection next needs a turn (monotonic nanoseconds).
-  var deadline: UInt64 { !blocked.isEmpty ? 0 : nextSweep == .max ? .max : nextSweep * 1_000_000 }
+  var deadline: UInt64 { !blocked.isEmpty ? 0 : min(queueDeadline, nextSweep == .max ? .max : nextSweep * 1_000_000) }
 
   /// Describes a violated invariant; nil if all hold.
   func checkInvariants() -> String? {

@@ -9,6 +9,8 @@ package struct SharedBuffers: ~Copyable {
     /// The record that the content was made from.
     package let revision: Revision
     package let variant: [UInt64]
+    /// The pool in which the buffer counts, if any.
+    package var pool: BufferPool?
 
     package init(revision: Revision, variant: [UInt64]) {
       self.revision = revision
@@ -57,11 +59,12 @@ package struct SharedBuffers: ~Copyable {
   }
 
   /// Returns the number of bytes that were freed.
-  fileprivate mutating func release(_ id: UInt32) -> Int {
+  fileprivate mutating func release(_ id: UInt32, _ budget: inout BufferBudget) -> Int {
     entries[id]!.references -= 1
     guard let entry = entries[id], entry.references == 0 else { return 0 }
     entries[id] = nil
     ids[entry.key] = nil
+    if let pool = entry.key.pool { budget.adjust(pool, by: -entry.bytes.count) }
     entry.bytes.deallocate()
     return entry.bytes.count
   }
@@ -75,12 +78,13 @@ extension Connections {
       return existing
     }
     collectedBytes += block.count
+    if let pool = key.pool { budget.adjust(pool, by: block.count) }
     return shared.insert(key, block)
   }
 
   /// Ends one reference to a shared buffer.
   @inline(never)
-  mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment) }
+  mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment, &budget) }
 
   /// Whether a response of this size may be built in memory. Small ones always may: `Limits.unsentBytes` bounds them.
   func hasCapacity(forResponse count: Int, limit: Int) -> Bool { count <= Limits.largeValue || collectedBytes < limit }

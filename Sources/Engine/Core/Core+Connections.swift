@@ -56,7 +56,6 @@ extension Core {
     runBatch()
     connections.endLoan(connection, &shard)
     responses.forgetGaps(of: connection)
-    connections.cancelBatch(id)
     connections.releaseOutput(connection, &shard)
     while let frame = connections.releasedFrames.pop() { drop(frame) }
     abandonBody(connection)
@@ -108,7 +107,7 @@ extension Core {
   mutating func turnConnections() {
     if !connections.blocked.isEmpty { resumeBlocked() }
     if monotonicMilliseconds >= connections.nextSweep { sweepConnections() }
-    if connections.budget.isContended { resumeDelayedBatches() }
+    if connections.queueDeadline != .max { resumeQueued() }
     guard connections.hangUps.isDue else { return }
     operations.shortenWaits(of: connections.hangUps.broadcast(from: index, to: &shard.outboxes), on: index, limits)
   }

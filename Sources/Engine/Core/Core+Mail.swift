@@ -199,7 +199,10 @@ extension Core {
 
   mutating func reply(to core: Int, _ target: ReplyTarget, _ result: OperationResult, isShared: Bool = false) {
     var reply = MailReply(target: target, pin: .none, result: result)
-    if result.value.count > limits.copiedValue && result.isInLog {
+    var copied: Int = limits.copiedValue
+    // One batch can ask for tens of megabytes of small values at once.
+    if case .task = target, shard.outboxes[core].count > Limits.largeValue, !result.isInPlace { copied /= 16 }
+    if result.value.count > copied && result.isInLog {
       let segment = shard.store.pin(result.value)
       reply.pin = Pin(kind: .segment, core: UInt16(index), segment: segment)
     }

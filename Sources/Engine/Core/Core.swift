@@ -42,7 +42,7 @@ package struct Core: ~Copyable {
     shard = Shard(configuration)
     connections = Connections(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
-    connections.budget.chunkLimit = BufferBudget.allowance(configuration) / Chunk.pageCount
+    connections.setBudgets(configuration)
     frames = FrameBatch(frame: configuration.limits.frame)
   }
 

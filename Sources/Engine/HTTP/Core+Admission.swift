@@ -2,29 +2,35 @@ import Basics
 import ServerWire
 import Wire
 
-// A small batch can have a large response, so batches wait, unread, while `BufferBudget` is used up.
+// Batches and large bodies wait, unread, until `BufferBudget` has memory for them.
 extension Core {
-  /// Blocks the connection if this request has to wait.
-  @inline(__always)
+  /// Blocks the connection if this request has to wait. `count` bytes of it have arrived.
+  @inline(never)
   mutating func mustWaitForMemory(
-    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
+    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
+    _ count: Int
   ) -> Bool {
-    guard head.pointee.method == .post, connections.delaysBatches(shard),
-      case .endpoint(let endpoint) = Resource.route(.init(start: bytes, slice: head.pointee.path), endpointTable),
-      endpoint.pointee.route == .batch
-    else { return false }
-    return connections.delayBatch(connection, &shard)
+    connections.mustWait(connection, head, bytes, count, endpointTable, &shard)
   }
 
-  /// Continues or refuses the batches that have waited.
+  /// Continues or refuses the requests that have waited.
   @inline(never)
-  mutating func resumeDelayedBatches() {
-    while let (connection, isLate) = connections.takeDelayedBatch(&shard) {
-      if !isLate {
+  mutating func resumeQueued() {
+    while connections.resumeNextPipeline(now: monotonic) { resumeBlocked() }
+    connections.budget.noteFreeMemory(of: shard.store)
+    while let (owner, pool, isLate) = connections.budget.takeNext(now: monotonicMilliseconds) {
+      if isLate { shard.metrics.count(.overloaded) }
+      switch owner {
+      case .task(let id):
+        tasks[id]?.resume(&self)
+        shard.turn.scratch.reset()
+      case .connection(let id):
+        guard let connection = connections.find(id), connection.pointee.state == .open else { continue }
+        if isLate, !connection.pointee.isLast {
+          fail(connection, .overloaded, route: pool == .batches ? .batch : .other)
+        }
+        connections.dequeue(connection)
         resumeBlocked()
-      } else if connection.pointee.state == .open, !connection.pointee.isLast {
-        shard.metrics.count(.overloaded)
-        fail(connection, .overloaded, route: .batch)
       }
     }
   }

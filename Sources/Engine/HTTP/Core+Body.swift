@@ -26,6 +26,7 @@ extension Core {
       to: BodyState(
         head: head.pointee, headBytes: headBytes, staged: plan.staged, limit: plan.limit,
         remaining: head.pointee.chunked ? 0 : head.pointee.contentLength, started: monotonic))
+    body.pointee.reserved = connections.budget.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
     connection.pointee.body = body
     connections.enter(connection, .body, &shard)
     if head.pointee.expectContinue { writeContinue(connection) }
@@ -37,8 +38,7 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ bytes: UnsafeRawPointer, _ count: Int
   ) -> Int {
     let body = connection.pointee.body!
-    let headBytes = body.pointee.headBytes.assumingMemoryBound(to: UInt8.self)
-    if count > 0, mustWaitForMemory(connection, &body.pointee.head, headBytes) { return 0 }
+    if count > 0, connections.mustWait(connection, body, count, endpointTable, &shard) { return 0 }
     let used: Int
     do {
       used =
@@ -104,7 +104,6 @@ extension Core {
     } else {
       guard connections.collectedBytes + count <= limits.collectedBytes else { throw .overloaded }
       connections.collectedBytes += count
-      connections.budget.bodyBytes += count
       body.pointee.collected.append(bytes, count)
     }
   }
@@ -145,7 +144,7 @@ extension Core {
     _ body: UnsafeMutablePointer<BodyState>, of connection: UnsafeMutablePointer<Connection>
   ) {
     connections.collectedBytes -= body.pointee.collected.count
-    connections.budget.bodyBytes -= body.pointee.collected.count
+    connections.budget.adjust(.bodies, by: -body.pointee.reserved)
     body.pointee.collected.removeAll()
     if let staged = body.pointee.staged { connections.discard(staged, of: connection, &shard) }
     body.pointee.headBytes.deallocate()

@@ -69,7 +69,9 @@ extension Core {
   mutating func receiveFromInput(_ connection: UnsafeMutablePointer<Connection>) {
     if case .frames = connection.pointee.client { return receiveKeptFrames(connection) }
     runBatch()
-    while connection.pointee.state == .open, !connection.pointee.isLast, let bytes = connection.pointee.input.bytes {
+    while connection.pointee.state == .open, !connection.pointee.isLast, !connection.pointee.isQueued,
+      let bytes = connection.pointee.input.bytes
+    {
       let count = connection.pointee.input.count
       let used =
         connection.pointee.body == nil
@@ -90,12 +92,16 @@ extension Core {
   ) -> Int {
     var used = 0
     while used < count {
+      // Requests count against their connection only once they have run.
+      if requests.count >= RequestBatch.capacity
+        || connections.isShortOfChunks && used > 0 && requests.count >= connections.shareOfChunks
+      {
+        runBatch()
+      }
       if connections.isBackedUp(connection, shard) {
         connections.block(connection, &shard)
         break
       }
-      // Requests count against their connection only once they have run.
-      if requests.count >= (connections.isShortOfChunks ? Limits.throttledChunks : RequestBatch.capacity) { runBatch() }
       let taken = shard.cluster.gate == .open ? receivePlain(connection, bytes + used, count &- used) : 0
       if taken > 0 {
         connection.pointee.templateMisses = 0
@@ -126,12 +132,17 @@ extension Core {
         connections.block(connection, &shard)
         break
       }
-      if mustWaitForMemory(connection, requests.head, bytes + used) { return used }
+      if requests.head.pointee.method == .post,
+        mustWaitForMemory(connection, requests.head, bytes + used, count &- used)
+      {
+        return used
+      }
       learn(connection, requests.head, bytes + used)
       let headCount = Int(requests.head.pointee.headCount)
       let bodyCount = requests.head.pointee.contentLength
       let rest = count &- used &- headCount
       if requests.head.pointee.chunked || bodyCount > rest {
+        if mustWaitForMemory(connection, requests.head, bytes + used, count &- used) { return used }
         used = used &+ headCount &+ beginBody(connection, requests.head, bytes + used, rest)
         if connection.pointee.isLast { return count }
         if connection.pointee.body != nil { return used }

@@ -8,6 +8,8 @@ package struct BatchResults {
   private var text = [UInt8(ascii: "[")]
   /// By index, with the comma.
   private var ranges: [Range<Int>]
+  /// Bytes that its owner has reserved for it.
+  package var reservedBytes: Int = 0
   private var added = 0
   private var isInOrder = true
   /// The text of the last epoch, which most partitions share.

@@ -13,6 +13,8 @@ package struct CoreMetrics {
     case connections, keys, usedBytes, limitBytes, liveBytes, deadBytes, expired, evicted, commits
     case linksUp, linksDown, waiting, relaying, committed, lost
     case storeBytes, idleBytes, metadataBytes, resultBytes, outputBytes, collectedBytes, inputBytes
+    /// Of the whole process; only core 0 sets it.
+    case residentBytes
   }
 
   /// The values of `Metrics`, then the gauges, then the `DatagramCounts`.
@@ -52,6 +54,7 @@ package struct CoreMetrics {
     set(.linksDown, links.count(isUp: false))
     set(.relaying, links.all.reduce(0) { $0 + $1.pointee.operations })
     set(.committed, commits.total)
+    if shard.index == 0 { set(.residentBytes, shard.configuration.residentBytes?() ?? 0) }
   }
 
   /// Samples the memory of each kind.

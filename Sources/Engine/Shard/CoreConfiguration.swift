@@ -26,6 +26,11 @@ package struct CoreConfiguration {
   /// Bytes of it that are this core's share, and what lets it use the memory that others leave.
   package var memoryLimit: Int
   package var memoryQuota: MemoryQuota?
+  /// The node's `--memory`, and the buffers that its cores have reserved. Without a ledger each core has its own.
+  package var nodeMemory: Int
+  package var bufferLedger: (any SharedBufferLedger)?
+  /// Bytes that an empty outbox keeps at most.
+  package var outboxBytes: Int = 4 << 20
   /// The sizes at which the store splits its structures.
   package var storeGeometry = StoreGeometry.standard
   /// A random number drawn at start: the node's identity.
@@ -38,6 +43,8 @@ package struct CoreConfiguration {
   package var access = AccessTable()
   /// Returns further lines for `/metrics`, about parts of the node outside the engine.
   package var externalMetrics: (@Sendable () -> String)?
+  /// Returns the resident memory of the process.
+  package var residentBytes: (@Sendable () -> Int)?
   /// Bytes of memory out of use that are kept from the kernel at most.
   var surplusLimit: Int { max(32 << 20, dataLimit / 8) }
   /// This core's part of the node's memory for data. A core without partitions only stages values.
@@ -67,6 +74,7 @@ package struct CoreConfiguration {
     self.extents = extents
     self.memoryRange = memoryRange
     self.memoryLimit = memoryLimit
+    nodeMemory = memoryLimit * count
     self.nodeID = nodeID
     keys = KeyRing([key])
   }

@@ -55,9 +55,12 @@ package struct Outbox {
   private var capacity: Int
   private var start = 0
   private var end = 0
+  /// The largest capacity that is kept after a burst.
+  private let retained: Int
 
-  init() {
-    capacity = 1 << 14
+  init(retaining bytes: Int = 4 << 20) {
+    retained = bytes
+    capacity = min(bytes, 1 << 10)
     base = .allocate(byteCount: capacity, alignment: 16)
   }
 
@@ -84,7 +87,7 @@ package struct Outbox {
     if start == end {
       start = 0
       end = 0
-      if capacity > 4 << 20 { shrink() }
+      if capacity > retained { shrink() }
     }
   }
 
@@ -92,7 +95,7 @@ package struct Outbox {
   @inline(never)
   private mutating func shrink() {
     deallocate()
-    self = Outbox()
+    self = Outbox(retaining: retained)
   }
 
   /// The number of queued bytes.

@@ -34,7 +34,7 @@ package struct Shard: ~Copyable {
       settings: StoreSettings(
         memory: configuration.memoryLimit, eviction: configuration.eviction, maximumValue: configuration.limits.value,
         extents: configuration.extents, geometry: configuration.storeGeometry, quota: configuration.memoryQuota))
-    outboxes = (0..<configuration.count).map { _ in Outbox() }
+    outboxes = (0..<configuration.count).map { _ in Outbox(retaining: configuration.outboxBytes) }
     cluster = ClusterState(node: UniqueID(high: configuration.nodeID.0, low: configuration.nodeID.1))
     logLevel = configuration.logLevel
     activity = Activity(configuration.limits, seed: configuration.nodeID.1 &+ UInt64(configuration.index))

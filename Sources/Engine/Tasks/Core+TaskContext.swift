@@ -97,8 +97,14 @@ extension Core: TaskContext {
     _read { yield connections.collectedBytes }
     _modify { yield &connections.collectedBytes }
   }
-  /// Sets memory aside for a response, or releases it.
-  package mutating func reserveResponse(bytes: Int) { connections.budget.reserved += bytes }
+  /// The memory for large responses.
+  package var buffers: BufferBudget {
+    _read { yield connections.budget }
+    _modify {
+      connections.budget.noteFreeMemory(of: shard.store)
+      yield &connections.budget
+    }
+  }
   /// Whether a response of this size may be built now.
   package func hasCapacity(forResponse count: Int) -> Bool {
     connections.hasCapacity(forResponse: count, limit: limits.collectedBytes)

@@ -97,8 +97,8 @@ package protocol TaskContext: ~Copyable {
   mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64)
   /// Bytes of responses that tasks of this core hold in memory.
   var collectedBytes: Int { get set }
-  /// Sets memory aside for a response that is being built, or releases it if `bytes` is negative.
-  mutating func reserveResponse(bytes: Int)
+  /// The memory for large responses.
+  var buffers: BufferBudget { get set }
   /// Whether a response of this size may be built now.
   func hasCapacity(forResponse count: Int) -> Bool
   /// Takes ownership of a heap block that several connections may send.

@@ -27,6 +27,9 @@ package struct MemoryQuota: Sendable {
   /// The pages that a budget for so many bytes begins with.
   package static func pages(bytes: Int) -> Int { bytes >> PageAllocator.pageShift }
 
+  /// The inverse of `pages(bytes:)`.
+  package static func bytes(pages: Int) -> Int { pages << PageAllocator.pageShift }
+
   /// `share` and `ceiling` are in bytes.
   package init(_ budget: any MemoryBudget, cores: Int, share: Int, ceiling: Int) {
     self.budget = budget

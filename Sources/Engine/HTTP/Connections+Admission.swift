@@ -1,0 +1,50 @@
+import Basics
+import ServerWire
+import Wire
+
+// The memory that an HTTP request reserves. Both functions return true if they have blocked the connection.
+extension Connections {
+  /// For a request of which `count` bytes have arrived, including its whole head.
+  @inline(never)
+  mutating func mustWait(
+    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
+    _ count: Int, _ endpoints: EndpointTable, _ shard: inout Shard
+  ) -> Bool {
+    guard !head.pointee.chunked else { return false }
+    let length: Int = head.pointee.contentLength
+    if length <= count - Int(head.pointee.headCount) {
+      return endpoints.isBatch(head, bytes)
+        && mustWait(connection, for: budget.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
+    }
+    // A shard receives values straight into its store.
+    let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
+    return length > Limits.largeValue && !isStored
+      && mustWait(connection, for: min(length, budget.largestBodyClaim), in: .bodies, &shard)
+  }
+
+  /// For the next `count` bytes of a body.
+  mutating func mustWait(
+    _ connection: UnsafeMutablePointer<Connection>, _ body: UnsafeMutablePointer<BodyState>, _ count: Int,
+    _ endpoints: EndpointTable, _ shard: inout Shard
+  ) -> Bool {
+    let isChunked: Bool = body.pointee.head.chunked
+    let length: Int = isChunked ? body.pointee.received + count : body.pointee.head.contentLength
+    if length > Limits.largeValue, body.pointee.reserved == 0, body.pointee.staged == nil || shard.partitions.isEmpty {
+      let bytes: Int = min(isChunked ? min(body.pointee.limit.bytes, 1 << 20) : length, budget.largestBodyClaim)
+      if mustWait(connection, for: bytes, in: .bodies, &shard) { return true }
+      body.pointee.reserved = budget.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
+    }
+    return (isChunked || count >= body.pointee.remaining)
+      && endpoints.isBatch(&body.pointee.head, body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
+      && mustWait(connection, for: budget.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
+  }
+}
+
+extension EndpointTable {
+  fileprivate func isBatch(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
+    guard head.pointee.method == .post,
+      case .endpoint(let endpoint) = Resource.route(.init(start: bytes, slice: head.pointee.path), self)
+    else { return false }
+    return endpoint.pointee.route == .batch
+  }
+}

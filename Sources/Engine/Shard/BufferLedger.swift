@@ -1,0 +1,65 @@
+import Basics
+
+/// A kind of large buffer outside the store. Each has its own limit, so a request that holds one kind can wait for
+/// another without deadlock.
+package enum BufferPool: Int, CaseIterable, Sendable {
+  /// Request bodies that are being received.
+  case bodies
+  /// Batches in progress, and their unsent responses.
+  case batches
+  /// Pages of listings and logs, and batches that are much larger than estimated.
+  case pages
+}
+
+/// The bytes that all cores of a node have reserved in each `BufferPool`, and the cores that wait for more.
+///
+/// A reservation of any size succeeds while its pool is below the limit, so one reservation per node can exceed it.
+package struct BufferLedger: Sendable {
+  /// Bytes of `--memory` that data does not use. The pools may borrow a part of them.
+  package var freeBytes: Int = 0
+  private let memory: Int
+  private var reserved: SIMD4<Int> = .zero
+  /// By pool, in the order of their turns.
+  private var waitingCores: [[Int]] = BufferPool.allCases.map { _ in [] }
+
+  package init(memory: Int) { self.memory = memory }
+
+  /// Whether nothing is reserved and no core waits.
+  var isEmpty: Bool { reserved == .zero && waitingCores.allSatisfy(\.isEmpty) }
+
+  /// Bytes of a pool in a full node.
+  static func allowance(memory: Int) -> Int { Limits.bufferBytes + memory / 64 }
+
+  /// Bytes by which a pool exceeds its limit; negative if it has capacity.
+  func excess(of pool: BufferPool) -> Int {
+    reserved[pool.rawValue] - Self.allowance(memory: memory) - max(0, freeBytes) / 8
+  }
+
+  /// Reserves bytes, or else queues the core until it succeeds or calls `stopWaiting`.
+  mutating func reserve(_ bytes: Int, in pool: BufferPool, core: Int) -> Bool {
+    let first: Int? = waitingCores[pool.rawValue].first
+    guard excess(of: pool) < 0, first ?? core == core else {
+      if !waitingCores[pool.rawValue].contains(core) { waitingCores[pool.rawValue].append(core) }
+      return false
+    }
+    if first != nil { waitingCores[pool.rawValue].removeFirst() }
+    adjust(pool, by: bytes)
+    return true
+  }
+
+  /// Changes a reservation regardless of the limit.
+  mutating func adjust(_ pool: BufferPool, by bytes: Int) { reserved[pool.rawValue] += bytes }
+
+  mutating func stopWaiting(for pool: BufferPool, core: Int) { waitingCores[pool.rawValue].removeAll { $0 == core } }
+
+  /// The waiting core whose reservation would succeed now.
+  package func readyCore(for pool: BufferPool) -> Int? {
+    excess(of: pool) < 0 ? waitingCores[pool.rawValue].first : nil
+  }
+}
+
+/// A `BufferLedger` that several threads use.
+package protocol SharedBufferLedger: AnyObject, Sendable {
+  /// Runs `body` with exclusive access, and then wakes the cores that are ready.
+  func update(_ body: (inout BufferLedger) -> Void)
+}
