@@ -234,8 +234,10 @@ struct CoreListTests {
     let (here, there) = (node.key(on: 0), node.key(on: 1))
     #expect(node.ask("PUT", "/" + here, body: String(repeating: "v", count: 30_000)).status == 201)
     let client = node.connect()
-    node.holdsMail = true
     let batch = "[{\"op\":\"get\",\"key\":\"\(here)\"},{\"op\":\"get\",\"key\":\"\(there)\"}]"
+    // Without an estimate from an earlier batch, they would run one at a time.
+    #expect(node.ask("POST", "/v1/batch", body: batch).status == 200)
+    node.holdsMail = true
     for _ in 0..<20 { client.send(request("POST", "/v1/batch", body: batch)) }
     node.settle()
     #expect(node.cores[0].connections.collectedBytes <= 210_000)
