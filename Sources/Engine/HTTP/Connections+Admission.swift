@@ -40,6 +40,14 @@ extension Connections {
   }
 }
 
+extension Connections {
+  /// Requests that are gathered while `isShortOfChunks`. The first requests of many connections may share a batch.
+  @inline(never)
+  func batchCapacity(isFirst: Bool) -> Int {
+    isFirst ? RequestBatch.capacity : min(RequestBatch.capacity, shareOfChunks)
+  }
+}
+
 extension EndpointTable {
   fileprivate func isBatch(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
     guard head.pointee.method == .post,

@@ -91,22 +91,22 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ bytes: UnsafePointer<UInt8>, _ count: Int
   ) -> Int {
     var used = 0
-    while used < count {
+    parsing: while used < count {
       // Requests count against their connection only once they have run.
-      if requests.count >= RequestBatch.capacity
-        || connections.isShortOfChunks && used > 0 && requests.count >= connections.shareOfChunks
-      {
-        runBatch()
-      }
+      let capacity: Int =
+        connections.isShortOfChunks ? connections.batchCapacity(isFirst: used == 0) : RequestBatch.capacity
+      if requests.count >= capacity { runBatch() }
       if connections.isBackedUp(connection, shard) {
         connections.block(connection, &shard)
         break
       }
-      let taken = shard.cluster.gate == .open ? receivePlain(connection, bytes + used, count &- used) : 0
-      if taken > 0 {
+      // Plain requests only join the batch, so the checks above hold until it is full.
+      while shard.cluster.gate == .open {
+        let taken: Int = receivePlain(connection, bytes + used, count &- used)
+        guard taken > 0 else { break }
         connection.pointee.templateMisses = 0
         used = used &+ taken
-        continue
+        if used >= count || requests.count >= capacity || connections.isShortOfChunks { continue parsing }
       }
       if bytes[used] == UInt8(ascii: "P"), shard.cluster.gate == .open {
         let taken = receiveAppend(connection, bytes + used, count &- used)
