@@ -44,6 +44,16 @@ extension BufferBudget {
     #expect(shared.ledger.isEmpty)
   }
 
+  @Test("the reserve of a full cache is not lent to buffers")
+  func reserve() {
+    var ledger: BufferLedger = BufferLedger(memory: 256 << 20)
+    let full: Int = ledger.excess(of: .batches)
+    ledger.freeBytes = 40 << 20
+    #expect(ledger.excess(of: .batches) == full)
+    ledger.freeBytes = 256 << 20
+    #expect(ledger.excess(of: .batches) == full - 32 << 20)
+  }
+
   @Test("pipelines resume in order, even if the responses before them never come")
   func pipelines() {
     var connections: Connections = Connections(capacity: 20)

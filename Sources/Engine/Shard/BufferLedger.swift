@@ -32,7 +32,8 @@ package struct BufferLedger: Sendable {
 
   /// Bytes by which a pool exceeds its limit; negative if it has capacity.
   func excess(of pool: BufferPool) -> Int {
-    reserved[pool.rawValue] - Self.allowance(memory: memory) - max(0, freeBytes) / 8
+    // A full store has unused pages too, and they are resident.
+    reserved[pool.rawValue] - Self.allowance(memory: memory) - max(0, freeBytes - memory / 4) / 6
   }
 
   /// Reserves bytes, or else queues the core until it succeeds or calls `stopWaiting`.
