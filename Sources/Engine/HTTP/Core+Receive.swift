@@ -69,7 +69,9 @@ extension Core {
   mutating func receiveFromInput(_ connection: UnsafeMutablePointer<Connection>) {
     if case .frames = connection.pointee.client { return receiveKeptFrames(connection) }
     runBatch()
-    while connection.pointee.state == .open, !connection.pointee.isLast, let bytes = connection.pointee.input.bytes {
+    while connection.pointee.state == .open, !connection.pointee.isLast, !connection.pointee.isQueued,
+      let bytes = connection.pointee.input.bytes
+    {
       let count = connection.pointee.input.count
       let used =
         connection.pointee.body == nil
@@ -89,18 +91,22 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>, _ bytes: UnsafePointer<UInt8>, _ count: Int
   ) -> Int {
     var used = 0
-    while used < count {
+    parsing: while used < count {
+      // Requests count against their connection only once they have run.
+      let capacity: Int =
+        connections.isShortOfChunks ? connections.batchCapacity(isFirst: used == 0) : RequestBatch.capacity
+      if requests.count >= capacity { runBatch() }
       if connections.isBackedUp(connection, shard) {
         connections.block(connection, &shard)
         break
       }
-      // Requests count against their connection only once they have run.
-      if requests.count >= (connections.isShortOfChunks ? Limits.throttledChunks : RequestBatch.capacity) { runBatch() }
-      let taken = shard.cluster.gate == .open ? receivePlain(connection, bytes + used, count &- used) : 0
-      if taken > 0 {
+      // Plain requests only join the batch, so the checks above hold until it is full.
+      while shard.cluster.gate == .open {
+        let taken: Int = receivePlain(connection, bytes + used, count &- used)
+        guard taken > 0 else { break }
         connection.pointee.templateMisses = 0
         used = used &+ taken
-        continue
+        if used >= count || requests.count >= capacity || connections.isShortOfChunks { continue parsing }
       }
       if bytes[used] == UInt8(ascii: "P"), shard.cluster.gate == .open {
         let taken = receiveAppend(connection, bytes + used, count &- used)
@@ -126,12 +132,17 @@ extension Core {
         connections.block(connection, &shard)
         break
       }
-      if mustWaitForMemory(connection, requests.head, bytes + used) { return used }
+      if requests.head.pointee.method == .post,
+        mustWaitForMemory(connection, requests.head, bytes + used, count &- used)
+      {
+        return used
+      }
       learn(connection, requests.head, bytes + used)
       let headCount = Int(requests.head.pointee.headCount)
       let bodyCount = requests.head.pointee.contentLength
       let rest = count &- used &- headCount
       if requests.head.pointee.chunked || bodyCount > rest {
+        if mustWaitForMemory(connection, requests.head, bytes + used, count &- used) { return used }
         used = used &+ headCount &+ beginBody(connection, requests.head, bytes + used, rest)
         if connection.pointee.isLast { return count }
         if connection.pointee.body != nil { return used }
