@@ -70,9 +70,11 @@ let rest: [Target] = [
   .target(name: "Basics", dependencies: ["ServerWire", "Wire"], swiftSettings: inlined),
   .target(name: "Topology", dependencies: ["Basics", "ServerWire", "Wire"], swiftSettings: inlined),
   .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested + cold),
-  .target(name: "Engine", dependencies: foundation, swiftSettings: tested),
+  .target(name: "Journal", dependencies: foundation, swiftSettings: inlined),
+  .target(name: "Engine", dependencies: foundation + ["Journal"], swiftSettings: tested),
   .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: tested),
-  .target(name: "Node", dependencies: foundation + ["ControlPlane", "KVClientCore"], swiftSettings: tested + cold),
+  .target(
+    name: "Node", dependencies: foundation + ["ControlPlane", "Journal", "KVClientCore"], swiftSettings: tested + cold),
   .target(
     name: "Simulator", dependencies: foundation + ["ControlPlane", "Endpoints", "Engine", "KVClientCore", "Node"],
     swiftSettings: tested),

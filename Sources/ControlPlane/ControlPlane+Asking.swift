@@ -25,7 +25,7 @@ extension ControlPlane {
 
   /// Stops retrying the requests that the topology has fulfilled or ruled out.
   func forgetObsoleteRequests() {
-    abandonsRestore = abandonsRestore && parts.topology.awaitsRestorer
+    abandonsRestore = abandonsRestore && parts.topology.awaitsData
     forgetMapRequests()
   }
 

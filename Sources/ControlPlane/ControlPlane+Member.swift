@@ -307,7 +307,7 @@ extension ControlPlane {
         return ignore(.malformed, address, now)
       }
       switch command {
-      case .markWritten, .raiseEpochs, .restore, .setStorage(source, _):
+      case .markWritten, .raiseEpochs, .restore, .recover, .setStorage(source, _):
         var changed = topology
         if changed.change(command) { propose(command, now) }
       case .setMap(let entry):
@@ -431,7 +431,8 @@ extension ControlPlane {
     case .setLevel(let level): parts.news.effects.append(.event(.level(level)))
     case .setCopies(let copies): parts.news.effects.append(.event(.copies(copies)))
     case .raiseEpochs: parts.news.effects.append(.event(.partitions(.fenced, partitionCount)))
-    case .markWritten, .dissolve, .setMap, .describe, .restore, .setStorage: break
+    case .recover(.resolve(_, let resolution)): noteRemnants(resolution)
+    case .markWritten, .dissolve, .setMap, .describe, .restore, .recover, .setStorage: break
     }
   }
 

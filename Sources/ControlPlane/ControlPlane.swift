@@ -86,6 +86,8 @@ package final class ControlPlane {
   package var storedBytes = 0
   /// How this node's snapshots fare, if it has a data directory.
   package var saving: SavingStatus?
+  /// See `Member.journal`.
+  package var journal = NodeID.none { didSet { mayWantRequest = true } }
   /// Why this node doesn't begin to restore its snapshot, although it is the chosen one.
   package var restoreObstacle: String?
   /// Since when no leader was heard.

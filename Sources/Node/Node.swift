@@ -42,6 +42,8 @@ package final class Node {
   package let control: ControlPlane
   /// As of the last `tick` or signal.
   package private(set) var phase = Phase.seeking
+  /// Whether it has stopped with data that is safe only once its journal is closed.
+  package private(set) var reliesOnJournal = false
   private let settings: NodeSettings
   private var random: Chance
   private var output = NodeOutput()
@@ -133,6 +135,7 @@ package final class Node {
       phase = .stopped(.stopped(discardsData: false))
       return
     }
+    if isJournaled { return stopWithJournal() }
     output.log(
       .error, "stopped before other nodes had all of this node's data: the rest is lost", type: "GIVENUP",
       shutdown.departure?.logFields ?? [])
@@ -179,6 +182,8 @@ package final class Node {
   // MARK: Stopping
 
   private func advanceShutdown(_ now: UInt64) {
+    // Without a leader nobody can take over, and the journal keeps what the node has.
+    if shutdown!.isLeaderless(control, now: now), isJournaled { return stopWithJournal() }
     switch shutdown!.advance(control, awaitsSnapshot: awaitsFinalSnapshot, &output, now: now) {
     case .wait: break
     case .leaveCluster:
@@ -190,6 +195,11 @@ package final class Node {
   }
 
   private func stop() { phase = .stopped(failure.map(Ending.failed) ?? .stopped(discardsData: isLastAndUnsaved)) }
+
+  private func stopWithJournal() { (phase, reliesOnJournal) = (.stopped(.stopped(discardsData: false)), true) }
+
+  /// Whether the node's data outlasts its process.
+  private var isJournaled: Bool { storage?.isJournaling == true && control.topology?.isJournaled == true }
 
   /// Whether no other member stays, and the cluster's data is in no final snapshot.
   private var isLastAndUnsaved: Bool {

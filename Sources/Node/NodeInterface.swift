@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import ServerWire
 import Topology
 import Wire
@@ -11,8 +12,8 @@ package struct NodeSettings: Sendable {
   /// How long a node that leaves waits for the others at most; nil for no limit.
   package var leaveTimeout: UInt64?
   package var exitWhenIsolated: UInt64?
-  /// `--snapshot-every`, in milliseconds.
-  package var snapshotInterval: UInt64 = 300_000
+  /// `--snapshot-every`, in milliseconds; nil for `off`.
+  package var snapshotInterval: UInt64? = 300_000
   /// How long a disk job may make no progress before the cluster continues without this disk.
   package var diskTimeout: UInt64 = 10_000_000_000
   package var bug: StorageBug?
@@ -61,33 +62,5 @@ package struct NodeOutput: Sendable {
 
   mutating func log(_ level: LogLevel, _ message: String, type: String, _ fields: [(String, String)] = []) {
     lines.append(LogLine(level: level, message: message, type: type, fields: fields))
-  }
-}
-
-/// Bugs that the simulator must find. They have no effect in a release build.
-package enum StorageBug: CaseIterable, Sendable {
-  /// A snapshot gets its name before it is synced.
-  case skipsSync
-  /// Rotation deletes snapshots from before a loss of partitions.
-  case rotatesAfterLoss
-  /// The highest rank wins, whatever data it descends from.
-  case ignoresLineage
-  /// A snapshot counts as a descendant of all snapshots of the runs that it comes from.
-  case ignoresForks
-  /// Other nodes do not wait while a snapshot is verified.
-  case hidesUnverifiedSnapshot
-  /// A restore does not finish until the restoring node's disk is writable.
-  case waitsForFullDisk
-  /// A disk that does not respond is waited for.
-  case waitsForHungDisk
-}
-
-extension StorageBug? {
-  func `is`(_ bug: StorageBug) -> Bool {
-    #if DEBUG
-      self == bug
-    #else
-      false
-    #endif
   }
 }

@@ -18,6 +18,7 @@ struct Shutdown {
   private var watch: LeaveWatch
   private let timeout: UInt64?
   private var giveUpAt = UInt64.max
+  private var leaderlessSince: UInt64?
   private var nextLogLine: UInt64
   /// When `advance` is due.
   private(set) var deadline: UInt64
@@ -37,6 +38,12 @@ struct Shutdown {
   var departure: Departure? { watch.departure }
 
   mutating func note(_ departure: Departure, now: UInt64) { watch.note(departure, now: now) }
+
+  /// Whether the node has known no leader for longer than an election takes.
+  mutating func isLeaderless(_ control: ControlPlane, now: UInt64) -> Bool {
+    leaderlessSince = control.leader == nil ? leaderlessSince ?? now : nil
+    return leaderlessSince.map { now >= $0 + 4_000_000_000 } ?? false
+  }
 
   mutating func advance(_ control: ControlPlane, awaitsSnapshot: Bool, _ output: inout NodeOutput, now: UInt64)
     -> Action

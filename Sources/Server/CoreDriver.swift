@@ -23,6 +23,7 @@ struct CoreDriver: ~Copyable {
   private var isAccepting = true
   private var listenerDrain = ListenerDrain()
   private var hasDrained = false
+  private var stoppedAt: UInt64 = 0
   private var stopRequest = StopRequest()
   /// The node leaves its cluster: it wants to know what this core has at stake.
   private var isLeaving = false
@@ -391,7 +392,7 @@ struct CoreDriver: ~Copyable {
 
   private mutating func stop() {
     if !isStopping {
-      isStopping = true
+      (isStopping, stoppedAt) = (true, Clock.monotonic())
       core.beginShutdown()
       stopDeadline = ShutdownDeadline(
         timeout: shared.settings.limits.shutdownTimeout, transferred: transferredBytes(), now: Clock.monotonic())
@@ -429,6 +430,8 @@ struct CoreDriver: ~Copyable {
   /// All cores leave together: each may have work of the others until all have drained.
   var isDone: Bool {
     hasDrained && shared.drained.load(ordering: .acquiring) == post.count
+      && (core.isJournalDrained
+        || shared.journal!.isStalled(since: stoppedAt, isHurried: shared.isHurried.load(ordering: .acquiring)))
   }
 }
 

@@ -30,9 +30,9 @@ struct Serve: ParsableCommand {
   @Option(help: "Log format: json or text. (default: text)") var log: String?
   @Option(help: "JSON file with these options and limits.") var config: String?
   @Option(help: "Snapshot to load if this node creates a new cluster.") var restore: String?
-  @Option(name: .customLong("data-dir"), help: "Directory for snapshots, so that data survives a stop of all nodes.")
+  @Option(name: .customLong("data-dir"), help: "Directory for the journal, so that data survives stops and crashes.")
   var dataDirectory: String?
-  @Option(name: .customLong("snapshot-every"), help: "Interval between snapshots in --data-dir. (default: 5m)")
+  @Option(name: .customLong("snapshot-every"), help: "Interval between backups in --data-dir, or off. (default: 5m)")
   var snapshotEvery: String?
   @OptionGroup var cluster: ClusterFlags
   @OptionGroup var access: AccessFlags

@@ -72,6 +72,11 @@ struct Server {
     logger.info("listening", metadata: ["http": "\(address)", "peer": "\(peerAddress)"])
     try shared.runFirst(http: listeners[0], peers: peers, node, disk: disk, signals)
     shared.join()
+    var ending = node.ending!
+    if shared.journal?.close(isHurried: shared.isHurried.load(ordering: .acquiring)) == false {
+      logger.error("the journal lacks this node's last changes", metadata: ["type": "JOURNAL"])
+      if node.reliesOnJournal { ending = .gaveUp }
+    }
     let discarded = shared.keysAtEnd.load(ordering: .acquiring)
     if node.ending == .stopped(discardsData: true), discarded > 0 {
       logger.warning(
@@ -79,7 +84,7 @@ struct Server {
         metadata: ["type": "DISCARDED", "keys": "\(discarded)"])
     }
     logger.info("stopped")
-    return (node.ending!, address, peerAddress)
+    return (ending, address, peerAddress)
   }
 }
 

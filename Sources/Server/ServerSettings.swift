@@ -28,7 +28,7 @@ package struct ServerSettings {
   var restore: String?
   /// Where snapshots are kept, and the milliseconds between two.
   var dataDirectory: String?
-  var snapshotEvery: UInt64
+  var snapshotEvery: UInt64?
   /// What the operator should know of how they were given, a sentence each.
   var warnings: [String]
 
@@ -121,12 +121,14 @@ package struct ServerSettings {
     }
   }
 
-  private static func snapshotEvery(_ text: String?, hasDirectory: Bool) throws(SettingError) -> UInt64 {
+  private static func snapshotEvery(_ text: String?, hasDirectory: Bool) throws(SettingError) -> UInt64? {
     guard var text else { return 300_000 }
     guard hasDirectory else { throw SettingError(sentence: "--snapshot-every needs --data-dir.") }
+    guard !["off", "false", "no"].contains(text.lowercased()) else { return nil }
     let milliseconds = text.withUTF8 { bytes in bytes.baseAddress.flatMap { Text.parseDuration($0, bytes.count) } }
     guard let milliseconds, milliseconds >= 1000 else {
-      throw SettingError(sentence: "--snapshot-every takes a duration such as 30s or 5m, at least 1s, not \"\(text)\".")
+      throw SettingError(
+        sentence: "--snapshot-every takes a duration such as 30s or 5m, at least 1s, or off, not \"\(text)\".")
     }
     return milliseconds
   }

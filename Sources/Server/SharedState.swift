@@ -23,6 +23,7 @@ final class SharedState: @unchecked Sendable {
   let connections = Atomic<Int>(0)
   let nodeID: (UInt64, UInt64)
   private(set) var wakers: [Waker] = []
+  private(set) var journal: JournalThread?
   /// Set once by the core that gets the signal.
   let isStopping = Atomic<Bool>(false)
   /// Cores that have nothing left in flight; all leave together, since each may still serve the others.
@@ -72,6 +73,9 @@ final class SharedState: @unchecked Sendable {
     if settings.hugePages { try populator.start(base) }
     let count = settings.cores
     for _ in 0..<count { wakers.append(try Waker()) }
+    if settings.dataDirectory != nil {
+      journal = try JournalThread(wakers: Array(wakers.prefix(settings.layout.shards)))
+    }
     let posts = (0..<count).map { CorePost(core: $0, count: count) }
     for from in 0..<count {
       for to in 0..<count where from != to {
@@ -112,6 +116,7 @@ final class SharedState: @unchecked Sendable {
       configuration.bufferLedger = count == 1 ? nil : ledger
       configuration.outboxBytes = min(configuration.outboxBytes, buffers.mailBytes)
       configuration.keys = keys
+      configuration.journal = journal
       configuration.page = page
       configuration.residentBytes = { residentBytesOfProcess() }
       configuration.logControl = log

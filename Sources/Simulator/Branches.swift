@@ -7,7 +7,7 @@ import Wire
 extension World {
   mutating func runBranches() {
     startCluster(withDiskFault: false)
-    writeKeys(milliseconds: 4 * Int(options.node.snapshotInterval))
+    writeKeys(milliseconds: 4 * Int(options.node.snapshotInterval!))
     guard isRunning else { return }
     if members.count == 5 {
       loseKeepers()
@@ -38,10 +38,10 @@ extension World {
     (restarts.unsaved, restarts.promised) = ([], [])
     report.faults.majorityLosses += 1
     continueWithout(keepers, at: survivor)
-    writeKeys(milliseconds: 3 * Int(options.node.snapshotInterval))
+    writeKeys(milliseconds: 3 * Int(options.node.snapshotInterval!))
     stopCluster()
     startCluster(withDiskFault: false)
-    writeKeys(milliseconds: 8 * Int(options.node.snapshotInterval))
+    writeKeys(milliseconds: 8 * Int(options.node.snapshotInterval!))
   }
 
   /// An operator recovers a node that is only cut off, and stops it again. The others continue.
@@ -55,7 +55,7 @@ extension World {
     _ = wait(seconds: 30) { !$0.hosts[lone].isUp }
     stop(lone)
     network.end(cut)
-    writeKeys(milliseconds: 4 * Int(options.node.snapshotInterval))
+    writeKeys(milliseconds: 4 * Int(options.node.snapshotInterval!))
     stopCluster()
     launch(members)
     expectOwnData(despite: lone)
@@ -72,7 +72,7 @@ extension World {
     _ = wait(seconds: 40) { !$0.hosts[1].isUp && !$0.hosts[2].isUp }
     for number in 1...2 where !hosts[number].isUp { start(number) }
     _ = wait(seconds: 20) { $0.isReady(1) && $0.isReady(2) }
-    writeKeys(milliseconds: 4 * Int(options.node.snapshotInterval))
+    writeKeys(milliseconds: 4 * Int(options.node.snapshotInterval!))
     failPower()
     for host in hosts { host.disk!.repair() }
     advance(1000)

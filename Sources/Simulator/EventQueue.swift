@@ -6,6 +6,7 @@ struct Event {
     case stream, turn, client
     /// A disk thread takes a step.
     case disk
+    case journal
   }
 
   let time: UInt64

@@ -106,6 +106,7 @@ final class Machine {
         extents: (count + core) * share..<(count + core + 1) * share, memoryLimit: share / 2,
         nodeID: (control.id.high, control.id.low), key: key)
       configuration.shardCount = shards
+      (configuration.journal, configuration.journalBug) = (disk?.journal, options.node.bug)
       configuration.storeGeometry = options.storeGeometry
       #if DEBUG
         configuration.mutation = options.replicationMutation

@@ -16,6 +16,9 @@ struct RestartRecord {
   /// Keys that some file must have, even if the cluster has lost them.
   var saved: [String] = []
   var writes = 0
+  /// For `runPowerFailures`: keys that are overwritten, and when the power last failed.
+  var keys: [PromisedKey] = []
+  var powerFailure: UInt64?
 
   /// A snapshot has all writes that were acknowledged before it began.
   mutating func noteSnapshot(began: UInt64) {
@@ -51,10 +54,11 @@ extension World {
       // This cancels its first start.
       (hosts[number].incarnation, hosts[number].disk, hosts[number].expect) = (1, SimulatedDisk(), members.count)
     }
+    defer { if isRunning { report.convergence = 0 } }
+    guard options.node.snapshotInterval != nil else { return runPowerFailures() }
     if members.count >= 3, chance.permille(300) { runBranches() } else { runRounds() }
     writeKeys(milliseconds: 2500 * min(members.count, 3))
     checkFiles()
-    if isRunning { report.convergence = 0 }
   }
 
   private mutating func runRounds() {
@@ -124,6 +128,10 @@ extension World {
 
   /// The status of a request to a node; nil if it gives none.
   mutating func call(_ number: Int, _ method: String, _ target: String, body: [UInt8]? = nil) -> Int? {
+    request(number, method, target, body: body)?.status
+  }
+
+  mutating func request(_ number: Int, _ method: String, _ target: String, body: [UInt8]? = nil) -> HTTPResponse? {
     guard let machine = hosts[number].machine, !machine.isStopping else { return nil }
     let exchange = openExchange(number, sending: HTTPRequest(method, target, host: "kvd").bytes(body: body))
     var response = HTTPResponse()
@@ -132,7 +140,7 @@ extension World {
       return (try? response.receive(world.read(exchange, number))) == nil || response.isComplete || exchange.hasEnded
     }
     if hosts[number].machine === machine { close(exchange, number) }
-    return response.isComplete ? response.status : nil
+    return response.isComplete ? response : nil
   }
 
   private mutating func writeKey() {
@@ -174,14 +182,17 @@ extension World {
   /// The power fails for all hosts.
   mutating func failPower() {
     trace.add(now, "", "the power fails")
-    for number in hosts.indices {
-      if hosts[number].isUp { report.faults.crashes += 1 }
-      hosts[number].disk!.operationsLeft = 0
-      stop(number, silently: true)
-      hosts[number].disk!.losePower(&chance)
-      // This cancels a start that is due.
-      hosts[number].incarnation += 1
-    }
+    restarts.powerFailure = now
+    for number in hosts.indices { cutPower(number) }
+  }
+
+  mutating func cutPower(_ number: Int) {
+    if hosts[number].isUp { report.faults.crashes += 1 }
+    hosts[number].disk!.operationsLeft = 0
+    stop(number, silently: true)
+    hosts[number].disk!.losePower(&chance)
+    // This cancels a start that is due.
+    hosts[number].incarnation += 1
   }
 
   mutating func signal(_ number: Int) {
@@ -209,6 +220,7 @@ extension World {
       for number in members where hosts.indices.allSatisfy({ hosts[$0].isUp == ($0 == number) }) {
         hosts[number].disk!.repair()
         wakeDisk(number, at: now)
+        wakeJournal(number, at: now)
       }
       if !wait(seconds: 30, until: { $0.hosts.allSatisfy { !$0.isUp } }) {
         checker.violate(.keepsSavedData, "the nodes have not stopped", now)
@@ -234,7 +246,7 @@ extension World {
     guard wait(seconds: 120, until: { $0.members.allSatisfy($0.isReady) }) else {
       return checker.violate(.keepsSavedData, "the cluster has not recovered: \(waitingReasons)", now)
     }
-    writeKeys(milliseconds: 10 * Int(options.node.snapshotInterval))
+    writeKeys(milliseconds: 10 * Int(options.node.snapshotInterval!))
   }
 
   // MARK: Other data

@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import Node
 import ServerWire
 import Topology
@@ -10,6 +11,8 @@ final class SimulatedDisk: FileSystem {
   private final class File {
     var bytes: [UInt8] = []
     var synced = 0
+    /// What a failed sync has dropped. It can be read until the power fails.
+    var dropped: [Range<Int>] = []
   }
 
   private final class Contents: FileContents {
@@ -47,12 +50,50 @@ final class SimulatedDisk: FileSystem {
     }
   }
 
+  private final class Segment: RandomAccessFile {
+    let length: Int
+    private let file: File
+    private let disk: SimulatedDisk
+
+    init(_ file: File, on disk: SimulatedDisk) { (self.file, self.disk, length) = (file, disk, file.bytes.count) }
+
+    func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) {
+      file.bytes[offset..<offset + buffer.count].withUnsafeBytes { buffer.copyMemory(from: $0) }
+    }
+
+    func write(_ bytes: [UInt8], at offset: Int) throws(StorageError) {
+      try disk.operate()
+      guard !disk.isFull else { throw StorageError("No space left on device") }
+      precondition(offset == file.bytes.count, "a segment is only appended to")
+      file.bytes += bytes
+    }
+
+    func sync() throws(StorageError) {
+      try disk.operate()
+      defer { file.synced = file.bytes.count }
+      guard disk.failingSyncs > 0 else { return }
+      disk.failingSyncs -= 1
+      file.dropped.append(file.synced..<file.bytes.count)
+      throw StorageError("Input/output error")
+    }
+
+    func truncate(to length: Int) throws(StorageError) {
+      try disk.operate()
+      file.bytes.removeLast(file.bytes.count - length)
+      file.synced = min(file.synced, length)
+    }
+
+    func evictFromCache() {}
+  }
+
   static let directory = "/data"
 
   private var files: [String: File] = [:]
   /// Files whose removal is not durable yet, because the directory has not been synced since.
   private var removed: [(path: String, file: File)] = []
   var isFull = false
+  /// So many syncs of the journal fail.
+  var failingSyncs = 0
   /// From when until when no operation returns.
   var hung: Range<UInt64> = 0..<0
   /// Nanoseconds that mapping a snapshot takes, and any other operation.
@@ -81,8 +122,23 @@ final class SimulatedDisk: FileSystem {
     for path in files.keys.sorted() {
       let file = files[path]!
       file.bytes.removeLast(chance.below(file.bytes.count - file.synced + 1))
+      // Unsynced blocks reach the disk in any order.
+      if path.hasPrefix("\(Self.directory)/journal-"), file.synced < file.bytes.count, chance.permille(500) {
+        let start = file.synced + chance.below(file.bytes.count - file.synced)
+        file.dropped.append(start..<start + 512)
+      }
+      for range in exchange(&file.dropped, with: []) {
+        for index in range.clamped(to: file.bytes.indices) { file.bytes[index] = 0 }
+      }
       file.synced = file.bytes.count
     }
+  }
+
+  /// Damages any of the files.
+  func flipBit(_ chance: inout Chance) {
+    let candidates = files.keys.sorted().map { files[$0]! }.filter { !$0.bytes.isEmpty }
+    let file = candidates[chance.below(candidates.count)]
+    file.bytes[chance.below(file.bytes.count)] ^= 1
   }
 
   /// Ends all faults.
@@ -91,8 +147,11 @@ final class SimulatedDisk: FileSystem {
   /// Another disk with the same files.
   func clone() -> SimulatedDisk {
     let copy = SimulatedDisk()
-    // Files that have their final name never change.
-    copy.files = files
+    copy.files = files.mapValues { original in
+      let file = File()
+      (file.bytes, file.synced) = (original.bytes, original.synced)
+      return file
+    }
     return copy
   }
 
@@ -123,6 +182,17 @@ final class SimulatedDisk: FileSystem {
   // MARK: FileSystem
 
   func open(directory: String) -> [String] { files.keys.sorted().map { String($0.dropFirst(directory.count + 1)) } }
+
+  func open(file path: String, create: Bool) throws(StorageError) -> any RandomAccessFile {
+    if create {
+      try operate()
+      files[path] = File()
+    }
+    guard let file = files[path] else { throw StorageError("cannot open \(path): No such file or directory") }
+    return Segment(file, on: self)
+  }
+
+  func freeBytes(in directory: String) -> Int? { nil }
 
   func read(_ path: String) -> [UInt8]? { files[path]?.bytes }
 

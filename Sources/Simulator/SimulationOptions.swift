@@ -77,6 +77,8 @@ package struct SimulationOptions: Sendable {
   package var node = NodeSettings()
   /// Whether the run stops and starts a cluster with data directories, instead of drawing faults.
   package var restartsCluster = false
+  /// Their nodes have journals. Without them they save snapshots only, as with members of 0.3.0.
+  package var hasJournals = false
   /// The sizes at which stores split their tables, indexes and segments.
   package var storeGeometry = StoreGeometry.standard
   /// Clients, the milliseconds one of them rests on the mean, and keys that they use.

@@ -1,6 +1,7 @@
 import Basics
 import ControlPlane
 import Engine
+import Journal
 import Node
 import ServerWire
 import Topology
@@ -24,6 +25,7 @@ final class DiskDriver {
   private final class Events { var queue: [DiskEvent] = [] }
 
   let worker: DiskWorker
+  let journal: JournalDriver?
   private let events = Events()
   var commands: [DiskCommand] = []
   var step = DiskWorker.Step.idle
@@ -35,9 +37,16 @@ final class DiskDriver {
   /// When the current snapshot began.
   var saveStart: UInt64 = 0
 
-  init(_ disk: SimulatedDisk, _ identity: NodeIdentity, bug: StorageBug?) {
+  init(_ disk: SimulatedDisk, _ identity: NodeIdentity, _ simulation: SimulationOptions) {
+    let bug = simulation.node.bug
+    journal = simulation.hasJournals ? JournalDriver(shards: simulation.shards ?? simulation.cores) : nil
     var options = DiskWorker.Options(node: identity.id)
     (options.dataDirectory, options.clusterName, options.bug) = (SimulatedDisk.directory, identity.clusterName, bug)
+    var journalOptions = JournalWorker.Options(
+      directory: SimulatedDisk.directory, node: identity.id, seed: identity.id.low)
+    // Little data then suffices for checkpoints.
+    (journalOptions.slack, journalOptions.bug) = (512 << 10, bug)
+    options.journal = journal.map { (journalOptions, $0) }
     do { worker = try DiskWorker(options, files: disk) { [events] in events.queue.append($0) } } catch {
       preconditionFailure("a simulated directory always opens: \(error)")
     }

@@ -74,6 +74,7 @@ extension World {
       report.faults.pausesInTurns += 1
     }
     carryOut(number, core, machine)
+    deliverJournalWakeUps(number)
     departure = 0
     if let requests = machine.cores[core].takePartitionRequests() {
       machine.report(.partitionRequests(requests), core: core)
@@ -299,6 +300,7 @@ extension World {
   /// Does what the node asks for, apart from the effects of its control plane.
   mutating func carryOutNode(_ number: Int, _ machine: Machine) {
     let output = machine.node.takeOutput()
+    deliverJournalWakeUps(number)
     for line in output.lines { trace.add(now, name(number), "\(line.message) \(line.fields.map(\.1))") }
     if !output.disk.isEmpty {
       machine.disk!.commands += output.disk
@@ -322,7 +324,7 @@ extension World {
 
   private mutating func endIfDrained(_ number: Int, _ machine: Machine) {
     let isDrained = (0..<machine.count).allSatisfy { machine.cores[$0].openConnections == 0 }
-    if isDrained {
+    if isDrained, closeJournal(number, machine) {
       guard case .restart(let reason) = machine.node.ending else { return end(number, .left) }
       return end(number, reason)
     }

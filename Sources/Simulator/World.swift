@@ -251,6 +251,7 @@ package struct World {
     case .turn: takeTurn(event)
     case .client: act(event)
     case .disk: runDisk(event)
+    case .journal: runJournal(event)
     }
   }
 
@@ -276,6 +277,7 @@ package struct World {
       http: PeerAddress(v4: 0x0A00_0000 + UInt32(number) + 1, port: 3000))
     // A leader with zones waits until a newcomer has described itself, as every real node does.
     if !options.zones.isEmpty { (identity.zone, identity.version) = (options.zones[number], "0.0.0") }
+    if options.hasJournals { identity.version = "0.0.0" }
     if hosts[number].incarnation > 1 { report.faults.restarts += 1 }
     if hosts[number].incarnation == 1, number >= options.hosts {
       report.faults.joins += 1
@@ -289,7 +291,7 @@ package struct World {
     if let saved = hosts[number].saved { hosts[number].control!.offer(saved, now: hosts[number].clock(now)) }
     if options.namesAll { hideNames(number) }
     if options.cores > 0 {
-      let disk = hosts[number].disk.map { DiskDriver($0, identity, bug: options.node.bug) }
+      let disk = hosts[number].disk.map { DiskDriver($0, identity, options) }
       let node = Node(
         hosts[number].control!, settings: options.node, disk: disk?.worker.inventory, seed: chances[number].next(),
         now: hosts[number].clock(now))

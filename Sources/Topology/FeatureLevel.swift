@@ -52,6 +52,8 @@ package enum Feature: CaseIterable, Sendable {
   case restoreRelease
   /// The topology records where the cluster's data comes from: commands and fields of it.
   case dataHistory
+  /// Nodes journal their copies and recover from them: commands and fields of the topology, and rounds of CONFIRM.
+  case journals
   /// Full replicas take writes that add no data, and report when they cannot: a flag of ACKNOWLEDGE.
   case overdrafts
   /// Replicas tell owners which keys they have read: a section of its own.
@@ -68,6 +70,7 @@ package enum Feature: CaseIterable, Sendable {
   /// The level from which on it is used.
   package var level: UInt8 {
     switch self {
+    case .journals: 3
     case .encryptedLinks: 2
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
@@ -86,7 +89,9 @@ extension Topology {
 
 extension TopologyCommand.Details {
   /// What all members must understand to read these.
-  package var feature: Feature { !advertised.isEmpty ? .advertisedAddresses : zone.isEmpty ? .memberDetails : .zones }
+  package var feature: Feature {
+    journal != .none ? .journals : !advertised.isEmpty ? .advertisedAddresses : zone.isEmpty ? .memberDetails : .zones
+  }
 }
 
 extension Epoch {

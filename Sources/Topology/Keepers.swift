@@ -9,8 +9,11 @@ package struct MemberStorage: Equatable, Sendable {
   /// Identifies the directory across restarts of its node; 0 if the member has none.
   package var directory: UInt64
   package var finalSnapshot: FinalSnapshot
+  /// Whether its journal has caught up with its data once. Only from `Feature.journals` on.
+  package var isJournaled: Bool
 
-  package init(directory: UInt64 = 0, finalSnapshot: FinalSnapshot = .none) {
+  package init(directory: UInt64 = 0, finalSnapshot: FinalSnapshot = .none, isJournaled: Bool = false) {
+    self.isJournaled = isJournaled
     self.directory = directory
     self.finalSnapshot = finalSnapshot
   }
@@ -55,14 +58,14 @@ extension Topology {
 extension BeaconWriter {
   mutating func storage(_ storage: MemberStorage) {
     u64(storage.directory)
-    u8(storage.finalSnapshot.rawValue)
+    u8(storage.finalSnapshot.rawValue | (storage.isJournaled ? 0x80 : 0))
   }
 }
 
 extension BeaconReader {
   mutating func storage() throws(BeaconError) -> MemberStorage {
-    let directory = try u64()
-    guard let finalSnapshot = MemberStorage.FinalSnapshot(rawValue: try u8()) else { throw .malformed }
-    return MemberStorage(directory: directory, finalSnapshot: finalSnapshot)
+    let (directory, state) = (try u64(), try u8())
+    guard let finalSnapshot = MemberStorage.FinalSnapshot(rawValue: state & 0x7F) else { throw .malformed }
+    return MemberStorage(directory: directory, finalSnapshot: finalSnapshot, isJournaled: state >= 0x80)
   }
 }

@@ -1,9 +1,16 @@
+import ServerWire
+
 /// A set of partitions: a bit for each, so that two sets are compared in sixteen steps.
 package struct PartitionSet: Equatable, Sendable {
-  private var words = InlineArray<16, UInt64>(repeating: 0)
+  fileprivate var words = InlineArray<16, UInt64>(repeating: 0)
 
   /// No partition.
   package init() {}
+
+  package init(_ partitions: some Sequence<Int>) { for partition in partitions { insert(partition) } }
+
+  /// Its partitions, in order.
+  package var elements: [Int] { all(sharedWith: self) }
 
   /// All of them.
   package static var all: PartitionSet {
@@ -72,5 +79,19 @@ package struct PartitionSet: Equatable, Sendable {
       return 64 * index + (words[index] & other.words[index]).trailingZeroBitCount
     }
     return nil
+  }
+}
+
+extension BeaconWriter {
+  /// Appends 128 bytes.
+  package mutating func partitions(_ set: PartitionSet) { for index in set.words.indices { u64(set.words[index]) } }
+}
+
+extension BeaconReader {
+  /// Reads what `BeaconWriter.partitions` wrote.
+  package mutating func partitions() throws(BeaconError) -> PartitionSet {
+    var set = PartitionSet()
+    for index in set.words.indices { set.words[index] = try u64() }
+    return set
   }
 }

@@ -73,9 +73,20 @@ extension Topology {
   /// Whether the cluster is waiting for a node to start or resume the restore.
   package var awaitsRestorer: Bool { isRestoring && restorer == nil }
 
+  /// Whether the cluster waits for data that an operator may give up.
+  package var awaitsData: Bool { awaitsRestorer || !recovery.obstacle.isEmpty && !recovery.isForced }
+
+  /// The life of logs whose partitions had no losses. It outlasts an orderly restart, since their positions do.
+  package var logLife: UInt32 {
+    guard let restoration, !restoration.mayHaveLostWrites, let life = restoration.source?.logLife, life != 0 else {
+      return UInt32(truncatingIfNeeded: cluster.low)
+    }
+    return life
+  }
+
   /// Whether a node that has this snapshot may begin to restore it. Two files are never merged.
   package func mayRestore(_ rank: SnapshotRank) -> Bool {
-    guard permits(.restarts) else { return false }
+    guard permits(.restarts), !isFoundedFromJournals else { return false }
     guard let restoration else { return !isWritten }
     return awaitsRestorer && (restoration.source?.rank ?? rank) == rank
   }
@@ -97,8 +108,10 @@ extension Topology {
       restoration?.isComplete = isComplete
     case .release(let node):
       if restorer?.id == node { restoration?.restorer = .none }
+    case .abandon where !awaitsRestorer:
+      return recovery.isColdStart && !exchange(&recovery.isForced, with: true)
     case .abandon:
-      guard awaitsRestorer else { return false }
+      (recovery.isColdStart, recovery.obstacle) = (false, "")
       restoration?.phase = .written
     }
     return restoration != before
@@ -146,7 +159,7 @@ extension BeaconWriter {
     }
   }
 
-  private mutating func source(_ source: Restoration.Source) {
+  mutating func source(_ source: Restoration.Source) {
     u32(source.rank.generation)
     u64(source.rank.time)
     u64(source.time)
@@ -181,7 +194,7 @@ extension BeaconReader {
     }
   }
 
-  private mutating func source() throws(BeaconError) -> Restoration.Source {
+  mutating func source() throws(BeaconError) -> Restoration.Source {
     let rank = SnapshotRank(generation: try u32(), time: try u64())
     return Restoration.Source(rank: rank, time: try u64(), isLossless: try flag(), logLife: try u32())
   }

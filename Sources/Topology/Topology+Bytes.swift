@@ -29,12 +29,13 @@ import Wire
 //    20 describe      id 16, details, zone 1 + n (not empty)
 //    21 describe      id 16, details, zone 1 + n, advertised (not both empty)
 //    22 skipEpochs    count 4, time 8
+//    23 recover       step; see `Recovery+Bytes.swift`
 //   history     see `BeaconWriter.history`
 //   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
-//   storage     directory 8, final snapshot 1
+//   storage     directory 8, final snapshot 1 (with 0x80 if it is journaled; level 3)
 //   restoration phase 1 and, unless 0: restorer 16, percent 1, complete 1, present 1 and, if 1, source
-//   details     memory 4, replicas 1, version 1 + n
+//   details     memory 4, replicas 1, version 1 + n; if bit 30 of memory is set (level 3): journal 16
 //   map         name 1 + n, replicas 2, mode 1, time to live 8, history 8, version 8
 //   snapshot    version 1 (1 more than the level), cluster 16, copies 1, index 8, version 8, written at 8,
 //               dissolved 16 (zero: no), voters: count 1, 16 each; members: count 2, each present 1 and, if 1, member;
@@ -44,7 +45,7 @@ import Wire
 //               from version 3 on: of each member storage, and restoration
 //               if the version's top bit is set (level 2, and some member has a zone): of each member zone 1 + n
 //               if its bit 0x40 is set (level 3, and some member advertises an address): of each member advertised
-//               from level 3 on: history, remnants 4
+//               from level 3 on: history, remnants 4, recovery
 
 extension BeaconWriter {
   fileprivate mutating func member(_ member: Member) {
@@ -58,9 +59,10 @@ extension BeaconWriter {
 
   fileprivate mutating func details(_ details: TopologyCommand.Details) {
     // The top bit says whether it evicts: no node has so many MiB.
-    u32(details.memory & ~(1 << 31) | (details.evicts ? 1 << 31 : 0))
+    u32(details.memory & ~(3 << 30) | (details.evicts ? 1 << 31 : 0) | (details.journal == .none ? 0 : 1 << 30))
     u8(details.replicas)
     text(details.version)
+    if details.journal != .none { id(details.journal) }
   }
 
   fileprivate mutating func slots(_ slots: SlotList) {
@@ -85,9 +87,12 @@ extension BeaconReader {
   }
 
   fileprivate mutating func details() throws(BeaconError) -> TopologyCommand.Details {
-    let (memory, replicas) = (try u32(), try u8())
+    let (memory, replicas, version) = (try u32(), try u8(), try text())
+    let journal: NodeID? = memory >> 30 & 1 == 0 ? nil : try id()
+    guard journal != NodeID.none else { throw .malformed }
     return TopologyCommand.Details(
-      memory: memory & ~(1 << 31), replicas: replicas, version: try text(), evicts: memory >> 31 != 0)
+      memory: memory & ~(3 << 30), replicas: replicas, version: version, evicts: memory >> 31 != 0,
+      journal: journal ?? .none)
   }
 
   /// A list of slots; one that is longer than any may be is malformed.
@@ -143,6 +148,9 @@ extension TopologyCommand {
     case .restore(let step):
       writer.u8(18)
       writer.restoreStep(step)
+    case .recover(let step):
+      writer.u8(23)
+      writer.recoveryStep(step)
     case .setStorage(let id, let storage):
       writer.u8(19)
       writer.id(id)
@@ -225,6 +233,7 @@ extension TopologyCommand {
       case 22: return .skipEpochs(try reader.u32(), since: try reader.u64())
       case 17: return .raiseEpochs(Epoch(try reader.u32()))
       case 18: return .restore(try reader.restoreStep())
+      case 23: return .recover(try reader.recoveryStep())
       case 19: return .setStorage(try reader.id(), try reader.storage())
       case let kind where kind == 20 || kind == 21:
         let id = try reader.id()
@@ -394,6 +403,7 @@ extension Topology {
     if permits(.dataHistory) {
       writer.history(recordedHistory)
       writer.u32(remnantCount)
+      writer.recovery(recovery)
     }
     return writer.bytes
   }
@@ -445,6 +455,7 @@ extension Topology {
       }
       if topology.permits(.dataHistory) {
         (topology.recordedHistory, topology.remnantCount) = (try reader.history(), try reader.u32())
+        topology.recovery = try reader.recovery()
       }
       topology.dissolved = dissolved == .none ? nil : dissolved
       return topology

@@ -39,6 +39,9 @@ package struct Member: Equatable, Sendable {
   package var zone = ""
   /// From `Feature.advertisedAddresses` on.
   package var advertised = AdvertisedAddresses()
+  /// From `Feature.journals` on: the id of the first node that used its journal, and its position in the ring.
+  /// `.none` without a data directory.
+  package var journal = NodeID.none
 
   package init(
     id: NodeID, name: String = "", peer: PeerAddress, http: PeerAddress = .none, weight: UInt16 = 100,
@@ -56,11 +59,12 @@ package struct Member: Equatable, Sendable {
   package var details: TopologyCommand.Details {
     get {
       TopologyCommand.Details(
-        memory: memory, replicas: replicas, version: version, evicts: evicts, zone: zone, advertised: advertised)
+        memory: memory, replicas: replicas, version: version, evicts: evicts, zone: zone, advertised: advertised,
+        journal: journal)
     }
     set {
       (memory, replicas, version, evicts) = (newValue.memory, newValue.replicas, newValue.version, newValue.evicts)
-      (zone, advertised) = (newValue.zone, newValue.advertised)
+      (zone, advertised, journal) = (newValue.zone, newValue.advertised, newValue.journal)
     }
   }
 
@@ -147,6 +151,8 @@ package struct Topology: Equatable, Sendable {
   var recordedHistory = DataHistory()
   /// From `Feature.dataHistory` on: how often a partition has continued with too few copies to be sure of all writes.
   package internal(set) var remnantCount: UInt32 = 0
+  /// From `Feature.journals` on.
+  package internal(set) var recovery = Recovery()
   /// By slot; nil where nobody is.
   package internal(set) var members: [Member?]
   /// The maps that have settings.
@@ -268,7 +274,7 @@ package struct Topology: Equatable, Sendable {
       && version == other.version && voters == other.voters && writtenAt == other.writtenAt
       && dissolved == other.dissolved && restoration == other.restoration
       && recordedHistory == other.recordedHistory && remnantCount == other.remnantCount
-      && members == other.members && maps == other.maps
+      && members == other.members && maps == other.maps && recovery == other.recovery
   }
 
   // MARK: Changing

@@ -41,6 +41,8 @@ package enum TopologyCommand: Equatable, Sendable {
   case raiseEpochs(Epoch)
   case restore(Restoration.Step)
   case setStorage(NodeID, MemberStorage)
+  /// Needs `Feature.journals`.
+  case recover(Recovery.Step)
 
   /// What a member tells of itself besides what its JOIN has; see `Member`.
   package struct Details: Equatable, Sendable {
@@ -56,11 +58,14 @@ package enum TopologyCommand: Equatable, Sendable {
     package var zone: String
     /// Empty before `Feature.advertisedAddresses`.
     package var advertised: AdvertisedAddresses
+    /// `.none` before `Feature.journals`.
+    package var journal: NodeID
 
     package init(
       memory: UInt32, replicas: UInt8, version: String, evicts: Bool = false, zone: String = "",
-      advertised: AdvertisedAddresses = AdvertisedAddresses()
+      advertised: AdvertisedAddresses = AdvertisedAddresses(), journal: NodeID = .none
     ) {
+      self.journal = journal
       self.advertised = advertised
       self.zone = zone
       self.memory = memory
@@ -192,6 +197,7 @@ extension Topology {
       self.copies = copies
     case .raiseEpochs(let epoch): return raiseEpochs(to: epoch)
     case .restore(let step): return take(step)
+    case .recover(let step): return take(step)
     case .setStorage(let id, let storage): return setStorage(id, storage)
     case .markWritten: return markWritten()
     case .dissolve(let other):
@@ -243,6 +249,7 @@ extension Topology {
     guard let slot = slot(of: id), members[Int(slot)]!.state != state else { return false }
     members[Int(slot)]!.state = state
     if state == .down {
+      if !recovery.partitions.isEmpty { voidOffers() }
       for partition in partitions.indices {
         let entry = partitions[partition]
         if entry.isActive ? entry.owner == slot : entry.candidate == slot { _ = fence(partition) }
@@ -300,7 +307,7 @@ extension Topology {
     return true
   }
 
-  private mutating func fence(_ partition: Int) -> Bool {
+  mutating func fence(_ partition: Int) -> Bool {
     // One that is fenced is fenced again only to be rid of its candidate.
     guard partitions[partition].isActive || partitions[partition].candidate != nil else { return false }
     partitions[partition].isActive = false
@@ -328,6 +335,10 @@ extension Topology {
       partitions[partition].version += 1
       changed.insert(partition)
     }
+    // The dead may have continued any partition without the survivors.
+    if isWritten, members.contains(where: { ($0?.journal ?? .none) != .none }) {
+      awaitJournals(Array(partitions.indices))
+    }
     return true
   }
 
@@ -346,6 +357,7 @@ extension Topology {
   private mutating func activate(_ activation: TopologyCommand.Activation) -> Bool {
     let index = Int(activation.partition.rawValue)
     guard !partitions[index].isActive, partitions[index].epoch == activation.epoch else { return false }
+    guard !recovery.partitions.contains(index) else { return false }
     guard isSound(activation.synced), activation.synced.contains(activation.owner), mayLead(activation.owner) else {
       return false
     }
@@ -382,6 +394,7 @@ extension Topology {
     let index = Int(choice.partition.rawValue)
     let entry = partitions[index]
     guard !entry.isActive, entry.epoch == choice.epoch, entry.candidate == nil else { return false }
+    guard !recovery.partitions.contains(index) else { return false }
     guard entry.synced.contains(choice.candidate), mayLead(choice.candidate) else { return false }
     if permits(.dataHistory), isStalled(entry) { remnantCount &+= 1 }
     partitions[index].candidate = choice.candidate

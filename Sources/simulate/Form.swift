@@ -22,6 +22,8 @@ struct Form: Sendable {
   var isPartial = false
   /// Whether clusters with data directories stop and start; see `--restarts`.
   var restarts = false
+  /// The same with journals; see `--power`.
+  var power = false
   /// Whether hosts are in random zones; see `--zones`.
   var hasZones = false
   /// Whether some cores have no partitions; see `--shards`.
@@ -36,6 +38,7 @@ struct Form: Sendable {
     "", "--control", "--bulk", "--ambush 3", "--ambush 4", "--plain",
     "--zone-outages", "--zones", "--zones --control", "--partial", "--partial", "--restarts", "--restarts",
     "--shards", "--shards --harsh", "--shards --library 3", "--shards --partial", "--shards --restarts",
+    "--power", "--shards --power",
   ].map { flags in
     var words = flags.split(separator: " ").map(String.init)
     return Form(&words)
@@ -53,6 +56,7 @@ struct Form: Sendable {
     if losesZones { options = .zoneOutages(seed) }
     if isPartial { options = .partialFaults(seed) }
     if restarts { options = .restarts(seed) }
+    if power { options = .powerFailures(seed) }
     if hasFewShards { options.addConnectionCores() }
     if hasZones { options.addZones() }
     if isAtomic { options.transfers = 700 }
@@ -66,6 +70,7 @@ struct Form: Sendable {
   private var modeFlags: String {
     if losesZones { return "--zone-outages " }
     if isPartial { return "--partial " }
+    if power { return "--power " }
     if restarts { return "--restarts " }
     let start =
       (hasZones ? "--zones " : "") + (libraries > 0 ? "--library \(libraries) " : "") + (isAtomic ? "--atomic " : "")
@@ -95,8 +100,8 @@ struct Form: Sendable {
       words.removeFirst()
       return
     }
-    if words.first == "--restarts" {
-      restarts = true
+    if words.first == "--restarts" || words.first == "--power" {
+      (restarts, power) = (true, words.first == "--power")
       words.removeFirst()
       return
     }

@@ -115,10 +115,10 @@ def test_the_cursors_of_a_log_outlast_stops_but_no_crash(site, was_removed):
         node, = site.start(0)
         assert read(cursor) == (False, ["b"])
         assert not was_removed or read(outdated) == (True, ["a", "b"])
-    append(b"lost")
+    assert node.call("POST", "/v1/logs/l?sync=true", b"c").status == 201
     kill([node])
     node, = site.start(0)
-    assert read(cursor) == (True, ["a", "b"])
+    assert read(cursor) == (True, ["a", "b", "c"])
 
 
 def test_a_snapshot_that_exceeds_the_memory_waits_for_more(site):
@@ -204,6 +204,7 @@ def test_after_a_crash_the_newest_snapshot_wins_although_its_node_is_late(site):
     put(nodes[0], "/k", b"new")
     until_saved(nodes[0])
     kill(nodes)
+    site.drop_journals(0, 1, 2)
     late = max(range(3), key=lambda number: int(site.files(number)[-1].stem.split("-")[2]))
     time = int(site.files(late)[-1].stem.split("-")[2])
     early = site.start(*(number for number in range(3) if number != late), is_ready=False)
@@ -221,6 +222,7 @@ def test_a_final_snapshot_counts_as_one_only_once(site):
     node, = site.start(0)
     put(node, "/k", b"lost")
     kill([node])
+    site.drop_journals(0)
     node, = site.start(0)
     assert get(node, "/k") == b"saved" and not restored(node)["final"]
 
@@ -236,6 +238,7 @@ def test_an_older_snapshot_is_used_only_on_request(site, harm):
     stop([node])
     newest = site.files(0)[-1]
     harm(newest)
+    site.drop_journals(0)
     was_there = newest.exists()
     node, = site.start(0, is_ready=False)
     assert "damaged or missing" in awaited(node) and not node.is_ready()
@@ -255,6 +258,7 @@ def test_another_keeper_makes_up_for_a_damaged_snapshot(site):
     (site.folder / "3").mkdir()
     (site.folder / "3" / copy.name).write_bytes(copy.read_bytes())
     damage(copy)
+    site.drop_journals(first)
     node, = site.start(first, is_ready=False)
     assert "damaged" in awaited(node)
     site.start(3)
@@ -289,6 +293,7 @@ def test_a_full_disk_keeps_the_node_up_and_the_old_file(site):
     assert run_kvd("snapshot", str(site.folder / "elsewhere.kvd"), "--node", node.url).returncode == 0
     node.send_signal(signal.SIGTERM)
     assert node.wait() == 4
+    site.drop_journals(0)
     node, = site.start(0)
     assert (get(node, "/k"), get(node, "/large")) == (b"saved", 404)
 

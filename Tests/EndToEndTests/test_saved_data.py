@@ -59,7 +59,7 @@ def test_the_operator_decides_between_two_histories(site, origin):
     assert not is_serving(wanted) and not is_serving(other)
     kill([other])
     fresh, = site.start(2, is_ready=False)
-    until(lambda: "newer snapshot" in awaited(wanted), "it has forgotten the other node", 20)
+    until(lambda: "newer data" in awaited(wanted), "it has forgotten the other node", 20)
     recover(wanted)
     until_serving([wanted, fresh])
     assert [get(fresh, key) for key in ("/shared", "/wanted", "/other")] == [b"v", b"v", 404]
@@ -108,6 +108,7 @@ def test_a_copy_of_a_directory_gets_an_id_of_its_own(site):
 
 def test_an_empty_node_waits_for_one_that_verifies_its_snapshot(site):
     run_alone(site, 0, "/k")
+    site.drop_journals(0)
     slow, = site.start(0, is_ready=False, binary=traced(site.folder, site.files(0), "delay_enter=3000000:when=1"))
     assert "verifying" in awaited(slow)
     empty, = site.start(1)
@@ -120,6 +121,7 @@ def test_a_hung_disk_blocks_no_other_node_and_is_reported(site):
     put(nodes[0], "/k", b"v")
     site.until_keepers(0, 1)
     stop(nodes)
+    site.drop_journals(0, 1)
     hung, = site.start(0, is_ready=False, binary=traced(site.folder, site.files(0), "delay_enter=25000000:when=1"))
     sound, = site.start(1)
     assert get(sound, "/k") == b"v"

@@ -1,3 +1,4 @@
+import Journal
 import ServerWire
 import Testing
 import Topology
@@ -23,6 +24,8 @@ import Wire
     func read(_ path: String) -> [UInt8]? { contents[path] }
     func map(_ path: String) throws(StorageError) -> any FileContents { throw StorageError("unreadable") }
     func rename(_ path: String, to name: String) { contents[name] = contents.removeValue(forKey: path) }
+    func open(file: String, create: Bool) throws(StorageError) -> any RandomAccessFile { throw StorageError("unused") }
+    func freeBytes(in directory: String) -> Int? { nil }
     func remove(_ path: String) { contents[path] = nil }
 
     func createDraft(_ path: String) -> any Draft {

@@ -1,3 +1,4 @@
+import Journal
 import Node
 import Testing
 
@@ -14,13 +15,21 @@ import Testing
     #expect(report.convergence != nil)
   }
 
+  @Test("journals keep synced writes, and all others but those of the last second", arguments: [UInt64](1...6) + [43])
+  func journals(seed: UInt64) {
+    let report = World.run(.powerFailures(seed))
+    #expect(report.violation == nil)
+    #expect(report.convergence != nil)
+  }
+
   #if DEBUG
     static let catcher = Violation.Invariant.keepsSavedData
 
     @Test("a bug in saving or in choosing a file is found", arguments: StorageBug.allCases)
     func planted(bug: StorageBug) {
       expectCaught("\(bug)", by: [Self.catcher], seeds: 1..<200) { seed in
-        var options = SimulationOptions.restarts(seed)
+        let concernsJournal = [.skipsJournalSync, .retriesFailedSync, .syncsOneCopy].contains(bug)
+        var options: SimulationOptions = concernsJournal ? .powerFailures(seed) : .restarts(seed)
         options.node.bug = bug
         return options
       }

@@ -24,6 +24,12 @@ class Site:
     def files(self, number, pattern="*.kvd"):
         return sorted((self.folder / str(number)).glob(pattern), key=lambda path: path.name.split("-")[1:3])
 
+    def drop_journals(self, *numbers):
+        """Leaves only the snapshots, as in a directory of 0.3.0."""
+        for number in numbers:
+            for path in self.files(number, "journal*"):
+                path.unlink()
+
     def until_keepers(self, *numbers):
         def count(number):
             state = self.folder / str(number) / "state"

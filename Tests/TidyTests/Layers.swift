@@ -13,9 +13,10 @@ let permittedImports: [String: Set<String>] = [
   "Basics": ["ServerWire", "Wire"],
   "Topology": ["Basics", "ServerWire", "Wire"],
   "ControlPlane": ["Basics", "ServerWire", "Topology", "Wire"],
-  "Engine": ["Basics", "ServerWire", "Topology", "Wire", "CXXHash"],
+  "Journal": ["Basics", "ServerWire", "Topology", "Wire"],
+  "Engine": ["Basics", "Journal", "ServerWire", "Topology", "Wire", "CXXHash"],
   "Endpoints": ["Basics", "Engine", "ServerWire", "Topology", "Wire"],
-  "Node": ["Basics", "ControlPlane", "KVClientCore", "ServerWire", "Topology", "Wire"],
+  "Node": ["Basics", "ControlPlane", "Journal", "KVClientCore", "ServerWire", "Topology", "Wire"],
   "KVClientCore": ["Wire"],
   "TLS": ["COpenSSL", "KVClientCore", "Wire", "Glibc", "Synchronization"],
   "KVClient": [
@@ -24,6 +25,7 @@ let permittedImports: [String: Set<String>] = [
   ],
   "Simulator": [
     "Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "Wire", "Engine", "KVClientCore", "Node",
+    "Journal",
   ],
   "simulate": [
     "Basics", "ControlPlane", "ServerWire", "Topology", "Engine", "Reactor", "Simulator", "Glibc", "Musl",
@@ -41,7 +43,7 @@ let permittedImports: [String: Set<String>] = [
   ],
   "Server": [
     "Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "CDashboard", "CSodium", "CommandSupport",
-    "Engine", "KVClientCore", "Node", "Reactor",
+    "Engine", "KVClientCore", "Node", "Reactor", "Journal",
     "Wire", "ArgumentParser", "Logging", "Glibc",
     "Synchronization", "TLS",
   ],
@@ -53,6 +55,7 @@ let permittedImports: [String: Set<String>] = [
 let engineFolders: [(name: String, state: [String])] = [
   ("Access", []), ("Store", []), ("Cluster", []), ("Replication", []), ("Activity", []),
   ("Shard", ["shard"]), ("Connections", ["connections"]), ("Keyspace", ["keyspace"]), ("Replicator", ["replicator"]),
+  ("Journaling", ["journal"]),
   ("Operations", ["operations"]), ("HTTP", ["requests", "responses"]), ("Frames", ["frames", "links", "replies"]),
   ("Samples", ["samples"]), ("Tasks", ["endpoints", "tasks"]), ("Core", []),
 ]
@@ -135,7 +138,7 @@ func replicatorStateFindings(_ path: String, _ text: String) -> [Finding] {
 /// The targets that do no system calls, read no clock, draw no random numbers and start no threads.
 let pureTargets: Set<String> = [
   "Wire", "ServerWire", "Basics", "Topology", "ControlPlane", "Engine", "Endpoints", "KVClientCore", "Node",
-  "Simulator",
+  "Simulator", "Journal",
 ]
 
 /// Words of the standard library that would make a pure target impure.

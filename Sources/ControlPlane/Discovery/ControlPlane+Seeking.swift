@@ -13,10 +13,14 @@ extension ControlPlane {
   /// Tells what this node has on its disk, before the first `tick`, and again when that is verified.
   package func offer(_ saved: SavedState, now: UInt64) { discovery.snapshots.update(saved, now: now) }
 
+  /// Has a cluster that this node founds continue the time of an earlier one, which was so many milliseconds behind the
+  /// machine's clock. The expiries in its journals depend on that.
+  package func resumeTime(error: Int64) { discovery.epoch &-= UInt64(bitPattern: error) }
+
   /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.
   package func stopWaitingForData(now: UInt64) {
     guard hasCluster else { return discovery.snapshots.force() }
-    abandonsRestore = topology?.awaitsRestorer == true
+    abandonsRestore = topology?.awaitsData == true
     mayWantRequest = true
     nextRequest = min(nextRequest, now)
   }

@@ -103,7 +103,7 @@ package struct Discovery: Sendable {
   /// The feature level of a cluster that this node is too old for, and when it was heard last.
   private(set) var outdatedBy: (level: UInt8, heard: UInt64)?
   /// Milliseconds since 1970 when the clock of `now` began.
-  private let epoch: UInt64
+  var epoch: UInt64
   /// What this node waits for; nil while it finds its cluster in the usual time.
   private(set) var waiting: Waiting? { didSet { if waiting != oldValue { waitingSince = nil } } }
   /// Since when, and what was told of it last.

@@ -11,6 +11,12 @@ extension ControlPlane {
     for member in parts.news.addresses where member.address == address && member.id != beacon.source {
       successors.note(member.id, now)
     }
+    // A node locks its data directory, so another process with that directory is as good a proof.
+    if !hello.isMember, let directory = hello.notes.offer?.directory, directory != 0, parts.hasTopology {
+      for case let member? in parts.topology.members where member.storage.directory == directory {
+        if member.id != id, member.id != beacon.source { successors.note(member.id, now) }
+      }
+    }
     strangers.note(sender: beacon.source, at: address, now)
     guard hello.isMember else { return successors.note(seeker: beacon.source, now) }
     guard beacon.cluster == cluster, parts.hasTopology else { return }

@@ -66,6 +66,7 @@ extension ControlPlane {
       memory: identity.memory, replicas: identity.replicas, version: identity.version, evicts: identity.evicts,
       zone: topology.permits(.zones) ? identity.zone : "")
     if topology.permits(.advertisedAddresses) { details.advertised = identity.advertised }
+    if topology.permits(.journals) { details.journal = journal }
     return own.details == details ? nil : .describe(id, details)
   }
 }

@@ -9,8 +9,11 @@ package struct RingMember: Equatable, Sendable {
   package let weight: UInt16
   /// Its zone; empty for none.
   package let zone: String
+  /// What its places on the circle are computed from; by default its id.
+  let position: NodeID
 
-  package init(_ id: NodeID, weight: UInt16 = 100, zone: String = "") {
+  package init(_ id: NodeID, weight: UInt16 = 100, zone: String = "", position: NodeID? = nil) {
+    self.position = position ?? id
     self.id = id
     self.zone = zone
     self.weight = min(max(weight, 1), 1000)
@@ -36,7 +39,7 @@ package struct HashRing: Sendable {
   /// Places on the circle of a member of weight 100.
   package static let virtualNodes = 200
 
-  /// The members in the order of their ids; an assignment speaks of them by their place here.
+  /// The members in the order of their positions; an assignment speaks of them by their place here.
   package let members: [RingMember]
   /// Their zones, by their place in `members`.
   package let zones: ZoneMap
@@ -49,7 +52,7 @@ package struct HashRing: Sendable {
 
   /// The ring of these members, whatever their order; a member named twice counts once. At most 65535 members.
   package init(_ members: [RingMember]) {
-    var sorted = members.sorted { $0.id < $1.id }
+    var sorted = members.sorted { $0.position < $1.position }
     var kept = 0
     for index in sorted.indices where kept == 0 || sorted[kept - 1].id != sorted[index].id {
       sorted[kept] = sorted[index]
@@ -68,7 +71,7 @@ package struct HashRing: Sendable {
     points.reserveCapacity(members.count * virtualNodes)
     for (index, member) in members.enumerated() {
       for number in 0..<max(1, virtualNodes * Int(member.weight) / 100) {
-        points.append(Point(place: place(member.id, UInt64(number)), member: UInt16(index)))
+        points.append(Point(place: place(member.position, UInt64(number)), member: UInt16(index)))
       }
     }
     points.sort { $0.place == $1.place ? $0.member < $1.member : $0.place < $1.place }

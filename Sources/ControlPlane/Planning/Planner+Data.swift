@@ -13,11 +13,17 @@ extension ControlPlane {
   private static let shrinkPatience: UInt64 = 2_000_000_000
 
   func planData(_ topology: Topology, _ view: View, _ now: UInt64, _ plan: inout PartitionPlan) {
+    var stalled = PartitionSet()
+    defer { plan.recovery = stalled.isEmpty ? planRecovery(topology, view, now) : .begin(stalled) }
     for partition in topology.partitions.indices {
       let entry = topology.partitions[partition]
       if entry.isActive {
         serve(partition, entry, view, &plan)
         relieve(partition, entry, view, now, &plan)
+      } else if topology.recovery.partitions.contains(partition) {
+        plan.isWaiting = true
+      } else if needsJournals(entry, topology, view) {
+        stalled.insert(partition)
       } else if entry.epoch == Epoch(0) || entry.synced.isEmpty {
         // Nobody holds anything yet.
         settle(partition, entry, view, now, &plan)

@@ -192,6 +192,7 @@ struct PartitionPlan {
   var resizes: [TopologyCommand.Resize] = []
   var choices: [TopologyCommand.Choice] = []
   var handOvers: [TopologyCommand.HandOver] = []
+  var recovery: Recovery.Step?
   /// Something can't be done yet: plan again although the topology doesn't change.
   var isWaiting = false
 
@@ -199,12 +200,12 @@ struct PartitionPlan {
 
   var isEmpty: Bool {
     placements.isEmpty && fences.isEmpty && activations.isEmpty && resizes.isEmpty && choices.isEmpty
-      && handOvers.isEmpty
+      && handOvers.isEmpty && recovery == nil
   }
 
   /// The entries, those that restore service first.
   func commands() -> [TopologyCommand] {
-    var commands: [TopologyCommand] = []
+    var commands: [TopologyCommand] = recovery.map { [.recover($0)] } ?? []
     split(activations, size: { 11 + 2 * $0.synced.count }, emit: { commands.append(.activate($0)) })
     split(choices, size: { _ in 8 }, emit: { commands.append(.choose($0)) })
     split(handOvers, size: { _ in 12 }, emit: { commands.append(.handOver($0)) })

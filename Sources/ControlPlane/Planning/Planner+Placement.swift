@@ -91,11 +91,17 @@ extension ControlPlane {
   /// Compares the ring with what the topology has. While more and more members come, it waits for a moment, so that
   /// partitions move once and not with each of them.
   func place(_ topology: Topology, _ plan: inout PartitionPlan, _ now: UInt64) {
-    let present = topology.members.compactMap { $0 }
+    var present = topology.members.compactMap { $0 }
       .filter { $0.state == .active || $0.state == .down && isAwaited($0, topology, now) }
-      .sorted { $0.id < $1.id }
+    // A node that restarts with its journal gets the same partitions again, unless the journal was cloned.
+    let users = Dictionary(present.map { ($0.journal, 1) }, uniquingKeysWith: +)
+    func position(_ member: Member) -> NodeID {
+      member.journal != .none && users[member.journal] == 1 ? member.journal : member.id
+    }
+    present.sort { position($0) < position($1) }
     let members = present.map {
-      RingMember($0.id, weight: $0.weight, zone: settings.has(.placesWithoutZones) ? "" : $0.zone)
+      RingMember(
+        $0.id, weight: $0.weight, zone: settings.has(.placesWithoutZones) ? "" : $0.zone, position: position($0))
     }
     guard !members.isEmpty else { return }
     guard mayPlace(members, now) else {

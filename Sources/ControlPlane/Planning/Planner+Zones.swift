@@ -47,13 +47,15 @@ struct VoterZones {
 extension ControlPlane {
   /// Whether the cluster uses zones, and a member has yet to say if it has one. Until then it would count as a zone of
   /// its own, and get copies and a vote that belong elsewhere. The zone arrives in one command with the version.
-  func awaitsZone(of member: Member, _ topology: Topology) -> Bool {
-    member.version.isEmpty && topology.permits(.zones) && (!identity.zone.isEmpty || topology.hasZones)
+  func awaitsDetails(of member: Member, _ topology: Topology) -> Bool {
+    guard member.version.isEmpty else { return false }
+    return topology.permits(.zones) && (!identity.zone.isEmpty || topology.hasZones)
+      || topology.permits(.journals) && journal != .none
   }
 
   /// Whether the first placement waits for the zones of the founders, which are active from the start.
   func awaitsFoundersZones(_ topology: Topology) -> Bool {
     topology.partitions[0].owner == nil && topology.partitions[0].replicas.isEmpty
-      && topology.members.contains { $0.map { $0.state == .active && awaitsZone(of: $0, topology) } ?? false }
+      && topology.members.contains { $0.map { $0.state == .active && awaitsDetails(of: $0, topology) } ?? false }
   }
 }

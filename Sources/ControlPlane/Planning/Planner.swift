@@ -47,6 +47,9 @@ struct Planner: Sendable {
   /// Partitions of whose synced set members are gone: since when, at this version of the entry.
   var stuck: [Int: (version: UInt32, since: UInt64)] = [:]
 
+  /// Since when this leader has seen the current round of the recovery.
+  var recoverySince: (round: UInt32, time: UInt64)?
+
   /// What the nodes want for their partitions, and whether any of it is new.
   var partitionRequests = PartitionRequestBook()
   var hasPartitionRequests = false
@@ -145,7 +148,9 @@ extension ControlPlane {
     for case (let slot, let member?) in topology.members.enumerated() where member.id != id {
       switch member.state {
       case .joining:
-        if isInStep(member.id, now), !awaitsZone(of: member, topology) {
+        if isInStep(member.id, now), !awaitsDetails(of: member, topology),
+          !awaitsPredecessor(of: member, topology, now)
+        {
           propose(.setState(member.id, .active), now)
         } else if !isHeard(member.id, now), hasExpired(member, topology, now) {
           // It never came, or went again before it was active: it holds nothing.
@@ -242,6 +247,8 @@ extension ControlPlane {
     successors.prove(member.id)
       || member.peer != .none
         && topology.members.contains { $0?.state == .active && $0?.id != member.id && $0?.peer == member.peer }
+      || member.journal != .none && member.id != id && health(of: member.id) != .healthy
+        && topology.members.contains { $0?.state == .active && $0?.id != member.id && $0?.journal == member.journal }
   }
 
   /// Whether a member is dead, or counts as that: its process was replaced, or it has been down for so long that the
@@ -249,7 +256,8 @@ extension ControlPlane {
   func isGone(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
     guard member.state == .down else { return false }
     if isReplaced(member, topology) { return true }
-    guard !isHeard(member.id, now) else { return false }
+    // A journal outlasts any absence.
+    guard !isHeard(member.id, now), member.journal == .none else { return false }
     let patience = max(settings.evictAfter, settings.abandonAfter)
     return planner.downSince.first { $0.id == member.id }.map { now >= $0.time + patience } ?? false
   }

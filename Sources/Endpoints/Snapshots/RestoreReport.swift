@@ -7,8 +7,9 @@ extension ClusterView {
   var snapshotWarnings: [Warning] {
     var warnings: [Warning] = []
     if let topology, let restoration = topology.restoration {
-      if let restorer = topology.restorer {
-        let text = "\(restorer.label) is restoring a snapshot: \(restoration.percent) %. Clients wait or get 503."
+      if let restorer = topology.restorer, !topology.awaitsData {
+        let source = topology.isFoundedFromJournals ? "its journal" : "a snapshot"
+        let text = "\(restorer.label) is restoring \(source): \(restoration.percent) %. Clients wait or get 503."
         warnings.append(Warning(name: "restore", text: text))
       } else if let awaitedData {
         warnings.append(Warning(name: "restore", text: awaitedData))
@@ -16,6 +17,10 @@ extension ClusterView {
     }
     if let failure = saving?.failure {
       warnings.append(Warning(name: "snapshot", text: "\(identity.name) could not save a snapshot: \(failure)"))
+    }
+    if let journal = saving?.journal, journal.failure != nil || journal.lag > 1000 {
+      let reason = journal.failure ?? "the disk is too slow"
+      warnings.append(Warning(name: "journal", text: "The journal of \(identity.name) is behind: \(reason)"))
     }
     return warnings
   }
@@ -31,6 +36,12 @@ extension ClusterView {
       "Time of the restored snapshot if later writes may have been lost, otherwise 0.",
       topology?.restoration.flatMap { $0.mayHaveLostWrites ? $0.source?.time : nil }.map { $0 / 1000 } ?? 0)
     gauge("kvd_snapshot_failed", "1 if this node's last snapshot failed.", saving?.failure == nil ? 0 : 1)
+    let journal = saving?.journal ?? JournalHealth()
+    gauge("kvd_journal_bytes", "Size of this node's journal.", UInt64(journal.bytes))
+    gauge("kvd_journal_checkpointing", "1 while the journal is being compacted.", journal.isCheckpointing ? 1 : 0)
+    gauge("kvd_journal_failed", "1 while the journal cannot be written.", journal.failure == nil ? 0 : 1)
+    text.describe("kvd_journal_lag_seconds", "gauge", "How long the oldest unsynced change has waited for the disk.")
+    text.add("kvd_journal_lag_seconds \(Double(journal.lag) / 1000)")
     guard let saving else { return }
     gauge("kvd_snapshot_timestamp_seconds", "When this node's newest snapshot began.", (saving.newest ?? 0) / 1000)
   }

@@ -50,6 +50,8 @@ package struct ClusterState: ~Copyable {
   /// anew since nobody had their records any more.
   package var life: UInt32
   package var node: UniqueID
+  /// See `Recovery.interruptions`.
+  var interruptions: [UInt8] = []
   /// By partition, whether a write may happen here now: `owned`, or `none` without a lease.
   var writable: UnsafePointer<UInt8>
   let owned: UnsafeMutablePointer<UInt8>
@@ -71,17 +73,13 @@ package struct ClusterState: ~Copyable {
     UInt32(truncatingIfNeeded: cluster.low) &+ UInt32(truncatingIfNeeded: losses) &* 0x9E37_79B1
   }
 
-  /// The life of logs whose partitions had no losses. It outlasts an orderly restart, since their positions do.
-  package var logLife: UInt32 {
-    guard let restoration = view?.topology?.restoration, !restoration.mayHaveLostWrites,
-      let life = restoration.source?.logLife, life != 0
-    else { return ClusterState.life(of: id) }
-    return life
-  }
+  /// See `Topology.logLife`.
+  package var logLife: UInt32 { view?.topology?.logLife ?? ClusterState.life(of: id) }
 
   /// What tells the logs of a partition apart: it changes only with the losses of that one.
   package func life(of partition: PartitionID) -> UInt32 {
-    let losses = routes.entries.isEmpty ? 0 : Int(routes.entries[Int(partition.rawValue)].losses)
+    var losses = routes.entries.isEmpty ? 0 : Int(routes.entries[Int(partition.rawValue)].losses)
+    if !interruptions.isEmpty { losses += Int(interruptions[Int(partition.rawValue)]) }
     return logLife &+ ClusterState.life(of: id, losses: losses) &- ClusterState.life(of: id)
   }
 

@@ -32,6 +32,7 @@ package struct Core: ~Copyable {
   package let endpoints: any EndpointService
   let endpointTable: EndpointTable
   var samples = CoreSamples()
+  var journal: ShardJournal
   /// How the node goes down; see `Core+Shutdown`.
   var shutdown = Shutdown()
 
@@ -40,6 +41,7 @@ package struct Core: ~Copyable {
     self.endpoints = endpoints
     endpointTable = endpoints.table
     shard = Shard(configuration)
+    journal = ShardJournal(shard)
     connections = Connections(capacity: configuration.limits.connections + 1024)
     connections.access = AccessState(configuration.access)
     connections.setBudgets(configuration)
@@ -117,6 +119,7 @@ package struct Core: ~Copyable {
     turnConnections()
     if isShuttingDown { shutdown.waits.expedite(&operations, &shard) }
     turnOperations()
+    if journal.isSyncing { turnSyncs() }
     if shard.isReplicated { turnReplication() }
     if !links.all.isEmpty { turnLinks() }
     if isShuttingDown && !closesIdle { lookForLast() }
@@ -128,6 +131,7 @@ package struct Core: ~Copyable {
     replies.sealReply(&connections, &shard)  // what was answered since the batch; a flush would leave it behind
     flushDirty()
     if !connections.borrowers.isEmpty { connections.lendToBorrowers(&shard) }
+    if journal.isEnabled { journal.endTurn(&keyspace, &replicator, &shard) }
     balanceMemory()
     if shard.partitions.isEmpty { UsageRelay.endTurn(&shard) }
   }
@@ -152,7 +156,7 @@ package struct Core: ~Copyable {
   package var deadline: UInt64 {
     if shard.turn.hasMaintenance { return 0 }
     var next = min(connections.deadline, tasks.deadline, operations.deadline(now: monotonic))
-    next = min(next, min(shard.usage.deadline, samples.deadline))
+    next = min(min(next, journal.deadline), min(shard.usage.deadline, samples.deadline))
     if tasks.areInUse { next = min(next, endpoints.deadline) }
     next = min(
       next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.waitDeadline, shutdown.deadline)

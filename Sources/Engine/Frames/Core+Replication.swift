@@ -29,6 +29,8 @@ extension Core {
       resetFeed()
       moveJobs()
     case .granted(let section, let slot): receiveGrant(section, from: slot)
+    case .journal(let partition, let end, let slot, let isRequest):
+      journal.receive(end, of: partition, from: slot, isRequest: isRequest, shard)
     case .invalidated(let hash):
       #if DEBUG
         if shard.configuration.mutation == .keepsCopies { return }

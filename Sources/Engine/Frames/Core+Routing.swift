@@ -70,7 +70,8 @@ extension Core {
     shard.cluster.node = me
     shard.cluster.id = id
     let losses = topology.partitions.withUnsafeBufferPointer { $0.reduce(0) { $0 + Int($1.losses) } }
-    shard.cluster.life = ClusterState.life(of: id, losses: losses)
+    shard.cluster.interruptions = topology.recovery.interruptions
+    shard.cluster.life = ClusterState.life(of: id, losses: shard.cluster.interruptions.reduce(losses) { $0 + Int($1) })
     linkMembers(topology, me)
     if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
@@ -79,6 +80,7 @@ extension Core {
       topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()
     replicator.replicate(by: topology, as: own, changed, hasCaches: keyspace.maps.hasCaches, &shard)
+    journal.adopt(topology, as: own, &shard)
     links.hasChanged = true
     drainReplicator()
   }

@@ -78,6 +78,7 @@ extension Core {
 
   /// Why this core takes no job of a key now, as a write of it would be refused; nil if it does.
   private mutating func refusalOfJob(_ operation: UnsafePointer<Operation>) -> OperationResult? {
+    if keyspace.maps.requiresSync(operation), !journal.permitsSync { return OperationResult(.syncWithoutJournal) }
     if shard.isReplicated { return problem(of: operation).map { OperationResult($0) } }
     if !shard.cluster.mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
     let copies = operation.pointee.options.concern.nodes(copies: 1)
@@ -111,6 +112,10 @@ extension Core {
   private mutating func give(
     _ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
+    if mustSync(result, operation) {
+      parkUntilSynced(result, operation, target(&self))
+      return nil
+    }
     let partition = operation.pointee.key.partition
     let (basis, concern) = (shard.basis(of: result, in: partition), operation.pointee.options.concern)
     guard shard.isReplicated, basis.offset > .none, !replicator.isDurable(basis, concern, &shard) else { return result }
@@ -288,7 +293,7 @@ extension Core {
       return OperationResult(.replyTooLargeToKeep)
     }
     let result = shard.isReplicated ? executeReplicated(write) : execute(write)
-    answerSender(of: number, result, write.pointee.options.concern)
+    answerSender(of: number, result, write)
     // What the store refuses concerns the worker, too; what it said itself, or has only checked, doesn't.
     if result.status.isError, result.status.rawValue != answer.status, !isCheck { return result }
     var done = OperationResult(status: .noContent)
@@ -298,16 +303,18 @@ extension Core {
   }
 
   /// Ends a job with the result of its write, as soon as enough nodes hold that.
-  private mutating func answerSender(of number: UInt64, _ result: OperationResult, _ concern: WriteConcern) {
-    let job = operations.jobs[number]!
+  private mutating func answerSender(of number: UInt64, _ result: OperationResult, _ write: UnsafePointer<Operation>) {
+    let (job, concern, isSynced) = (operations.jobs[number]!, write.pointee.options.concern, mustSync(result, write))
     let basis = shard.basis(of: result, in: job.partition)
-    guard job.sender != .none, shard.isReplicated, basis.offset > .none, !replicator.isDurable(basis, concern, &shard)
+    guard job.sender != .none,
+      isSynced || shard.isReplicated && basis.offset > .none && !replicator.isDurable(basis, concern, &shard)
     else {
       return end(number, result)
     }
-    operations.jobs.remove(number)
     operations.postponed.change(job.sender, .concern, result)
-    notify(job.sender, basis, concern)
+    if isSynced { awaitSync(job.sender, of: write) }
+    operations.jobs.remove(number)
+    if !isSynced { notify(job.sender, basis, concern) }
   }
 
   // MARK: Time

@@ -44,6 +44,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     if operation.pointee.mayLongPoll { return readPatiently(operation, target) }
+    if keyspace.maps.requiresSync(operation) { return performSynced(operation, target) }
     guard shard.isReplicated && mayWait(operation) else { return execute(operation) }
     let result = executeReplicated(operation)
     guard mustPark(result, operation) else { return result }

@@ -92,6 +92,12 @@ package struct PartitionReplication: Sendable {
       replica.reset()
       change.resetsLog = true
     }
+    // An empty log is complete if its owner has found it in sync.
+    if let own, replica.last == .none, new.isActive, new.synced.contains(own),
+      !old.isActive || !old.synced.contains(own) || change.resetsLog
+    {
+      replica.hasGaps = false
+    }
     // Having applied a fence is a promise ★, whoever held the partition (Slot.tla: `Promise`).
     replica.promise(new.epoch)
     if let owner, owner.epoch < new.epoch { stepDown(&change, deposed) }

@@ -26,6 +26,9 @@ package struct Replica: Sendable {
   /// Whether this node is the partition's owner or candidate, beside what every message needs: whoever only asks that
   /// needn't fetch the owner's lines.
   package internal(set) var leads = false
+  /// Whether the log ends before the sender's committed offset. It may then lack both a record that cleaning removed
+  /// and the one that replaced it, and must not be saved as it is.
+  package internal(set) var hasGaps = false
   #if DEBUG
     /// A planted bug, for tests of the checkers. It lies where nothing else would, here and in the owner, so that tests
     /// have the layout of what is shipped.
@@ -62,10 +65,11 @@ package struct Replica: Sendable {
     isStarted && epoch == promised && self.stream == stream
   }
 
-  /// The log of a node that was alone, with records up to here, all of one epoch.
-  package mutating func begin(_ epoch: Epoch, upTo last: Offset) {
+  /// Takes over a log that was written by a lone node, or loaded from the journal.
+  package mutating func restore(_ history: EpochHistory, upTo last: Offset) {
+    hasGaps = false
     guard last > .none else { return }
-    history.begin(epoch, at: Offset.none.next)
+    self.history = history
     self.last = last
     committed = last
   }
@@ -136,6 +140,7 @@ package struct Replica: Sendable {
 
   /// Notes that the log ends at `end` now.
   package mutating func didTruncate(to end: Offset) {
+    if end < committed { hasGaps = true }
     last = end
     history.truncate(to: end)
     committed = min(committed, end)
@@ -154,6 +159,7 @@ package struct Replica: Sendable {
     if resets {
       last = .none
       committed = .none
+      hasGaps = true
     }
     self.history = history
     isStarted = true
@@ -174,6 +180,7 @@ package struct Replica: Sendable {
     }
     last = end
     self.committed = max(self.committed, min(committed, end))
+    hasGaps = committed > end
     reply = .acknowledge(end)
     return .take
   }
@@ -212,6 +219,7 @@ package struct Replica: Sendable {
   package mutating func lead(_ epoch: Epoch) {
     promise(epoch)
     stopListening()
+    hasGaps = false
     history.begin(epoch, at: last.next)
   }
 
@@ -225,6 +233,7 @@ package struct Replica: Sendable {
   package mutating func reset() {
     last = .none
     committed = .none
+    hasGaps = true
     history = EpochHistory()
     stopListening()
   }

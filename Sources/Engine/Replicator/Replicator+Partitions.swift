@@ -13,6 +13,9 @@ extension Replicator {
     by topology: Topology, as slot: MemberSlot?, _ changed: [Int], hasCaches: Bool, _ shard: inout Shard
   ) {
     precondition(slot.map { Int($0) < topology.members.count } ?? true, "this node's slot is not in the topology")
+    for partition in shard.journalState.loading.elements where !topology.recovery.partitions.contains(partition) {
+      cancelLoading(PartitionID(UInt16(partition)), &shard)
+    }
     // A node that is alone needs replication only to answer a fence, as when a restore raises the epochs.
     let isFenced = changed.contains { !topology.partitions[$0].isActive && !topology.partitions[$0].synced.isEmpty }
     guard shard.isReplicated || topology.memberCount > 1 || isFenced else {
@@ -44,22 +47,28 @@ extension Replicator {
     state.hasOtherOwners = false
   }
 
-  /// Sets the epoch of each empty partition on a single node. Later epochs are ignored, so each log has one epoch.
+  /// Sets the epoch of each empty partition on a single node. Later epochs are ignored, unless the log was loaded.
   private mutating func beginEpochs(_ topology: Topology, _ changed: [Int], _ shard: inout Shard) {
     for partition in changed where shard.partitions.contains(partition) {
       let id = PartitionID(UInt16(partition))
-      guard shard.store.nextOffset(of: id).previous == .none else { continue }
-      shard.store.setEpoch(max(shard.store.epoch(of: id), topology.partitions[partition].epoch), of: id)
+      let (entry, next) = (topology.partitions[partition], shard.store.nextOffset(of: id))
+      if entry.isActive { shard.store.setPassive(false, id) }
+      if entry.isActive, shard.journalState.histories[shard.part(id)] != nil {
+        shard.journalState.histories[shard.part(id)]!.begin(entry.epoch, at: next)
+      } else if next.previous != .none {
+        continue
+      }
+      shard.store.setEpoch(max(shard.store.epoch(of: id), entry.epoch), of: id)
     }
   }
 
   private mutating func beginReplication(_ shard: inout Shard) {
     state.begin(shard.partitions.count)
-    shard.replicas = UnsafePointer(state.parts)
+    defer { (shard.replicas, shard.journalState.histories) = (UnsafePointer(state.parts), [:]) }
     for partition in shard.partitions {
       let id = PartitionID(UInt16(partition))
       let last = shard.store.nextOffset(of: id).previous
-      state[partition - shard.partitions.lowerBound].replica.begin(shard.store.epoch(of: id), upTo: last)
+      state[partition - shard.partitions.lowerBound].replica.restore(shard.history(of: id), upTo: last)
       #if DEBUG
         state[partition - shard.partitions.lowerBound].mutation = shard.configuration.mutation
       #endif

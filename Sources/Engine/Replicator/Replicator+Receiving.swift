@@ -148,6 +148,7 @@ extension Replicator {
     _ section: SectionView, from slot: MemberSlot, _ shard: inout Shard, _ results: inout Dedup
   ) {
     guard section.kind != .grant else { return events.append(.granted(section, slot)) }
+    guard !takeJournalMessage(section, from: slot) else { return }
     let part = shard.part(section.partition)
     let kind = section.kind
     switch kind {
@@ -159,6 +160,11 @@ extension Replicator {
     switch kind {
     case .open:
       state.surplus.cancel(part)
+      if shard.journalState.loading.contains(Int(section.partition.rawValue)),
+        section.epoch >= state[part].replica.promised
+      {
+        cancelLoading(section.partition, &shard)
+      }
       handle(.open, section, slot, part, &shard)
     case .truncate:
       handle(.truncate(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)

@@ -24,6 +24,8 @@ struct Replicator: ~Copyable {
     case granted(SectionView, MemberSlot)
     /// The copy of a cached key must be dropped.
     case invalidated(hash: UInt64)
+    /// A member asks this node to sync its journal up to a position, or reports how far its own is synced.
+    case journal(PartitionID, LogEnd, from: MemberSlot, isRequest: Bool)
   }
 
   private let anchor = Anchor()

@@ -1,4 +1,5 @@
 import Basics
+import Journal
 import Wire
 
 /// What a core is told when it is made.
@@ -39,6 +40,9 @@ package struct CoreConfiguration {
   package var keys: KeyRing
   /// What browsers get for `GET /`; nil for JSON as for everybody else.
   package var page: BrowserPage?
+  /// Nil without `--data-dir`.
+  package var journal: (any JournalChannel)?
+  package var journalBug: StorageBug?
   /// Who may do what, at first.
   package var access = AccessTable()
   /// Returns further lines for `/metrics`, about parts of the node outside the engine.

@@ -44,15 +44,15 @@ extension Shard {
   /// The revision of the last record in a partition's log.
   func lastRevision(in partition: PartitionID) -> Revision {
     let last = store.nextOffset(of: partition).previous
-    let epoch = replicas.map { $0[part(partition)].replica.history.end(at: last).epoch } ?? store.epoch(of: partition)
+    let epoch = isReplicated || last > .none ? logEnd(of: partition, at: last).epoch : store.epoch(of: partition)
     return Revision(partition: partition, epoch: epoch, offset: last)
   }
 
   /// Whether the log still has a revision. A failover may have truncated it.
   func stillHas(_ revision: Revision) -> Bool {
-    guard let replicas, revision.offset > .none else { return true }
+    guard isReplicated || !journalState.histories.isEmpty, revision.offset > .none else { return true }
     guard revision.offset < store.nextOffset(of: revision.partition) else { return false }
-    let known = replicas[part(revision.partition)].replica.history.end(at: revision.offset).epoch
+    let known = logEnd(of: revision.partition, at: revision.offset).epoch
     // Epoch 0 stands for one so old that it was forgotten, here or where the revision came from.
     return known == revision.epoch || known == Epoch(0) || revision.epoch == Epoch(0)
   }
@@ -72,13 +72,15 @@ extension Shard {
     return cluster.routes.table[Int(partition.rawValue)].owner == Routes.own ? .none : .replica
   }
 
-  /// Retains the tombstones that a follower, a watcher or a snapshot may still need.
+  /// Retains the tombstones that a follower, a watcher, a snapshot or the journal may still need.
   mutating func updateTombstoneFloor(of partition: PartitionID) {
+    let journalFloor = journalState.floor(of: part(partition))
     guard let state = replicas.map({ $0 + part(partition) }) else {
       let isNeeded = store.isWatched || store.heldRemovals(of: partition) != nil
-      return store.setTombstoneFloor(isNeeded ? store.latestRemovals(of: partition) : nil, of: partition)
+      let floor = isNeeded ? min(store.latestRemovals(of: partition), journalFloor ?? Offset(.max)) : journalFloor
+      return store.setTombstoneFloor(floor, of: partition)
     }
-    var floor = state.pointee.replica.committed.next
+    var floor = min(state.pointee.replica.committed.next, journalFloor ?? Offset(.max))
     // Records sent to a follower in the synced set may be lost, and unlike other followers it cannot be restarted.
     for follower in state.pointee.owner?.followers ?? [] {
       let mustKeep = state.pointee.owner!.synced.contains(follower.slot)

@@ -24,6 +24,7 @@ package struct Shard: ~Copyable {
   var logLevel: LogLevel
   /// The node is stopping: it accepts no connections, and nothing starts to wait.
   var isShuttingDown = false
+  var journalState = JournalState()
 
   init(_ configuration: CoreConfiguration) {
     Metrics.checkInvariants()

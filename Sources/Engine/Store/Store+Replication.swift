@@ -20,11 +20,7 @@ extension Store {
       p.pointee.committed = p.pointee.nextOffset - 1
       p.pointee.tombstoneFloor = p.pointee.nextOffset
     }
-    if p.pointee.isPassive != isPassive {
-      p.pointee.isPassive = isPassive
-      policies.areLimitsStale = true
-      updateDue(p)
-    }
+    setPassive(isPassive, id)
   }
 
   /// Records up to this one are never taken back: what they replaced dies. Whether that was so much that followers had

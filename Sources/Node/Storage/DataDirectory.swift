@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import ServerWire
 import Topology
 import Wire
@@ -26,9 +27,11 @@ final class DataDirectory {
   private let log: (LogLine) -> Void
   private var state = DirectoryState()
   private var lineage = Lineage()
-  private var hasStoredID = false
+  /// The files that it had when it was opened.
+  let names: [String]
+  private(set) var hasStoredID = false
   /// The snapshots that are not known to be damaged, the newest first.
-  private var entries: [Entry] = []
+  private(set) var entries: [Entry] = []
   private var damaged: [Entry] = []
   /// The highest rank that should be there and cannot be read.
   private var lost = SnapshotRank.none
@@ -42,7 +45,7 @@ final class DataDirectory {
     (self.path, self.files, self.log, bug) = (path, files, log, options.bug)
     clusterName = Array(options.clusterName.utf8).withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
     state.directory = options.newDirectoryID
-    let names = try files.open(directory: path)
+    names = try files.open(directory: path)
     entries = names.compactMap(Entry.init).sorted { ($0.rank, $0.time) > ($1.rank, $1.time) }
     if names.contains(Lineage.name) {
       lineage = files.read("\(path)/\(Lineage.name)").flatMap(Lineage.init) ?? Lineage()
@@ -111,7 +114,8 @@ final class DataDirectory {
       damaged.removeLast()
     }
     let history = record.history.extended(by: lineage.history)
-    while let entry = entries.first(where: { !isContained($0, in: history) }) {
+    while let entry = entries.first(where: { $0.generation > record.journalGeneration && !isContained($0, in: history) }
+    ) {
       // First, so that the state never names a missing file.
       try store(&state) { $0.newest = entries.first { $0 != entry }?.rank ?? .none }
       try files.rename(path(of: entry), to: path(of: entry) + ".ignored")
@@ -160,16 +164,25 @@ final class DataDirectory {
     var next = file
     change(&next)
     guard next != file || force else { return }
-    let draft = try files.createDraft("\(path)/\(File.name)")
-    try draft.write(next.bytes)
-    try draft.sync()
-    try files.rename(draft.path, to: "\(path)/\(File.name)")
+    try files.replace("\(path)/\(File.name)", with: next.bytes)
     file = next
   }
 
   // MARK: Saving
 
   func createDraft() throws(StorageError) -> any Draft { try files.createDraft("\(path)/snapshot") }
+
+  /// Deletes the oldest snapshot whose data the cluster is known to have.
+  func dropOldest(keepsNewest: Bool) throws(StorageError) {
+    let contained = entries.dropFirst(keepsNewest ? 1 : 0).last {
+      SnapshotRank(generation: $0.generation, time: $0.time) > lineage.history.lastLoss
+    }
+    guard let contained else { return }
+    files.remove(path(of: contained))
+    entries.removeAll { $0 == contained }
+    warn("this snapshot is deleted, since the journal needs its disk space", file: path(of: contained))
+    try store(&state) { $0.newest = entries.first?.rank ?? .none }
+  }
 
   /// Makes a verified draft the newest snapshot, and only then retires the oldest one.
   func commit(_ draft: any Draft, as entry: Entry) throws(StorageError) {

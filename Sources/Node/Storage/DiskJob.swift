@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import ServerWire
 import Topology
 import Wire
@@ -7,6 +8,12 @@ import Wire
 /// What a node knows about its files before any of them is verified.
 package struct DiskInventory: Sendable {
   var saved = SavedState()
+  /// The rank of the directory's newest snapshot, and when it began.
+  var newestSnapshot = SnapshotRank.none
+  var newestTime: UInt64?
+  var hasStoredID = false
+  /// See `JournalWorker`.
+  var journal: (id: NodeID, generation: UInt32, channel: any JournalChannel)?
 }
 
 /// What a data directory records about the cluster that its node is in.
@@ -19,6 +26,8 @@ package struct RunRecord: Equatable, Sendable {
   var directory: UInt64
   /// Whether the cluster may have accepted writes after a final snapshot of this run.
   var revokesFinal: Bool
+  /// The cluster descends from the directory's journal of this generation, and so from all snapshots up to it.
+  var journalGeneration: UInt32 = 0
 
   var run: DataHistory.Run { history.runs[0] }
 }
@@ -31,6 +40,8 @@ package enum DiskJob: Equatable, Sendable {
   case restore
   /// Closes it.
   case release
+  /// Deletes the oldest snapshot, since the journal needs the space.
+  case dropSnapshot(keepsNewest: Bool)
   /// - Parameter time: the cluster's, in milliseconds since 1970.
   case record(RunRecord, time: UInt64)
   /// Records the run, and then saves a snapshot.
@@ -56,25 +67,4 @@ package enum DiskEvent: Sendable {
   case saved(SnapshotInfo)
   case done
   case failed(String)
-}
-
-/// The file operations of a `DiskWorker`. They may block.
-package protocol FileSystem: AnyObject {
-  /// Creates a directory if necessary, locks it until the process ends, and returns the names in it.
-  func open(directory: String) throws(StorageError) -> [String]
-  /// The bytes of a small file; nil if it cannot be read.
-  func read(_ path: String) -> [UInt8]?
-  func map(_ path: String) throws(StorageError) -> any FileContents
-  /// Creates the file `path.incomplete`.
-  func createDraft(_ path: String) throws(StorageError) -> any Draft
-  /// Renames a file within its directory, durably.
-  func rename(_ path: String, to name: String) throws(StorageError)
-  func remove(_ path: String)
-}
-
-/// A file that is being written. It is removed when the object is released, unless it was renamed.
-package protocol Draft: AnyObject {
-  var path: String { get }
-  func write(_ bytes: [UInt8]) throws(StorageError)
-  func sync() throws(StorageError)
 }

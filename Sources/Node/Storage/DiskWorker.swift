@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import KVClientCore
 import ServerWire
 import Topology
@@ -23,6 +24,8 @@ package final class DiskWorker {
     /// An admin token, if the node requires tokens.
     package var token: [UInt8] = []
     package var bug: StorageBug?
+    /// For the journal in `dataDirectory`.
+    package var journal: (options: JournalWorker.Options, channel: any JournalChannel)?
     fileprivate let node: NodeID
 
     package init(node: NodeID) { (self.node, newDirectoryID) = (node, node.low | 1) }
@@ -44,6 +47,8 @@ package final class DiskWorker {
     case restore
   }
 
+  /// It shares the directory, and is run on another thread.
+  package let journal: JournalWorker?
   private let options: Options
   private let files: any FileSystem
   private let report: (DiskEvent) -> Void
@@ -72,6 +77,8 @@ package final class DiskWorker {
     directory = try options.dataDirectory.map { (path) throws(StorageError) in
       try DataDirectory(path, options, files) { report(.log($0)) }
     }
+    let names = directory?.names ?? []
+    journal = options.journal.map { JournalWorker($0.options, files: files, names: names, channel: $0.channel) }
   }
 
   /// For `Node.init`.
@@ -80,7 +87,11 @@ package final class DiskWorker {
     // The rank of the file of `--restore` is not known yet.
     if options.restore != nil { saved.unusable = max(saved.unusable, SnapshotRank(generation: 0, time: .max - 1)) }
     saved.isVerifying = true
-    return DiskInventory(saved: saved)
+    let newest = directory?.entries.first
+    return DiskInventory(
+      saved: saved, newestSnapshot: newest?.rank ?? .none, newestTime: newest?.time,
+      hasStoredID: directory?.hasStoredID == true,
+      journal: journal.map { ($0.id, $0.generation, options.journal!.channel) })
   }
 
   // MARK: Inputs
@@ -132,6 +143,7 @@ package final class DiskWorker {
     switch job {
     case .verify: return finish(try verifyAll(wall: wall))
     case .release: snapshot = nil
+    case .dropSnapshot(let keepsNewest): try directory!.dropOldest(keepsNewest: keepsNewest)
     case .record(let record, let time): try directory!.follow(record, time: time)
     case .save(let record, let time, let isFinal):
       try directory!.follow(record, time: time)

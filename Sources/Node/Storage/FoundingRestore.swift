@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import ServerWire
 import Topology
 import Wire
@@ -29,7 +30,7 @@ struct FoundingRestore {
 
   /// Nanoseconds for which a restored cluster that no client writes to yields to a running one. Meanwhile requests take
   /// the slow path.
-  private static var probation: UInt64 { 60_000_000_000 }
+  static var probation: UInt64 { 60_000_000_000 }
   /// Nanoseconds between two reports to the cluster or two attempts, and between two log lines.
   private static var reportInterval: UInt64 { 1_000_000_000 }
   private static var logInterval: UInt64 { 10_000_000_000 }
@@ -49,7 +50,7 @@ struct FoundingRestore {
     case .loading where isRestorer: report(topology, &context)
     case .loading: context.disk.cancel()
     case .loaded(let isComplete) where isRestorer:
-      guard mayFinish(topology, &keeper, &context) else { break }
+      guard keeper?.mayFinishRestore(topology, bug: bug, &context) != false else { break }
       context.commands.append(.restore(.finish(context.node, isComplete: isComplete)))
     case .standingBy where isRestorer:
       if context.disk.isIdle, context.now >= retryAt { load(topology, &context) }
@@ -116,16 +117,6 @@ struct FoundingRestore {
     }
     (state, retryAt) = (.standingBy, now + Self.reportInterval)
     log(.error, "the restore was interrupted and will be retried: \(reason)", &output)
-  }
-
-  /// Some directory must record the new run, so that a final snapshot no longer counts as one after the first write.
-  private func mayFinish(_ topology: Topology, _ keeper: inout SnapshotKeeper?, _ context: inout StorageContext) -> Bool
-  {
-    switch keeper?.record(topology, &context) {
-    case nil, .recorded: true
-    case .pending: false
-    case .failed: !bug.is(.waitsForFullDisk) && topology.keepers.contains { [context] in $0.id != context.node }
-    }
   }
 
   private func conclude(_ topology: Topology, _ output: inout NodeOutput) {

@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import ServerWire
 import Topology
 import Wire
@@ -8,10 +9,11 @@ import Wire
 /// cluster in its turn and when the cluster closes.
 struct SnapshotKeeper {
   private(set) var status = SavingStatus()
-  private var directory: UInt64
+  private(set) var directory: UInt64
   /// The id that is on the disk, and so survives a restart; 0 if none is. The others would wait in vain for any other.
   private var storedID: UInt64 = 0
-  private let interval: UInt64
+  private let interval: UInt64?
+  private var nextDrop: UInt64 = 0
   private var finalSnapshot = MemberStorage.FinalSnapshot.none {
     didSet { status.hasFinal = finalSnapshot == .saved }
   }
@@ -35,8 +37,8 @@ struct SnapshotKeeper {
   private static var cloneDelay: UInt64 { 5_000_000_000 }
   private static var hungDisk: String { "the disk does not respond" }
 
-  /// - Parameter interval: `--snapshot-every`, in milliseconds.
-  init(directory: UInt64, interval: UInt64) {
+  /// - Parameter interval: see `NodeSettings.snapshotInterval`.
+  init(directory: UInt64, interval: UInt64?) {
     self.directory = directory
     self.interval = interval
   }
@@ -59,9 +61,16 @@ struct SnapshotKeeper {
       context.disk.cancel()
     }
     separateFromClone(topology, &context)
-    let storage = MemberStorage(directory: storedID, finalSnapshot: finalSnapshot)
+    // The journals make up for a final snapshot that is not wanted or has failed.
+    let isSealed = context.journal?.status.isSealed == true && topology.isJournaled
+    if topology.isClosing, finalSnapshot != .saved, interval == nil || finalSnapshot == .failed {
+      if isSealed { finalSnapshot = .saved } else if context.journal?.health.failure != nil { finalSnapshot = .failed }
+    }
+    let storage = MemberStorage(
+      directory: storedID, finalSnapshot: finalSnapshot, isJournaled: context.journal?.hasCaughtUp == true)
     let isAnnounced = topology.member(context.node)?.storage == storage
     if !isAnnounced { context.commands.append(.setStorage(context.node, storage)) }
+    yieldSpace(topology, &context)
     guard context.disk.isIdle, topology.isWritten, !topology.isRestoring else { return }
     guard isAnnounced, let turn = topology.keepers.firstIndex(where: { $0.id == context.node }),
       isSnapshotDue(topology, turn: turn, context)
@@ -69,30 +78,67 @@ struct SnapshotKeeper {
       _ = record(topology, &context)
       return
     }
+    guard hasSpace(topology, context) else {
+      saveRetryAt = context.now + (topology.isClosing ? Self.retryInterval : Self.periodicRetryInterval)
+      fail("the journal needs the remaining disk space", isFinal: topology.isClosing, &context.output)
+      if recorded != nil { context.disk.start(.dropSnapshot(keepsNewest: true), now: context.now) }
+      return
+    }
     if topology.isClosing { context.output.log(.notice, "saving the final snapshot", type: "SNAPSHOT") }
     startedAt = context.now
-    let job = DiskJob.save(runRecord(topology, context.view), time: context.time, isFinal: topology.isClosing)
+    let job = DiskJob.save(runRecord(topology, context), time: context.time, isFinal: topology.isClosing)
     context.disk.start(job, now: context.now)
   }
 
   private mutating func isSnapshotDue(_ topology: Topology, turn: Int, _ context: StorageContext) -> Bool {
+    // Without complete journals, a stop needs the final snapshot even if periodic ones are off.
+    guard interval != nil || topology.hasVolatileMembers else { return false }
     let isRetryDue = saveRetryAt.map { context.now >= $0 } ?? false
     if topology.isClosing {
       return finalSnapshot == .none || finalSnapshot == .failed && isRetryDue
     }
-    guard topology.takesWrites, !context.view.isLeaving else { return false }
+    guard let interval, topology.takesWrites, !context.view.isLeaving else { return false }
     let current = context.time / interval
     guard let previous = exchange(&period, with: current) else { return status.newest == nil }
     return isRetryDue || current != previous && current % UInt64(topology.keepers.count) == turn
   }
 
+  // MARK: Disk space
+
+  /// Whether another snapshot leaves the journal enough space to grow.
+  private func hasSpace(_ topology: Topology, _ context: StorageContext) -> Bool {
+    guard let journal = context.journal?.status, journal.hasManifest, !topology.hasVolatileMembers else { return true }
+    let size = journal.liveBytes * max(topology.memberCount, Int(topology.copies)) / Int(topology.copies)
+    return journal.freeBytes >= size + (topology.isClosing ? 0 : journal.reservedBytes)
+  }
+
+  /// Deletes a snapshot when the journal is about to run out of space. The last one goes only if the journals have all.
+  private mutating func yieldSpace(_ topology: Topology, _ context: inout StorageContext) {
+    guard let journal = context.journal?.status, context.now >= nextDrop, recorded != nil, !topology.hasVolatileMembers,
+      !topology.isClosing, journal.freeBytes < min(journal.reservedBytes, journal.liveBytes / 4)
+    else { return }
+    if case .save = context.disk.job { context.disk.cancel() }
+    guard context.disk.isIdle else { return }
+    nextDrop = context.now + Self.retryInterval / 2
+    context.disk.start(.dropSnapshot(keepsNewest: !journal.hasManifest), now: context.now)
+  }
+
   // MARK: The record
+
+  /// Some directory must record the new run, so that its data no longer counts as final after the first write.
+  mutating func mayFinishRestore(_ topology: Topology, bug: StorageBug?, _ context: inout StorageContext) -> Bool {
+    switch record(topology, &context) {
+    case .recorded: true
+    case .pending: false
+    case .failed: !bug.is(.waitsForFullDisk) && topology.keepers.contains { [context] in $0.id != context.node }
+    }
+  }
 
   enum RecordState { case recorded, pending, failed }
 
   /// Brings the directory in line with the cluster.
   mutating func record(_ topology: Topology, _ context: inout StorageContext) -> RecordState {
-    let record = runRecord(topology, context.view)
+    let record = runRecord(topology, context)
     guard record != recorded else { return .recorded }
     if context.disk.isIdle, context.now >= recordRetryAt ?? 0 {
       context.disk.start(.record(record, time: context.time), now: context.now)
@@ -100,7 +146,8 @@ struct SnapshotKeeper {
     return recordRetryAt != nil || context.disk.isHung(now: context.now) ? .failed : .pending
   }
 
-  private func runRecord(_ topology: Topology, _ view: ClusterView) -> RunRecord {
+  private func runRecord(_ topology: Topology, _ context: StorageContext) -> RunRecord {
+    let view = context.view
     let isIncomplete = topology.restoration.map { !$0.isComplete && !topology.isRestoring } ?? false
     let remnants =
       topology.permits(.dataHistory)
@@ -109,7 +156,8 @@ struct SnapshotKeeper {
       history: topology.history,
       keepers: topology.recentKeepers.map { SavedState.Keeper(directory: $0.storage.directory, name: $0.name) },
       losses: UInt64(topology.lossCount) + remnants + (isIncomplete ? 1 : 0), directory: directory,
-      revokesFinal: mustRevokeFinal || !topology.isClosing)
+      revokesFinal: mustRevokeFinal || !topology.isClosing,
+      journalGeneration: context.journal?.isAncestor == true ? context.journal!.contents!.rank.generation : 0)
   }
 
   /// Gives the directory a new id if it is a copy of another member's. Otherwise one could stand in for the other at

@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import Journal
 import ServerWire
 import Topology
 import Wire
@@ -9,6 +10,10 @@ struct Storage {
   private var disk: DiskQueue
   private var keeper: SnapshotKeeper?
   private var restore: FoundingRestore?
+  private var journal: JournalKeeper?
+  private var journalRestore: JournalRestore?
+  private var copyOffer = CopyOffer()
+  private let inventory: DiskInventory
   private var isVerified = false
   private let bug: StorageBug?
   /// The version of the topology at the last step.
@@ -21,19 +26,74 @@ struct Storage {
   private static var interval: UInt64 { 100_000_000 }
 
   init(_ inventory: DiskInventory, _ control: ControlPlane, settings: NodeSettings, now: UInt64) {
-    bug = settings.bug
-    disk = DiskQueue(timeout: bug.is(.waitsForHungDisk) ? .max / 2 : settings.diskTimeout)
+    (bug, self.inventory) = (settings.bug, inventory)
+    let timeout = bug.is(.waitsForHungDisk) ? .max / 2 : settings.diskTimeout
+    disk = DiskQueue(timeout: timeout)
+    journal = inventory.journal.map { JournalKeeper($0.channel, timeout: timeout, now: now) }
+    control.journal = inventory.journal?.id ?? .none
     if inventory.saved.directory != 0 {
       keeper = SnapshotKeeper(directory: inventory.saved.directory, interval: settings.snapshotInterval)
     }
     control.saving = keeper?.status
+    offerUnverified(control, now)
+    if journal == nil { disk.start(.verify, now: now) }
+  }
+
+  /// Other nodes wait for a journal that is being scanned, unless its disk hangs and they have one of the same run.
+  private func offerUnverified(_ control: ControlPlane, _ now: UInt64) {
     var saved = inventory.saved
+    if let generation = inventory.journal?.generation, generation > 0, generation >= inventory.newestSnapshot.generation
+    {
+      (saved.history, saved.keepers, saved.isJournal) = (DataHistory(), [], journal?.isHung != true)
+      saved.unusable = SnapshotRank(generation: generation, time: saved.isJournal ? .max - 1 : 1)
+    }
     if bug.is(.hidesUnverifiedSnapshot) { (saved.unusable, saved.history) = (.none, DataHistory()) }
     offer(saved, control, now)
-    disk.start(.verify, now: now)
   }
 
   var hasDirectory: Bool { keeper != nil }
+  /// See `JournalKeeper.isSaving`.
+  var isJournaling: Bool { journal?.isSaving == true }
+
+  private var status: SavingStatus? {
+    var status = keeper?.status
+    status?.journal = journal?.health
+    return status
+  }
+
+  /// Once the journal is scanned, offers it or else verifies the snapshots.
+  private mutating func pollJournal(_ control: ControlPlane, _ output: inout NodeOutput, _ now: UInt64) {
+    guard let wasScanning = journal.map({ $0.contents == nil }) else { return }
+    journal!.poll(&output, now: now)
+    guard wasScanning else { return }
+    guard let contents = journal!.contents else { return offerUnverified(control, now) }
+    guard let saved = inventory.offer(contents, clusterName: control.identity.clusterName) else {
+      return disk.start(.verify, now: now)
+    }
+    control.resumeTime(error: contents.manifest!.clockError)
+    offer(saved, control, now)
+    keeper?.verified(newest: inventory.newestTime, hasStoredID: inventory.hasStoredID)
+    (journalRestore, isVerified) = (JournalRestore(contents, saved, bug: bug), true)
+  }
+
+  private mutating func stepJournal(_ topology: Topology, _ control: ControlPlane, _ context: inout StorageContext) {
+    // A node that joins replays the cluster's log, so its topology may be an old one.
+    guard journal != nil, topology.member(context.node)?.state ?? .joining != .joining else { return }
+    journal!.step(topology, &context)
+    context.journal = journal
+    if restore == nil || topology.isFoundedFromJournals {
+      switch journalRestore?.step(topology, journal!, keeper: &keeper, &context) {
+      case .needsSnapshot: context.disk.start(.verify, now: context.now)
+      case .done: journalRestore = nil
+      case .waiting, nil: break
+      }
+    }
+    if let step = copyOffer.step(topology, journal!, &context) { context.commands.append(.recover(step)) }
+    // A directory that turned out to be a clone needs a position of its own in the ring.
+    guard keeper?.directory != inventory.saved.directory, control.journal == inventory.journal?.id else { return }
+    control.journal = NodeID(high: context.node.high, low: ~context.node.low)
+    journal!.channel.update { $0.send(.setID(control.journal)) }
+  }
 
   private func offer(_ saved: SavedState, _ control: ControlPlane, _ now: UInt64) {
     var saved = saved
@@ -61,7 +121,12 @@ struct Storage {
     deadline = now
     switch (job, event) {
     case (.verify, .failed(let reason)): return reason
-    case (.verify, .verified(let saved, let snapshot, let isOwn, let hasStoredID)):
+    case (.verify, .verified(let saved, let snapshot, _, _)) where isVerified:
+      if saved.file == journalRestore?.rank {
+        restore = snapshot.map { FoundingRestore($0, rank: saved.file, bug: bug) }
+      }
+    case (.verify, .verified(var saved, let snapshot, let isOwn, let hasStoredID)):
+      if let lost = journal?.contents?.unreadableRank { saved.unusable = lost }
       offer(saved, control, now)
       isVerified = true
       keeper?.verified(newest: isOwn ? snapshot?.origin.machineTime : nil, hasStoredID: hasStoredID)
@@ -70,7 +135,7 @@ struct Storage {
     default: keeper?.finished(job, event, wasCancelled: wasCancelled, &output, now: now)
     }
     // A shutdown reads this before the next step.
-    control.saving = keeper?.status
+    control.saving = status
     return nil
   }
 
@@ -82,16 +147,19 @@ struct Storage {
     version = view.topology?.version
     // The whole process was paused, which says nothing about the disk.
     if now > deadline, now - deadline > 10 * Self.interval { disk.noteProgress(now: now) }
+    pollJournal(control, &output, now)
     var context = StorageContext(view: view, time: control.clock.time(now), now: now, disk: disk, output: output)
     if context.disk.isHung(now: now) { keeper?.noteHungDisk(&context) }
+    if let topology = view.topology { stepJournal(topology, control, &context) }
     if let topology = view.topology, !view.isForming, isVerified {
       if restore?.step(topology, keeper: &keeper, &context) == .done { restore = nil }
       keeper?.step(topology, &context)
     }
     (disk, output) = (context.disk, context.output)
     output.disk += disk.takeCommands()
-    (control.saving, control.restoreObstacle) = (keeper?.status, restore?.obstacle)
-    let isUrgent = view.isForming || view.isLeaving || view.topology?.isRestoring == true
+    (control.saving, control.restoreObstacle) = (status, restore?.obstacle)
+    let awaitsManifest = journal.map { $0.isOpen && !$0.hasCaughtUp && $0.health.failure == nil } ?? false
+    let isUrgent = awaitsManifest || view.isForming || view.isLeaving || view.topology?.isRestoring == true
     let hasWork = keeper != nil || restore != nil || disk.job != nil
     deadline = hasWork ? now + (isUrgent ? Self.urgentInterval : Self.interval) : .max
     return context.commands
@@ -107,6 +175,7 @@ struct StorageContext {
   var disk: DiskQueue
   var output: NodeOutput
   var commands: [TopologyCommand] = []
+  var journal: JournalKeeper?
 
   var node: NodeID { view.identity.id }
 }

@@ -35,6 +35,9 @@ final class DiskThread: @unchecked Sendable {
     (options.dataDirectory, options.restore) = (settings.dataDirectory, settings.restore)
     options.clusterName = settings.cluster.name
     options.token = settings.access.tokenFile == nil ? [] : settings.access.ownToken
+    if let directory = settings.dataDirectory, let journal = shared.journal {
+      options.journal = (.init(directory: directory, node: node, seed: .random(in: 0 ... .max)), journal)
+    }
     worker = try DiskWorker(options, files: SystemFiles()) { [events, waker = shared.wakers[0]] event in
       guard case .progress = event else {
         events.queue.withLock { $0.append(event) }
@@ -52,6 +55,7 @@ final class DiskThread: @unchecked Sendable {
       throw StorageError("cannot create a socket: \(String(cString: strerror(errno)))")
     }
     wakeUp = pair
+    if let journal = worker.journal { try shared.journal?.start(journal) }
     try Thread.start(name: "kvd-data") { self.run() }.detach()
   }
 

@@ -1,5 +1,6 @@
 import CommandSupport
 import Glibc
+import Journal
 import Node
 import Reactor
 import ServerWire
@@ -31,8 +32,13 @@ final class SystemFiles: FileSystem {
     do { if isNew { try DraftFile.syncFolder(of: path + "/../.") } } catch {
       throw StorageError("--data-dir: \(error)")
     }
-    // The descriptor stays open, and holds the lock.
-    guard flock(dirfd(folder), LOCK_EX | LOCK_NB) == 0 else {
+    // The descriptors stay open, and hold the locks. Version 0.3.0 locks the directory, but NFS needs a writable file.
+    let descriptors = [dirfd(folder), Glibc.open(path + "/lock", O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)]
+    let results = descriptors.map { flock($0, LOCK_EX | LOCK_NB) == 0 ? 0 : errno }
+    guard results.contains(0) || results.contains(EWOULDBLOCK) else {
+      throw StorageError("--data-dir: cannot lock \(path): \(String(cString: strerror(results[1])))")
+    }
+    guard !results.contains(EWOULDBLOCK) else {
       throw StorageError("--data-dir: another node is using \(path). Each node needs its own directory.")
     }
     var names: [String] = []
@@ -55,4 +61,14 @@ final class SystemFiles: FileSystem {
   }
 
   func remove(_ path: String) { unlink(path) }
+
+  func open(file path: String, create: Bool) throws(StorageError) -> any RandomAccessFile {
+    try SystemFile(path, create: create)
+  }
+
+  func freeBytes(in directory: String) -> Int? {
+    var status = statvfs()
+    return statvfs(directory, &status) == 0 && status.f_blocks > 0
+      ? Int(clamping: status.f_bavail &* status.f_frsize) : nil
+  }
 }

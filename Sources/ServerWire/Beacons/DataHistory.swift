@@ -62,6 +62,11 @@ package struct DataHistory: Equatable, Sendable {
   /// Adds the next older run.
   package mutating func append(_ run: Run) { if runs.count < Self.maximumRuns { runs.append(run) } }
 
+  /// Sets the point at which the data left a run.
+  package mutating func setEnd(_ time: UInt64, of generation: UInt32) {
+    if let index = runs.firstIndex(where: { $0.generation == generation }) { runs[index].end = time }
+  }
+
   mutating func endOldestRun(at time: UInt64) { if !runs.isEmpty { runs[runs.count - 1].end = time } }
 }
 

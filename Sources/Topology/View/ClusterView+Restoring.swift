@@ -20,7 +20,8 @@ extension ClusterView {
   /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.
   package var awaitedData: String? {
     if let waiting, waiting.concernsSnapshots { return waiting.sentence }
-    guard let topology, topology.awaitsRestorer, !isForming else { return nil }
+    guard let topology, topology.awaitsData, !isForming else { return nil }
+    guard topology.awaitsRestorer else { return topology.recovery.obstacle }
     if let restoreObstacle { return restoreObstacle }
     guard topology.restoration?.source != nil else {
       return "The restore has not started yet. If the node that has the file is lost, run kvd recover to continue "
@@ -31,7 +32,8 @@ extension ClusterView {
       + "that has the file, or run kvd recover to continue without the rest."
   }
 
-  private func isChosen(_ rank: SnapshotRank, _ topology: Topology) -> Bool {
+  /// Whether the data of this rank is to be restored.
+  package func isChosen(_ rank: SnapshotRank, _ topology: Topology) -> Bool {
     guard let restoration = topology.restoration else { return snapshots.prefersOwn }
     return restoration.source != nil || snapshots.best == rank
   }

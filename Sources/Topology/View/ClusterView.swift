@@ -137,6 +137,20 @@ package struct SavingStatus: Equatable, Sendable {
   package var failure: String?
   /// Whether it has saved the final snapshot of a cluster that is closing.
   package var hasFinal = false
+  /// Nil until the node has scanned its journal.
+  package var journal: JournalHealth?
+
+  package init() {}
+}
+
+/// The state of a node's journal, for operators.
+package struct JournalHealth: Equatable, Sendable {
+  /// For how many milliseconds the oldest unsynced change has been waiting.
+  package var lag: UInt64 = 0
+  /// Why the last attempt to write failed, if it did.
+  package var failure: String?
+  package var bytes = 0
+  package var isCheckpointing = false
 
   package init() {}
 }

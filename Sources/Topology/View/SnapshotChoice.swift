@@ -30,6 +30,8 @@ package struct SavedState: Equatable, Sendable {
   /// The keepers as it knew them last, and when that was.
   package var keepers: [Keeper] = []
   package var known = SnapshotRank.none
+  /// Whether `file` stands for a journal. Then `keepers` are the cluster's members, and a majority of them suffices.
+  package var isJournal = false
 
   package init() {}
 }
@@ -74,7 +76,8 @@ package struct SnapshotChoice: Sendable {
   private var started: UInt64 = 0
   private var heard: [Heard] = []
   private var newest = Newest()
-  private var isForced = false
+  /// Whether an operator has ended the wait.
+  package private(set) var isForced = false
   private var forcedChoice = SnapshotRank.none
   /// A cluster that was restored without this node's data, and the member that said so.
   private var unrelated: (cluster: ClusterID, member: PeerAddress)?
@@ -198,6 +201,12 @@ package struct SnapshotChoice: Sendable {
     let missing = own.keepers.filter { keeper in
       keeper.directory != own.directory && !heard.contains { $0.offer.directory == keeper.directory }
     }
+    if own.isJournal, now >= started + Self.grace {
+      let silent = own.keepers.count { keeper in
+        heard.contains { $0.offer.directory == keeper.directory && $0.offer.file == .none }
+      }
+      if 2 * (missing.count + silent) < own.keepers.count { return nil }
+    }
     return missing.isEmpty ? nil : .keepers(missing.map(\.name))
   }
 
@@ -213,6 +222,7 @@ package struct SnapshotChoice: Sendable {
   /// data has no better claim than this node's snapshot. The verdict lasts, even if clients write to it later.
   package mutating func objection(to cluster: ClusterID, _ notes: HelloNotes, from member: PeerAddress) -> Waiting? {
     guard let own, !isForced else { return nil }
+    if own.isJournal, own.isVerifying, !notes.history.runs.isEmpty { return .verifyingSnapshot }
     if unrelated?.cluster != cluster, notes.history.excludes(SnapshotOffer(own)) { unrelated = (cluster, member) }
     return unrelated.flatMap { $0.cluster == cluster ? .otherCluster($0.member) : nil }
   }

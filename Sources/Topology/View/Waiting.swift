@@ -76,30 +76,30 @@ package enum Waiting: Equatable, Sendable {
       "Waiting for the node at \(address) to found the cluster: see its /readyz?verbose."
     case .keepers(let names):
       """
-      A newer snapshot may be on \(names.joined(separator: ", ")): start each with its --data-dir, or run kvd recover \
+      Newer data may be on \(names.joined(separator: ", ")): start each with its --data-dir, or run kvd recover \
       to continue without it.
       """
     case .damagedSnapshot:
       """
-      The newest snapshot or the file "state" in --data-dir is damaged or missing: start the nodes that have another \
-      copy, or run kvd recover to continue with the newest intact snapshot.
+      The journal, the newest snapshot or the file "state" in --data-dir is damaged or missing: start the nodes that \
+      have another copy, or run kvd recover to continue with the newest intact snapshot.
       """
     case .verifyingSnapshot:
-      "This node is verifying its snapshot. If its disk does not respond, run kvd recover to continue with older data."
+      "This node is verifying its files. If its disk does not respond, run kvd recover to continue with older data."
     case .otherData(let newest, let older):
       """
-      The newest snapshot, on \(Waiting.node(newest)), has a different history than the one on \(Waiting.node(older)), \
+      The newest data, on \(Waiting.node(newest)), has a different history than that on \(Waiting.node(older)), \
       and may lack its data. Restart the nodes whose data you don't want with an empty --data-dir, and run kvd \
-      recover. It restores the newest snapshot of the running nodes, and sets the others aside.
+      recover. It restores the newest data of the running nodes, and sets the others aside.
       """
     case .otherCluster(let address):
       """
-      The cluster at \(address) was restored from a snapshot that is older than this node's, or has a different \
+      The cluster at \(address) was restored from data that is older than this node's, or has a different \
       history. To use this node's data, stop that cluster's nodes. To join them and set it aside, run kvd recover here.
       """
     case .snapshot(let address):
       """
-      The node at \(address) knows of a newer snapshot or of a conflict, and its /readyz?verbose has the details. If \
+      The node at \(address) knows of newer data or of a conflict, and its /readyz?verbose has the details. If \
       that node is down, start it, or run kvd recover to continue without it.
       """
     }

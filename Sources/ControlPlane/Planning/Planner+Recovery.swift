@@ -1,0 +1,77 @@
+import Topology
+import Wire
+
+// The leader's part in recovering partitions of a running cluster from journals. `ColdStart` decides for a new cluster.
+extension ControlPlane {
+  /// How long a recovery waits for restarted nodes that it does not need. Their journals may still be the newest.
+  private static let restartGrace: UInt64 = 5_000_000_000
+
+  /// Whether a fenced partition cannot get its promises, and a journal may have what a dead member acknowledged.
+  func needsJournals(_ entry: PartitionEntry, _ topology: Topology, _ view: View) -> Bool {
+    entry.candidate == nil && topology.isStalled(entry)
+      && entry.synced.contains { view.isDead[Int($0)] && topology.members[Int($0)]!.journal != .none }
+  }
+
+  /// The step that lets recovering partitions continue, if any can.
+  func planRecovery(_ topology: Topology, _ view: View, _ now: UInt64) -> Recovery.Step? {
+    let recovery = topology.recovery
+    guard !recovery.partitions.isEmpty, !recovery.isColdStart else { return nil }
+    if planner.recoverySince?.round != recovery.round { planner.recoverySince = (recovery.round, now) }
+    guard let offers = topology.completeOffers else { return nil }
+    var holders: [RecoveryTally.Holder] = []
+    for (slot, member) in topology.members.enumerated() {
+      // One that has died must be marked as down first.
+      if let member, member.state == .active || member.state == .leaving, !view.isHeard[slot] { return nil }
+      holders.append(member.map { holder($0, isGone: view.isGone[slot], offers, topology) } ?? .lost)
+    }
+    let isRestarting = holders.indices.contains { holders[$0] == .absent && view.isDead[$0] }
+    guard !isRestarting || now >= planner.recoverySince!.time + Self.restartGrace else { return nil }
+    var resolution = Recovery.Resolution()
+    for partition in recovery.partitions.elements {
+      let entry = topology.partitions[partition]
+      if let owner = entry.owner.map(Int.init), view.isDown[owner], view.mayHoldLease[owner] { continue }
+      let tally = RecoveryTally(partition, entry, holders)
+      if tally.isSettled { tally.add(to: &resolution) }
+    }
+    return resolution.partitions.isEmpty ? nil : .resolve(round: recovery.round, resolution)
+  }
+
+  private func holder(_ member: Member, isGone: Bool, _ offers: [Recovery.Offer], _ topology: Topology)
+    -> RecoveryTally.Holder
+  {
+    guard member.state == .down else { return .running }
+    guard member.journal != .none else { return isGone ? .lost : .absent }
+    if successors.givenUp.contains(member.id) { return .lost }
+    if let offer = topology.offer(for: member, among: offers) { return .offered(offer) }
+    // Addresses are reused, so a node with another member's journal says nothing about this one's disk.
+    let running = topology.members.compactMap { $0 }.filter { $0.state == .active }
+    let isReplaced = running.contains { other in
+      other.peer == member.peer && !topology.members.contains { $0?.state == .down && $0?.journal == other.journal }
+    }
+    return isReplaced && !running.contains { $0.journal == member.journal } ? .lost : .absent
+  }
+
+  /// Whether a newcomer has the journal of a member that has stopped responding. It takes that one's place in the ring,
+  /// and so waits until it is down.
+  func awaitsPredecessor(of newcomer: Member, _ topology: Topology, _ now: UInt64) -> Bool {
+    guard newcomer.journal != .none else { return false }
+    return topology.members.contains {
+      guard let other = $0, other.state == .active, other.journal == newcomer.journal else { return false }
+      return other.id != id && !isHeard(other.id, now)
+    }
+  }
+
+  /// Notes the partitions that have resumed and may lack writes. After a cold start, `restored` covers the last second.
+  func noteRemnants(_ resolution: Recovery.Resolution) {
+    let affected = (parts.topology.isRestoring ? resolution.uncertain : resolution.interrupted).elements
+    let lost = affected.filter { parts.topology.partitions[$0].lostBefore == parts.topology.partitions[$0].epoch }
+    if !lost.isEmpty { parts.news.effects.append(.event(.lost(lost.count))) }
+    let incomplete = PartitionSet(Set(affected).subtracting(lost))
+    guard !incomplete.isEmpty else { return }
+    remnants.removeAll { incomplete.contains(Int($0.partition.rawValue)) }
+    remnants += incomplete.elements.map {
+      Remnant(partition: PartitionID(UInt16($0)), before: parts.topology.partitions[$0].epoch)
+    }
+    parts.news.effects.append(.event(.remnants(affected.count - lost.count)))
+  }
+}

@@ -1,0 +1,149 @@
+import Basics
+import Journal
+import Topology
+import Wire
+
+/// Turns the changes of a shard's partitions into journal entries.
+///
+/// Writes cost it nothing when they happen. It visits all partitions ten times a second, and copies what their logs
+/// have gained. If the disk is too slow, it falls behind, and the logs are its only backlog.
+struct CopyWriter: ~Copyable {
+  private struct Copy {
+    /// The image that the journal would load, and one that is being written to replace it.
+    var current: ImageStream?
+    var draft: ImageStream?
+    var isQueued = false
+    var isRetired = false
+  }
+
+  var batch = JournalQueue.Batch()
+  private var copies: [Copy]
+  private var records = RecordList()
+  /// Parts without an image, and images that a checkpoint replaces. The last of each is written first.
+  private var missing: [Int] = []
+  private var rewrites: [JournalQueue.Rewrite] = []
+  /// Bytes that the checkpoint may write now, and when that was updated.
+  private var credit = 0
+  private var creditAt: UInt64 = 0
+
+  /// A checkpoint writes this many bytes per microsecond, and this multiple of what clients write.
+  private static var checkpointRate: Int { 32 }
+  private static var checkpointFactor: Int { 5 }
+  /// The bytes of a checkpoint that a turn writes unless clients write more, since requests wait meanwhile.
+  private static var checkpointSlice: Int { 32 << 10 }
+
+  init(parts: Int) { copies = Array(repeating: Copy(), count: parts) }
+
+  /// What a visit has left to do for a partition.
+  enum Progress { case saved, hasMore, waiting }
+
+  /// Where the last marker of a part is.
+  func marker(of part: Int) -> LogEnd? { copies[part].current?.marker }
+
+  /// Continues the image that a part was loaded from; with nil, a new one is written.
+  mutating func resume(_ part: Int, _ stream: ImageStream?, _ shard: inout Shard) {
+    (copies[part].current, copies[part].draft) = (stream, nil)
+    holdTombstones(part, &shard)
+  }
+
+  /// Writes the changes of a partition.
+  mutating func visit(_ part: Int, budget: Int, _ results: borrowing Dedup, _ shard: inout Shard) -> Progress {
+    let id = shard.partition(part)
+    guard shard.isInSyncedSet(of: id) else {
+      if !copies[part].isRetired, shard.continuesWithoutJournal(id) { retire(part, &shard) }
+      return .saved
+    }
+    copies[part].isRetired = false
+    guard copies[part].current?.isValid(id, shard) == true else {
+      copies[part].current = nil
+      if !exchange(&copies[part].isQueued, with: true) { missing.insert(part, at: 0) }
+      return .waiting
+    }
+    let before = batch.bytes.count
+    let isDone = copies[part].current!.advance(id, budget: budget, to: &batch.bytes, &records, results, shard)
+    if batch.bytes.count > before {
+      if !rewrites.isEmpty { credit += Self.checkpointFactor * (batch.bytes.count - before) }
+      noteProgress(part, results, &shard)
+    }
+    return !isDone ? .hasMore : copies[part].current!.isMarked ? .saved : .waiting
+  }
+
+  private mutating func retire(_ part: Int, _ shard: inout Shard) {
+    let partition = part + shard.partitions.lowerBound
+    EntryHeader(.retire, partition: partition).append(to: &batch.bytes)
+    batch.sizes.append((partition, nil))
+    copies[part].isRetired = true
+    resume(part, nil, &shard)
+  }
+
+  private mutating func noteProgress(_ part: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
+    let id = shard.partition(part)
+    batch.sizes.append((Int(id.rawValue), shard.store.imageBytes(of: id) + results.footprint(of: id) / 2))
+    holdTombstones(part, &shard)
+  }
+
+  private func holdTombstones(_ part: Int, _ shard: inout Shard) {
+    let (current, draft) = (copies[part].current?.tombstoneFloor, copies[part].draft?.tombstoneFloor)
+    shard.setJournalFloor(current.map { min($0, draft ?? $0) } ?? draft, of: part)
+  }
+
+  // MARK: New images
+
+  var lacksImages: Bool { !missing.isEmpty }
+
+  /// When `writeImages` has something to do.
+  var nextImage: UInt64 {
+    guard missing.isEmpty else { return 0 }
+    return rewrites.isEmpty
+      ? .max : creditAt + UInt64(max(0, Self.checkpointSlice - credit) / Self.checkpointRate) * 1000
+  }
+
+  mutating func beginCheckpoint(_ images: [JournalQueue.Rewrite], now: UInt64) {
+    (rewrites, credit, creditAt) = (images.reversed(), 0, now)
+  }
+
+  /// Writes missing images as fast as `budget` permits, and those of a checkpoint at its pace.
+  mutating func writeImages(budget: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
+    var left = budget
+    while left > 0, let part = missing.last {
+      guard writeDraft(part, &left, results, &shard) != .hasMore else { return }
+      copies[missing.removeLast()].isQueued = false
+    }
+    guard missing.isEmpty, !rewrites.isEmpty else { return }
+    credit += Int(min(shard.monotonic - creditAt, 2_000_000) / 1000) * Self.checkpointRate
+    (credit, creditAt) = (min(credit, 4 * JournalQueue.capacity), shard.monotonic)
+    left = min(left, max(Self.checkpointSlice, credit / 256))
+    let before = batch.bytes.count
+    while left > 0, let rewrite = rewrites.last {
+      let part = rewrite.partition - shard.partitions.lowerBound
+      let isWanted = copies[part].current?.image == rewrite.image
+      switch isWanted ? writeDraft(part, &left, results, &shard) : .saved {
+      case .saved: rewrites.removeLast()
+      case .hasMore: left = 0
+      case .waiting:
+        rewrites.insert(rewrites.removeLast(), at: 0)
+        (left, credit) = (0, min(credit, 0))
+      }
+    }
+    credit -= batch.bytes.count - before
+  }
+
+  private mutating func writeDraft(_ part: Int, _ budget: inout Int, _ results: borrowing Dedup, _ shard: inout Shard)
+    -> Progress
+  {
+    let id = shard.partition(part)
+    guard shard.isInSyncedSet(of: id) else { return .saved }
+    if copies[part].draft?.isValid(id, shard) != true {
+      let image = UInt32(truncatingIfNeeded: shard.turn.chance.next())
+      // A log that is still being received lacks removals beyond its end, too.
+      let origin = max(shard.store.nextOffset(of: id), shard.store.removalsKept(from: id)).previous
+      copies[part].draft = ImageStream(image: image, origin: origin)
+    }
+    let before = batch.bytes.count
+    let isDone = copies[part].draft!.advance(id, budget: budget, to: &batch.bytes, &records, results, shard)
+    budget -= batch.bytes.count - before + EntryHeader.size
+    if copies[part].draft!.isMarked { copies[part].current = copies[part].draft.take() }
+    noteProgress(part, results, &shard)
+    return copies[part].draft == nil ? .saved : isDone ? .waiting : .hasMore
+  }
+}

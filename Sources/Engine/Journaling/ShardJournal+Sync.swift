@@ -1,0 +1,142 @@
+import Basics
+import Journal
+import Topology
+import Wire
+
+// Finds out what the disks of a partition's synced set have: to confirm synced writes, and to delete a saved copy after
+// its partition has moved.
+extension ShardJournal {
+  /// Has `settleSyncs` return the token once a majority of the disks has everything that the partition has now.
+  mutating func awaitSync(_ token: WaitToken, _ concern: WriteConcern, in id: PartitionID, _ shard: borrowing Shard) {
+    let end = shard.logEnd(of: id, at: shard.store.nextOffset(of: id).previous)
+    waiters.add(SyncWaiters.Waiter(token: token, end: end, concern: concern), shard.part(id))
+    beginSyncing(shard)
+  }
+
+  /// Takes a member's request, or its reply. A request for the empty log stands for all that the partition has now.
+  mutating func receive(
+    _ end: LogEnd, of id: PartitionID, from member: MemberSlot, isRequest: Bool, _ shard: borrowing Shard
+  ) {
+    guard isEnabled else { return }
+    if isRequest {
+      let end = end == .empty ? shard.logEnd(of: id, at: shard.store.nextOffset(of: id).previous) : end
+      requests.add(SyncRequests.Request(part: shard.part(id), member: member, end: end), now: shard.monotonic)
+    } else {
+      waiters.noteSynced(
+        end, by: member, shard.part(id), version: shard.cluster.routes.entries[Int(id.rawValue)].version)
+    }
+    beginSyncing(shard)
+  }
+
+  private mutating func beginSyncing(_ shard: borrowing Shard) {
+    if !exchange(&isSyncing, with: true) { nextRetry = shard.monotonic + Self.interval }
+  }
+
+  /// Starts to wait for the successors of saved copies. A node that leaves keeps them, in case it returns.
+  mutating func requestReleases(of held: PartitionSet, _ shard: borrowing Shard) {
+    guard !shard.cluster.isLeaving, !shard.cluster.isRestoring else { return }
+    for part in 0..<shard.partitions.count where writer.marker(of: part) == nil && !waiters.waiting.contains(part) {
+      guard held.contains(part + shard.partitions.lowerBound), Self.isSurplus(part, shard) else { continue }
+      waiters.add(SyncWaiters.Waiter(token: .none, end: .empty), part)
+      beginSyncing(shard)
+    }
+  }
+
+  /// A copy that the node is about to get again stays until its new image replaces it.
+  private static func isSurplus(_ part: Int, _ shard: borrowing Shard) -> Bool {
+    shard.replicas![part].isSurplus && shard.continuesWithoutJournal(shard.partition(part))
+  }
+
+  /// Sends requests and replies. Returns the writes that enough disks have.
+  ///
+  /// - Parameter isWaiting: whether a token's response is still pending.
+  mutating func settleSyncs(
+    _ results: borrowing Dedup, _ replicator: inout Replicator, _ shard: inout Shard, isWaiting: (WaitToken) -> Bool
+  ) -> [(partition: PartitionID, waiter: SyncWaiters.Waiter)] {
+    if shard.monotonic >= nextRetry {
+      (waiters.unasked, waiters.changed, nextRetry) = (
+        waiters.waiting, waiters.waiting, shard.monotonic + Self.interval
+      )
+    }
+    while let part = waiters.unasked.popFirst() {
+      for member in shard.cluster.routes.entries[part + shard.partitions.lowerBound].synced {
+        guard let end = waiters.wanted(part, from: member) else { continue }
+        send(SyncRequests.Request(part: part, member: member, end: end), isRequest: true, &replicator, &shard)
+      }
+    }
+    for reply in answerRequests(results, &shard) { send(reply, isRequest: false, &replicator, &shard) }
+    var synced: [(partition: PartitionID, waiter: SyncWaiters.Waiter)] = []
+    while let part = waiters.changed.popFirst() { settle(part, into: &synced, shard, isWaiting) }
+    isSyncing = requests.hasPending || requests.hasReplies || !waiters.waiting.isEmpty
+    return synced
+  }
+
+  private mutating func send(
+    _ message: SyncRequests.Request, isRequest: Bool, _ replicator: inout Replicator, _ shard: inout Shard
+  ) {
+    let id = shard.partition(message.part)
+    guard message.member != shard.journalState.slot else {
+      return receive(message.end, of: id, from: message.member, isRequest: isRequest, shard)
+    }
+    replicator.send(isRequest ? .confirm : .confirmed, synced: message.end, of: id, to: message.member, &shard)
+  }
+
+  /// Submits the partitions that were asked for, and returns the replies whose batches are synced.
+  private mutating func answerRequests(_ results: borrowing Dedup, _ shard: inout Shard) -> [SyncRequests.Request] {
+    guard requests.hasPending || requests.hasReplies else { return [] }
+    let (index, now) = (shard.index, shard.monotonic)
+    var (submitted, synced, free): (UInt64, UInt64, Int) = (0, 0, 0)
+    channel!.update { queue in
+      queue.lanes[index].isWaiting = true
+      guard queue.status.hasManifest else { return }
+      (submitted, synced) = (queue.lanes[index].submitted, queue.lanes[index].synced)
+      free = min(JournalQueue.capacity - queue.unsyncedBytes, 16 * Self.slice)
+    }
+    if requests.hasPending, free > 0 {
+      let hasNew = requests.prepareReplies(batch: submitted + 1, now: now) { part in
+        if writer.batch.bytes.count < free { _ = writer.visit(part, budget: free, results, &shard) }
+        return writer.marker(of: part)
+      }
+      var batch = exchange(&writer.batch, with: JournalQueue.Batch())
+      if hasNew || !batch.bytes.isEmpty {
+        channel!.update { queue in
+          queue.submit(&batch, shard: index, now: now)
+          queue.lanes[index].isWaiting = true
+          queue.expedite()
+        }
+      }
+      writer.batch = batch
+    }
+    return requests.takeReplies(synced: synced)
+  }
+
+  private mutating func settle(
+    _ part: Int, into synced: inout [(partition: PartitionID, waiter: SyncWaiters.Waiter)], _ shard: borrowing Shard,
+    _ isWaiting: (WaitToken) -> Bool
+  ) {
+    let id = shard.partition(part)
+    let entry = shard.cluster.routes.entries[Int(id.rawValue)]
+    let copies =
+      shard.configuration.journalBug.is(.syncsOneCopy) ? 1 : max(Int(entry.replicationFactor), entry.synced.count)
+    let majority = WriteConcern.majority.nodes(copies: copies)
+    var isReleased = false
+    waiters.settle(part, entry) { waiter, disks in
+      guard waiter.token != .none else {
+        guard Self.isSurplus(part, shard) else { return true }
+        let journals = entry.synced.count { shard.cluster.routes.members[Int($0)]?.journal != NodeID.none }
+        isReleased = disks >= (journals < entry.synced.count ? min(journals, majority) : majority)
+        return isReleased
+      }
+      guard isWaiting(waiter.token) else { return true }
+      if disks >= majority { synced.append((id, waiter)) }
+      return disks >= majority
+    }
+    if isReleased { EntryHeader(.release, partition: Int(id.rawValue)).append(to: &writer.batch.bytes) }
+  }
+}
+
+extension Problem {
+  static var syncWithoutJournal: Problem {
+    Problem(.conflict, "Not applied: sync needs --data-dir on every node.")
+  }
+}

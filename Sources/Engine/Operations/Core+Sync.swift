@@ -1,0 +1,67 @@
+import Basics
+import Topology
+import Wire
+
+// Synced writes. The response waits for a majority of the disks, and then for the write concern as usual.
+extension Core {
+  /// Whether the shard has stopped, and its journal has been given all that it can get.
+  package var isJournalDrained: Bool { !journal.isEnabled || journal.isDrained }
+
+  /// `perform` for a write with `sync`.
+  @inline(never)
+  mutating func performSynced(
+    _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
+  ) -> OperationResult? {
+    guard journal.permitsSync, operations.postponed.count < limits.waitingAnswers else {
+      if let staged = operation.pointee.staged { shard.discard(staged) }
+      return OperationResult(journal.permitsSync ? .overloaded : .syncWithoutJournal)
+    }
+    let result = shard.isReplicated ? executeReplicated(operation) : execute(operation)
+    guard !result.status.isError else {
+      guard shard.isReplicated, mustPark(result, operation) else { return result }
+      park(result, operation, target(&self))
+      return nil
+    }
+    parkUntilSynced(result, operation, target(&self))
+    return nil
+  }
+
+  mutating func parkUntilSynced(_ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester) {
+    shard.metrics.count(.parked)
+    let partition = operation.pointee.key.partition
+    let token = operations.postponed.add(
+      target, .concern, operation.pointee.kind, partition, deadline: deadline(of: operation),
+      now: monotonicMilliseconds, result: result)
+    awaitSync(token, of: operation)
+  }
+
+  func mustSync(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Bool {
+    journal.isEnabled && keyspace.maps.requiresSync(operation) && (result.hasRevision || !result.status.isError)
+  }
+
+  mutating func awaitSync(_ token: WaitToken, of operation: UnsafePointer<Operation>) {
+    let partition = operation.pointee.key.partition
+    // With fewer copies than a majority, a failover could still roll the write back.
+    let concern = concern(of: operation)
+    journal.awaitSync(token, replicator.isUnsafe(concern, partition, shard) ? .majority : concern, in: partition, shard)
+  }
+
+  @inline(never)
+  mutating func turnSyncs() {
+    let synced = journal.settleSyncs(keyspace.results, &replicator, &shard) { operations.postponed.find($0) != nil }
+    for (partition, waiter) in synced {
+      let revision = Revision(partition: partition, epoch: waiter.end.epoch, offset: waiter.end.offset)
+      if !shard.stillHas(revision) {
+        concernFailed(waiter.token, .ownerDeposed)
+      } else if !shard.isReplicated
+        || waiter.concern == .majority && shard.store.isCommitted(revision.offset, in: partition)
+      {
+        concernMet(waiter.token)
+      } else if replicator.isDurable(revision, waiter.concern, &shard) {
+        concernMet(waiter.token)
+      } else {
+        notify(waiter.token, revision, waiter.concern)
+      }
+    }
+  }
+}

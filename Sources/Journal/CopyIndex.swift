@@ -1,0 +1,109 @@
+import ServerWire
+import Topology
+import Wire
+
+/// Where each partition's saved copy is in the journal. It follows from the synced entries alone, so the writer and the
+/// next start arrive at the same index.
+struct CopyIndex {
+  /// An unbroken chain of entries that begins with an empty log.
+  struct Image {
+    let id: UInt32
+    let start: JournalPosition
+    /// The sequence numbers of its last entry and of its last marker, and the segment of the former.
+    var sequence: UInt32 = 0
+    var marker: UInt32 = 0
+    var lastSegment: UInt32 = 0
+  }
+
+  /// By partition: the newest image with a marker, and a later one that has none yet.
+  private(set) var copies = [Image?](repeating: nil, count: partitionCount)
+  private(set) var drafts = [Image?](repeating: nil, count: partitionCount)
+  /// The partitions that have a copy, and those whose copy has all that the node synced as a member of the synced set.
+  private(set) var held = PartitionSet()
+  private(set) var current = PartitionSet()
+  /// The payload of the newest manifest, and the time of the newest change.
+  private(set) var manifest: [UInt8] = []
+  private(set) var time: UInt64 = 0
+  private(set) var highestEpoch = Epoch(0)
+
+  /// - Parameter payload: nil if it is damaged.
+  mutating func apply(_ header: EntryHeader, _ payload: UnsafeRawBufferPointer?, at position: JournalPosition) {
+    time = max(time, header.time)
+    highestEpoch = max(highestEpoch, header.end.epoch)
+    switch header.kind {
+    case .records, .results, .history:
+      // The beginning of an unknown image was deleted or damaged. Either way, the known copy is not the newest one.
+      let isChained = payload != nil && extend(header, at: position)
+      if !isChained, header.flags.contains(.marker) { current.remove(header.partition) }
+    case .retire:
+      current.remove(header.partition)
+      drafts[header.partition] = nil
+    case .release:
+      drop(header.partition)
+      drafts[header.partition] = nil
+    case .manifest: if let payload { (manifest, time) = (Array(payload), header.time) }
+    case .inventory: if let payload { restrict(to: payload) }
+    case .syncPoint: break
+    }
+  }
+
+  private mutating func extend(_ header: EntryHeader, at position: JournalPosition) -> Bool {
+    let partition = header.partition
+    let isCopy = copies[partition]?.id == header.image && header.sequence > 0
+    var image = Image(id: header.image, start: position)
+    if header.sequence > 0 {
+      guard let known = isCopy ? copies[partition] : drafts[partition], known.id == header.image,
+        known.sequence == header.sequence - 1
+      else { return false }
+      image = known
+      image.sequence = header.sequence
+    }
+    image.lastSegment = position.segment
+    guard header.flags.contains(.marker) else {
+      if isCopy { copies[partition] = image } else { drafts[partition] = image }
+      return true
+    }
+    image.marker = header.sequence
+    copies[partition] = image
+    if !isCopy { drafts[partition] = nil }
+    held.insert(partition)
+    current.insert(partition)
+    return true
+  }
+
+  private mutating func drop(_ partition: Int) {
+    copies[partition] = nil
+    held.remove(partition)
+    current.remove(partition)
+  }
+
+  /// Entries of unknown partitions are unreadable. A later marker shows that a copy is not affected.
+  mutating func noteGap() { current = PartitionSet() }
+
+  /// The process that wrote the drafts has ended.
+  mutating func dropDrafts() { drafts = [Image?](repeating: nil, count: partitionCount) }
+
+  /// The payload that begins each segment, since the one that retired or released a copy may be deleted first.
+  var inventory: [UInt8] {
+    var writer = BeaconWriter()
+    writer.partitions(held)
+    writer.partitions(current)
+    return writer.bytes
+  }
+
+  private mutating func restrict(to inventory: UnsafeRawBufferPointer) {
+    var reader = BeaconReader(inventory)
+    guard let listed = try? reader.partitions(), let stillCurrent = try? reader.partitions() else { return }
+    for partition in held.elements where !listed.contains(partition) { drop(partition) }
+    current = PartitionSet(current.all(sharedWith: stillCurrent))
+  }
+
+  /// Whether a segment may have a part of some copy or draft.
+  func needs(_ segment: UInt32) -> Bool {
+    for case let draft? in drafts where draft.start.segment <= segment { return true }
+    for case let copy? in copies where copy.start.segment <= segment {
+      if segment <= copy.lastSegment { return true }
+    }
+    return false
+  }
+}

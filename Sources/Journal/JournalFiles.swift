@@ -1,0 +1,224 @@
+import Basics
+import ServerWire
+import Topology
+import Wire
+
+/// The journal's files: scans them at startup, appends and syncs entries, and deletes segments that no copy needs.
+///
+/// Entries stay in memory until they are synced, so that every operation can be retried after a failure.
+final class JournalFiles {
+  private let directory: String
+  private let files: any FileSystem
+  private let bug: StorageBug?
+  private var random: Chance
+  /// The current state, and what the file `journal` has.
+  var list: SegmentList
+  private var storedList: [UInt8] = []
+  private(set) var index = CopyIndex()
+  /// Files that a crash has left behind while they were being deleted.
+  private var leftovers: [JournalSegment] = []
+  private var scanned = 0
+  private var scanner: SegmentReader?
+  private var nextNumber: UInt32
+  /// The segments before this one were written by earlier processes.
+  private let firstOwn: UInt32
+  /// Whether those may have data that the cluster has lost.
+  var keepsInherited = false
+  /// Files that were renamed instead of deleted.
+  var setAside: [String] = []
+  private var openFile: (any RandomAccessFile)?
+
+  init(_ options: JournalWorker.Options, _ files: any FileSystem, names: [String]) {
+    (directory, self.files, bug, random) = (options.directory, files, options.bug, Chance(seed: options.seed))
+    list = files.read("\(directory)/\(SegmentList.name)").flatMap(SegmentList.init) ?? SegmentList(id: options.node)
+    let last = list.segments.last?.number ?? 0
+    for segment in names.compactMap(JournalSegment.init).sorted(by: { $0.number < $1.number }) {
+      if segment.number > last {
+        list.segments.append(segment)
+      } else if !list.segments.contains(where: { $0.name == segment.name }) {
+        leftovers.append(segment)
+      }
+    }
+    if list.segments.last?.isOpen == true { list.isSealed = false }
+    nextNumber = (list.segments.last?.number ?? 0) &+ 1
+    firstOwn = nextNumber
+  }
+
+  private func path(_ segment: JournalSegment) -> String { "\(directory)/\(segment.name)" }
+
+  var bytes: Int { list.segments.reduce(0) { $0 + $1.length } }
+  var freeBytes: Int? { files.freeBytes(in: directory) }
+  var isDamaged: Bool { list.segments.contains(where: \.isDamaged) }
+
+  // MARK: Reading
+
+  func reader(of segment: JournalSegment) -> SegmentReader {
+    let file = try? files.open(file: path(segment), create: false)
+    // After a crash of the process, the tail may be only in the page cache. It must not be loaded and then vanish.
+    if segment.isOpen, segment.number < firstOwn { try? file?.sync() }
+    var segment = segment
+    if segment.number >= firstOwn { segment.isOpen = false }
+    return SegmentReader(segment, file)
+  }
+
+  /// Scans about so many bytes. Returns the result once all segments are done.
+  func scan(bytes budget: Int) -> JournalContents? {
+    var left = budget
+    while scanned < list.segments.count {
+      guard left > 0 else { return nil }
+      let reader = scanner ?? reader(of: list.segments[scanned])
+      scanner = reader
+      switch reader.next() {
+      case .entry(let header, let payload, let position):
+        index.apply(header, payload, at: position)
+        left -= header.length
+      case .gap: index.noteGap()
+      case nil:
+        list.segments[scanned] = reader.segment
+        list.segments[scanned].isOpen = false
+        (scanner, scanned) = (nil, scanned + 1)
+      }
+    }
+    index.dropDrafts()
+    let manifest = try? Manifest(decoding: index.manifest)
+    if let manifest { list.rank = SnapshotRank(generation: manifest.topology.generation, time: index.time) }
+    return JournalContents(
+      manifest: manifest, rank: list.rank, isSealed: list.isSealed,
+      damagedFile: list.segments.first(where: \.isDamaged).map(path))
+  }
+
+  // MARK: Writing
+
+  /// Appends the entries of the buffers, and syncs them. After a failure, none of them counts as written.
+  ///
+  /// - Parameter keepsTimes: false while the newest manifest is that of an earlier cluster, whose rank must not grow.
+  func commit(_ buffers: inout [[UInt8]], keepsTimes: Bool) throws(StorageError) {
+    let file = if let openFile { openFile } else { try openSegment() }
+    try commit(&buffers, to: file, keepsTimes: keepsTimes)
+  }
+
+  private func commit(_ buffers: inout [[UInt8]], to file: any RandomAccessFile, keepsTimes: Bool) throws(StorageError)
+  {
+    let segment = list.segments.last!
+    var end = segment.length
+    do {
+      for position in buffers.indices where !buffers[position].isEmpty {
+        Self.seal(&buffers[position], at: end, of: segment, keepsTimes: keepsTimes)
+        try file.write(buffers[position], at: end)
+        end += buffers[position].count
+      }
+      if bug.is(.retriesFailedSync) { try? file.sync() }
+      if !bug.is(.skipsJournalSync) { try file.sync() }
+    } catch {
+      // The kernel may have dropped the pages, and would report success for the next sync.
+      closeSegment()
+      try? file.truncate(to: segment.length)
+      throw error
+    }
+    var position = JournalPosition(segment: segment.number, offset: segment.length)
+    for buffer in buffers {
+      buffer.withUnsafeBytes { bytes in
+        var start = 0
+        while start < bytes.count {
+          let header = EntryHeader(bytes, at: start)
+          index.apply(header, header.payload(in: bytes, at: start), at: position)
+          start += header.length
+          position.offset += header.length
+        }
+      }
+    }
+    list.segments[list.segments.count - 1].length = end
+  }
+
+  private static func seal(_ buffer: inout [UInt8], at offset: Int, of segment: JournalSegment, keepsTimes: Bool) {
+    buffer.withUnsafeMutableBytes { bytes in
+      var start = 0
+      while start < bytes.count {
+        var header = EntryHeader(UnsafeRawBufferPointer(bytes), at: start)
+        header.synced = UInt32(segment.length)
+        if !keepsTimes { header.time = 0 }
+        header.seal(
+          header.payload(in: UnsafeRawBufferPointer(bytes), at: start), seed: segment.seed(at: offset + start))
+        bytes.storeBytes(of: header, toByteOffset: start, as: EntryHeader.self)
+        start += header.length
+      }
+    }
+  }
+
+  /// A manifest is written twice, since a lone node could load nothing without it.
+  static func manifestEntries(_ payload: [UInt8], time: UInt64) -> [UInt8] {
+    var (bytes, header) = ([UInt8](), EntryHeader(.manifest))
+    header.time = time
+    for _ in 0..<2 where !payload.isEmpty { header.append(payload, to: &bytes) }
+    return bytes
+  }
+
+  /// The size of the last segment's first entries, while it has no others.
+  private var preambleLength: Int?
+
+  private func openSegment() throws(StorageError) -> any RandomAccessFile {
+    let segment = JournalSegment(number: nextNumber, salt: random.next())
+    let file = try files.open(file: path(segment), create: true)
+    nextNumber += 1
+    // Otherwise each attempt on a failing disk would leave a file behind.
+    let unused = list.segments.last?.length == preambleLength ? list.segments.last : nil
+    list.segments.append(segment)
+    var preamble = [Self.manifestEntries(index.manifest, time: index.time)]
+    EntryHeader(.inventory).append(index.inventory, to: &preamble[0])
+    do { try commit(&preamble, to: file, keepsTimes: true) } catch {
+      files.remove(path(list.segments.removeLast()))
+      throw error
+    }
+    preambleLength = preamble[0].count
+    if let unused {
+      list.segments.removeAll { $0 == unused }
+      leftovers.append(unused)
+    }
+    (list.isSealed, list.rank.time) = (false, index.time)
+    do { try storeList() } catch {
+      closeSegment()
+      throw error
+    }
+    openFile = file
+    return file
+  }
+
+  /// The size of the segment that is appended to.
+  var openLength: Int { openFile == nil ? 0 : list.segments.last!.length }
+
+  /// Makes the next entry begin a new segment.
+  func closeSegment() {
+    openFile.take()?.evictFromCache()
+    if !list.segments.isEmpty { list.segments[list.segments.count - 1].isOpen = false }
+  }
+
+  /// Writes the file `journal` if it has changed, and then deletes the files that it no longer lists.
+  func storeList() throws(StorageError) {
+    let bytes = list.bytes
+    if bytes != storedList { try files.replace("\(directory)/\(SegmentList.name)", with: bytes) }
+    storedList = bytes
+    for segment in exchange(&leftovers, with: []) { files.remove(path(segment)) }
+  }
+
+  // MARK: Deleting
+
+  /// Deletes the segments that no copy needs. The last one has the manifest.
+  func collect() throws(StorageError) {
+    for segment in list.segments.dropLast() where !index.needs(segment.number) {
+      remove(segment, suffix: keepsInherited && segment.number < firstOwn ? ".before-loss" : nil)
+    }
+    try storeList()
+  }
+
+  /// Starts with an empty journal. With a suffix, the old segments are renamed instead of deleted.
+  func clear(suffix: String?) {
+    for segment in list.segments { remove(segment, suffix: suffix) }
+    (index, list.rank, list.isSealed) = (CopyIndex(), .none, false)
+  }
+
+  private func remove(_ segment: JournalSegment, suffix: String?) {
+    list.segments.removeAll { $0 == segment }
+    guard let suffix = suffix ?? (segment.isDamaged ? ".damaged" : nil) else { return leftovers.append(segment) }
+    if (try? files.rename(path(segment), to: path(segment) + suffix)) != nil { setAside.append(path(segment) + suffix) }
+  }
+}

@@ -1,0 +1,191 @@
+import Topology
+import Wire
+
+/// Gives the shards, the node and the `JournalWorker` exclusive access to their shared state.
+package protocol JournalChannel: AnyObject, Sendable {
+  /// Runs `body`, which must not block, and then wakes those that `JournalQueue.takeWakeUps` names.
+  func update(_ body: (inout JournalQueue) -> Void)
+}
+
+/// The state that a node's shards, its `Node` and its `JournalWorker` share. Times are monotonic nanoseconds.
+package struct JournalQueue: Sendable {
+  /// Entries of one shard, whose checksums the worker computes.
+  package struct Batch: Sendable {
+    /// Whole entries.
+    package var bytes: [UInt8] = []
+    /// Changes of `CheckpointPolicy.sizes`.
+    package var sizes: [(partition: Int, bytes: Int?)] = []
+
+    package init() {}
+  }
+
+  /// A request to replace an image.
+  package struct Rewrite: Sendable {
+    /// The partition, and the image that it has now.
+    package let partition: Int
+    package let image: UInt32
+  }
+
+  /// The part that concerns one shard.
+  package struct Lane: Sendable {
+    /// How many batches the shard has submitted, and how many of them are synced.
+    package internal(set) var submitted: UInt64 = 0
+    package internal(set) var synced: UInt64 = 0
+    /// Whether the next sync wakes the shard.
+    package var isWaiting = false
+    /// Since when the shard has had changes that it could not submit.
+    package var behindSince: UInt64?
+    /// Whether it has submitted everything, and accepts no more writes.
+    package var isQuiescent = false
+    /// The batch with which it has submitted all that it had at the version `barrier`.
+    package var barrierBatch: UInt64?
+    package var rewrites: [Rewrite] = []
+    /// Entries to load. An empty buffer ends them.
+    package var inbox: [[UInt8]] = []
+    /// The copies that it has loaded; nil until it has finished.
+    package var loaded: PartitionSet?
+    package var ranOutOfMemory = false
+  }
+
+  /// What the node tells the worker.
+  package enum Command: Sendable {
+    /// Starts with an empty journal. With a suffix, the old files are renamed instead of deleted.
+    case clear(suffix: String?)
+    /// The files of earlier processes may have data that the cluster has lost, and must not be deleted.
+    case keepInherited
+    case setID(NodeID)
+    case load(PartitionSet)
+    /// The process is about to end.
+    case close
+  }
+
+  /// What the worker reports.
+  package struct Status: Sendable {
+    /// Changes with each of its steps.
+    package internal(set) var steps: UInt64 = 0
+    /// Whether it has work, so that `steps` should change.
+    package internal(set) var isBusy = true
+    package internal(set) var failure: String?
+    /// Whether a manifest of this process is synced. Until then, the next start would not use what is written.
+    package internal(set) var hasManifest = false
+    package internal(set) var isSealed = false
+    package internal(set) var isClosed = false
+    package internal(set) var isCheckpointing = false
+    /// See `CopyIndex`.
+    package internal(set) var held = PartitionSet()
+    package internal(set) var current = PartitionSet()
+    package internal(set) var highestEpoch = Epoch(0)
+    /// The sizes of the journal and of the data in it, and the space that it may still grow into.
+    package internal(set) var bytes = 0
+    package internal(set) var liveBytes = 0
+    package internal(set) var reservedBytes = 0
+    package internal(set) var freeBytes = Int.max
+    package internal(set) var loadedPercent = 0
+
+    package init() {}
+  }
+
+  /// Shards submit nothing while so many bytes are not synced. Their changes then wait in the store.
+  package static var capacity: Int { 16 << 20 }
+  /// The usual size of a buffer.
+  package static var bufferSize: Int { 192 << 10 }
+
+  /// By shard.
+  package var lanes: [Lane]
+  package internal(set) var status = Status()
+  /// The result of the scan, and the files that were set aside, until the node takes them.
+  package var contents: JournalContents?
+  package var setAside: [String] = []
+  /// Whether shards may submit.
+  package private(set) var isOpen = false
+  /// A version of the topology; see `isBarrierSynced`.
+  package private(set) var barrier: UInt64?
+  /// The version of the topology that shards must have before they load.
+  package private(set) var loadVersion: UInt64 = 0
+  package internal(set) var unsyncedBytes = 0
+  var batches: [Batch] = []
+  var commands: [Command] = []
+  var manifest: (manifest: Manifest, time: UInt64)?
+  var spareBuffers: [[UInt8]] = []
+  /// When the oldest of `batches` was submitted, and the oldest one that the worker is writing.
+  var queuedSince: UInt64?
+  var writingSince: UInt64?
+  var isUrgent = false
+  private var wakesWorker = false
+  private var shardsToWake: [Int] = []
+
+  package init(shards: Int) { lanes = Array(repeating: Lane(), count: shards) }
+
+  /// Who has to be woken after an update.
+  package mutating func takeWakeUps() -> (worker: Bool, shards: [Int]) {
+    (exchange(&wakesWorker, with: false), exchange(&shardsToWake, with: []))
+  }
+
+  /// Has the worker take a step.
+  package mutating func wakeWorker() { wakesWorker = true }
+  mutating func wake(shard: Int) { shardsToWake.append(shard) }
+
+  /// The shard that has a partition.
+  static func shard(of partition: Int, count: Int) -> Int { ((partition + 1) * count - 1) / partitionCount }
+
+  // MARK: For shards
+
+  /// Queues the entries of a batch, and leaves it empty.
+  package mutating func submit(_ batch: inout Batch, shard: Int, now: UInt64) {
+    lanes[shard].submitted += 1
+    unsyncedBytes += batch.bytes.count
+    // Small batches share a buffer, so that the queue's memory and the number of writes follow from its bytes.
+    if let last = batches.indices.last, batches[last].bytes.count + batch.bytes.count <= batches[last].bytes.capacity {
+      batches[last].bytes += batch.bytes
+      batches[last].sizes += batch.sizes
+      batch.bytes.removeAll(keepingCapacity: true)
+      batch.sizes.removeAll(keepingCapacity: true)
+    } else {
+      batches.append(exchange(&batch, with: Batch()))
+      batch.bytes = spareBuffers.popLast() ?? []
+    }
+    if queuedSince == nil { (queuedSince, wakesWorker) = (now, true) }
+    if unsyncedBytes >= Self.capacity / 4 { expedite() }
+  }
+
+  /// Has what was submitted synced without delay.
+  package mutating func expedite() { if !isUrgent, !batches.isEmpty { (isUrgent, wakesWorker) = (true, true) } }
+
+  // MARK: For the node
+
+  /// Lets the shards begin.
+  package mutating func open() { (isOpen, shardsToWake) = (true, Array(lanes.indices)) }
+
+  /// Queues a command.
+  package mutating func send(_ command: Command) {
+    commands.append(command)
+    wakesWorker = true
+  }
+
+  /// Loads saved copies into the shards, once these have a version of the topology.
+  package mutating func load(_ partitions: PartitionSet, version: UInt64) {
+    for shard in lanes.indices { lanes[shard].loaded = nil }
+    loadVersion = version
+    send(.load(partitions))
+  }
+
+  /// Has a manifest written with the next entries, in place of any that still waits.
+  package mutating func record(_ new: Manifest, time: UInt64, now: UInt64) {
+    (manifest, queuedSince, wakesWorker) = ((new, time), queuedSince ?? now, true)
+    if !status.hasManifest || new.topology.isClosing { isUrgent = true }
+  }
+
+  /// Sets the `barrier`.
+  package mutating func setBarrier(_ version: UInt64) { (barrier, shardsToWake) = (version, Array(lanes.indices)) }
+
+  /// Whether the disk has everything that the shards had at the version `barrier`.
+  package var isBarrierSynced: Bool { lanes.allSatisfy { $0.synced >= $0.barrierBatch ?? .max } }
+
+  /// Whether anything waits for the worker.
+  package var hasWork: Bool { queuedSince != nil || !commands.isEmpty }
+
+  /// Since when the oldest change that is known to be unsynced has been waiting.
+  package var unsyncedSince: UInt64? {
+    (lanes.map(\.behindSince) + [queuedSince, writingSince]).compactMap { $0 }.min()
+  }
+}

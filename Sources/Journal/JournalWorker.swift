@@ -1,0 +1,235 @@
+import ServerWire
+import Topology
+import Wire
+
+/// Does all file operations of the journal. They may block, so the server runs it on a thread of its own.
+///
+/// Whatever the shards submit during one sync is written with the next one (group commit).
+package final class JournalWorker {
+  /// What the worker is started with.
+  package struct Options: Sendable {
+    let directory: String
+    let node: NodeID
+    let seed: UInt64
+    /// See `CheckpointPolicy`.
+    package var slack = 8 << 20
+    package var bug: StorageBug?
+
+    /// - Parameter seed: a random number that no client can guess.
+    package init(directory: String, node: NodeID, seed: UInt64) {
+      (self.directory, self.node, self.seed) = (directory, node, seed)
+    }
+  }
+
+  /// What is written with one sync.
+  private struct Commit {
+    var buffers: [[UInt8]] = []
+    /// By shard, the number of its last batch.
+    var batches: [UInt64] = []
+    var submittedBytes = 0
+    var manifest: Manifest?
+  }
+
+  /// See `Member.journal`.
+  package let id: NodeID
+  /// The generation of the cluster that wrote the journal, as far as that is known before the scan.
+  package let generation: UInt32
+  private let files: JournalFiles
+  private let channel: any JournalChannel
+  private var status = JournalQueue.Status()
+  private var policy: CheckpointPolicy
+  private var isScanned = false
+  private var loader: CopyLoader?
+  private var pending: Commit?
+  private var isClusterClosing = false
+  private var isProcessEnding = false
+  private var (retryAt, nextReview): (UInt64, UInt64) = (0, 0)
+  /// When an entry is due that proves the last sync.
+  private var syncPointAt = UInt64.max
+
+  /// Nanoseconds for which entries wait for others, and between two attempts after a failure.
+  private static var syncDelay: UInt64 { 200_000_000 }
+  private static var retryDelay: UInt64 { 250_000_000 }
+
+  /// - Parameter names: the files in the directory, which must be locked.
+  package init(_ options: Options, files system: any FileSystem, names: [String], channel: any JournalChannel) {
+    files = JournalFiles(options, system, names: names)
+    (id, self.channel, policy) = (files.list.id, channel, CheckpointPolicy(slack: options.slack))
+    generation = max(files.list.rank.generation, files.list.segments.isEmpty ? 0 : 1)
+  }
+
+  /// Does a bounded amount of work. Returns when the next step is due unless the worker is woken earlier.
+  package func step(now: UInt64) -> UInt64 {
+    let next = isScanned ? min(write(now), load()) : scan()
+    status.steps += 1
+    status.isBusy = next <= now
+    (status.held, status.current) = (files.index.held, files.index.current)
+    status.highestEpoch = files.index.highestEpoch
+    (status.bytes, status.isSealed) = (files.bytes, status.hasManifest && files.list.isSealed && status.failure == nil)
+    channel.update { queue in
+      queue.status = status
+      queue.setAside += exchange(&files.setAside, with: [])
+    }
+    return next
+  }
+
+  private func scan() -> UInt64 {
+    guard let contents = files.scan(bytes: 4 << 20) else { return 0 }
+    isScanned = true
+    channel.update { queue in
+      (queue.contents, queue.status.held) = (contents, files.index.held)
+    }
+    return 0
+  }
+
+  private func handle(_ command: JournalQueue.Command) {
+    switch command {
+    case .clear(let suffix): files.clear(suffix: suffix)
+    case .keepInherited: files.keepsInherited = true
+    case .setID(let id): files.list.id = id
+    case .load(let partitions): loader = CopyLoader(partitions, files)
+    case .close: (isProcessEnding, loader, retryAt) = (true, nil, 0)
+    }
+  }
+
+  // MARK: Writing
+
+  private func write(_ now: UInt64) -> UInt64 {
+    var commands: [JournalQueue.Command] = []
+    var (due, isQuiescent) = (UInt64.max, false)
+    channel.update { queue in
+      queue.status.isBusy = true
+      commands = exchange(&queue.commands, with: [])
+      due = queue.isUrgent ? 0 : queue.queuedSince.map { $0 + Self.syncDelay } ?? .max
+      isQuiescent = queue.lanes.allSatisfy(\.isQuiescent)
+    }
+    commands.forEach(handle)
+    guard now >= retryAt else { return retryAt }
+    if pending == nil, now >= due || due != .max && (isProcessEnding || isQuiescent) { pending = takeCommit() }
+    do {
+      if pending != nil {
+        try commit(now)
+        status.failure = nil
+        return 0
+      }
+      try settle(seals: isQuiescent && (isClusterClosing || isProcessEnding), isIdle: due == .max, now)
+      (status.failure, status.isClosed) = (nil, isProcessEnding)
+      return due == .max ? syncPointAt : due
+    } catch {
+      (status.failure, status.isClosed, retryAt) = (error.description, isProcessEnding, now + Self.retryDelay)
+      measureSpace()
+      return retryAt
+    }
+  }
+
+  private func takeCommit() -> Commit {
+    var commit = Commit()
+    var batches: [JournalQueue.Batch] = []
+    var manifest: (manifest: Manifest, time: UInt64)?
+    channel.update { queue in
+      (batches, manifest) = (exchange(&queue.batches, with: []), queue.manifest.take())
+      (commit.batches, commit.submittedBytes) = (queue.lanes.map(\.submitted), queue.unsyncedBytes)
+      (queue.writingSince, queue.isUrgent) = (queue.queuedSince.take(), false)
+    }
+    if let (manifest, time) = manifest {
+      commit.manifest = manifest
+      commit.buffers = [JournalFiles.manifestEntries(manifest.bytes, time: time)]
+    }
+    for batch in batches {
+      commit.buffers.append(batch.bytes)
+      for (partition, bytes) in batch.sizes { policy.sizes[partition] = bytes }
+    }
+    return commit
+  }
+
+  private func commit(_ now: UInt64) throws(StorageError) {
+    let hasManifest = status.hasManifest || pending!.manifest != nil
+    try files.commit(&pending!.buffers, keepsTimes: hasManifest)
+    var commit = pending.take()!
+    (status.hasManifest, syncPointAt) = (hasManifest, now + Self.syncDelay)
+    if let topology = commit.manifest?.topology {
+      isClusterClosing = topology.isClosing
+      if files.list.rank.generation != topology.generation {
+        (files.list.rank, nextReview) = (SnapshotRank(generation: topology.generation, time: files.index.time), 0)
+      }
+    }
+    channel.update { queue in
+      (queue.writingSince, queue.status.hasManifest) = (nil, hasManifest)
+      queue.unsyncedBytes -= commit.submittedBytes
+      for (shard, batch) in commit.batches.enumerated() {
+        queue.lanes[shard].synced = batch
+        if exchange(&queue.lanes[shard].isWaiting, with: false) { queue.wake(shard: shard) }
+      }
+      while queue.spareBuffers.count < 32, var buffer = commit.buffers.popLast() {
+        guard buffer.capacity < 2 * JournalQueue.bufferSize else { continue }
+        buffer.removeAll(keepingCapacity: true)
+        queue.spareBuffers.append(buffer)
+      }
+    }
+    if now >= nextReview || commit.submittedBytes > 1 << 20 { try review(now) }
+  }
+
+  /// Rotates and deletes segments, and starts a checkpoint when one is due.
+  private func review(_ now: UInt64) throws(StorageError) {
+    nextReview = now + Self.syncDelay / 2
+    // The loader may still need segments whose copies were replaced meanwhile.
+    if loader == nil { try files.collect() }
+    let begins = policy.review(files.index, files.list.segments)
+    if begins || files.openLength >= policy.segmentSize { files.closeSegment() }
+    status.isCheckpointing = !policy.pending.isEmpty
+    measureSpace()
+    guard begins else { return }
+    channel.update { queue in
+      for rewrite in policy.pending {
+        queue.lanes[JournalQueue.shard(of: rewrite.partition, count: queue.lanes.count)].rewrites.append(rewrite)
+      }
+      for shard in queue.lanes.indices { queue.wake(shard: shard) }
+    }
+  }
+
+  private func measureSpace() {
+    (status.liveBytes, status.freeBytes) = (policy.liveBytes, files.freeBytes ?? .max)
+    status.reservedBytes = max(policy.segmentSize, policy.peakBytes - files.bytes)
+  }
+
+  /// With nothing to write: records whether the journal is complete, and proves the last sync.
+  private func settle(seals: Bool, isIdle: Bool, _ now: UInt64) throws(StorageError) {
+    if status.hasManifest, seals != files.list.isSealed || status.failure != nil {
+      if seals { files.closeSegment() }
+      files.list.isSealed = seals
+      try files.storeList()
+    }
+    guard isIdle, now >= syncPointAt else { return }
+    syncPointAt = .max
+    if files.openLength > 0 {
+      var buffers: [[UInt8]] = [[]]
+      EntryHeader(.syncPoint).append(to: &buffers[0])
+      try files.commit(&buffers, keepsTimes: false)
+    }
+    try review(now)
+  }
+
+  // MARK: Loading
+
+  private func load() -> UInt64 {
+    guard loader != nil else { return .max }
+    var buffers: [[UInt8]] = []
+    channel.update { queue in
+      let waiting = queue.lanes.reduce(0) { $0 + $1.inbox.reduce(0) { $0 + $1.count } }
+      if waiting < JournalQueue.capacity / 4 { buffers = Array(repeating: [], count: queue.lanes.count) }
+    }
+    // A shard wakes the worker when it takes a buffer.
+    guard !buffers.isEmpty else { return .max }
+    loader!.read(bytes: 512 << 10, from: files, into: &buffers)
+    status.loadedPercent = loader!.percent
+    if loader!.isFinished { loader = nil }
+    channel.update { queue in
+      for shard in buffers.indices {
+        if !buffers[shard].isEmpty { queue.lanes[shard].inbox.append(exchange(&buffers[shard], with: [])) }
+        if loader == nil { queue.lanes[shard].inbox.append([]) }
+        queue.wake(shard: shard)
+      }
+    }
+    return 0
+  }
+}

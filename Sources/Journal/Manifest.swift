@@ -1,0 +1,42 @@
+import ServerWire
+import Topology
+import Wire
+
+/// What a journal records about the cluster that wrote it.
+package struct Manifest: Sendable {
+  /// It has the map settings, the lineage, the epochs, and who held each partition.
+  package var topology: Topology
+  package var clusterName: String
+  /// Milliseconds by which the machine's clock was ahead of the cluster's time.
+  package var clockError: Int64
+
+  package init(_ topology: Topology, clusterName: String, clockError: Int64) {
+    (self.topology, self.clusterName, self.clockError) = (topology, clusterName, clockError)
+  }
+
+  init(decoding bytes: [UInt8]) throws(BeaconError) {
+    self = try decode(bytes) { (reader) throws(BeaconError) in
+      let (name, error) = (String(decoding: try reader.block(), as: UTF8.self), Int64(bitPattern: try reader.u64()))
+      return Manifest(try Topology(decoding: reader.rest()), clusterName: name, clockError: error)
+    }
+  }
+
+  var bytes: [UInt8] {
+    var writer = BeaconWriter()
+    writer.block(clusterName.utf8)
+    writer.u64(UInt64(bitPattern: clockError))
+    return writer.bytes + topology.encoded()
+  }
+}
+
+/// What a journal contained when its node started.
+package struct JournalContents: Sendable {
+  /// Nil if the journal is new, or if no manifest is intact.
+  package var manifest: Manifest?
+  /// The generation of its cluster, and the time of its newest change.
+  package var rank = SnapshotRank.none
+  /// Whether its node stopped in an orderly way, after it had saved everything.
+  package var isSealed = false
+  /// The first file that is damaged or missing.
+  package var damagedFile: String?
+}

@@ -1,0 +1,34 @@
+/// Bugs that the simulator must find. They have no effect in a release build.
+package enum StorageBug: CaseIterable, Sendable {
+  /// A snapshot gets its name before it is synced.
+  case skipsSync
+  /// Rotation deletes snapshots from before a loss of partitions.
+  case rotatesAfterLoss
+  /// The highest rank wins, whatever data it descends from.
+  case ignoresLineage
+  /// A snapshot counts as a descendant of all snapshots of the runs that it comes from.
+  case ignoresForks
+  /// Other nodes do not wait while a snapshot is verified.
+  case hidesUnverifiedSnapshot
+  /// A restore does not finish until the restoring node's disk is writable.
+  case waitsForFullDisk
+  /// A disk that does not respond is waited for.
+  case waitsForHungDisk
+  /// The journal is written, but not synced.
+  case skipsJournalSync
+  /// After a failed sync, the journal syncs the same file again.
+  case retriesFailedSync
+  /// A synced write is confirmed once a single disk has it.
+  case syncsOneCopy
+}
+
+extension StorageBug? {
+  /// Whether this bug is planted.
+  package func `is`(_ bug: StorageBug) -> Bool {
+    #if DEBUG
+      self == bug
+    #else
+      false
+    #endif
+  }
+}

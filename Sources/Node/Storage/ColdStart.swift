@@ -1,0 +1,70 @@
+import Topology
+import Wire
+
+/// Decides whether the journals that a new cluster has loaded suffice to continue the previous one.
+struct ColdStart {
+  private(set) var resolution = Recovery.Resolution()
+  /// Why only an operator can let the cluster continue; nil if it may do so by itself.
+  private(set) var obstacle: String?
+  /// Whether every member of the previous cluster is accounted for.
+  private(set) var hasEverybody = true
+
+  /// - Parameter previous: the topology of the newest manifest.
+  init(previous: Topology, _ topology: Topology, offers: [Recovery.Offer]) {
+    let holders = Self.holders(previous, topology, offers)
+    var (unsettled, unsaved) = (0, 0)
+    for (partition, entry) in previous.partitions.enumerated() {
+      let tally = RecoveryTally(partition, entry, holders)
+      tally.add(to: &resolution)
+      if !tally.isSettled { unsettled += 1 }
+      guard tally.witnesses == 0 else { continue }
+      hasEverybody = false
+      if tally.lost > 0 || !offers.contains(where: { $0.loaded.contains(partition) }) { unsaved += 1 }
+    }
+    let absent = holders.indices.filter { holders[$0] == .absent && previous.holdsPartitions(MemberSlot($0)) }
+      .map { previous.members[$0]! }
+    if !absent.isEmpty { hasEverybody = false }
+    // The manifest may predate a move, so the absent nodes must not be a majority of any set of copies.
+    let zones = Set(previous.members.compactMap { $0?.zone })
+    let isMinority = absent.count <= Int(previous.copies) / 2 || zones.count > 2 && Set(absent.map(\.zone)).count == 1
+    guard unsettled + unsaved > 0 || !isMinority else { return }
+    func nodes(_ condition: Recovery.Offer.Condition) -> String? {
+      Self.names(offers.filter { $0.condition == condition }.compactMap { topology.member($0.node) })
+    }
+    let cause =
+      nodes(.outOfMemory).map { "The journal does not fit into the memory of \($0): restart with a larger --memory" }
+      ?? Self.names(absent).map { "Newer data may be on \($0): start each with its --data-dir" }
+      ?? nodes(.damaged).map {
+        "The journal of \($0) is damaged in \(unsaved) partitions: start nodes with other copies"
+      }
+      ?? "No running node has a copy of \(unsaved) partitions: start the nodes that had them"
+    obstacle = cause + ", or run kvd recover to continue with the data that is available."
+  }
+
+  /// At most 80 bytes; nil without members.
+  private static func names(_ members: [Member]) -> String? {
+    var text = members.map(\.label).joined(separator: ", ")
+    guard text.utf8.count > 80 else { return members.isEmpty ? nil : text }
+    while text.utf8.count > 77 { text.removeLast() }
+    return text + "..."
+  }
+
+  private static func holders(_ previous: Topology, _ topology: Topology, _ offers: [Recovery.Offer])
+    -> [RecoveryTally.Holder]
+  {
+    // A node that returns without a journal stands for one of its name or address, whose disk was replaced.
+    var blank = offers.filter { $0.rank == .none && $0.condition != .unresponsive }.map { topology.member($0.node)! }
+    return previous.members.map { member in
+      guard let member, member.journal != .none else { return .lost }
+      if var offer = topology.offer(for: member, among: offers) {
+        if offer.rank.generation < previous.generation { offer.current = PartitionSet() }
+        return .offered(offer)
+      }
+      guard let index = blank.firstIndex(where: { $0.name == member.name || $0.peer == member.peer }) else {
+        return .absent
+      }
+      blank.remove(at: index)
+      return .lost
+    }
+  }
+}

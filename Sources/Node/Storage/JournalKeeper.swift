@@ -1,0 +1,151 @@
+import Basics
+import ControlPlane
+import Journal
+import ServerWire
+import Topology
+import Wire
+
+/// Keeps a node's journal in line with its cluster: decides what becomes of the files that it started with, lets the
+/// shards write, records the manifest, and watches the disk.
+struct JournalKeeper {
+  let channel: any JournalChannel
+  /// Nil until the files are scanned.
+  private(set) var contents: JournalContents?
+  /// As of the last `poll`.
+  private(set) var status = JournalQueue.Status()
+  private(set) var health = JournalHealth()
+  private(set) var isHung = false
+  /// See `MemberStorage.isJournaled`.
+  private(set) var hasCaughtUp = false
+  /// Whether the cluster's data descends from `contents`; nil until the node is in a cluster with data.
+  private(set) var isAncestor: Bool?
+  /// Whether the shards may write, and whether the copies of `contents` are still in the journal.
+  private(set) var isOpen = false
+  private(set) var hasInherited = false
+  private var hasBarrier = false
+  private var keepsInherited = false
+  private var recordedVersion: UInt64?
+  private var (progressAt, polledAt): (UInt64, UInt64)
+  private let timeout: UInt64
+
+  init(_ channel: any JournalChannel, timeout: UInt64, now: UInt64) {
+    (self.channel, self.timeout, progressAt, polledAt) = (channel, timeout, now, now)
+  }
+
+  /// Whether the node's data would survive if the process ended in an orderly way now.
+  var isSaving: Bool { status.hasManifest && health.failure == nil }
+
+  /// Reads the worker's status.
+  mutating func poll(_ output: inout NodeOutput, now: UInt64) {
+    var (latest, isSynced, setAside): (JournalQueue.Status, Bool, [String]) = (status, false, [])
+    var (scanned, since): (JournalContents?, UInt64?) = (nil, nil)
+    var hasCommands = false
+    channel.update { queue in
+      (latest, isSynced, since) = (queue.status, queue.isBarrierSynced, queue.unsyncedSince)
+      (scanned, setAside, hasCommands) = (queue.contents.take(), exchange(&queue.setAside, with: []), queue.hasWork)
+    }
+    // A pause of the whole process says nothing about the disk.
+    let wasPaused = now - exchange(&polledAt, with: now) > 1_000_000_000
+    if latest.steps != status.steps || !(latest.isBusy || hasCommands) || wasPaused { progressAt = now }
+    (status, hasCaughtUp, isHung, contents) = (latest, isSynced, now >= progressAt + timeout, scanned ?? contents)
+    let failure = isHung ? "the disk does not respond" : status.failure
+    if let failure, health.failure == nil {
+      output.log(.error, "the journal cannot be written", type: "JOURNAL", [("reason", failure)])
+    } else if failure == nil, health.failure != nil {
+      output.log(.notice, "the journal is being written again", type: "JOURNAL")
+    }
+    (health.failure, health.bytes, health.isCheckpointing) = (failure, status.bytes, status.isCheckpointing)
+    health.lag = (now - min(now, since ?? now)) / 1_000_000
+    if let file = scanned?.damagedFile {
+      output.log(.error, "a file of the journal is damaged or missing", type: "JOURNAL", [("file", file)])
+    }
+    for file in setAside {
+      output.log(
+        .error, "this file may have data that the cluster lacks, and is set aside", type: "JOURNAL", [("file", file)])
+    }
+  }
+
+  mutating func step(_ topology: Topology, _ context: inout StorageContext) {
+    guard let contents, topology.isWritten, topology.permits(.journals) else { return }
+    if !isOpen { open(contents, topology) }
+    guard isOpen else { return }
+    if hasInherited, !keepsInherited, topology.hasLostData(since: contents) {
+      keepsInherited = true
+      channel.update { $0.send(.keepInherited) }
+    }
+    // The old manifest stays until the recovery has made use of it.
+    let hasOffered = topology.recovery.offers.contains { [context] in $0.node == context.node }
+    guard !topology.isRestoring, recordedVersion != nil || topology.recovery.partitions.isEmpty || hasOffered else {
+      return
+    }
+    if !exchange(&hasBarrier, with: true) { channel.update { $0.setBarrier(topology.version) } }
+    guard recordedVersion != topology.version, recordedVersion != nil || topology.isJournaled else { return }
+    recordedVersion = topology.version
+    let view = context.view
+    let manifest = Manifest(topology, clusterName: view.identity.clusterName, clockError: view.clockError * 1000)
+    channel.update { $0.record(manifest, time: context.time, now: context.now) }
+  }
+
+  private mutating func open(_ contents: JournalContents, _ topology: Topology) {
+    var suffix = contents.unreadableRank != nil ? ".damaged" : nil
+    if let previous = contents.manifest?.topology {
+      // Within one cluster, a journal that is ahead of the survivors is what a recovery is looking for.
+      let time = previous.cluster == topology.cluster ? 0 : contents.rank.time
+      let rank = SnapshotRank(generation: contents.rank.generation, time: time)
+      let isAncestor = topology.history.contains(rank, run: previous.history.runs[0].id) == true
+      (self.isAncestor, hasInherited) = (isAncestor, isAncestor && rank.generation >= topology.journalBase)
+      // Otherwise a snapshot replaces it, once that is restored.
+      guard hasInherited || !isAncestor || !topology.isRestoring else { return }
+      suffix = !isAncestor ? ".ignored" : topology.hasLostData(since: contents) ? ".before-loss" : nil
+    }
+    isOpen = true
+    channel.update { [hasInherited] queue in
+      if !hasInherited { queue.send(.clear(suffix: suffix)) }
+      queue.open()
+    }
+  }
+}
+
+extension Topology {
+  /// Whether a journal may have data that the cluster has lost since.
+  fileprivate func hasLostData(since contents: JournalContents) -> Bool {
+    if let previous = contents.manifest?.topology, previous.cluster == cluster {
+      return lossCount != previous.lossCount || remnantCount != previous.remnantCount
+    }
+    return lossCount > 0 || remnantCount > 0 || history.lastLoss > contents.rank
+      || !isRestoring && restoration?.isComplete == false
+  }
+}
+
+extension JournalContents {
+  /// If no manifest is intact: the rank that other data must have for a start without the operator. It allows for the
+  /// few seconds by which the journals of one cluster differ.
+  var unreadableRank: SnapshotRank? {
+    guard manifest == nil, rank > .none || damagedFile != nil else { return nil }
+    return SnapshotRank(generation: max(rank.generation, 1), time: rank.time - min(rank.time, 3000))
+  }
+}
+
+extension DiskInventory {
+  /// What the node announces if it starts from its journal; nil if its newest snapshot has better data.
+  func offer(_ contents: JournalContents, clusterName: String) -> SavedState? {
+    guard let manifest = contents.manifest else { return nil }
+    let (topology, rank) = (manifest.topology, contents.rank)
+    let isPartial = topology.hasVolatileMembers && (newestSnapshot > rank || !topology.isJournaled)
+    let isSameRun = newestSnapshot.generation == rank.generation
+    guard newestSnapshot.generation <= rank.generation, !(isPartial && isSameRun) else { return nil }
+    var offer = SavedState()
+    (offer.directory, offer.isJournal, offer.history) = (saved.directory, true, topology.history)
+    offer.file = isSameRun && newestSnapshot.isFinal ? newestSnapshot : rank
+    offer.known = saved.known.generation > rank.generation ? saved.known : rank
+    offer.isForeign = manifest.clusterName != clusterName
+    // The cluster cannot have continued without a majority of the members that were staying.
+    let members = topology.members.compactMap { $0 }.filter { $0.storage.directory != 0 }
+    let isStopping = !members.contains { $0.state == .active }
+    for member in members where isStopping || member.state != .leaving {
+      guard !offer.keepers.contains(where: { $0.directory == member.storage.directory }) else { continue }
+      offer.keepers.append(SavedState.Keeper(directory: member.storage.directory, name: member.name))
+    }
+    return offer
+  }
+}

@@ -1,0 +1,105 @@
+import ServerWire
+import Wire
+
+//   set       16 words of 8 bytes, with a bit for each partition
+//   offer     node 16, condition 1, loaded set, current set, epoch 4, generation 4, time 8
+//   step      1 claim: id 16, source, history, base 4; 2 begin: set; 3 mergeMaps: count 1, each map;
+//             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, three sets
+//   recovery  round 4 and, unless 0: set, count 2, each offer, cold start 1, obstacle text, forced 1, base 4,
+//             interruptions 2 + n
+
+extension BeaconWriter {
+  private mutating func offer(_ offer: Recovery.Offer) {
+    id(offer.node)
+    u8(offer.condition.rawValue)
+    partitions(offer.loaded)
+    partitions(offer.current)
+    u32(offer.epoch.rawValue)
+    u32(offer.rank.generation)
+    u64(offer.rank.time)
+  }
+
+  mutating func recoveryStep(_ step: Recovery.Step) {
+    switch step {
+    case .claim(let node, let claimed, let inherited, let base):
+      u8(1)
+      id(node)
+      source(claimed)
+      history(inherited)
+      u32(base)
+    case .begin(let set):
+      u8(2)
+      partitions(set)
+    case .mergeMaps(let entries):
+      u8(3)
+      u8(UInt8(entries.count))
+      for entry in entries { map(entry) }
+    case .offer(let round, let offered):
+      u8(4)
+      u32(round)
+      offer(offered)
+    case .setObstacle(let obstacle):
+      u8(5)
+      text(obstacle)
+    case .resolve(let round, let resolution):
+      u8(6)
+      u32(round)
+      for set in [resolution.partitions, resolution.interrupted, resolution.uncertain] { partitions(set) }
+    }
+  }
+
+  mutating func recovery(_ recovery: Recovery) {
+    u32(recovery.round)
+    guard recovery.round > 0 else { return }
+    partitions(recovery.partitions)
+    u16(UInt16(recovery.offers.count))
+    for offered in recovery.offers { offer(offered) }
+    u8(recovery.isColdStart ? 1 : 0)
+    text(recovery.obstacle)
+    u8(recovery.isForced ? 1 : 0)
+    u32(recovery.base)
+    block(recovery.interruptions)
+  }
+}
+
+extension BeaconReader {
+  private mutating func offer() throws(BeaconError) -> Recovery.Offer {
+    let node = try id()
+    guard let condition = Recovery.Offer.Condition(rawValue: try u8()) else { throw .malformed }
+    var offer = Recovery.Offer(node, condition)
+    (offer.loaded, offer.current, offer.epoch) = (try partitions(), try partitions(), Epoch(try u32()))
+    offer.rank = SnapshotRank(generation: try u32(), time: try u64())
+    return offer
+  }
+
+  mutating func recoveryStep() throws(BeaconError) -> Recovery.Step {
+    switch try u8() {
+    case 1: return .claim(try id(), try source(), history: try history(), base: try u32())
+    case 2: return .begin(try partitions())
+    case 3:
+      var entries: [MapEntry] = []
+      for _ in 0..<(try u8()) { entries.append(try map()) }
+      return .mergeMaps(entries)
+    case 4: return .offer(round: try u32(), try offer())
+    case 5: return .setObstacle(try text())
+    case 6:
+      var resolution = Recovery.Resolution()
+      let round = try u32()
+      (resolution.partitions, resolution.interrupted) = (try partitions(), try partitions())
+      resolution.uncertain = try partitions()
+      return .resolve(round: round, resolution)
+    default: throw .malformed
+    }
+  }
+
+  mutating func recovery() throws(BeaconError) -> Recovery {
+    var recovery = Recovery(round: try u32())
+    guard recovery.round > 0 else { return recovery }
+    recovery.partitions = try partitions()
+    for _ in 0..<(try count16(atMost: Topology.maximumMembers)) { recovery.offers.append(try offer()) }
+    (recovery.isColdStart, recovery.obstacle, recovery.isForced) = (try flag(), try text(), try flag())
+    (recovery.base, recovery.interruptions) = (try u32(), try block())
+    guard [0, partitionCount].contains(recovery.interruptions.count) else { throw .malformed }
+    return recovery
+  }
+}

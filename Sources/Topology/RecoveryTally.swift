@@ -1,0 +1,62 @@
+import Wire
+
+/// Counts what has become of the members of a partition's synced set.
+package struct RecoveryTally {
+  /// What is known about one former member.
+  package enum Holder: Equatable {
+    /// It is running, with its data in memory.
+    case running
+    /// Its journal was loaded.
+    case offered(Recovery.Offer)
+    /// Its data is gone for good.
+    case lost
+    /// It may still return.
+    case absent
+  }
+
+  /// Members that have every write that they synced, and those that have every write that they acknowledged.
+  package private(set) var witnesses = 0
+  private var complete = 0
+  /// Members whose copy may still come.
+  package private(set) var absent = 0
+  /// Members whose copy is gone or could not be loaded.
+  package private(set) var lost = 0
+  private let partition: Int
+  private let needed: Int
+
+  /// - Parameter holders: by slot.
+  package init(_ partition: Int, _ entry: PartitionEntry, _ holders: [Holder]) {
+    (self.partition, needed) = (partition, entry.promisesNeeded)
+    for slot in entry.synced {
+      switch holders[Int(slot)] {
+      case .running: (witnesses, complete) = (witnesses + 1, complete + 1)
+      case .offered(let offer) where offer.current.contains(partition):
+        witnesses += 1
+        if offer.condition == .sealed { complete += 1 }
+      case .offered(let offer):
+        if offer.condition == .damaged { lost += 1 }
+        if offer.condition == .outOfMemory { absent += 1 }
+      case .lost: lost += 1
+      case .absent: absent += 1
+      }
+    }
+  }
+
+  /// Whether waiting would gain nothing: the witnesses intersect every majority, or nobody else can come.
+  package var isSettled: Bool { witnesses >= needed || absent == 0 }
+
+  /// Adds the partition, with what it may have lost.
+  package func add(to resolution: inout Recovery.Resolution) {
+    resolution.partitions.insert(partition)
+    if complete < needed { resolution.interrupted.insert(partition) }
+    if witnesses < needed, lost + absent > 0 { resolution.uncertain.insert(partition) }
+  }
+}
+
+extension Topology {
+  /// The offer of the member that has the journal of a former one, unless its disk does not respond.
+  package func offer(for former: Member, among offers: [Recovery.Offer]) -> Recovery.Offer? {
+    offers.filter { $0.condition != .unresponsive && member($0.node)?.journal == former.journal }
+      .max { $0.rank < $1.rank }
+  }
+}

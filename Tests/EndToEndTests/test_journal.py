@@ -1,0 +1,126 @@
+"""The journal of `--data-dir`, without snapshots."""
+
+import json
+import resource
+import signal
+
+import pytest
+
+from data_directories import awaited, get, is_serving, kill, put, restored, stop
+from node import lasts, run_kvd, until
+
+
+def start(site, *numbers, **options):
+    return site.start(*numbers, every="off", **options)
+
+
+def write(node, value, count=2000):
+    for first in range(0, count, 500):
+        batch = json.dumps([{"op": "put", "key": f"k{n}", "value": value} for n in range(first, first + 500)])
+        assert all(result["status"] < 300 for result in node.call("POST", "/v1/batch", batch).json())
+
+
+def values(node, count=2000):
+    found = []
+    for first in range(0, count, 500):
+        batch = json.dumps([{"op": "get", "key": f"k{n}"} for n in range(first, first + 500)])
+        results = node.call("POST", "/v1/batch?read=linearizable", batch).json()
+        found += [each.get("value", each["status"]) for each in results]
+    return set(found)
+
+
+def metric(node, name):
+    lines = node.call("GET", "/metrics").body.decode().splitlines()
+    return next(float(line.split()[1]) for line in lines if line.startswith(name + " "))
+
+
+def crash(nodes, victims=None):
+    """Waits for the promised second first, and for longer if the disks say that they are behind."""
+    put(nodes[0], "/barrier?sync=true", b"v")
+    lasts(1)
+    until(lambda: all(metric(node, "kvd_journal_lag_seconds") < 0.5 for node in nodes), "the disks keep up")
+    kill(victims or nodes)
+
+
+def damage(site, number, text):
+    for path in site.files(number, "journal-*"):
+        path.write_bytes(path.read_bytes().replace(text, text.upper()))
+
+
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.parametrize("end", [stop, crash])
+def test_data_and_revisions_survive_restarts(site, count, end):
+    nodes = start(site, *range(count))
+    assert nodes[0].call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
+    for life in range(1, 3):
+        write(nodes[0], f"life {life}")
+        put(nodes[0], "/v1/maps/bank/a?ttl=1h", b"%d" % life * (2 << 20))
+        put(nodes[0], "/deleted?sync=true", b"v")
+        assert nodes[0].call("DELETE", "/deleted").status == 204
+        assert nodes[0].call("POST", "/v1/logs/l", b"m").json()["position"] == life
+        first = nodes[0].call("POST", "/n?op=incr", b"", {"Idempotency-Key": f"{life}"})
+        end(nodes)
+        nodes = start(site, *range(count), arguments=("--cores", f"{life * 2 - 1}"))
+        assert values(nodes[0]) == {f"life {life}"} and get(nodes[0], "/deleted") == 404
+        assert get(nodes[0], "/v1/maps/bank/a") == b"%d" % life * (2 << 20)
+        assert nodes[0].call("POST", "/n?op=incr", b"", {"Idempotency-Key": f"{life}"}).body == first.body
+        assert get(nodes[0], "/n") == b"%d" % life
+        assert restored(nodes[0])["final"] == (end is stop) and restored(nodes[0])["complete"]
+    assert not site.files(0)
+
+
+def test_a_crashed_majority_returns_at_other_addresses(site):
+    nodes = start(site, *range(5), arguments=("--expect", "5"))
+    write(nodes[0], "v")
+    crash(nodes, nodes[2:])
+    start(site, 2, 3, 4)
+    until(lambda: values(nodes[0]) == {"v"}, "all keys are back", 30)
+    lost = nodes[0].call("GET", "/v1/lost").json()
+    assert lost["partitions"] == [] and lost["incomplete"] != []
+
+
+def test_checkpoints_bound_the_journal(site):
+    node, = start(site, 0)
+    for number in range(20):
+        write(node, f"{number:1000}")
+        put(node, "/barrier?sync=true", b"v")
+    until(lambda: metric(node, "kvd_journal_bytes") < 14 << 20, "old segments are deleted")
+    crash([node])
+    assert values(start(site, 0)[0]) == {f"{19:1000}"}
+
+
+def test_a_damaged_journal_is_used_only_on_request(site):
+    node, = start(site, 0)
+    put(node, "/a", b"intact")
+    put(node, "/b", b"victim")
+    stop([node])
+    damage(site, 0, b"victim")
+    node, = start(site, 0, is_ready=False)
+    until(lambda: "journal of n0 is damaged" in awaited(node), "it names the cause")
+    assert not node.is_ready()
+    assert run_kvd("recover", node.url[len("http://"):], "--yes").returncode == 0
+    until(lambda: is_serving(node), "it continues", 20)
+    assert (get(node, "/a"), get(node, "/b"), restored(node)["complete"]) == (b"intact", 404, False)
+    until(lambda: site.files(0, "journal-*.before-loss"), "the files are set aside")
+
+
+@pytest.mark.parametrize("is_absent", [False, True])
+def test_a_cluster_returns_without_one_of_its_disks(site, is_absent):
+    nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
+    write(nodes[0], "victim")
+    crash(nodes)
+    damage(site, 2, b"victim")
+    assert values(start(site, *range(2 if is_absent else 3))[-1]) == {"victim"}
+
+
+def test_a_full_disk_delays_only_synced_writes(site):
+    node, = start(site, 0, confine=lambda: signal.signal(signal.SIGXFSZ, signal.SIG_IGN))
+    put(node, "/k?sync=true", b"old")
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (1000, resource.RLIM_INFINITY))
+    assert node.call("PUT", "/other?sync=true&timeout=200ms", b"v").status == 504
+    assert node.call("PUT", "/k", b"new").status < 300
+    until(lambda: metric(node, "kvd_journal_lag_seconds") > 1 and metric(node, "kvd_journal_failed") == 1, "it says so")
+    assert b"[!]journal:" in node.call("GET", "/readyz?verbose").body
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+    crash([node])
+    assert get(start(site, 0)[0], "/k") == b"new"
