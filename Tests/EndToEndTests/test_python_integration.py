@@ -119,3 +119,21 @@ def test_asyncio_connects_although_other_tasks_block_the_loop(node, space, monke
 
     monkeypatch.setattr("kvd._cluster.Address.connect_timeout", 0.03)
     asyncio.run(main())
+
+
+def test_a_cancelled_future_in_a_callback_does_not_stop_a_replica(node, space):
+    async def main():
+        seen = asyncio.Queue()
+
+        async def on_change(change):
+            seen.put_nowait(change.key)
+            future = asyncio.get_running_loop().create_future()
+            future.cancel()
+            await future
+
+        async with kvd.AsyncClient(address(node)) as kv, await kv.map(space).replica(on_change=on_change):
+            for key in "ab":
+                await kv.map(space).set(key, 1)
+                assert await asyncio.wait_for(seen.get(), 10) == key
+
+    asyncio.run(main())

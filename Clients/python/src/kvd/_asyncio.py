@@ -5,7 +5,6 @@ The calls of a lane that start in one iteration of the event loop form a group, 
 
 import asyncio
 import contextlib
-import inspect
 import itertools
 import math
 from collections import deque
@@ -13,6 +12,7 @@ from collections.abc import AsyncGenerator, Callable
 from time import monotonic
 from typing import Any, TypeVar
 
+from ._callbacks import invoke
 from ._cluster import TIMED_OUT, Address, logger
 from ._core import Core
 from ._effects import (
@@ -470,8 +470,7 @@ class AsyncRuntime:
         if isinstance(effect, Sleep):
             return await self._sleep(effect)
         if isinstance(effect, Invoke):
-            result = effect.function(effect.argument)
-            return await result if inspect.isawaitable(result) else result
+            return await invoke(effect)
         tasks = [asyncio.ensure_future(self.run(operation)) for operation in effect.operations]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
