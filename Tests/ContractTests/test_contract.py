@@ -43,7 +43,7 @@ BEYOND_GRAMMAR = (
     "answer requires", "handle can only", "A job that fails", "Nothing was written", "The body contains no",
     "op=incr and op=touch take no body", "The lines are in UTF-16", "If-Match and If-None-Match apply only",
     "w and meta.concern differ", "The query and the body", "data can't be combined", "lost must list",
-    "op=touch requires")
+    "op=touch requires", "A map in mode cache does not support sync")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
     "object": (b'{"a":{"b":[1,2,{"c":null}]},"":0,"~":"\\u00fc"}', "application/json"),
