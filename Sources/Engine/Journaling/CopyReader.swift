@@ -15,7 +15,7 @@ struct CopyReader {
   private(set) var ranOutOfMemory = false
 
   /// Nanoseconds in which cleaning and the other shards can make room.
-  private static var patience: UInt64 { 2_000_000_000 }
+  private static var timeout: UInt64 { 2_000_000_000 }
 
   var needsEntries: Bool { position == buffer.count }
 
@@ -62,7 +62,7 @@ struct CopyReader {
       try shard.store.load(payload, upTo: header.end.offset, into: id, time: shard.wall)
     } catch {
       fullSince = fullSince ?? shard.monotonic
-      if error == .full, !ranOutOfMemory, shard.monotonic < fullSince! + Self.patience { return false }
+      if error == .full, !ranOutOfMemory, shard.monotonic < fullSince! + Self.timeout { return false }
       if error == .full { ranOutOfMemory = true }
       replicator.cancelLoading(id, &shard)
       return true

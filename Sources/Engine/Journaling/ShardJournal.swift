@@ -48,7 +48,7 @@ struct ShardJournal: ~Copyable {
   static var interval: UInt64 { 100_000_000 }
   private static var blockedInterval: UInt64 { 2_000_000 }
   /// How long tombstones are kept for a disk that accepts nothing. Afterwards, their partitions need new images.
-  private static var tombstonePatience: UInt64 { 2_000_000_000 }
+  private static var tombstoneTimeout: UInt64 { 2_000_000_000 }
   /// Bytes that a turn copies while the journal keeps up.
   static var slice: Int { 64 << 10 }
 
@@ -138,7 +138,7 @@ struct ShardJournal: ~Copyable {
     channel!.update { [behindSince] in ($0.lanes[index].behindSince, $0.lanes[index].isQuiescent) = (behindSince, false)
     }
     deadline = now + (hasDroppedFloors ? Self.interval : Self.blockedInterval)
-    guard now >= since + Self.tombstonePatience, !exchange(&hasDroppedFloors, with: true) else { return }
+    guard now >= since + Self.tombstoneTimeout, !exchange(&hasDroppedFloors, with: true) else { return }
     for part in 0..<shard.partitions.count { shard.setJournalFloor(nil, of: part) }
   }
 
