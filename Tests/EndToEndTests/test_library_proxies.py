@@ -1,11 +1,13 @@
 """The libraries behind proxies that respond by themselves, or that are slow."""
 
+import re
+
 import pytest
 
 import kvd
 from drivers import Driver
-from node import lasts
-from python_client import APIS, Proxy, clients
+from node import lasts, until
+from python_client import APIS, Proxy, background, clients
 
 
 @pytest.fixture(params=APIS)
@@ -33,6 +35,83 @@ def test_an_error_of_a_proxy_is_neither_a_missing_key_nor_a_refusal(node, space,
         proxy.on_response = lambda _: page(status)
         with pytest.raises(kvd.UnknownOutcomeError):
             values.increment("n", timeout=0.6)
+
+
+PAGES = {
+    "html": b'200 OK\r\nContent-Type: text/html\r\nCache-Control: no-cache\r\nContent-Length: 2\r\n\r\n42',
+    "json": b'200 OK\r\nContent-Type: application/json\r\nContent-Length: 15\r\n\r\n{"status":"ok"}',
+    "file": b'200 OK\r\nContent-Length: 2\r\nETag: "67700000-2"\r\n\r\n42',
+    "chunks": b"200 OK\r\nContent-Type: text/html\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n42\r\n0\r\n\r\n",
+    "redirect": b"302 Found\r\nLocation: /maintenance\r\nContent-Length: 0\r\n\r\n",
+    "method": b"405 Not Allowed\r\nContent-Length: 0\r\n\r\n",
+}
+
+
+def replace_response(proxy, marker, name):
+    """Replaces the response to the next request that contains `marker`."""
+    def on_response(data):
+        proxy.restore()
+        # A node reads no further request on the connection of a stream.
+        return b"HTTP/1.1 " + PAGES[name].replace(b"\r\n", b"\r\nConnection: close\r\n", b"event-stream" in data)
+
+    def on_request(data):
+        if marker in data:
+            proxy.on_response = on_response
+            return data.replace(b"wait=3s", b"wait=1ms")
+        return data
+
+    proxy.on_request = on_request
+
+
+@pytest.mark.parametrize("name", ["html", *(pytest.param(name, marks=pytest.mark.extended) for name in [*PAGES][1:])])
+def test_a_page_of_a_proxy_is_not_taken_for_a_result(node, space, connect, name):
+    with Proxy(node) as proxy:
+        kv = connect(proxy.address)
+        values, log, atomic = kv.map(space), kv.log(space), kv.map(space + "-atomic")
+        background(connect("%s:%d" % node.address).map(space).handle, "t", lambda _: "reply", concurrency=1)
+        for call, result in [
+            (lambda: values.increment("n"), 1), (lambda: values.get("n"), 1), (lambda: values.contains("k"), False),
+            (lambda: values.touch("k", 9), False), (lambda: values.delete("k"), False),
+            (lambda: values.set("n", 2) == values.entry("n").revision, True),
+            (lambda: values.set_many({"n": 3}), None), (lambda: values.get_many(["n"]), {"n": 3}),
+            (lambda: list(values.keys()), ["n"]), (lambda: values.settings().mode, "replicated"),
+            (lambda: atomic.configure(mode="atomic").mode, "atomic"), (lambda: atomic.batch([kvd.Increment("n")]), [1]),
+            (lambda: log.append("a"), 1), (lambda: next(log.messages()).value, "a"),
+            (lambda: values.send("k", "t"), "reply"), (lambda: values.replica().copy(), {"n": 3}),
+        ]:
+            replace_response(proxy, space.encode(), name)
+            assert call() == result
+
+
+@pytest.mark.extended
+def test_a_write_that_only_gets_pages_has_an_unknown_outcome(node, space, connect):
+    with Proxy(node) as proxy:
+        kv = connect(proxy.address, timeout=0.6)
+        proxy.on_response = lambda data: data if b'"cluster":' in data else b"HTTP/1.1 " + PAGES["html"]
+        for call in kv.log(space).delete, kv.log(space).configure, lambda: kv.map(space).set("k", 1):
+            with pytest.raises(kvd.UnknownOutcomeError):
+                call()
+
+
+def test_a_page_of_a_proxy_does_not_end_a_worker(node, space, connect):
+    with Proxy(node) as proxy:
+        replace_response(proxy, b"handle=t", "html")
+        values = connect(proxy.address).map(space)
+        worker = background(values.handle, "t", lambda _: "reply", concurrency=1)
+        until(lambda: worker.done() or b"".join(proxy.requests).count(b"handle=t") > 1, "the worker polls again")
+        assert not worker.done() and values.send("k", "t") == "reply"
+
+
+def test_a_replayed_write_without_its_revision_was_applied(node, space, connect):
+    """Nodes respond so after they have restored a snapshot."""
+    with Proxy(node) as proxy:
+        values = connect(proxy.address).map(space)
+        proxy.on_response = lambda data: re.sub(rb'ETag: "[^"]*"', b"Idempotency-Replayed: true", data)
+        assert values.increment("n") == 1
+        with pytest.raises(kvd.UnknownOutcomeError, match="was applied"):
+            values.set("k", 1)
+        proxy.on_response = lambda data: data.replace(b'"etag":', b'"none":')
+        assert values.delete_many(["n", "k"]) == 2
 
 
 def test_a_page_in_place_of_the_list_of_members_fails_no_call(node, space, connect):

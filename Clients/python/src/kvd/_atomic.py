@@ -10,6 +10,7 @@ from ._codec import decode, dumps, embed_any, stored_bytes
 from ._core import check
 from ._effects import Op, operation
 from ._errors import refusal
+from ._http import is_batch
 from ._keys import KeyOperations
 from ._types import (
     Concern, Condition, Duration, Entry, Revision, check_key, concern_parameter, condition_field, format_duration)
@@ -74,7 +75,7 @@ class AtomicOperations(KeyOperations[V]):
         call = core.call(
             "POST", "/v1/batch", "&atomic=true" + concern_parameter(concern), deadline,
             f"atomic {self.name} {concern}", core.idempotency_key() if is_write else "", body, is_read=not is_write,
-            is_grouped=concern is None)
+            is_grouped=concern is None, expected=is_batch)
         response = yield from self._in_window(None, 1, deadline, call) if is_write else call
         pairs = list(zip(operations, json.loads(check(response).body)))
         written = {each.key: result["etag"] + "!" * isinstance(each, Delete)

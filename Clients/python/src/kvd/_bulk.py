@@ -10,6 +10,7 @@ from ._codec import TEXT, content_type, decode, embed_any, quote_json, stored_by
 from ._core import FIRST_ATTEMPT, RETRYABLE, backoff, check, is_before
 from ._effects import Op, operation
 from ._errors import KVError, PartialError, UnavailableError, UnknownOutcomeError, refusal
+from ._http import is_batch
 from ._keys import JOB_TIME, KeyOperations
 from ._types import (
     Concern, Duration, ReadLevel, check_key, concern_parameter, format_duration, parameter, ttl_parameters)
@@ -95,7 +96,8 @@ class BulkOperations(KeyOperations[V]):
         while True:
             try:
                 response = check((yield from core.call(
-                    "POST", "/v1/batch", query, deadline, lane, headers, body, is_read=not is_write, wait=wait)))
+                    "POST", "/v1/batch", query, deadline, lane, headers, body, is_read=not is_write, wait=wait,
+                    expected=is_batch)))
             except KVError as error:
                 if previous is None:
                     raise
@@ -184,8 +186,10 @@ class BulkOperations(KeyOperations[V]):
             if not results.is_plain:
                 pairs = list(zip(written, results.items))
                 errors.update((key, _error(each)) for key, each in pairs if each["status"] not in (200, 201, 204, 404))
-                written = [key for key, each in pairs if each["status"] < 300]
-                tags = [each["etag"] for each in results.items if each["status"] < 300]
+                written = [key for key, each in pairs if "etag" in each]
+                tags = [each["etag"] for each in results.items if "etag" in each]
+                # Results that are replayed after a snapshot was restored may lack their revision.
+                count += sum(each["status"] < 300 and "etag" not in each for each in results.items)
             writes.record_many(self.name, written, [tag + "!" for tag in tags] if is_deletion else tags, version)
             count += len(written)
         return count

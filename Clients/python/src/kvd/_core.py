@@ -12,7 +12,7 @@ from typing import TypeVar
 from ._cluster import Cluster, is_ip_address, logger
 from ._effects import Failure, Op, Request, Sleep
 from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, refusal
-from ._http import Response
+from ._http import Expectation, Response, is_replayed
 from ._types import Duration, Mode, seconds
 from ._windows import Ticket, Windows
 
@@ -40,12 +40,16 @@ def backoff(attempt: int) -> Sleep:
     return Sleep(min(MAX_BACKOFF, 0.01 * 2 ** min(attempt, 10)) * random.uniform(0.5, 1))
 
 
-def is_retryable(response: Response) -> bool:
+def is_retryable(response: Response, expected: Expectation) -> bool:
+    if response.status < 400:
+        # A proxy may serve a maintenance page, or redirect to one, also after it has lost the node's response.
+        return not expected(response)
     if response.is_from_node:
         # A node's own 502 is the final response of a handler.
         return response.status in RETRYABLE and response.status != 502
     # A proxy responds with 404 while it has no route, and with any 5xx if it has lost the node's response.
-    return response.status in RETRYABLE or response.status == 404 or response.status >= 500
+    # 405 comes from an error page that only supports GET.
+    return response.status in RETRYABLE or response.status in (404, 405) or response.status >= 500
 
 
 def check(response: Response) -> Response:
@@ -182,7 +186,8 @@ class Core:
 
     def call(self, method: str, path: str, query: str, deadline: float, lane: str | None, headers: str = "",
              body: bytes = b"", *, is_grouped: bool = False, is_read: bool = False, has_timeout: bool = True,
-             wait: float = FIRST_ATTEMPT, is_stream: bool = False, minimum: str = "") -> Op[Response]:
+             wait: float = FIRST_ATTEMPT, is_stream: bool = False, minimum: str = "",
+             expected: Expectation = is_replayed) -> Op[Response]:
         """Sends a request until there is a final response, and returns that.
 
         Each parameter in `query` starts with "&". `has_timeout` is whether the route accepts that parameter, and `wait`
@@ -226,7 +231,9 @@ class Core:
                 refusals += refusals > 0
                 if now - began >= limit:
                     grace += len(body) / SLOW_BYTES_PER_SECOND
-            elif result.status >= 400 and is_retryable(result):
+            elif (result.status >= 400 or not result.tag) and is_retryable(result, expected):
+                if result.subscription:
+                    result.subscription.close()
                 reason = result.reason
                 may_be_applied |= is_write and (result.status == 504 or not result.is_from_node)
                 refusals += 1
@@ -300,13 +307,14 @@ class Core:
         elif result.status == 200:
             self.cluster.update(address, now, result, self._discover)
 
-    def poll(self, path: str, query: str, wait: float, is_stream: bool = False, deadline: float | None = None
-             ) -> Op[Response]:
+    def poll(self, path: str, query: str, wait: float, expected: Expectation, is_stream: bool = False,
+             deadline: float | None = None) -> Op[Response]:
         """Sends a long poll or opens an event stream. Without a deadline, it retries until the client is closed."""
         while True:
             try:
                 return (yield from self.call("GET", path, query, deadline or monotonic() + 2 * wait + self.timeout,
-                                             None, has_timeout=False, wait=wait, is_stream=is_stream))
+                                             None, has_timeout=False, wait=wait, is_stream=is_stream,
+                                             expected=expected))
             except UnavailableError as error:
                 if deadline or self.is_closed:
                     raise

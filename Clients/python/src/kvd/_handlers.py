@@ -11,6 +11,7 @@ from ._codec import (
 from ._core import check
 from ._effects import Invoke, Op, Parallel, operation
 from ._errors import ClosedError, DecodeError, KVError, RefusedError
+from ._http import Response, has_member, is_empty
 from ._keys import JOB_TIME, KeyOperations
 from ._types import Concern, Duration, concern_parameter, format_duration, parameter, quote_key
 
@@ -55,6 +56,18 @@ def _job_value(codec: Codec[V], job: Job, name: str) -> V | None:
         return decode(codec, source.encode(), job["key"])
 
 
+def _is_job(response: Response) -> bool:
+    return is_empty(response) or has_member("ticket")(response)
+
+
+def _is_reply(codec: Codec[Any], response: Response) -> bool:
+    """A reply for a missing key has no revision, and any content. Nodes send Cache-Control with every Content-Type."""
+    if (label := response.header(b"content-type")) is None:
+        return response.status < 300 and (not response.body or codec.content_type != JSON_TYPE)
+    is_page = label.startswith("text/html") and not codec.content_type.startswith("text/html")
+    return response.status < 300 and not is_page and response.header(b"cache-control") is not None
+
+
 def _rejection(status: int, reason: str) -> str:
     reason = reason.encode(errors="replace")[:1000].decode(errors="ignore")
     return dumps({"status": status if status in STATUSES else 500, "reply": reason})
@@ -75,7 +88,7 @@ class HandlerOperations(KeyOperations[V]):
         version, deadline = core.writes.version, core.deadline(timeout)
         call = core.call("POST", self._path + "/" + quote_key(key), query, deadline,
                          f"send {self.name} {type} {answer}", headers, data, is_grouped=answer != "reply",
-                         wait=JOB_TIME)
+                         wait=JOB_TIME, expected=lambda response: _is_reply(codec, response))
         # Requests that wait for a reply are few. In the window, they could block the writes of their own handlers.
         response = check((yield from call if answer == "reply" else self._in_window(key, 1, deadline, call)))
         if response.tag:
@@ -146,7 +159,7 @@ class HandlerOperations(KeyOperations[V]):
         query = parameter("handle", type) + f"&wait={POLL_SECONDS}s"
         while True:
             try:
-                response = check((yield from self._core.poll(self._path, query, POLL_SECONDS)))
+                response = check((yield from self._core.poll(self._path, query, POLL_SECONDS, _is_job)))
             except ClosedError:
                 return
             if response.status == 204:
@@ -185,4 +198,4 @@ class HandlerOperations(KeyOperations[V]):
 
     def _finish(self, job: Job, result: bytes) -> Op[Any]:
         return self._core.call("POST", self._path, parameter("done", job["ticket"]), self._core.deadline(JOB_TIME),
-                               None, body=result, has_timeout=False, wait=2)
+                               None, body=result, has_timeout=False, wait=2, expected=is_empty)

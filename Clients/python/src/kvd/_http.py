@@ -2,14 +2,15 @@
 
 import json
 import re
+from collections.abc import Callable
 from typing import Protocol
 
 MAX_HEAD = 65536
-_TAG = re.compile(rb'\r\netag: *(?:w/)?"([\d-]+)')
+_TAG = re.compile(rb'\r\netag: *(?:w/)?"(\d+-\d+-\d+)\b')
 # The head of a node's usual successful response, which one match parses.
 _USUAL = re.compile(rb'HTTP/1\.1 (20[01]) \w+\r\nContent-Length: (\d+)\r\n'
                     rb'(?:C(?:ontent-Type|ache-Control): [^\r]*\r\n)*'
-                    rb'ETag: "([\d-]+)"\r\n(?:(?:Date|Kvd-\w+): [^\r]*\r\n)*\r\n')
+                    rb'ETag: "(\d+-\d+-\d+)"\r\n(?:(?:Date|Kvd-\w+): [^\r]*\r\n)*\r\n')
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)")
 
 
@@ -28,7 +29,7 @@ class Response:
         self.status = status
         self.head = head
         self.body = body
-        # The ETag without its quotes.
+        # The ETag without its quotes, if it is a revision.
         self.tag = tag
         # Of an event stream: where to read the body.
         self.subscription: Subscription | None = None
@@ -56,6 +57,33 @@ class Response:
             return str(json.loads(self.body)["detail"])
         except (ValueError, KeyError, TypeError):
             return f"HTTP {self.status}: {self.body[:200].decode(errors='replace').strip()}"
+
+
+# Tells a node's successful response from a proxy's own page. It is only asked about responses without a revision.
+Expectation = Callable[[Response], bool]
+
+
+def is_replayed(response: Response) -> bool:
+    """The only success on a key that may lack a revision: a retry after a snapshot was restored."""
+    return response.header(b"idempotency-replayed") is not None
+
+
+def is_empty(response: Response) -> bool:
+    return response.status == 204
+
+
+def is_batch(response: Response) -> bool:
+    return response.body.startswith(b"[{") and b'"status":' in response.body
+
+
+def is_event_stream(response: Response) -> bool:
+    return (response.header(b"content-type") or "").startswith("text/event-stream")
+
+
+def has_member(name: str) -> Expectation:
+    """Expects a JSON object with this member."""
+    member = f'"{name}":'.encode()
+    return lambda response: response.body.startswith(b"{") and member in response.body
 
 
 class Parser:

@@ -10,8 +10,8 @@ from typing import Any, Generic, TypeVar
 from ._codec import JSON, JSON_TYPE, Codec, content_type, decode, dumps
 from ._core import FIRST_ATTEMPT, Core, check
 from ._effects import Op, Runtime, operation
-from ._errors import KVError
-from ._http import Response
+from ._errors import KVError, UnknownOutcomeError
+from ._http import Response, has_member
 from ._types import (
     Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, concern_parameter,
     condition_field, format_duration, parameter, parse_duration, quote_key, ttl_parameters)
@@ -28,7 +28,10 @@ MAX_KNOWN_MAPS = 4096
 
 
 def revision_of(response: Response) -> Revision:
-    partition, epoch, offset = (response if response.status < 300 else check(response)).tag.split("-")
+    if response.status >= 300 or not response.tag:
+        check(response)
+        raise UnknownOutcomeError("The write was applied, but its revision is unknown: the data has been restored.")
+    partition, epoch, offset = response.tag.split("-")
     return tuple.__new__(Revision, (int(partition), int(epoch), int(offset)))
 
 
@@ -274,7 +277,8 @@ class KeyOperations(Generic[V]):
 
     def _settings(self, deadline: float) -> Op[Settings]:
         return self._parse_settings((yield from self._core.call(
-            "GET", self._path, "&limit=1&order=hash", deadline, "list", has_timeout=False)))
+            "GET", self._path, "&limit=1&order=hash", deadline, "list", has_timeout=False,
+            expected=has_member("settings"))))
 
     def _parse_settings(self, response: Response) -> Settings:
         fields = json.loads(check(response).body)["settings"]
@@ -301,7 +305,7 @@ class KeyOperations(Generic[V]):
             fields["ttl"] = format_duration(ttl)
         return self._parse_settings((yield from self._core.call(
             "PUT", self._path, "", self._core.deadline(timeout), "settings", body=dumps(fields).encode(),
-            has_timeout=False, wait=2)))
+            has_timeout=False, wait=2, expected=has_member("settings"))))
 
 
 def _exists(response: Response) -> bool:

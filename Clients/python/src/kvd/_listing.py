@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 from ._codec import decode, dumps, stored_bytes
 from ._core import check
 from ._effects import Emit, Items, iteration
+from ._http import has_member
 from ._keys import KeyOperations
 from ._types import Duration, Order, parameter
 
@@ -22,7 +23,7 @@ class ListingOperations(KeyOperations[V]):
         while limit is None or limit > 0:
             bounds = parameter("after", after) + parameter("limit", min(PAGE_KEYS, limit or PAGE_KEYS))
             response = yield from self._core.call("GET", self._path, query + bounds, self._core.deadline(timeout),
-                                                  "list", has_timeout=False, wait=2)
+                                                  "list", has_timeout=False, wait=2, expected=has_member("keys"))
             page = json.loads(check(response).body)
             for item in page["keys"][:limit]:
                 key = item if isinstance(item, str) else item["key"]

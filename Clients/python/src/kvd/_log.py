@@ -9,12 +9,15 @@ from ._codec import Codec, content_type, decode, dumps, scan_object, scanned_byt
 from ._core import Core, check
 from ._effects import Emit, Items, Op, Runtime, iteration, operation
 from ._errors import ClosedError
+from ._http import has_member, is_empty
 from ._types import Concern, Duration, check_name, concern_parameter, format_duration, parameter
 from ._windows import Ticket
 
 V = TypeVar("V")
 
 POLL_SECONDS = 3
+_is_page = has_member("messages")
+_has_position = has_member("position")
 
 
 @dataclass(frozen=True)
@@ -62,7 +65,7 @@ class LogOperations(Generic[V]):
         deadline = core.deadline(timeout)
         response = yield from core.in_window(Ticket(self._path, None, 1, deadline), core.call(
             "POST", self._path, concern_parameter(concern), deadline, f"append {self.name} {concern}", headers, body,
-            is_grouped=concern in (None, "majority", 1, "synced")))
+            is_grouped=concern in (None, "majority", 1, "synced"), expected=_has_position))
         return int(json.loads(check(response).body)["position"])
 
     @iteration
@@ -83,13 +86,13 @@ class LogOperations(Generic[V]):
             query = "&ids=cursor&limit=1000&read=committed" + parameter("from", cursor) + wait
             if follow:
                 try:
-                    response = yield from core.poll(self._path, query, POLL_SECONDS)
+                    response = yield from core.poll(self._path, query, POLL_SECONDS, _is_page)
                 except ClosedError:
                     return
                 wait = f"&wait={POLL_SECONDS}s"
             else:
                 response = yield from core.call("GET", self._path, query, core.deadline(None), "list",
-                                                has_timeout=False, wait=2)
+                                                has_timeout=False, wait=2, expected=_is_page)
             page, messages = _parse_page(check(response).body.decode())
             has_gap = has_gap or page.get("reset", False) or expected is not None and page["first"] > expected
             for message in messages:
@@ -106,12 +109,14 @@ class LogOperations(Generic[V]):
         limits = {"messages": messages, "age": None if age is None else format_duration(age), "bytes": size}
         body = dumps({"keep": {name: limit for name, limit in limits.items() if limit is not None}}).encode()
         check((yield from self._core.call("PUT", self._path, "", self._core.deadline(timeout), "settings",
-                                          self._core.idempotency_key(), body, has_timeout=False, wait=2)))
+                                          self._core.idempotency_key(), body, has_timeout=False, wait=2,
+                                          expected=has_member("keep"))))
 
     @operation
     def delete(self, *, timeout: Duration | None = None) -> Op[None]:
         """Deletes the log. It restarts at position 1."""
         response = yield from self._core.call("DELETE", self._path, "", self._core.deadline(timeout), "settings",
-                                              self._core.idempotency_key(), has_timeout=False, wait=2)
+                                              self._core.idempotency_key(), has_timeout=False, wait=2,
+                                              expected=is_empty)
         if response.status != 404:
             check(response)

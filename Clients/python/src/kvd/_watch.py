@@ -12,7 +12,7 @@ from ._codec import Codec, decode, scan_object, scanned_bytes
 from ._core import Core, backoff, check
 from ._effects import Emit, Failure, Invoke, Items, Op, Read, Runtime, iteration, operation
 from ._errors import ClosedError, DecodeError, KVError, UnavailableError
-from ._http import Subscription
+from ._http import Subscription, is_event_stream
 from ._keys import KeyOperations
 from ._types import Duration, Revision, parameter
 
@@ -97,7 +97,7 @@ class Watcher(Generic[V]):
         if self._failures:
             yield backoff(self._failures)
         query = self._query + parameter("from", self._cursor)
-        response = check((yield from self._core.poll("/v1/watch", query, 2, is_stream=True, deadline=deadline)))
+        response = check((yield from self._core.poll("/v1/watch", query, 2, is_event_stream, True, deadline)))
         if not response.subscription:
             raise UnavailableError("The response is not an event stream. A proxy may be buffering it.")
         return response.subscription
