@@ -329,6 +329,8 @@ def test_a_client_stays_with_its_cluster(connect, start):
             proxy.disconnect()
             with pytest.raises(kvd.UnavailableError, match="another cluster"):
                 values.get("k", timeout=0.5)
+        # The periodic check of the node is what finds the new cluster.
+        following._core._refresh_at = 0
         assert following.get("k") is following.get("k") is None and "min-revision" not in proxy.requests[-1].decode()
 
 

@@ -195,7 +195,7 @@ class Core:
         marks a POST that changes nothing. `minimum` is a parameter that applies only to the current cluster.
         """
         cluster = self.cluster
-        now = monotonic()
+        now, cluster_id = monotonic(), cluster.id
         if now >= self._refresh_at and not self.is_closed:
             yield from self._refresh(now, deadline)
             now = monotonic()
@@ -207,9 +207,10 @@ class Core:
                 wait += len(body) / BYTES_PER_SECOND
         may_be_applied = False
         reason = ""
-        refusals, grace = 0, GRACE
-        attempt, cluster_id = 0, cluster.id
+        attempt, refusals, grace = 0, 0, GRACE
         while now < deadline and not self.is_closed:
+            if minimum and cluster.id != cluster_id:
+                minimum = ""
             address = cluster.alternative() if refusals and refusals % 2 == 0 else cluster.current
             # Ends before the deadline, so that the node can still report that the write was not applied.
             limit = wait if wait < (deadline - now) * 0.8 else (deadline - now) * 0.8
@@ -256,8 +257,6 @@ class Core:
             # A live node responds within `timeout`, so silence is no reason to give the next one more time.
             if now - began >= limit and (not has_timeout or isinstance(result, Response) or attempt > 3):
                 wait *= 2
-            if cluster.id != cluster_id:
-                minimum = ""
             if attempt:
                 pause = backoff(attempt)
                 # An attempt that starts just before the deadline could only make the outcome unknown.
