@@ -58,6 +58,11 @@ def test_timeouts(cache, stored):
     assert cache.add("k", 1, 0) and "k" not in cache
 
 
+def test_a_value_that_is_too_large_to_edit_can_be_touched(cache, stored):
+    cache.set("k", bytes(2 << 20))
+    assert cache.touch("k", 1000) and stored.entry(":1:k").ttl > 900
+
+
 def test_counters_are_atomic_and_keep_their_timeout(cache, stored):
     async def count():
         await cache.aset_many({"n": 0})

@@ -74,12 +74,16 @@ class KVCache(BaseCache):  # type: ignore[misc, unused-ignore]
         if (ttl := self._ttl(timeout)) == 0:
             return self.delete(key, version)
         key = self._key(key, version)
-        if ttl is not None:
-            return self._map.touch(key, ttl)
-        # Only a write removes a time to live.
+        try:
+            if ttl is not None:
+                return self._map.touch(key, ttl)
+        except RefusedError as error:
+            if error.status != 413:
+                raise
+        # Only a write removes a time to live, or changes that of a value beyond `limits.editedValue`.
         while entry := self._bytes.entry(key, read="linearizable"):
             try:
-                self._bytes.set(key, entry.value, condition=entry.revision)
+                self._bytes.set(key, entry.value, ttl=ttl, condition=entry.revision)
                 return True
             except ConditionFailedError:
                 continue
