@@ -60,3 +60,16 @@ def test_a_fork_that_bypasses_the_hooks_of_python_is_noticed(node, space, increm
     result = subprocess.run([sys.executable, "-c", program], cwd=ROOT / "Clients/python/src", capture_output=True,
                             text=True, timeout=50)
     assert result.stdout.split() == ["1", "2", "3"], result.stderr
+
+
+def test_a_child_does_not_withdraw_an_attempt_of_its_parent_to_get_a_lock(node, space):
+    """The child finalizes the calls of threads that it does not inherit."""
+    with kvd.Client(address(node)) as kv:
+        attempt = kv.map(space).lock("door")._attempt(0)
+        next(attempt)
+        if not (pid := os.fork()):
+            started = []
+            kv._runtime.spawn = started.append
+            attempt.close()
+            os._exit(len(started))
+        assert os.waitpid(pid, 0)[1] == 0

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kvd
-from node import lasts
-from python_client import address, background
+from node import lasts, until
+from python_client import Proxy, address, background
 
 
 @pytest.fixture
@@ -137,3 +137,47 @@ def test_a_cancelled_future_in_a_callback_does_not_stop_a_replica(node, space):
                 assert await asyncio.wait_for(seen.get(), 10) == key
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("step", ["acquire", "release"])
+def test_a_cancelled_task_leaves_no_lock_behind(node, space, step):
+    def on_request(data):
+        if not sent.is_set() and data.startswith(b"PUT " if step == "acquire" else b"DELETE "):
+            sent.set()
+            if step == "release":
+                return b""
+            proxy.on_response = lambda _: proxy.restore() or b""
+        return data
+
+    async def hold(lock):
+        async with lock:
+            pass
+
+    async def main():
+        async with kvd.AsyncClient(proxy.address) as kv:
+            locks = kv.map(space)
+            task = asyncio.create_task(hold(locks.lock("door", ttl=600)))
+            await asyncio.to_thread(until, lambda: sent.is_set() and is_taken(), "the step has started")
+            task.cancel()
+            await asyncio.to_thread(until, lambda: not is_taken(), "the lock is free")
+
+    def is_taken():
+        return node.call("GET", f"/v1/maps/{space}/door").status == 200
+
+    sent = threading.Event()
+    with Proxy(node) as proxy:
+        proxy.on_request = on_request
+        asyncio.run(main())
+
+
+def test_the_loss_of_a_lock_does_not_hide_a_cancellation(kv, node, space):
+    async def main():
+        async with kvd.AsyncClient(address(node)) as kv, kv.map(space).lock("door"):
+            await kv.map(space).delete("door")
+            raise asyncio.CancelledError
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(main())
+    with pytest.raises(KeyboardInterrupt), kv.map(space).lock("door"):
+        kv.map(space).delete("door")
+        raise KeyboardInterrupt

@@ -16,7 +16,7 @@ from ._core import Core
 from ._effects import Asynchronous, Blocking
 from ._handlers import HandlerOperations
 from ._listing import ListingOperations
-from ._lock import LockOperations
+from ._lock import LockOperations, keeping_cancellation
 from ._log import LogOperations
 from ._types import Duration
 from ._watch import WatchOperations
@@ -31,8 +31,9 @@ class Lock(LockOperations, Blocking):
         self.acquire()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.release()
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        with keeping_cancellation(error):
+            self.release()
 
 
 class AsyncLock(LockOperations, Asynchronous):
@@ -42,8 +43,9 @@ class AsyncLock(LockOperations, Asynchronous):
         await self.acquire()
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.release()
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        with keeping_cancellation(error):
+            await self.release()
 
 
 class MapOperations(BulkOperations[V], AtomicOperations[V], ListingOperations[V], WatchOperations[V],

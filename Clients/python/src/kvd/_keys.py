@@ -68,7 +68,8 @@ class KeyOperations(Generic[V]):
         return response
 
     def _write(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
-               condition: Condition | None = None, body: bytes = b"", headers: str = "") -> Op[Response]:
+               condition: Condition | None = None, body: bytes = b"", headers: str = "", idempotency_key: str = ""
+               ) -> Op[Response]:
         core = self._core
         path, mode = self._path + "/" + quote_key(key), core.modes.get(self.name)
         suffix = "!" if method == "DELETE" and not query else ""
@@ -87,7 +88,7 @@ class KeyOperations(Generic[V]):
                 yield from core.await_admission(ticket, self._learn_mode)
             response = yield from core.call(
                 method, path, query, deadline, lane,
-                headers + core.idempotency_key(), body, is_grouped=is_grouped,
+                headers + (idempotency_key or core.idempotency_key()), body, is_grouped=is_grouped,
                 wait=JOB_TIME if mode == "checked" else FIRST_ATTEMPT)
         finally:
             core.windows.leave(ticket)

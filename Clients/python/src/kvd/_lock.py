@@ -1,12 +1,13 @@
 """A lock with a lease that is renewed in the background."""
 
 import asyncio
+import contextlib
 import math
 import os
 import socket
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any
@@ -15,7 +16,8 @@ from ._cluster import logger
 from ._codec import TEXT_TYPE, dumps
 from ._core import backoff, check
 from ._effects import Op, Sleep, operation
-from ._errors import ClosedError, KVError, LockLostError
+from ._errors import ClosedError, KVError, LockLostError, UnknownOutcomeError
+from ._http import Response
 from ._keys import KeyOperations, revision_of
 from ._types import Duration, Revision, quote_key, seconds, ttl_parameters
 
@@ -40,6 +42,17 @@ def _caller() -> object:
     except RuntimeError:
         task = None
     return task or threading.current_thread()
+
+
+@contextlib.contextmanager
+def keeping_cancellation(pending: BaseException | None) -> Iterator[None]:
+    """An error of `release` must not replace a cancellation, since the caller may handle that error and continue."""
+    try:
+        yield
+    except KVError as error:
+        if pending is None or isinstance(pending, Exception):
+            raise
+        logger.warning("Could not release a lock: %s", error)
 
 
 class LockOperations:
@@ -95,24 +108,57 @@ class LockOperations:
             give_up_at = 0.0
         else:
             give_up_at = math.inf if timeout is None else self._core.deadline(timeout)
-        holder = dumps(f"{socket.gethostname()}:{os.getpid()}").encode()
-        while True:
-            began = monotonic()
-            response = yield from self._keys._write(
-                "PUT", self._key, ttl_parameters(self._ttl), self._deadline(give_up_at), None, "absent", holder,
-                f"Content-Type: {TEXT_TYPE}\r\n")
-            if response.status != 412:
-                lease = Lease(revision_of(response), began + self._ttl, self._core.process)
-                # After a slow attempt, little of the lease may be certain.
-                while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
-                    yield from self._renew(lease, self._deadline(give_up_at))
-                if lease.valid_until:
-                    lease.cancel_renewal = self._runtime.spawn(self._keep(lease))
-                    self._take_over(lease)
-                    return True
+        while not (yield from self._attempt(give_up_at)):
             if monotonic() >= give_up_at:
                 return False
             yield from self._await_change(give_up_at)
+        return True
+
+    def _attempt(self, give_up_at: float) -> Op[bool]:
+        began, idempotency_key, pid = monotonic(), self._core.idempotency_key(), os.getpid()
+        try:
+            response = yield from self._create(idempotency_key, self._deadline(give_up_at))
+            if response.status == 412:
+                return False
+            lease = Lease(revision_of(response), began + self._ttl, self._core.process)
+            # After a slow attempt, little of the lease may be certain.
+            while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
+                yield from self._renew(lease, self._deadline(give_up_at))
+        except (GeneratorExit, UnknownOutcomeError):
+            # The child of a fork finalizes calls that continue in its parent.
+            if pid == os.getpid():
+                self._clean_up(self._withdraw(idempotency_key))
+            raise
+        if lease.valid_until:
+            lease.cancel_renewal = self._runtime.spawn(self._keep(lease))
+            self._take_over(lease)
+            return True
+        return False
+
+    def _create(self, idempotency_key: str, deadline: float) -> Op[Response]:
+        holder = dumps(f"{socket.gethostname()}:{os.getpid()}").encode()
+        return self._keys._write("PUT", self._key, ttl_parameters(self._ttl), deadline, None, "absent", holder,
+                                 f"Content-Type: {TEXT_TYPE}\r\n", idempotency_key)
+
+    def _delete(self, revision: Revision) -> Op[Response]:
+        return self._keys._write("DELETE", self._key, "", self._core.deadline(None), None, revision)
+
+    def _withdraw(self, idempotency_key: str) -> Op[None]:
+        """Repeating an attempt reveals its revision, and keeps it from being applied later."""
+        response = yield from self._create(idempotency_key, self._core.deadline(None))
+        if response.status < 300:
+            yield from self._delete(revision_of(response))
+
+    def _clean_up(self, call: Op[Any]) -> None:
+        """Frees a lock without a holder in the background. If that fails, the lock expires."""
+        def quietly() -> Op[None]:
+            with contextlib.suppress(KVError):
+                yield from call
+
+        # The event loop or the interpreter may be gone.
+        with contextlib.suppress(RuntimeError):
+            if not self._core.is_closed:
+                self._runtime.spawn(quietly())
 
     def _await_change(self, give_up_at: float) -> Op[None]:
         response = yield from self._keys._read(self._key, None, self._deadline(give_up_at))
@@ -155,8 +201,13 @@ class LockOperations:
             if not self._lost.pop(_caller(), None):
                 self._lease = self._holder = None
         lease.cancel_renewal()
-        response = yield from self._keys._write(
-            "DELETE", self._key, "", self._core.deadline(None), None, lease.revision)
+        pid = os.getpid()
+        try:
+            response = yield from self._delete(lease.revision)
+        except GeneratorExit:
+            if pid == os.getpid():
+                self._clean_up(self._delete(lease.revision))
+            raise
         if response.status in (404, 412):
             raise LockLostError(f"The lock {self._key!r} expired or was removed before it was released.")
         check(response)
