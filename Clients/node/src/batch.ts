@@ -1,7 +1,9 @@
 import { decode } from "./codecs";
 import { KVError } from "./errors";
 import type { KVMap } from "./map";
-import { Code, encodeCondition, encodeInteger, Operation, parseRevision, sizeBound, Writer } from "./operation";
+import {
+  checkOptions, Code, encodeCondition, encodeInteger, Operation, parseRevision, sizeBound, WRITE_OPTIONS, Writer,
+} from "./operation";
 import type { Condition, IncrementOptions, Revision, WriteOptions } from "./options";
 import { found } from "./polling";
 
@@ -46,6 +48,7 @@ function toOperation<T>(map: KVMap<T>, step: BatchStep<T>): Operation {
   switch (step.op) {
     case "get":
     case "delete": {
+      checkOptions(step, ["op", "key", "if"], ["value"]);
       const operation = new Operation(step.op === "get" ? Code.get : Code.delete, "", step.key);
       return step.if === undefined ? operation : operation.with({ revision: encodeCondition(step.if) });
     }
@@ -64,6 +67,7 @@ export async function executeBatch<T>(
   given: readonly BatchStep<T>[],
   options: WriteOptions | undefined,
 ): Promise<BatchResult<T>[]> {
+  checkOptions(options, WRITE_OPTIONS);
   if (given.length === 0) return [];
   // The caller may change its steps before the reply arrives.
   const steps = given.map((step) => ({ ...step }));

@@ -2,7 +2,9 @@ import { Codec, decode, json, text } from "./codecs";
 import { POLL } from "./dispatcher";
 import { DecodeError, describe, RefusedError } from "./errors";
 import type { KVMap } from "./map";
-import { bytesOf, checkInteger, checkText, Code, EMPTY, encodeRange, headBound, Operation, Writer } from "./operation";
+import {
+  bytesOf, checkInteger, checkOptions, checkText, Code, EMPTY, encodeRange, headBound, Operation, WRITE_OPTIONS, Writer,
+} from "./operation";
 import type { WriteOptions } from "./options";
 import { found, poll, sharedController } from "./polling";
 import { readRecords, Reply } from "./reply";
@@ -58,6 +60,7 @@ interface Job {
 const STATUSES = [400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502];
 /** The status that gives a job back, for another worker. */
 const RETURNED = 0;
+const SEND_OPTIONS = [...WRITE_OPTIONS, "answer", "codec"];
 
 /** A value in a worker's result. Undefined is empty. */
 function content<T>(codec: Codec<T>, value: T | undefined): Operation {
@@ -192,9 +195,11 @@ export function send<T, Result>(
   key: string,
   type: string,
   body: unknown,
-  { answer, codec = json, concern, signal, timeout = 30_000 }: SendOptions,
+  options: SendOptions,
 ): Promise<Result> {
+  const { answer, codec = json, concern, signal, timeout = 30_000 } = options;
   const make = (): Operation => {
+    checkOptions(options, SEND_OPTIONS);
     if (checkText(type, "type") === "") throw new TypeError("The type must not be empty.");
     const operation = new Operation(Code.send, map.id, key).withPointer(type).withOptions({ concern });
     if (answer === "ack") operation.with({ range: encodeRange(0, 1) });

@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
 import { ConditionFailedError, falseIfConflict, KVError } from "./errors";
 import type { KVMap } from "./map";
-import { checkInteger, Code, encodeRange, Operation, parseRevision } from "./operation";
+import { CALL_OPTIONS, checkInteger, checkOptions, Code, encodeRange, Operation, parseRevision } from "./operation";
 import type { CallOptions, Revision } from "./options";
 import { pause } from "./polling";
 import { clearTimeout, setTimeout } from "./timers";
@@ -74,6 +74,7 @@ export class Lock {
 /** @internal */
 export async function acquire(map: KVMap<string>, key: string, options: LockOptions): Promise<Lock> {
   const { ttl = 30_000, wait = map.dispatcher.timeout, signal, timeout } = options;
+  checkOptions(options, ["ttl", "wait", ...CALL_OPTIONS]);
   checkInteger(ttl, "ttl", 100, 2 ** 31 - 1);
   if (!(wait >= 0)) throw new RangeError(`wait must be a number of milliseconds, but is ${wait}.`);
   const deadline = performance.now() + wait;

@@ -1,6 +1,8 @@
 import { Codec, json } from "./codecs";
 import { Dispatcher, POLL } from "./dispatcher";
-import { checkInteger, Code, COMMITTED, EMPTY, encodeRange, Operation } from "./operation";
+import {
+  CALL_OPTIONS, checkInteger, checkOptions, Code, COMMITTED, EMPTY, encodeRange, Operation, WRITE_OPTIONS,
+} from "./operation";
 import type { CallOptions, IterationOptions, WriteOptions } from "./options";
 import { body, decodeOrSkip, found, poll, SKIPPED } from "./polling";
 import { readRecords, readU64 } from "./reply";
@@ -42,8 +44,10 @@ export class KVLog<T> {
 
   /** Appends a message once, even if it has to be retried, and returns its position. */
   append(message: T, options?: WriteOptions): Promise<number> {
-    const make = (): Operation =>
-      this.operation(Code.appendMessage).withValue(this.codec, message).withOptions({ concern: options?.concern });
+    const make = (): Operation => {
+      checkOptions(options, WRITE_OPTIONS);
+      return this.operation(Code.appendMessage).withValue(this.codec, message).withOptions(options);
+    };
     return this.dispatcher.call(make, (reply) => readU64(body(reply), 0), options);
   }
 
@@ -88,13 +92,15 @@ export class KVLog<T> {
 
   /** Replaces the retention limits. By default a log keeps all messages. */
   async configure({ keep }: { keep: Retention }, options?: CallOptions): Promise<void> {
+    checkOptions(options, CALL_OPTIONS);
     const settings = { keep: { ...keep, age: keep.age === undefined ? undefined : `${keep.age}ms` } };
     await this.dispatcher.call(() => this.operation(Code.configureLog).withValue(json, settings), found, options);
   }
 
   /** Deletes the log. It restarts at position 1. */
-  delete(options?: CallOptions): Promise<void> {
-    return this.dispatcher.call(() => this.operation(Code.configureLog).withBytes(EMPTY), () => undefined, options);
+  async delete(options?: CallOptions): Promise<void> {
+    checkOptions(options, CALL_OPTIONS);
+    await this.dispatcher.call(() => this.operation(Code.configureLog).withBytes(EMPTY), () => undefined, options);
   }
 
   private operation(code: Code): Operation {

@@ -5,7 +5,7 @@ import { PartialError } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, send, SendOptions, serveChecks, serveRequests } from "./handlers";
 import { Item, listItems, listRecords, ListOptions } from "./listing";
 import { acquire, Lock, LockOptions } from "./lock";
-import { checkInteger, Code, EMPTY, encodeBounds, Operation } from "./operation";
+import { CALL_OPTIONS, checkInteger, checkOptions, Code, EMPTY, encodeBounds, Operation } from "./operation";
 import type {
   CallOptions, ConditionalOptions, IncrementOptions, ReadOptions, Revision, SetOptions, WriteOptions,
 } from "./options";
@@ -226,7 +226,10 @@ export class KVMap<T> {
   /** Replaces all settings of the map. Omitted settings get their defaults. */
   configure(settings: Partial<MapSettings>, options?: CallOptions): Promise<MapSettings> {
     const ttl = settings.ttl ? `${settings.ttl}ms` : undefined;
-    const make = (): Operation => this.operation(Code.configure, "-").withValue(json, { ...settings, ttl });
+    const make = (): Operation => {
+      checkOptions(options, CALL_OPTIONS);
+      return this.operation(Code.configure, "-").withValue(json, { ...settings, ttl });
+    };
     return this.dispatcher.call(make, toSettings, options);
   }
 

@@ -28,7 +28,10 @@ const WRITES = [
   Code.appendMessage, Code.configureLog, Code.batch, Code.touch, Code.send, Code.finishJob, Code.configure,
 ].reduce((set, code) => set | (1 << code), 0);
 
-const WRITE_OPTIONS = ["ttl", "min", "max", "if", "timeout", "signal", "concern", "renew", "at"];
+export const CALL_OPTIONS = ["timeout", "signal"];
+export const WRITE_OPTIONS = [...CALL_OPTIONS, "concern"];
+const KEY_OPTIONS = ["ttl", "if", ...WRITE_OPTIONS, "renew"];
+const INCREMENT_OPTIONS = [...KEY_OPTIONS, "min", "max", "at"];
 /** Of the steps of a batch, and of options that are shared with reads. */
 const OTHER_FIELDS = ["op", "key", "value", "by", "read", "touch"];
 
@@ -143,7 +146,7 @@ export class Operation {
       if (!READ_LEVELS.includes(read)) throw new TypeError(`The read level must be one of ${READ_LEVELS.join(", ")}.`);
       return this.with({ read: READ_LEVELS.indexOf(read) });
     }
-    if (typeof options === "object") for (const name in options) checkWriteOption(name);
+    checkOptions(options, this.code === Code.increment ? INCREMENT_OPTIONS : KEY_OPTIONS, OTHER_FIELDS);
     if (options.if !== undefined) this.with({ revision: encodeCondition(options.if) });
     if (concern === "synced") {
       this.with({ sync: true });
@@ -173,10 +176,13 @@ export function checkText(value: string, name: string): string {
   throw new TypeError(`The ${name} contains an unpaired surrogate.`);
 }
 
-/** Ignoring an option such as `EX` or `NX` would keep a value for ever, or overwrite one. */
-function checkWriteOption(name: string): void {
-  if (WRITE_OPTIONS.includes(name) || OTHER_FIELDS.includes(name)) return;
-  throw new TypeError(`Unknown option "${name}". The options of writes are ${WRITE_OPTIONS.join(", ")}.`);
+/** Ignoring an option such as `EX`, `at` or `sync` would keep a value for ever, overwrite one, or risk its loss. */
+export function checkOptions(options: object | undefined, known: string[], tolerated?: string[]): void {
+  if (typeof options !== "object") return;
+  for (const name in options) {
+    if (known.includes(name) || tolerated?.includes(name)) continue;
+    throw new TypeError(`Unknown option "${name}". The options of this call are ${known.join(", ")}.`);
+  }
 }
 
 export function checkName(name: string): string {

@@ -198,7 +198,7 @@ test("bad arguments reject their call, and leave the connection open", async (t)
     [map.batch([{ op: "get", key: "k" }]), /atomic/], [map.configure({ mode: "fast" }), /mode/],
     [map.send("k", "not a type!", 1), /type/], [map.handle("not a type!", () => 1), /type/],
     [kv.map("m", kvd.text).set("k", 1), /string/], [kv.map("m", kvd.bytes).set("k", "1"), /Buffer/],
-    [map.delete("k", { ttl: 1, renew: false, min: 1, read: "committed" }).then(() => map.get("")), /empty/],
+    [map.delete("k", { ttl: 1, renew: false, read: "committed" }).then(() => map.get("")), /empty/],
     [map.get("k", { ttl: 1, if: "absent", concern: 2, max: 1 }).then(() => map.get("")), /empty/],
   ];
   await Promise.all(cases.map(([call, message]) => assert.rejects(call, message)));
@@ -254,6 +254,31 @@ test("a call rejects options that it does not know, such as those of node-redis"
   await assert.rejects(map.increment("k", 1, { maximum: 0 }), /Unknown option "maximum"/);
   await assert.rejects(map.batch([{ op: "set", key: "k", value: 1, NX: true }]), /Unknown option "NX"/);
   assert.equal(await map.get("k"), undefined);
+});
+
+test("no write ignores an option that would change its effect", async (t) => {
+  const kv = await client(t);
+  const [map, log] = [kv.map(unique()), kv.log(unique())];
+  await map.set("k", { a: 1, b: 2 });
+  for (const call of [
+    () => map.set("k", 5, { at: "/a" }),
+    () => map.delete("k", { at: "/a" }),
+    () => map.merge("k", { c: 3 }, { at: "/a" }),
+    () => map.delete("k", { max: 0 }),
+    () => map.batch([{ op: "delete", key: "k", revision: "1-1-1" }]),
+    () => map.batch([{ op: "delete", key: "k" }], { sync: true }),
+    () => map.batch([{ op: "delete", key: "k" }], { if: "absent" }),
+    () => map.send("k", "type", 1, { sync: true, timeout: 50 }),
+    () => map.lock("lock", { concern: "synced" }),
+    () => map.configure({}, { mode: "cache" }),
+    () => log.append(1, { sync: true }),
+    () => log.append(1, { ttl: 1000 }),
+    () => log.delete({ before: 5 }),
+    () => log.configure({ keep: {} }, { age: 1000 }),
+  ]) {
+    await assert.rejects(call(), { name: "TypeError", message: /option/ }, String(call));
+  }
+  assert.deepEqual(await map.get("k"), { a: 1, b: 2 });
 });
 
 test("logging a client or a map does not reveal the token", async (t) => {
