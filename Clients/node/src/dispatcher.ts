@@ -1,6 +1,6 @@
 import { performance } from "node:perf_hooks";
 import { Connection, ConnectionListener, ConnectionSettings, TICK, Welcome } from "./connection";
-import { describe, KVError, refusal, UnavailableError, UnknownOutcomeError } from "./errors";
+import { describe, KVError, refusal, RefusedError, UnavailableError, UnknownOutcomeError } from "./errors";
 import type { Nodes } from "./nodes";
 import { Code, LINEARIZABLE, Operation, Traffic } from "./operation";
 import type { CallOptions } from "./options";
@@ -418,7 +418,9 @@ export class Dispatcher implements ConnectionListener {
     this.current = undefined;
     this.lastFailure = `${connection.address.name}: ${reason}`;
     this.nodes.noteFailure(connection.address);
-    if (fatal && this.nodes.haveAllFailed) this.failQueued(fatal);
+    // Once the configuration has worked, a foreign response or a TLS error may be a load balancer's passing fault.
+    const isFinal = fatal instanceof RefusedError || this.nodes.cluster === "";
+    if (fatal && isFinal && this.nodes.haveAllFailed) this.failQueued(fatal);
     // The delay grows with each round through all addresses.
     const delay = backOff(Math.floor(this.connectFailures++ / this.nodes.count));
     this.reconnection = setTimeout(() => {

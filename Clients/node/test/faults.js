@@ -105,6 +105,18 @@ test("a connection that stays open but silent is replaced", async (t) => {
   assert.deepEqual(reasons, ["The node does not respond."]);
 });
 
+test("a page of a load balancer delays the calls of a client that has been connected", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t, kvd.json, link.options);
+  const forward = link.onReply;
+  let pages = 0;
+  link.onReply = (_, socket) => {
+    if (++pages === 3) link.onReply = forward;
+    socket.end("HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\nmaintenance");
+  };
+  assert.equal(await map.increment("n"), 1);
+});
+
 test("close waits for pending calls, and rejects later ones", async (t) => {
   const kv = await client(t);
   const map = kv.map(unique());
