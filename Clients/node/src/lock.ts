@@ -4,7 +4,8 @@ import { ConditionFailedError, falseIfConflict, KVError } from "./errors";
 import type { KVMap } from "./map";
 import { CALL_OPTIONS, checkInteger, checkOptions, Code, encodeRange, Operation, parseRevision } from "./operation";
 import type { CallOptions, Revision } from "./options";
-import { pause } from "./polling";
+import { found, pause } from "./polling";
+import type { Reply } from "./reply";
 import { clearTimeout, setTimeout } from "./timers";
 
 export interface LockOptions extends CallOptions {
@@ -71,6 +72,21 @@ export class Lock {
   }
 }
 
+/** Frees a lock that has no holder. If that fails, the lock expires. */
+function withdraw(map: KVMap<string>, key: string, revision: Revision): void {
+  map.delete(key, { if: revision }).catch(() => undefined);
+}
+
+function create(map: KVMap<string>, key: string, ttl: number, options: CallOptions): Promise<Revision> {
+  // The quotes make the value readable in a JSON map, too.
+  const make = (): Operation =>
+    new Operation(Code.put, map.id, key).withValue(map.codec, `"${randomUUID()}"`).withOptions({ if: "absent", ttl });
+  const onLateReply = (reply: Reply): void => {
+    if (reply.status < 300) withdraw(map, key, reply.revision);
+  };
+  return map.dispatcher.call(make, (reply) => found(reply).revision, { ...options, onLateReply });
+}
+
 /** @internal */
 export async function acquire(map: KVMap<string>, key: string, options: LockOptions): Promise<Lock> {
   const { ttl = 30_000, wait = map.dispatcher.timeout, signal, timeout } = options;
@@ -80,15 +96,18 @@ export async function acquire(map: KVMap<string>, key: string, options: LockOpti
   const deadline = performance.now() + wait;
   for (;;) {
     let since = performance.now();
-    // The quotes make the value readable in a JSON map, too.
-    const holder = `"${randomUUID()}"`;
-    const revision = await map.set(key, holder, { if: "absent", ttl, signal, timeout }).catch(falseIfConflict);
+    const revision = await create(map, key, ttl, { signal, timeout }).catch(falseIfConflict);
     if (revision) {
       if (performance.now() - since < ttl / 2) return new Lock(map, key, revision, ttl, since);
       // Retries have used up much of the time to live.
       since = performance.now();
-      const isHeld = await map.touch(key, ttl, { if: revision, signal, timeout }).catch(falseIfConflict);
-      if (isHeld) return new Lock(map, key, revision, ttl, since);
+      try {
+        const isHeld = await map.touch(key, ttl, { if: revision, signal, timeout }).catch(falseIfConflict);
+        if (isHeld) return new Lock(map, key, revision, ttl, since);
+      } catch (error) {
+        withdraw(map, key, revision);
+        throw error;
+      }
     }
     const remaining = Math.ceil(deadline - performance.now());
     if (remaining <= 0) throw new ConditionFailedError(`The lock ${JSON.stringify(key)} is held by another client.`);

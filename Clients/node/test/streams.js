@@ -172,6 +172,19 @@ test("a holder learns that its lock is lost, and cannot release the next holder'
   assert.deepEqual([await map.get("a"), await successor.release()], ["another holder", true]);
 });
 
+test("an aborted attempt leaves no lock behind", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t);
+  const remote = (await client(t, link.options)).map(map.name);
+  const [controller, release] = [new AbortController(), link.hold()];
+  const attempt = remote.lock("door", { ttl: 600000, signal: controller.signal });
+  await until(() => map.get("door"));
+  controller.abort();
+  await assert.rejects(attempt, { name: "AbortError" });
+  release();
+  await until(async () => !(await map.get("door")));
+});
+
 test("a loop can be aborted with the error of another call", async (t) => {
   const controller = new AbortController();
   const message = next((await client(t)).log(unique()).messages({ signal: controller.signal }));
