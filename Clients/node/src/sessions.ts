@@ -1,4 +1,4 @@
-import { falseIfConflict } from "./errors";
+import { falseIfConflict, RefusedError } from "./errors";
 import type { KVMap } from "./map";
 
 /** The part of a session that the store looks at. */
@@ -65,8 +65,16 @@ export function sessionStore<Base extends object>(
 }
 
 /** Stores the cookie's new expiry, without overwriting concurrent changes or reviving a destroyed session. */
-async function extend(map: KVMap<unknown>, id: string, { cookie }: StoredSession, ttl: number): Promise<void> {
-  await map.setAt(id, "/cookie", cookie ?? {}, { ttl, if: "present" }).catch(falseIfConflict);
+async function extend(map: KVMap<object>, id: string, { cookie }: StoredSession, ttl: number): Promise<void> {
+  try {
+    await map.setAt(id, "/cookie", cookie ?? {}, { ttl, if: "present" }).catch(falseIfConflict);
+  } catch (error) {
+    // Nodes do not edit values that are very large or deeply nested.
+    if (!(error instanceof RefusedError && [409, 413].includes(error.status))) throw error;
+    const entry = await map.entry(id, { read: "linearizable" });
+    // A concurrent write has set a time to live of its own.
+    if (entry) await map.set(id, { ...entry.value, cookie }, { ttl, if: entry.revision }).catch(falseIfConflict);
+  }
 }
 
 /** Calls back outside the promise chain, so that an exception of the callback does not become a rejection. */

@@ -29,6 +29,18 @@ test("the store follows the contract of express-session", async (t) => {
   assert.equal(await call("length"), 0);
 });
 
+test("a session that nodes cannot edit is extended all the same", async (t) => {
+  const map = await newMap(t);
+  const store = kvd.sessionStore({ Store: EventEmitter }, map);
+  const cookie = { expires: new Date(Date.now() + 60000).toISOString() };
+  for (const data of ["x".repeat(1 << 20), JSON.parse("[".repeat(200) + "]".repeat(200))]) {
+    await promisify(store.set)("a", { cookie: {}, data });
+    await promisify(store.touch)("a", { cookie });
+    const { value, expires } = await map.entry("a");
+    assert.deepEqual([value, expires < Date.now() + 120000], [{ cookie, data }, true]);
+  }
+});
+
 test("the store passes errors to its callback", async (t) => {
   const link = Object.assign(await proxy(t), { isRefusing: true });
   const store = kvd.sessionStore({ Store: EventEmitter }, new kvd.Client({ ...link.options, timeout: 50 }).map());
