@@ -11,7 +11,7 @@ import xxhash
 
 import kvd
 from certificates import Authority
-from drivers import NODE_LIBRARY, Driver, Failure, LocalCluster, address, build_node_library
+from drivers import DRIVERS, NODE_LIBRARY, Driver, Failure, LocalCluster, address, build_node_library
 from node import Node, free_port, own_cluster, until
 from python_client import background
 from quick_start import assert_prints, blocks
@@ -126,5 +126,23 @@ def test_a_client_follows_a_restarted_cluster_and_its_loops_start_over():
             kv.append(log="l", value="new")
             assert messages.next() == {"position": 1, "value": "new", "gap": True}
             until(lambda: kv.replica(map="m") == {"new": "2"}, "the replica starts over")
+    finally:
+        node.stop()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("library", DRIVERS)
+def test_a_follower_continues_after_a_restart_that_has_kept_the_log(library, tmp_path):
+    options = ["--cluster", own_cluster(), "--cores", "1", "--data-dir", str(tmp_path),
+               "--peer", f"127.0.0.1:{free_port()}", "--http", f"127.0.0.1:{free_port()}"]
+    node = Node(*options, memory="128MiB")
+    try:
+        with Driver(library, [node]) as kv:
+            messages = kv.start("follow", log="l", from_=1)
+            for position in 1, 2, 3:
+                assert kv.append(log="l", value="a") == position
+                assert messages.next() == {"position": position, "value": "a", "gap": False}
+                node.stop()
+                node = Node(*options, memory="128MiB")
     finally:
         node.stop()

@@ -32,9 +32,17 @@ interface Messages {
   first: number;
   last: number;
   next: number;
-  /** Changes when the log is deleted or its cluster is replaced. */
-  generation: string;
-  messages: { position: number; epoch: number; data: Buffer }[];
+  /** Changes when the log is deleted. */
+  base: bigint;
+  /** Changes when all nodes restart, even if their data directories keep the log. */
+  cluster: string;
+  messages: StoredMessage[];
+}
+
+interface StoredMessage {
+  position: number;
+  epoch: number;
+  data: Buffer;
 }
 
 /** A sequence of messages that all readers see in the same order. */
@@ -59,25 +67,24 @@ export class KVLog<T> {
   private async *follow(options: MessageOptions): AsyncGenerator<Message<T>, void> {
     const { from = 0, signal } = options;
     let next = from === "now" ? Infinity : checkInteger(from, "from", 0, Number.MAX_SAFE_INTEGER);
-    let generation: string | undefined;
-    let last: Messages["messages"][number] | undefined;
+    let previous: Messages | undefined;
+    let last: StoredMessage | undefined;
     let followsGap = false;
     while (!this.dispatcher.isClosed) {
       // The first read does not wait: it fixes what "now" means, and which log the position refers to.
-      const page = await this.read(next, 1000, generation ? POLL : 0, signal);
+      const page = await this.read(next, 1000, previous ? POLL : 0, signal);
       if (!page) continue;
-      let hasRestarted = page.generation !== (generation ?? page.generation) || page.last < (last?.position ?? 0);
-      if (!hasRestarted && last && page.messages.length > 0 && page.messages[0].epoch !== last.epoch) {
-        // Both a failover and the loss of the log raise the epoch, but only a failover keeps the last message.
-        const check = await this.read(last.position, 1, 0, signal);
-        if (!check) continue;
-        hasRestarted = check.messages[0]?.position === last.position && check.messages[0].epoch !== last.epoch;
-      }
+      const hasRestarted = previous ? await this.hasRestarted(previous, page, last, signal) : false;
+      if (hasRestarted === undefined) continue;
       if (hasRestarted) {
-        [next, generation, last, followsGap] = [0, undefined, undefined, true];
+        [next, previous, last, followsGap] = [0, undefined, undefined, true];
         continue;
       }
-      generation = page.generation;
+      if (!previous && page.messages.length === 0 && page.last >= page.first) {
+        // A loop that starts at the end also needs a message by which to recognize the log.
+        last = (await this.read(page.last, 1, 0, signal))?.messages[0];
+      }
+      previous = page;
       if (next !== 0 && next < page.first) followsGap = true;
       next = next === Infinity ? Math.min(page.next, page.last + 1) : page.next;
       for (last of page.messages) {
@@ -88,6 +95,24 @@ export class KVLog<T> {
         followsGap = false;
       }
     }
+  }
+
+  /** Returns undefined if no node was available. */
+  private async hasRestarted(
+    previous: Messages,
+    page: Messages,
+    last: StoredMessage | undefined,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean | undefined> {
+    if (page.base !== previous.base || page.last < (last?.position ?? 0)) return true;
+    const isNewCluster = page.cluster !== previous.cluster;
+    if (!last) return isNewCluster;
+    if (!isNewCluster && (page.messages[0] ?? last).epoch === last.epoch) return false;
+    // Failovers, restarts and the loss of the log all raise the epoch, but only a loss replaces the last message.
+    const check = await this.read(last.position, 1, 0, signal);
+    if (!check) return undefined;
+    const [kept] = check.messages;
+    return kept?.position === last.position ? kept.epoch !== last.epoch || !kept.data.equals(last.data) : isNewCluster;
   }
 
   /** Replaces the retention limits. By default a log keeps all messages. */
@@ -121,6 +146,6 @@ export class KVLog<T> {
       data: value ?? EMPTY,
     }));
     const [first, last, next] = [0, 8, 16].map((at) => readU64(data, at));
-    return { first, last, next, generation: `${cluster}/${base}`, messages };
+    return { first, last, next, base, cluster, messages };
   }
 }
