@@ -24,7 +24,7 @@ def replace_next_response(proxy, status):
     proxy.on_response = lambda _: proxy.restore() or page(status)
 
 
-@pytest.mark.parametrize("status", [404, 500, 520])
+@pytest.mark.parametrize("status", [404, 412, *(pytest.param(each, marks=pytest.mark.extended) for each in (500, 520))])
 def test_an_error_of_a_proxy_is_neither_a_missing_key_nor_a_refusal(node, space, connect, status):
     with Proxy(node) as proxy:
         values = connect(proxy.address).map(space)
@@ -35,6 +35,15 @@ def test_an_error_of_a_proxy_is_neither_a_missing_key_nor_a_refusal(node, space,
         proxy.on_response = lambda _: page(status)
         with pytest.raises(kvd.UnknownOutcomeError):
             values.increment("n", timeout=0.6)
+
+
+def test_a_refusal_of_a_proxy_is_final_but_says_nothing_about_earlier_attempts(node, space, connect):
+    with Proxy(node) as proxy:
+        values = connect(proxy.address).map(space)
+        for pages, error in ([page(413)], kvd.RefusedError), ([page(413), page(502)], kvd.UnknownOutcomeError):
+            proxy.on_response = lambda data: pages.pop() if b"ETag" in data else data
+            with pytest.raises(error):
+                values.set("k", 1)
 
 
 PAGES = {

@@ -33,6 +33,8 @@ MAX_BACKOFF = 0.5
 REFRESH_INTERVAL = 10.0
 RECENT_WRITES = 16384
 RETRYABLE = frozenset((408, 429, 502, 503, 504))
+# A proxy sends these instead of forwarding a request.
+PROXY_REFUSALS = frozenset((400, 401, 403, 407, 411, 413, 414, 431))
 _NONE: dict[int, str] = {}
 
 
@@ -47,9 +49,9 @@ def is_retryable(response: Response, expected: Expectation) -> bool:
     if response.is_from_node:
         # A node's own 502 is the final response of a handler.
         return response.status in RETRYABLE and response.status != 502
-    # A proxy responds with 404 while it has no route, and with any 5xx if it has lost the node's response.
-    # 405 comes from an error page that only supports GET.
-    return response.status in RETRYABLE or response.status in (404, 405) or response.status >= 500
+    # A proxy responds with 404 while it has no route, and with any 5xx if it has lost the node's response. nginx then
+    # applies the request's method and conditions to its error page, which can turn that into 405 or 412.
+    return response.status not in PROXY_REFUSALS
 
 
 def check(response: Response) -> Response:
@@ -248,7 +250,8 @@ class Core:
                 if not is_write and result.head.find(b"cut-off") >= 0:
                     self.suspect_node()
                 # Nodes do not remember these responses, so they say nothing about an earlier attempt.
-                if may_be_applied and (result.status >= 500 or result.status in (401, 403)):
+                if may_be_applied and (result.status >= 500 or result.status in (401, 403)
+                                       or result.status >= 400 and not result.is_from_node):
                     raise UnknownOutcomeError(f"An earlier attempt may have been applied. {result.reason}")
                 result.is_repeated = may_be_applied
                 return result
