@@ -2,6 +2,8 @@
 
 import asyncio
 import enum
+import itertools
+import json
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -9,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kvd
+from kvd._bulk import Results
 from node import lasts, until
 from python_client import Proxy, address, background
 
@@ -181,3 +184,14 @@ def test_the_loss_of_a_lock_does_not_hide_a_cancellation(kv, node, space):
     with pytest.raises(KeyboardInterrupt), kv.map(space).lock("door"):
         kv.map(space).delete("door")
         raise KeyboardInterrupt
+
+
+def test_the_fast_paths_for_the_results_of_a_batch_agree_with_json():
+    found = {"status": 200, "etag": "1-2-3", "value": "value"}
+    forms = [found, {**found, "value": "x" * 2048}, {**found, "base64": True}, {"status": 404, "detail": "None."},
+             {"status": 200, "stale": "replica", **found}, {"status": 404, "stale": "replica", "detail": "None."}]
+    for items in itertools.product(forms, repeat=4):
+        results = Results(json.dumps(items, separators=(",", ":")), len(items), False)
+        assert list(results.tags) == [each.get("etag") for each in items]
+        assert not results.is_plain or results.texts == [each["value"] for each in items if "base64" not in each]
+        assert results.is_plain or items != (found,) * 4

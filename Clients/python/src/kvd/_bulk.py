@@ -44,19 +44,41 @@ def _need_no_escapes(texts: list[Any]) -> bool:
     """Whether all are short strings that JSON represents as they are. This is faster than escaping each."""
     if set(map(type, texts)) != {str} or max(map(len, texts)) > MAX_BATCHED_VALUE:
         return False
-    data = "".join(texts).encode()
+    return _is_verbatim("".join(texts))
+
+
+def _is_verbatim(text: str) -> bool:
+    data = text.encode()
     return len(data.translate(None, _ESCAPED)) == len(data)
 
 
-def _batches(head: str, tails: list[str], limit: int, start: int = 0) -> Iterator[tuple[int, int, bytes]]:
-    """Yields request bodies, each with its range. An operation consists of `head`, its tail and a closing brace."""
+def _batches(head: str, tails: list[str], limit: int, start: int = 0, end: str = "}"
+             ) -> Iterator[tuple[int, int, bytes]]:
+    """Yields request bodies, each with its range. An operation consists of `head`, its tail and `end`."""
     for index in range(0, len(tails), limit):
         some = tails[index:index + limit]
-        body = f"[{head}{('},' + head).join(some)}}}]".encode()
+        body = f"[{head}{(end + ',' + head).join(some)}{end}]".encode()
         if len(body) > MAX_BATCH_BYTES and len(some) > 1:
-            yield from _batches(head, some, (len(some) + 1) // 2, start + index)
+            yield from _batches(head, some, (len(some) + 1) // 2, start + index, end)
         else:
             yield start + index, start + index + len(some), body
+
+
+def _key_batches(head: str, keys: list[str], limit: int) -> Iterator[tuple[int, int, bytes]]:
+    if _is_verbatim("".join(keys)):
+        return _batches(head + '"', keys, limit, end='"}')
+    return _batches(head, list(map(quote_json, keys)), limit)
+
+
+def _scan_reads(text: str, count: int) -> tuple[list[str], list[str]]:
+    """Returns the revisions and values, or fewer than `count` unless all results are plain. `text` has no escapes."""
+    if text.find('"stale"', 0, 2048) >= 0:
+        parts = _FOUND.split(text)
+        return parts[1::3], parts[2::3]
+    # Each result has five strings. Any other form puts a name or a revision where "value" is expected.
+    parts = text.split('"')
+    is_plain = len(parts) == 10 * count + 1 and parts[7::10].count("value") == count
+    return (parts[5::10], parts[9::10]) if is_plain else ([], [])
 
 
 def _error(result: Result) -> KVError:
@@ -67,15 +89,16 @@ def _error(result: Result) -> KVError:
 
 
 class Results:
-    """The results of a batch. If all are plain successes, a regular expression reads them in half the time of JSON."""
+    """The results of a batch. If all are plain successes, splitting the text takes half the time of parsing it."""
 
     def __init__(self, text: str, count: int, is_write: bool) -> None:
-        parts = [] if "\\" in text else (_WRITTEN if is_write else _FOUND).split(text)
-        step = 2 if is_write else 3
-        self.is_plain = len(parts) == count * step + 1
+        tags: list[str] = []
+        self.texts: list[str] = []
+        if "\\" not in text:
+            tags, self.texts = (_WRITTEN.findall(text), []) if is_write else _scan_reads(text, count)
+        self.is_plain = len(tags) == count
         self.items: list[Result] = [] if self.is_plain else json.loads(text)
-        self.tags: Sequence[str | None] = parts[1::step] if self.is_plain else [each.get("etag") for each in self.items]
-        self.texts = parts[2::3] if self.is_plain and not is_write else []
+        self.tags: Sequence[str | None] = tags if self.is_plain else [each.get("etag") for each in self.items]
         self._text = text
 
     def parse(self) -> list[Result]:
@@ -135,7 +158,7 @@ class BulkOperations(KeyOperations[V]):
 
     def _read_many(self, keys: list[str], read: ReadLevel | None, deadline: float, values: dict[str, V]) -> Op[None]:
         codec = self._codec
-        for start, end, body in _batches(self._head("get"), list(map(quote_json, keys)), MAX_READS):
+        for start, end, body in _key_batches(self._head("get"), keys, MAX_READS):
             some = keys[start:end]
             results = yield from self._execute(body, len(some), parameter("read", read), deadline, False)
             behind = {} if read == "linearizable" else self._behind(some, results)
