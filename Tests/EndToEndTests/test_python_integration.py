@@ -195,3 +195,17 @@ def test_the_fast_paths_for_the_results_of_a_batch_agree_with_json():
         assert list(results.tags) == [each.get("etag") for each in items]
         assert not results.is_plain or results.texts == [each["value"] for each in items if "base64" not in each]
         assert results.is_plain or items != (found,) * 4
+
+
+def test_a_lock_is_freed_if_the_start_of_its_renewal_is_interrupted(kv, space, monkeypatch):
+    """Starting a thread waits, so that is where a signal or a timeout of gevent is likely to strike."""
+    def start(thread):
+        monkeypatch.undo()
+        thread.start()
+        raise KeyboardInterrupt
+
+    locks = kv.map(space)
+    monkeypatch.setattr(threading.Thread, "start", start)
+    with pytest.raises(KeyboardInterrupt):
+        locks.lock("door", ttl=600).acquire()
+    until(lambda: not locks.contains("door"), "the lock is free")

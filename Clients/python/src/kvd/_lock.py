@@ -16,7 +16,7 @@ from ._cluster import logger
 from ._codec import TEXT_TYPE, dumps
 from ._core import backoff, check
 from ._effects import Op, Sleep, operation
-from ._errors import ClosedError, KVError, LockLostError, UnknownOutcomeError
+from ._errors import ClosedError, KVError, LockLostError, RefusedError, UnavailableError
 from ._http import Response
 from ._keys import KeyOperations, revision_of
 from ._types import Duration, Revision, quote_key, seconds, ttl_parameters
@@ -116,6 +116,7 @@ class LockOperations:
 
     def _attempt(self, give_up_at: float) -> Op[bool]:
         began, idempotency_key, pid = monotonic(), self._core.idempotency_key(), os.getpid()
+        lease = None
         try:
             response = yield from self._create(idempotency_key, self._deadline(give_up_at))
             if response.status == 412:
@@ -124,16 +125,21 @@ class LockOperations:
             # After a slow attempt, little of the lease may be certain.
             while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
                 yield from self._renew(lease, self._deadline(give_up_at))
-        except (GeneratorExit, UnknownOutcomeError):
-            # The child of a fork finalizes calls that continue in its parent.
-            if pid == os.getpid():
-                self._clean_up(self._withdraw(idempotency_key))
-            raise
-        if lease.valid_until:
+            if not lease.valid_until:
+                return False
             lease.cancel_renewal = self._runtime.spawn(self._keep(lease))
             self._take_over(lease)
             return True
-        return False
+        except BaseException as error:
+            # The child of a fork finalizes calls that continue in its parent.
+            if pid != os.getpid():
+                raise
+            if lease:
+                lease.valid_until = 0
+                self._clean_up(self._delete(lease.revision))
+            elif not isinstance(error, (RefusedError, UnavailableError)):
+                self._clean_up(self._withdraw(idempotency_key))
+            raise
 
     def _create(self, idempotency_key: str, deadline: float) -> Op[Response]:
         holder = dumps(f"{socket.gethostname()}:{os.getpid()}").encode()
@@ -186,7 +192,8 @@ class LockOperations:
         while lease.valid_until:
             yield Sleep(max(0, lease.valid_until - self._ttl * 2 / 3 - monotonic()))
             try:
-                yield from self._renew(lease, monotonic() + self._ttl / 2)
+                if lease.valid_until:
+                    yield from self._renew(lease, monotonic() + self._ttl / 2)
             except ClosedError:
                 return
             except KVError as error:
@@ -200,12 +207,12 @@ class LockOperations:
             lease = self._held()
             if not self._lost.pop(_caller(), None):
                 self._lease = self._holder = None
-        lease.cancel_renewal()
         pid = os.getpid()
         try:
+            lease.cancel_renewal()
             response = yield from self._delete(lease.revision)
-        except GeneratorExit:
-            if pid == os.getpid():
+        except BaseException as error:
+            if pid == os.getpid() and not isinstance(error, KVError):
                 self._clean_up(self._delete(lease.revision))
             raise
         if response.status in (404, 412):
