@@ -24,7 +24,7 @@ def replace_next_response(proxy, status):
     proxy.on_response = lambda _: proxy.restore() or page(status)
 
 
-@pytest.mark.parametrize("status", [404, 412, *(pytest.param(each, marks=pytest.mark.extended) for each in (500, 520))])
+@pytest.mark.parametrize("status", [412, *(pytest.param(each, marks=pytest.mark.extended) for each in (404, 500, 520))])
 def test_an_error_of_a_proxy_is_neither_a_missing_key_nor_a_refusal(node, space, connect, status):
     with Proxy(node) as proxy:
         values = connect(proxy.address).map(space)
@@ -109,6 +109,20 @@ def test_a_page_of_a_proxy_does_not_end_a_worker(node, space, connect):
         worker = background(values.handle, "t", lambda _: "reply", concurrency=1)
         until(lambda: worker.done() or b"".join(proxy.requests).count(b"handle=t") > 1, "the worker polls again")
         assert not worker.done() and values.send("k", "t") == "reply"
+
+
+def test_a_replica_resumes_after_a_refusal(node, space, connect):
+    """A new token may reach some nodes later than others."""
+    with Proxy(node) as proxy:
+        replica = connect(proxy.address).map(space).replica()
+        proxy.on_response = lambda data: page(401) if b"event-stream" in data else data
+        proxy.disconnect()
+        until(lambda: replica.error, "the replica is refused")
+        assert replica.is_stale and replica.error.status == 401
+        node.call("PUT", f"/v1/maps/{space}/k", "1")
+        proxy.restore()
+        proxy.disconnect()
+        until(lambda: replica.get("k") == 1 and not replica.is_stale and not replica.error, "the replica resumes")
 
 
 def test_a_replayed_write_without_its_revision_was_applied(node, space, connect):

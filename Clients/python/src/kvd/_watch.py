@@ -82,7 +82,7 @@ class Watcher(Generic[V]):
         data = yield Read(subscription, STREAM_SILENCE, deadline or math.inf)
         if isinstance(data, Failure):
             self.close()
-            self._failures += 1
+            self._failures = max(1, self._failures)
             return []
         searched = max(0, len(self._buffer) - 1)
         self._buffer += data
@@ -96,6 +96,7 @@ class Watcher(Generic[V]):
     def _open(self, deadline: float | None) -> Op[Subscription]:
         if self._failures:
             yield backoff(self._failures)
+        self._failures += 1
         query = self._query + parameter("from", self._cursor)
         response = check((yield from self._core.poll("/v1/watch", query, 2, is_event_stream, True, deadline)))
         if not response.subscription:
@@ -124,7 +125,7 @@ class Replica(Mapping[str, V]):
 
     def __init__(self, core: Core, runtime: Runtime, name: str, prefix: str, codec: Codec[V],
                  on_change: Callable[[Change[V]], object] | None) -> None:
-        # What ended the updates, such as a revoked token.
+        # Why the updates are refused, such as a revoked token. They are retried.
         self.error: KVError | None = None
         self._core = core
         self._runtime = runtime
@@ -218,7 +219,7 @@ class Replica(Mapping[str, V]):
     def _follow(self, watcher: Watcher[V]) -> Op[None]:
         try:
             while True:
-                changes = [change for event in (yield from watcher.read()) for change in self._apply(event)]
+                changes = [change for event in (yield from self._read(watcher)) for change in self._apply(event)]
                 for change in changes:
                     try:
                         if self._on_change and self._cancel:
@@ -227,11 +228,21 @@ class Replica(Mapping[str, V]):
                         logger.exception("The on_change function of the replica of %s failed.", self._name)
         except ClosedError:
             pass
-        except KVError as error:
-            self.error = error
-            raise
         finally:
             watcher.close()
+
+    def _read(self, watcher: Watcher[V]) -> Op[list[Change[V] | Gap | Mark]]:
+        try:
+            events = yield from watcher.read()
+        except KVError as error:
+            if isinstance(error, ClosedError):
+                raise
+            if not self.error:
+                logger.warning("Still trying to update the replica of %s: %s", self._name, error)
+            self.error = error
+            return []
+        self.error = None
+        return events
 
     def _apply(self, event: Change[V] | Gap | Mark) -> list[Change[V]]:
         """Returns the changes that the event makes to the copy."""
