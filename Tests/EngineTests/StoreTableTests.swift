@@ -192,6 +192,22 @@ import Wire
     #expect(harness.store.scanCursors[p - harness.store.partitions].steps < count)
   }
 
+  @Test("a reader that follows a growing log does not walk over the records that it has read")
+  func sequentialScans() throws {
+    var harness = StoreHarness(memory: 64 << 20)
+    var list = RecordList()
+    var next = Offset(1)
+    for round in 0..<50 {
+      try Self.load((0..<100).map { "user\(round)-\($0)" }, &harness)
+      let id = harness.store.id(Self.partition(&harness))
+      list.removeAll()
+      _ = harness.store.scan(id, from: next, maximumBytes: .max, into: &list)
+      #expect(list.count == 100 && list[0].offset == next)
+      next = harness.store.nextOffset(of: id)
+    }
+    #expect(harness.store.scanCursors[Self.partition(&harness) - harness.store.partitions].steps < 500)
+  }
+
   @Test("bookmarks find records in any order without a search, and never another record after cleaning")
   func bookmarks() throws {
     var harness = StoreHarness(memory: 64 << 20)

@@ -15,6 +15,8 @@ struct ScanCursors {
   /// Of readers in the last two segments, such as watchers, and of those further back, such as a new replica.
   var near = Cursor()
   var far = Cursor()
+  /// The last record that any scan has reached, from which a sequential reader continues.
+  var last = Cursor()
   /// Segments and records that searches have passed over.
   var steps = 0
   /// Changes whenever records leave the log, which invalidates all bookmarks.
@@ -24,7 +26,7 @@ struct ScanCursors {
 
   /// Clears everything, for a log that is truncated.
   mutating func forgetAll() {
-    (near, far) = (Cursor(), Cursor())
+    (near, far, last) = (Cursor(), Cursor(), Cursor())
     forget(0)
   }
 
@@ -34,6 +36,7 @@ struct ScanCursors {
     latestRemovals = nil
     if near.segment == segment { near = Cursor() }
     if far.segment == segment { far = Cursor() }
+    if last.segment == segment { last = Cursor() }
   }
 }
 
@@ -74,12 +77,22 @@ extension Store {
     let p = partition(id)
     settle(p)
     var cursor = seek(p, to: offset.rawValue)
+    let cursors = scanCursors + (p - partitions)
     var bytes = 0
     while cursor.segment != 0 {
       let segment = segments + Int(cursor.segment)
       var record = self.record(cursor.position)
       let end = self.record(segment.pointee.start).base + Int(segment.pointee.used)
+      var fetched = record.base
       while record.base < end {
+        // Each header leads to the next one, so without this the cache misses would not overlap.
+        fetched = max(fetched, record.base)
+        while fetched < min(end, record.base + 1024) {
+          prefetch(fetched)
+          fetched += 64
+        }
+        cursors.pointee.last = .init(
+          segment: cursor.segment, offset: record.offset.rawValue, position: position(record))
         if bytes >= maximumBytes { return record.offset }
         list.append(record)
         bytes += record.length
@@ -98,7 +111,11 @@ extension Store {
     while id != 0 {
       let segment = segments + Int(id)
       let isNear = segment.pointee.next == 0 || segment.pointee.next == p.pointee.tail
-      let known = isNear ? cursors.pointee.near : cursors.pointee.far
+      var known = isNear ? cursors.pointee.near : cursors.pointee.far
+      let last = cursors.pointee.last
+      if last.segment == id, last.offset <= offset, known.segment != id || !(last.offset...offset ~= known.offset) {
+        known = last
+      }
       var record = self.record(known.segment == id && known.offset <= offset ? known.position : segment.pointee.start)
       let end = self.record(segment.pointee.start).base + Int(segment.pointee.used)
       while record.base < end && record.offset.rawValue < offset {
