@@ -31,9 +31,11 @@ package protocol RandomAccessFile: AnyObject {
   var length: Int { get }
   /// Fills the buffer.
   func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) throws(StorageError)
-  func write(_ bytes: [UInt8], at offset: Int) throws(StorageError)
+  /// Only for a file that was created. It may grow by some zeros too, which the next call replaces.
+  func append(_ bytes: [UInt8]) throws(StorageError)
   /// After a failure, what was written since the last success may be lost even if a later call succeeds.
   func sync() throws(StorageError)
+  /// Nothing may be appended afterwards.
   func truncate(to length: Int) throws(StorageError)
   /// Tells the kernel that the file need not stay in the page cache.
   func evictFromCache()

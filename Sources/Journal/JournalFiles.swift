@@ -104,7 +104,7 @@ final class JournalFiles {
     do {
       for position in buffers.indices where !buffers[position].isEmpty {
         Self.seal(&buffers[position], at: end, of: segment, keepsTimes: keepsTimes)
-        try file.write(buffers[position], at: end)
+        try file.append(buffers[position])
         end += buffers[position].count
       }
       if bug.is(.retriesFailedSync) { try? file.sync() }

@@ -61,10 +61,9 @@ final class SimulatedDisk: FileSystem {
       file.bytes[offset..<offset + buffer.count].withUnsafeBytes { buffer.copyMemory(from: $0) }
     }
 
-    func write(_ bytes: [UInt8], at offset: Int) throws(StorageError) {
+    func append(_ bytes: [UInt8]) throws(StorageError) {
       try disk.operate()
       guard !disk.isFull else { throw StorageError("No space left on device") }
-      precondition(offset == file.bytes.count, "a segment is only appended to")
       file.bytes += bytes
     }
 
@@ -127,6 +126,7 @@ final class SimulatedDisk: FileSystem {
         let start = file.synced + chance.below(file.bytes.count - file.synced)
         file.dropped.append(start..<start + 512)
       }
+      if path.hasPrefix("\(Self.directory)/journal-") { file.bytes += repeatElement(0, count: -file.bytes.count & 511) }
       for range in exchange(&file.dropped, with: []) {
         for index in range.clamped(to: file.bytes.indices) { file.bytes[index] = 0 }
       }

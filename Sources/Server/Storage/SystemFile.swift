@@ -3,19 +3,35 @@ import Journal
 import ServerWire
 
 /// An open file of the machine's file system.
+///
+/// Writes bypass the page cache (`O_DIRECT`) where the file system permits it. The cache would cost more CPU time than
+/// all the rest of the journal, and would count against a container's memory. Direct writes must be aligned, so the last
+/// block is padded with zeros, and is written again when it grows.
 final class SystemFile: RandomAccessFile {
   let length: Int
   private let path: String
   private let descriptor: Int32
+  /// The end of the file, from the block at `tailOffset` on. It is empty unless the file was created.
+  private let tail: UnsafeMutableRawBufferPointer
+  private var (tailOffset, tailCount): (Int, Int) = (0, 0)
+  private var isDirect: Bool
+
+  private static var blockSize: Int { 4096 }
 
   init(_ path: String, create: Bool) throws(StorageError) {
     self.path = path
     descriptor = open(path, O_CLOEXEC | (create ? O_RDWR | O_CREAT | O_EXCL : O_RDONLY), 0o600)
     guard descriptor >= 0 else { throw Self.failure("open", path) }
     length = max(0, lseek(descriptor, 0, SEEK_END))
+    tail = .allocate(byteCount: create ? 1 << 20 : 0, alignment: Self.blockSize)
+    // Given to `open`, an unsupported flag would fail after the file was created.
+    isDirect = create && fcntl(descriptor, F_SETFL, __O_DIRECT) == 0
   }
 
-  deinit { close(descriptor) }
+  deinit {
+    close(descriptor)
+    tail.deallocate()
+  }
 
   private static func failure(_ action: String, _ path: String) -> StorageError {
     StorageError("cannot \(action) \(path): \(String(cString: strerror(errno)))")
@@ -27,6 +43,8 @@ final class SystemFile: RandomAccessFile {
     while done < count {
       let result = call(done)
       if result == 0 { errno = EIO }
+      // The device needs a larger alignment, or a short write has broken it.
+      if result < 0, errno == EINVAL, exchange(&isDirect, with: false), fcntl(descriptor, F_SETFL, 0) == 0 { continue }
       guard result > 0 || errno == EINTR else { throw Self.failure(action, path) }
       done += max(0, result)
     }
@@ -36,13 +54,31 @@ final class SystemFile: RandomAccessFile {
     try transfer(buffer.count, "read") { pread(descriptor, buffer.baseAddress! + $0, buffer.count - $0, offset + $0) }
   }
 
-  func write(_ bytes: [UInt8], at offset: Int) throws(StorageError) {
-    try transfer(bytes.count, "write") { done in
-      bytes.withUnsafeBytes { pwrite(descriptor, $0.baseAddress! + done, $0.count - done, offset + done) }
+  func append(_ bytes: [UInt8]) throws(StorageError) {
+    var rest = bytes[...]
+    while !rest.isEmpty {
+      let chunk = rest.prefix(tail.count - tailCount)
+      chunk.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: tail[tailCount...]).copyMemory(from: $0) }
+      (tailCount, rest) = (tailCount + chunk.count, rest.dropFirst(chunk.count))
+      if tailCount == tail.count { try flush() }
     }
   }
 
-  func sync() throws(StorageError) { if fdatasync(descriptor) != 0 { throw Self.failure("sync", path) } }
+  /// Writes the tail, and keeps its incomplete last block.
+  private func flush() throws(StorageError) {
+    let complete = tailCount / Self.blockSize * Self.blockSize
+    let count = complete == tailCount ? complete : complete + Self.blockSize
+    let start = tail.baseAddress!
+    memset(start + tailCount, 0, count - tailCount)
+    try transfer(count, "write") { pwrite(descriptor, start + $0, count - $0, tailOffset + $0) }
+    (tailOffset, tailCount) = (tailOffset + complete, tailCount - complete)
+    start.copyMemory(from: start + complete, byteCount: tailCount)
+  }
+
+  func sync() throws(StorageError) {
+    if tailCount > 0 { try flush() }
+    if fdatasync(descriptor) != 0 { throw Self.failure("sync", path) }
+  }
 
   func truncate(to length: Int) throws(StorageError) {
     if ftruncate(descriptor, length) != 0 { throw Self.failure("truncate", path) }
