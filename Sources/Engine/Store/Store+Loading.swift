@@ -49,7 +49,7 @@ extension Store {
     let p = partition(id)
     guard p.pointee.isPassive != isPassive else { return }
     p.pointee.isPassive = isPassive
-    policies.areLimitsStale = true
+    (policies.areLimitsStale, hand.barrenAt) = (true, nil)
     updateDue(p)
   }
 
