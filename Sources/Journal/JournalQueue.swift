@@ -181,6 +181,9 @@ package struct JournalQueue: Sendable {
   /// Whether the disk has everything that the shards had at the version `barrier`.
   package var isBarrierSynced: Bool { lanes.allSatisfy { $0.synced >= $0.barrierBatch ?? .max } }
 
+  /// About how much memory the entries and the spare buffers take.
+  package var bufferBytes: Int { (spareBuffers + lanes.flatMap(\.inbox)).reduce(unsyncedBytes) { $0 + $1.capacity } }
+
   /// Whether anything waits for the worker.
   package var hasWork: Bool { queuedSince != nil || !commands.isEmpty }
 

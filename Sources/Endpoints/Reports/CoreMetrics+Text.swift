@@ -44,7 +44,7 @@ extension CoreMetrics {
     text.add("kvd_turn_max_cpu_seconds \(MetricsText.seconds(self[.longestTurn]))")
     text.describe("kvd_idempotency_window_seconds", "gauge", "The age up to which every retry is recognized.")
     text.add("kvd_idempotency_window_seconds \(MetricsText.seconds(self[.retryWindow] * 1_000_000))")
-    appendMemory(to: &text)
+    appendMemory(journal: report.view?.saving?.journal?.bufferBytes ?? 0, to: &text)
     report.appendClusterMetrics(to: &text)
     if report.view != nil { text.addDatagrams(values[(Metrics.valueCount + Gauge.allCases.count)...]) }
     text.describe("kvd_info", "gauge", "Version and name of the node.")
@@ -54,14 +54,15 @@ extension CoreMetrics {
     return text.bytes
   }
 
-  private func appendMemory(to text: inout MetricsText) {
+  private func appendMemory(journal: Int, to text: inout MetricsText) {
     let kinds: [(Gauge, String)] = [
       (.storeBytes, "data"), (.idleBytes, "free"), (.metadataBytes, "metadata"), (.resultBytes, "retry_results"),
       (.outputBytes, "output"), (.collectedBytes, "bodies"), (.inputBytes, "connections"),
     ]
     text.describe("kvd_memory_bytes", "gauge", "Bytes of resident memory, by kind.")
     for (gauge, kind) in kinds { text.add("kvd_memory_bytes{kind=\"\(kind)\"} \(self[gauge])") }
-    let known: UInt64 = kinds.reduce(0) { $0 + self[$1.0] }
+    text.add("kvd_memory_bytes{kind=\"journal\"} \(journal)")
+    let known: UInt64 = kinds.reduce(UInt64(journal)) { $0 + self[$1.0] }
     text.add("kvd_memory_bytes{kind=\"other\"} \(max(known, self[.residentBytes]) - known)")
   }
 

@@ -39,10 +39,11 @@ struct JournalKeeper {
   mutating func poll(_ output: inout NodeOutput, now: UInt64) {
     var (latest, isSynced, setAside): (JournalQueue.Status, Bool, [String]) = (status, false, [])
     var (scanned, since): (JournalContents?, UInt64?) = (nil, nil)
-    var hasCommands = false
+    var (hasCommands, bufferBytes) = (false, 0)
     channel.update { queue in
       (latest, isSynced, since) = (queue.status, queue.isBarrierSynced, queue.unsyncedSince)
       (scanned, setAside, hasCommands) = (queue.contents.take(), exchange(&queue.setAside, with: []), queue.hasWork)
+      bufferBytes = queue.bufferBytes
     }
     // A pause of the whole process says nothing about the disk.
     let wasPaused = now - exchange(&polledAt, with: now) > 1_000_000_000
@@ -55,7 +56,7 @@ struct JournalKeeper {
       output.log(.notice, "the journal is being written again", type: "JOURNAL")
     }
     (health.failure, health.bytes, health.isCheckpointing) = (failure, status.bytes, status.isCheckpointing)
-    health.lag = (now - min(now, since ?? now)) / 1_000_000
+    (health.lag, health.bufferBytes) = ((now - min(now, since ?? now)) / 1_000_000, bufferBytes)
     if let file = scanned?.damagedFile {
       output.log(.error, "a file of the journal is damaged or missing", type: "JOURNAL", [("file", file)])
     }

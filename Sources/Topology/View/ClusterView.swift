@@ -149,7 +149,9 @@ package struct JournalHealth: Equatable, Sendable {
   package var lag: UInt64 = 0
   /// Why the last attempt to write failed, if it did.
   package var failure: String?
+  /// The size of its files, and of its buffers in memory.
   package var bytes = 0
+  package var bufferBytes = 0
   package var isCheckpointing = false
 
   package init() {}
