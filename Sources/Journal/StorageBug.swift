@@ -20,6 +20,8 @@ package enum StorageBug: CaseIterable, Sendable {
   case retriesFailedSync
   /// A synced write is confirmed once a single disk has it.
   case syncsOneCopy
+  /// A node that was told to stop confirms writes that only its memory has.
+  case skipsSyncWhileLeaving
 }
 
 extension StorageBug? {

@@ -16,9 +16,19 @@ extension MapTable {
   @inline(never)
   private func writesSyncedMap(_ operation: UnsafePointer<Operation>) -> Bool {
     let (kind, key) = (operation.pointee.kind, operation.pointee.key)
+    if syncsAllMaps, kind == .appendMessage || kind == .setLog { return true }
     // A key may still be marked as cached if its map has just changed its mode.
     guard kind.isWrite, kind.isOrdered || kind == .finishJob, !key.isCached else { return false }
-    return settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).syncs
+    return syncsAllMaps || settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).syncs
+  }
+}
+
+extension ClusterView {
+  /// Whether this node must sync every write: it was told to stop, so SIGKILL may follow, and it has the only copies.
+  var mustSyncAllWrites: Bool {
+    guard isLeaving, let topology, topology.copies == 1 || topology.memberCount == 1, let journal = saving?.journal
+    else { return false }
+    return journal.failure == nil && topology.isJournaled && !topology.hasVolatileMembers
   }
 }
 

@@ -12,8 +12,12 @@ package struct MapTable: ~Copyable {
   private(set) var hasCaches = false
   /// Whether any has a mode of its own.
   package private(set) var hasModes = false
-  /// Whether any has the setting `sync`.
+  /// Whether any has the setting `sync`, or `syncsAllMaps` holds.
   private(set) var hasSyncedMaps = false
+  /// Whether all maps are treated as if they had that setting.
+  private(set) var syncsAllMaps = false
+  /// Whether every map behaves as it does by default.
+  private(set) var isEmpty = true
   /// The names of all entries behind the mark, in their order: memory that stays where it is while the entries do.
   private var marked: [UnsafeMutableRawBufferPointer] = []
   /// Those of them under which keys are stored.
@@ -24,8 +28,6 @@ package struct MapTable: ~Copyable {
   package private(set) var atomicPartitions = PartitionSet()
 
   deinit { for name in marked { name.deallocate() } }
-
-  @inline(__always) var isEmpty: Bool { entries.isEmpty }
 
   /// The settings of a map, defaults when it has none. The map "default" has the empty name; others may have the mark
   /// of their mode.
@@ -91,7 +93,7 @@ package struct MapTable: ~Copyable {
     }
     hasCaches = entries.contains { $0.settings.mode == .cache }
     hasModes = entries.contains { $0.settings.mode != .replicated }
-    hasSyncedMaps = entries.contains { $0.settings.syncs }
+    setSyncsAllMaps(syncsAllMaps)
     atomicPartitions = PartitionSet()
     for (entry, name) in zip(entries, marked) where entry.settings.mode == .atomic {
       let name = UnsafeRawBufferPointer(name)
@@ -103,6 +105,11 @@ package struct MapTable: ~Copyable {
       movedNames.insert([UInt8](name))
     }
     return movedNames != before
+  }
+
+  mutating func setSyncsAllMaps(_ isOn: Bool) {
+    syncsAllMaps = isOn
+    (hasSyncedMaps, isEmpty) = (isOn || entries.contains { $0.settings.syncs }, !isOn && entries.isEmpty)
   }
 
   /// The name under which a map's keys are: with the mark of its mode, if that has one. Good until the entries change.
