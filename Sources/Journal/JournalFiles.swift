@@ -11,12 +11,14 @@ final class JournalFiles {
   private let files: any FileSystem
   private let bug: StorageBug?
   private var random: Chance
-  /// The current state, and what the file `journal` has.
+  /// The current state, and what the file `journal` has apart from obsolete segments.
   var list: SegmentList
   private var storedList: [UInt8] = []
+  /// Whether that file was missing or damaged at startup.
+  private let hasLostList: Bool
   private(set) var index = CopyIndex()
-  /// Files that a crash has left behind while they were being deleted.
-  private var leftovers: [JournalSegment] = []
+  /// Files that the list does not know, although they are older than its last one. An operator has put them here.
+  private var strays: [JournalSegment] = []
   private var scanned = 0
   private var scanner: SegmentReader?
   private var nextNumber: UInt32
@@ -30,14 +32,12 @@ final class JournalFiles {
 
   init(_ options: JournalWorker.Options, _ files: any FileSystem, names: [String]) {
     (directory, self.files, bug, random) = (options.directory, files, options.bug, Chance(seed: options.seed))
-    list = files.read("\(directory)/\(SegmentList.name)").flatMap(SegmentList.init) ?? SegmentList(id: options.node)
+    let stored = files.read("\(directory)/\(SegmentList.name)").flatMap(SegmentList.init)
+    (list, hasLostList) = (stored ?? SegmentList(id: options.node), stored == nil)
     let last = list.segments.last?.number ?? 0
     for segment in names.compactMap(JournalSegment.init).sorted(by: { $0.number < $1.number }) {
-      if segment.number > last {
-        list.segments.append(segment)
-      } else if !list.segments.contains(where: { $0.name == segment.name }) {
-        leftovers.append(segment)
-      }
+      guard !(list.segments + list.obsolete).contains(where: { $0.name == segment.name }) else { continue }
+      if segment.number > last { list.segments.append(segment) } else { strays.append(segment) }
     }
     if list.segments.last?.isOpen == true { list.isSealed = false }
     nextNumber = (list.segments.last?.number ?? 0) &+ 1
@@ -82,9 +82,10 @@ final class JournalFiles {
     index.dropDrafts()
     let manifest = try? Manifest(decoding: index.manifest)
     if let manifest { list.rank = SnapshotRank(generation: manifest.topology.generation, time: index.time) }
+    let lostList = hasLostList && manifest != nil ? "\(directory)/\(SegmentList.name)" : nil
     return JournalContents(
       manifest: manifest, rank: list.rank, isSealed: list.isSealed,
-      damagedFile: list.segments.first(where: \.isDamaged).map(path))
+      damagedFile: list.segments.first(where: \.isDamaged).map(path) ?? lostList, hasLostID: lostList != nil)
   }
 
   // MARK: Writing
@@ -172,7 +173,7 @@ final class JournalFiles {
     preambleLength = preamble[0].count
     if let unused {
       list.segments.removeAll { $0 == unused }
-      leftovers.append(unused)
+      list.obsolete.append(unused)
     }
     (list.isSealed, list.rank.time) = (false, index.time)
     do { try storeList() } catch {
@@ -192,12 +193,13 @@ final class JournalFiles {
     if !list.segments.isEmpty { list.segments[list.segments.count - 1].isOpen = false }
   }
 
-  /// Writes the file `journal` if it has changed, and then deletes the files that it no longer lists.
+  /// Writes the file `journal` if it has changed, and then deletes the obsolete files.
   func storeList() throws(StorageError) {
     let bytes = list.bytes
     if bytes != storedList { try files.replace("\(directory)/\(SegmentList.name)", with: bytes) }
-    storedList = bytes
-    for segment in exchange(&leftovers, with: []) { files.remove(path(segment)) }
+    for segment in exchange(&list.obsolete, with: []) { files.remove(path(segment)) }
+    for segment in exchange(&strays, with: []) { remove(segment, suffix: ".ignored") }
+    storedList = list.bytes
   }
 
   // MARK: Deleting
@@ -218,7 +220,7 @@ final class JournalFiles {
 
   private func remove(_ segment: JournalSegment, suffix: String?) {
     list.segments.removeAll { $0 == segment }
-    guard let suffix = suffix ?? (segment.isDamaged ? ".damaged" : nil) else { return leftovers.append(segment) }
+    guard let suffix = suffix ?? (segment.isDamaged ? ".damaged" : nil) else { return list.obsolete.append(segment) }
     if (try? files.rename(path(segment), to: path(segment) + suffix)) != nil { setAside.append(path(segment) + suffix) }
   }
 }

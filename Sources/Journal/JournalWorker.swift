@@ -118,6 +118,8 @@ package final class JournalWorker {
     } catch {
       (status.failure, status.isClosed, retryAt) = (error.description, isProcessEnding, now + Self.retryDelay)
       measureSpace()
+      // Old segments can be deleted only after new ones were written, so deleting keys frees nothing.
+      if status.freeBytes < JournalQueue.capacity { status.failure! += "; free space on the volume, or enlarge it" }
       return retryAt
     }
   }

@@ -39,4 +39,6 @@ package struct JournalContents: Sendable {
   package var isSealed = false
   /// The first file that is damaged or missing.
   package var damagedFile: String?
+  /// Whether the file with the journal's id is among those.
+  package var hasLostID = false
 }

@@ -39,6 +39,7 @@ struct SegmentList: Equatable {
   static var name: String { "journal" }
   /// "kvdjrnl" and the format's version.
   private static var magic: UInt64 { 0x016C_6E72_6A64_766B }
+  private static var obsoleteLength: UInt32 { .max - 1 }
 
   /// See `Member.journal`.
   var id: NodeID
@@ -46,6 +47,8 @@ struct SegmentList: Equatable {
   var rank = SnapshotRank.none
   var isSealed = false
   var segments: [JournalSegment] = []
+  /// Segments that are no longer needed, and whose files may still exist.
+  var obsolete: [JournalSegment] = []
 
   var bytes: [UInt8] {
     var writer = BeaconWriter()
@@ -54,10 +57,10 @@ struct SegmentList: Equatable {
     writer.u32(rank.generation)
     writer.u64(rank.time)
     writer.u8(isSealed ? 1 : 0)
-    for segment in segments {
+    for (index, segment) in (segments + obsolete).enumerated() {
       writer.u32(segment.number)
       writer.u64(segment.salt)
-      writer.u32(segment.isOpen ? .max : UInt32(segment.length))
+      writer.u32(index >= segments.count ? Self.obsoleteLength : segment.isOpen ? .max : UInt32(segment.length))
     }
     writer.u64(writer.bytes.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) })
     return writer.bytes
@@ -75,7 +78,7 @@ extension SegmentList {
         var segment = JournalSegment(number: try reader.u32(), salt: try reader.u64())
         let length = try reader.u32()
         if length != .max { (segment.length, segment.isOpen) = (Int(length), false) }
-        list.segments.append(segment)
+        if length == Self.obsoleteLength { list.obsolete.append(segment) } else { list.segments.append(segment) }
       }
       return list
     }

@@ -41,6 +41,24 @@ import Wire
     #expect(files.index.copies[..<4].allSatisfy { $0!.marker >= 2 })
   }
 
+  @Test("a segment that the list does not know is set aside, and an obsolete one that survived a crash is deleted")
+  func unlistedSegments() throws {
+    let writer = scan().files
+    try commit(0, to: writer)
+    writer.closeSegment()
+    writer.clear(suffix: nil)
+    let obsolete = try #require(writer.list.obsolete.first)
+    try commit(0, to: writer)
+    for name in [obsolete.name, "journal-1-abc"] {
+      _ = try disk.open(file: "\(SimulatedDisk.directory)/\(name)", create: true)
+    }
+    try scan().files.storeList()
+    #expect(
+      disk.open(directory: SimulatedDisk.directory) == [
+        "journal", "journal-1-abc.ignored", writer.list.segments[0].name,
+      ])
+  }
+
   @Test("flipped bits are never loaded, and a shortened copy is not current", arguments: 1...200 as ClosedRange<UInt64>)
   func flippedBits(seed: UInt64) throws {
     var chance = Chance(seed: seed)

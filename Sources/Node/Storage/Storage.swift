@@ -67,6 +67,8 @@ struct Storage {
     journal!.poll(&output, now: now)
     guard wasScanning else { return }
     guard let contents = journal!.contents else { return offerUnverified(control, now) }
+    let former = contents.manifest?.topology.members.filter { $0?.storage.directory == inventory.saved.directory }
+    if contents.hasLostID, let id = former?.first??.journal { setJournalID(id, control) }
     guard let saved = inventory.offer(contents, clusterName: control.identity.clusterName) else {
       return disk.start(.verify, now: now)
     }
@@ -90,9 +92,13 @@ struct Storage {
     }
     if let step = copyOffer.step(topology, journal!, &context) { context.commands.append(.recover(step)) }
     // A directory that turned out to be a clone needs a position of its own in the ring.
-    guard keeper?.directory != inventory.saved.directory, control.journal == inventory.journal?.id else { return }
-    control.journal = NodeID(high: context.node.high, low: ~context.node.low)
-    journal!.channel.update { $0.send(.setID(control.journal)) }
+    let ownID = NodeID(high: context.node.high, low: ~context.node.low)
+    if keeper?.directory != inventory.saved.directory, control.journal != ownID { setJournalID(ownID, control) }
+  }
+
+  private func setJournalID(_ id: NodeID, _ control: ControlPlane) {
+    control.journal = id
+    journal!.channel.update { $0.send(.setID(id)) }
   }
 
   private func offer(_ saved: SavedState, _ control: ControlPlane, _ now: UInt64) {
