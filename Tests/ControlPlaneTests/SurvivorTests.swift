@@ -38,6 +38,21 @@ struct SurvivorTests {
     #expect(street.nodes[0].topology!.partitions.allSatisfy { $0.isActive && $0.losses == 0 })
   }
 
+  @Test("processes that a leader admitted just before it lost its majority are not waited for once they are replaced")
+  func crashedTwice() throws {
+    var street = try street(3)
+    let leader = try #require(street.nodes.firstIndex { $0.leader == $0.id })
+    let places = (0..<3).filter { $0 != leader }
+    street.dead = Set(places)
+    for place in places { street.start(at: place) }
+    try street.run { !$0.nodes[leader].pendingMembers.isEmpty }
+    street.dead = Set(places + [3, 4])
+    street.run(milliseconds: 2000)
+    for place in places { street.start(at: place) }
+    try street.run { $0.areOne([leader, 5, 6]) }
+    #expect(hasRallied(street, leader) && street.foundings == 1)
+  }
+
   @Test("one that is merely cut off is waited for, although all others are surely gone")
   func silent() throws {
     var street = try street(5)

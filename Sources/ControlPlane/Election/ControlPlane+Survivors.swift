@@ -11,10 +11,15 @@ extension ControlPlane {
     for member in parts.news.addresses where member.address == address && member.id != beacon.source {
       successors.note(member.id, now)
     }
+    let pending = parts.raft.leader == nil ? pendingMembers : []
+    for member in pending where member.peer == address && member.id != beacon.source { successors.note(member.id, now) }
     // A node locks its data directory, so another process with that directory is as good a proof.
     if !hello.isMember, let directory = hello.notes.offer?.directory, directory != 0, parts.hasTopology {
-      for case let member? in parts.topology.members where member.storage.directory == directory {
-        if member.id != id, member.id != beacon.source { successors.note(member.id, now) }
+      successors.note(directory: directory, of: beacon.source)
+      for member in parts.topology.members.compactMap(\.self) + pending
+      where member.id != id && member.id != beacon.source {
+        let known = member.storage.directory != 0 ? member.storage.directory : successors.directory(of: member.id)
+        if known == directory { successors.note(member.id, now) }
       }
     }
     strangers.note(sender: beacon.source, at: address, now)
@@ -55,22 +60,27 @@ extension ControlPlane {
     return .skipEpochs(UInt32(clamping: unseen / Epoch.milliseconds), since: since)
   }
 
-  /// All members that aren't dead, learners too, since any of them may know most; none where they needn't or mustn't go
-  /// on by themselves.
-  private func survivors(_ now: UInt64) -> [NodeID] {
-    var members = parts.topology.members.compactMap { $0 }
-    guard members.contains(where: { $0.id == id }) else { return [] }
-    // What the log has beyond the topology may have been committed.
-    var index = parts.raft.applied.next
+  /// The members that the log adds beyond the topology. Their entries may have been committed.
+  var pendingMembers: [Member] {
+    guard parts.hasTopology else { return [] }
+    var (members, index) = ([Member](), parts.raft.applied.next)
     while index <= parts.raft.lastIndex {
       if let entry = parts.raft.entry(at: index), entry.kind == .command,
         case .addMember(let member)? = try? TopologyCommand(decoding: entry.payload),
-        !members.contains(where: { $0.id == member.id })
+        parts.topology.slot(of: member.id) == nil, !members.contains(where: { $0.id == member.id })
       {
         members.append(member)
       }
       index = index.next
     }
+    return members
+  }
+
+  /// All members that aren't dead, learners too, since any of them may know most; none where they needn't or mustn't go
+  /// on by themselves.
+  private func survivors(_ now: UInt64) -> [NodeID] {
+    guard parts.topology.slot(of: id) != nil else { return [] }
+    let members = parts.topology.members.compactMap { $0 } + pendingMembers
     // A member that this node doesn't know knows more: it has to lead, or the one that let it in.
     if strangers.mayKnowMore(than: parts.raft.lastIndex, members: members, now) { return [] }
     let dead = members.filter { $0.id != id && (isDead($0, parts.topology) || successors.isBlank($0.id, now)) }

@@ -17,6 +17,8 @@ struct Successors: Sendable {
   private(set) var givenUp: [NodeID] = []
   /// Nodes that say of themselves that they have no cluster, and when they did last; at most `ClusterLimits.seekers`.
   private var seekers: [(id: NodeID, heard: UInt64)] = []
+  /// The data directories of the latest seekers, which the topology records only once they are members.
+  private var directories: [(id: NodeID, directory: UInt64)] = []
   /// Members that were heard taking part in the cluster. A node never becomes a seeker again under the same id.
   private var participants: Set<NodeID> = []
   private let silence: UInt64
@@ -49,6 +51,14 @@ struct Successors: Sendable {
     seekers.removeAll { $0.id == seeker || now >= $0.heard + silence }
     if seekers.count < ClusterLimits.seekers { seekers.append((seeker, now)) }
   }
+
+  /// A seeker has announced its data directory.
+  mutating func note(directory: UInt64, of seeker: NodeID) {
+    guard self.directory(of: seeker) == nil else { return }
+    directories = directories.suffix(ClusterLimits.seekers - 1) + [(seeker, directory)]
+  }
+
+  func directory(of node: NodeID) -> UInt64? { directories.first { $0.id == node }?.directory }
 
   /// A member sent something that only a node with a log sends.
   mutating func note(participant: NodeID) { participants.insert(participant) }
