@@ -4,7 +4,7 @@ import Wire
 //   set       16 words of 8 bytes, with a bit for each partition
 //   offer     node 16, condition 1, loaded set, current set, epoch 4, generation 4, time 8
 //   step      1 claim: id 16, source, history, base 4; 2 begin: set; 3 mergeMaps: count 1, each map;
-//             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, three sets
+//             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, four sets
 //   recovery  round 4 and, unless 0: set, count 2, each offer, cold start 1, obstacle text, forced 1, base 4,
 //             interruptions 2 + n
 
@@ -44,7 +44,9 @@ extension BeaconWriter {
     case .resolve(let round, let resolution):
       u8(6)
       u32(round)
-      for set in [resolution.partitions, resolution.interrupted, resolution.uncertain] { partitions(set) }
+      for set in [resolution.partitions, resolution.interrupted, resolution.uncertain, resolution.redundant] {
+        partitions(set)
+      }
     }
   }
 
@@ -86,7 +88,7 @@ extension BeaconReader {
       var resolution = Recovery.Resolution()
       let round = try u32()
       (resolution.partitions, resolution.interrupted) = (try partitions(), try partitions())
-      resolution.uncertain = try partitions()
+      (resolution.uncertain, resolution.redundant) = (try partitions(), try partitions())
       return .resolve(round: round, resolution)
     default: throw .malformed
     }

@@ -31,6 +31,8 @@ package struct Recovery: Equatable, Sendable {
     /// Those that may lack their last writes, and those that may lack more than that.
     package var interrupted = PartitionSet()
     package var uncertain = PartitionSet()
+    /// Those that would lose no more without any one of their holders.
+    package var redundant = PartitionSet()
 
     package init() {}
   }
@@ -173,6 +175,8 @@ extension Topology {
       recovery.partitions.remove(partition)
       let offered = offers.indices.filter { offers[$0].loaded.contains(partition) }
       let holders = offered.filter { offers[$0].current.contains(partition) } + offered
+      // Any holder may have the furthest log. With a factor of 1 the fence waits for all, and with 3 for all but one.
+      partitions[partition].replicationFactor = resolution.redundant.contains(partition) ? 3 : 1
       resume(partition, with: holders.map { slots[$0] }, epoch: Epoch(epoch), spare: active[partition % active.count])
       if resolution.uncertain.contains(partition) { remnantCount &+= 1 }
       guard resolution.interrupted.contains(partition), !recovery.isColdStart else { continue }
@@ -180,6 +184,7 @@ extension Topology {
       recovery.interruptions[partition] &+= 1
     }
     if recovery.partitions.isEmpty { recovery.offers = [] }
+    if !resolution.uncertain.isEmpty { recordLoss() }
     guard recovery.isColdStart, var source = restoration?.source else { return }
     (recovery.isColdStart, recovery.obstacle) = (false, "")
     source.isLossless = source.isLossless && resolution.interrupted.isEmpty
@@ -187,7 +192,6 @@ extension Topology {
     let end = offers.map(\.rank).filter { $0.generation == source.rank.generation }.reduce(source.rank, max).time
     let margin = offers.count > 1 ? min(Recovery.timeMargin, .max - end) : 0
     recordedHistory.setEnd(end + margin, of: source.rank.generation)
-    if !resolution.uncertain.isEmpty { recordedHistory.lastLoss = SnapshotRank(generation: generation, time: 0) }
   }
 
   /// Makes the running holders of a partition its synced set, in a new epoch.
@@ -197,8 +201,6 @@ extension Topology {
     for slot in holders where !entry.synced.contains(slot) && !entry.synced.isFull { entry.synced.append(slot) }
     let isLost = entry.synced.isEmpty
     if isLost { entry.synced = [entry.replicas.first { members[Int($0)]!.state == .active } ?? spare] }
-    // Any of them may have the furthest log, and with this factor the fence waits for all.
-    entry.replicationFactor = 1
     if entry.owner.map(entry.synced.contains) != true { entry.owner = entry.synced[0] }
     (entry.epoch, entry.fencedAt) = (Epoch(max(entry.epoch, epoch).rawValue + 1), index)
     entry.version += 1

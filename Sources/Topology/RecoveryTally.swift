@@ -50,6 +50,7 @@ package struct RecoveryTally {
     resolution.partitions.insert(partition)
     if complete < needed { resolution.interrupted.insert(partition) }
     if witnesses < needed, lost + absent > 0 { resolution.uncertain.insert(partition) }
+    if (complete < needed ? witnesses : complete) > needed { resolution.redundant.insert(partition) }
   }
 }
 

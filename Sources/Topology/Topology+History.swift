@@ -18,6 +18,12 @@ extension Topology {
       .followed(by: Self.run(generation, seed: cluster.low), at: source.time)
   }
 
+  /// Whether the cluster was founded empty, and is so small that its nodes may be those of a larger one that have lost
+  /// their disks.
+  package var mayBeBlankMinority: Bool {
+    isWritten && restoration?.source == nil && memberCount <= 2 && permits(.journals) && history.runs.count <= 2
+  }
+
   /// Whether every member is leaving or down, so that keepers may have saved a final snapshot.
   var isStopped: Bool { isWritten && members.allSatisfy { $0?.state != .active && $0?.state != .joining } }
 
@@ -28,6 +34,12 @@ extension Topology {
   mutating func forkHistory(at time: UInt64) {
     guard isWritten, permits(.dataHistory) else { return }
     beginRun(after: isStopped ? .max : time, seed: time)
+  }
+
+  /// Files of earlier runs may have data that the cluster lacks, so they must be kept.
+  mutating func recordLoss() {
+    guard isWritten, permits(.dataHistory) else { return }
+    recordedHistory = history
     recordedHistory.lastLoss = SnapshotRank(generation: generation, time: 0)
   }
 

@@ -338,6 +338,8 @@ extension Topology {
     // The dead may have continued any partition without the survivors.
     if isWritten, members.contains(where: { ($0?.journal ?? .none) != .none }) {
       awaitJournals(Array(partitions.indices))
+    } else if time != nil {
+      recordLoss()
     }
     return true
   }

@@ -43,10 +43,11 @@ extension ControlPlane {
     guard member.journal != .none else { return isGone ? .lost : .absent }
     if successors.givenUp.contains(member.id) { return .lost }
     if let offer = topology.offer(for: member, among: offers) { return .offered(offer) }
-    // Addresses are reused, so a node with another member's journal says nothing about this one's disk.
+    // Addresses are reused, so a node with another name or another member's journal says nothing about this one's disk.
     let running = topology.members.compactMap { $0 }.filter { $0.state == .active }
     let isReplaced = running.contains { other in
-      other.peer == member.peer && !topology.members.contains { $0?.state == .down && $0?.journal == other.journal }
+      other.peer == member.peer && other.name == member.name
+        && !topology.members.contains { $0?.state == .down && $0?.journal == other.journal }
     }
     return isReplaced && !running.contains { $0.journal == member.journal } ? .lost : .absent
   }

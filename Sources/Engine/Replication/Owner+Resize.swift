@@ -97,7 +97,10 @@ extension Owner {
     if !inStep.contains(slot) { inStep.append(slot) }
     let missing = synced.contains { around.isUp($0) && !inStep.contains($0) }
     let isEnough = inStep.count >= WriteConcern.majority.nodes(copies: Int(factor))
-    let isLate = now >= since + (isEnough ? Owner.candidatePatience : 5 * Owner.candidatePatience)
+    // If nobody answers, the candidate's own links may be at fault. Once it is the only member of the set, the leader
+    // could not replace it, so it waits for longer than a failover takes.
+    let isHeard = followers.contains { synced.contains($0.slot) && ![.idle, .opening, .asked].contains($0.phase) }
+    let isLate = now >= since + Owner.candidatePatience * (isEnough ? 1 : isHeard ? 5 : 25)
     guard !missing || isLate else { return nil }
     // A factor below the number of members would keep the set from ever growing: see `expand`.
     return .activate(replicationFactor: max(factor, UInt8(inStep.count)), synced: inStep)

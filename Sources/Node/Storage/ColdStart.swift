@@ -38,7 +38,7 @@ struct ColdStart {
         "The journal of \($0) is damaged in \(unsaved) partitions: start nodes with other copies"
       }
       ?? "No running node has a copy of \(unsaved) partitions: start the nodes that had them"
-    obstacle = cause + ", or run kvd recover to continue with the data that is available."
+    obstacle = cause + ", or run kvd recover to use what is available, and kvd restore to add a snapshot."
   }
 
   /// At most 80 bytes; nil without members.
@@ -52,7 +52,7 @@ struct ColdStart {
   private static func holders(_ previous: Topology, _ topology: Topology, _ offers: [Recovery.Offer])
     -> [RecoveryTally.Holder]
   {
-    // A node that returns without a journal stands for one of its name or address, whose disk was replaced.
+    // A node that returns without a journal stands for one of its name, whose disk was replaced. Addresses are reused.
     var blank = offers.filter { $0.rank == .none && $0.condition != .unresponsive }.map { topology.member($0.node)! }
     return previous.members.map { member in
       guard let member, member.journal != .none else { return .lost }
@@ -60,7 +60,7 @@ struct ColdStart {
         if offer.rank.generation < previous.generation { offer.current = PartitionSet() }
         return .offered(offer)
       }
-      guard let index = blank.firstIndex(where: { $0.name == member.name || $0.peer == member.peer }) else {
+      guard let index = blank.firstIndex(where: { $0.name == member.name }) else {
         return .absent
       }
       blank.remove(at: index)
