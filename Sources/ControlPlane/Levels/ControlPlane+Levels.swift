@@ -14,7 +14,7 @@ extension ControlPlane {
     if isUnclaimed, discovery.snapshots.best > .none {
       notes.offer = discovery.snapshots.choice
       notes.history = discovery.snapshots.history(of: discovery.snapshots.best)
-    } else if !isUnclaimed, notes.hasOnlyRestoredData {
+    } else if !isUnclaimed, notes.hasOnlyRestoredData || parts.topology.mayBeBlankMinority {
       notes.history = parts.topology.history
     }
     return notes

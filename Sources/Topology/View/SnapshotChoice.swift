@@ -219,11 +219,17 @@ package struct SnapshotChoice: Sendable {
   }
 
   /// Why this node must not join the cluster of a member, if there is a reason. A cluster that has only restored other
-  /// data has no better claim than this node's snapshot. The verdict lasts, even if clients write to it later.
-  package mutating func objection(to cluster: ClusterID, _ notes: HelloNotes, from member: PeerAddress) -> Waiting? {
+  /// data has no better claim than this node's snapshot. Nor has one that was founded empty by a minority of the nodes
+  /// that this node's journal knows. The verdict lasts, even if clients write to it later.
+  package mutating func objection(to cluster: ClusterID, _ hello: Hello, from member: PeerAddress) -> Waiting? {
     guard let own, !isForced else { return nil }
+    let notes = hello.notes
+    let isWeaker =
+      notes.hasOnlyRestoredData || notes.offer != nil || own.isJournal && 2 * Int(hello.size) < own.keepers.count
     if own.isJournal, own.isVerifying, !notes.history.runs.isEmpty { return .verifyingSnapshot }
-    if unrelated?.cluster != cluster, notes.history.excludes(SnapshotOffer(own)) { unrelated = (cluster, member) }
+    if unrelated?.cluster != cluster, isWeaker, notes.history.excludes(SnapshotOffer(own)) {
+      unrelated = (cluster, member)
+    }
     return unrelated.flatMap { $0.cluster == cluster ? .otherCluster($0.member) : nil }
   }
 

@@ -94,7 +94,7 @@ package enum Waiting: Equatable, Sendable {
       """
     case .otherCluster(let address):
       """
-      The cluster at \(address) was restored from data that is older than this node's, or has a different \
+      The cluster at \(address) started with data that is older than this node's, or has a different \
       history. To use this node's data, stop that cluster's nodes. To join them and set it aside, run kvd recover here.
       """
     case .snapshot(let address):
