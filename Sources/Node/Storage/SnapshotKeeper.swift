@@ -35,6 +35,7 @@ struct SnapshotKeeper {
   private static var retryInterval: UInt64 { 2_000_000_000 }
   /// Longer than it takes to notice that the previous process of a directory has died.
   private static var cloneDelay: UInt64 { 5_000_000_000 }
+  private static var failoverTime: UInt64 { 5_000_000_000 }
   private static var hungDisk: String { "the disk does not respond" }
 
   /// - Parameter interval: see `NodeSettings.snapshotInterval`.
@@ -61,8 +62,12 @@ struct SnapshotKeeper {
       context.disk.cancel()
     }
     separateFromClone(topology, &context)
-    // The journals make up for a final snapshot that is not wanted or has failed.
+    // The journals make up for a final snapshot that is not wanted, has failed, or cannot reach all nodes.
     let isSealed = context.journal?.status.isSealed == true && topology.isJournaled
+    if isSealed, isFinalSnapshotStuck(topology, context) {
+      context.disk.cancel()
+      fail("some nodes cannot be reached", isFinal: true, &context.output)
+    }
     if topology.isClosing, finalSnapshot != .saved, interval == nil || finalSnapshot == .failed {
       if isSealed { finalSnapshot = .saved } else if context.journal?.health.failure != nil { finalSnapshot = .failed }
     }
@@ -88,6 +93,14 @@ struct SnapshotKeeper {
     startedAt = context.now
     let job = DiskJob.save(runRecord(topology, context), time: context.time, isFinal: topology.isClosing)
     context.disk.start(job, now: context.now)
+  }
+
+  /// Whether a link that the final snapshot needs is still broken after a failover would have ended.
+  private func isFinalSnapshotStuck(_ topology: Topology, _ context: StorageContext) -> Bool {
+    guard case .save(_, _, true) = context.disk.job, finalSnapshot == .none,
+      context.now >= startedAt + Self.failoverTime
+    else { return false }
+    return context.view.faults.links.contains { $0.isFailed && topology.member($0.node)?.state != .down }
   }
 
   private mutating func isSnapshotDue(_ topology: Topology, turn: Int, _ context: StorageContext) -> Bool {
