@@ -288,7 +288,7 @@ extension ControlPlane {
     case .drain: break
     case .faults(let bytes):
       guard let report = try? FaultReport(decoding: bytes) else { return ignore(.malformed, address, now) }
-      failover.reports.note(report, of: source, settings, now)
+      note(report, of: source, now)
     case .rival(let cluster, let isWritten):
       guard cluster != self.cluster else { return }
       if rivals.note(cluster, isWritten: isWritten, isLed: true, size: nil, address, now) {
@@ -401,6 +401,7 @@ extension ControlPlane {
     guard !updated.elementsEqual(parts.news.addresses, by: ==) else { return }
     parts.news.addresses = updated
     successors.keep { node in updated.contains { $0.id == node } }
+    failover.recent.keep { node in updated.contains { $0.id == node } }
     failover.history.keep { node in updated.contains { $0.id == node } }
     parts.news.heard.removeAll { node in members.contains { $0.id == node.id && $0.peer != .none } }
     parts.news.roamers.removeAll { node in home(of: node.id).map { $0 == node.address } ?? true }

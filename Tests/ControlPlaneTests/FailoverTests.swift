@@ -57,6 +57,22 @@ import Wire
     #expect(history.failures(of: a) == 1 && history.failures(of: b) == 0)
   }
 
+  @Test("of the two ends of a bad link, the one that has recently had another bad link is the suspect")
+  func recentFaults() {
+    let members = (1...3).map { Member(id: NodeID(high: $0, low: $0), peer: .none) }
+    let topology = Topology(founding: a, copies: 3, members: members, voters: [a], index: LogIndex(1))
+    var recent = RecentFaults()
+    recent.note(FaultReport(suspected: [1]), of: a, topology, second)
+    recent.note(FaultReport(failed: [1, 700]), of: members[2].id, topology, 30 * second)
+    #expect(members.map { recent.peers(of: $0.id, 30 * second) } == [1, 2, 1])
+    #expect(members.map { recent.peers(of: $0.id, 70 * second) } == [0, 1, 1])
+    var reports = FaultReports()
+    reports.note(FaultReport(failed: [1]), of: members[2].id, settings, 30 * second)
+    let plan = FailoverPlan(topology, reports, isHeard: [true, true, true])
+    #expect(plan.victims(leader: 0, canResign: true) { _ in 0 } == [2])
+    #expect(plan.victims(leader: 0, canResign: true) { recent.peers(of: $0, 30 * second) } == [1])
+  }
+
   @Test("links to a member that was unreachable altogether get time to reconnect")
   func reconnectGrace() {
     var reporter = FaultReporter()

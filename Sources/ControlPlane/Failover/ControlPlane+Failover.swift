@@ -6,6 +6,7 @@ import Wire
 struct FailoverState: Sendable {
   var reporter = FaultReporter()
   var reports = FaultReports()
+  var recent = RecentFaults()
   var history = FailureHistory()
   /// Until when this node does not give up the leadership again for members that it cannot hear.
   var keepsLeadershipUntil: UInt64 = 0
@@ -28,8 +29,14 @@ extension ControlPlane {
     failover.reporter = reporter
     guard isDue, parts.topology.permits(.faultReports), !settings.has(.ignoresFaults), let leader else { return }
     let report = FaultReport(reporter.current, in: parts.topology)
-    guard leader != id else { return failover.reports.note(report, of: id, settings, now) }
+    guard leader != id else { return note(report, of: id, now) }
     send(.request(.faults(report.encoded())), cluster: cluster, to: leader, at: address(of: leader) ?? PeerAddress.none)
+  }
+
+  /// The leader takes a member's report.
+  func note(_ report: FaultReport, of node: NodeID, _ now: UInt64) {
+    failover.reports.note(report, of: node, settings, now)
+    failover.recent.note(report, of: node, parts.topology, now)
   }
 
   /// Has the leader grant no lease to members that are down, which makes them read-only and unready.
@@ -52,7 +59,9 @@ extension ControlPlane {
   func takeOutOfService(by plan: FailoverPlan, _ topology: Topology, _ now: UInt64) {
     guard now >= parts.raft.electedAt + settings.minimumReturnDelay, let own = topology.slot(of: id) else { return }
     let canResign = bestSuccessor(plan, topology, now) != nil
-    let victims = plan.victims(leader: Int(own), canResign: canResign, failover.history)
+    let victims = plan.victims(leader: Int(own), canResign: canResign) { node in
+      min(failover.recent.peers(of: node, now), 255) * 256 + min(failover.history.failures(of: node), 255)
+    }
     if victims.isEmpty { drain(plan.stranded.map { topology.members[$0]!.id }, now) }
     for slot in victims {
       let member = topology.members[slot]!

@@ -39,8 +39,10 @@ struct FailoverPlan {
 
   /// The members to take out of service now. None, unless a majority that reaches each other remains.
   ///
-  /// - Parameter canResign: whether another voter could lead instead of `leader`.
-  func victims(leader: Int, canResign: Bool, _ history: FailureHistory) -> [Int] {
+  /// - Parameters:
+  ///   - canResign: whether another voter could lead instead of `leader`.
+  ///   - record: how suspect a member's past makes it, in 16 bits.
+  func victims(leader: Int, canResign: Bool, record: (NodeID) -> Int) -> [Int] {
     var isPresent = isServing
     // If all others leave, a member that is down is the only one that can keep the data. They make way for it.
     let needsHeir = topology.needsHeir
@@ -58,7 +60,7 @@ struct FailoverPlan {
       let member = topology.members[slot]!
       let reasons = [!isServing[slot] && !isHeir(slot), canSpare(slot), member.state == .leaving]
       let rank = reasons.reduce(0) { 2 * $0 + ($1 ? 1 : 0) }
-      return (rank * 256 + min(history.failures(of: member.id), 255)) * 2 + (slot == leader ? 0 : 1)
+      return (rank << 16 + record(member.id)) * 2 + (slot == leader ? 0 : 1)
     }
     let counted = isServing.indices.filter {
       isServing[$0] || topology.members[$0]?.state == .active || topology.members[$0]?.state == .down

@@ -57,3 +57,28 @@ struct FaultReports: Sendable {
     if !reports.isEmpty { reports = reports.filter { now < $0.value.expiry } }
   }
 }
+
+/// The links that were reported in the last minute. A lossy node's links fail one at a time, and each of them alone does
+/// not tell which end is at fault.
+struct RecentFaults: Sendable {
+  /// For each member, when its link to each other member was last bad.
+  private var links: [NodeID: [NodeID: UInt64]] = [:]
+
+  private static var memory: UInt64 { 60_000 * ClusterSettings.millisecond }
+
+  mutating func note(_ report: FaultReport, of node: NodeID, _ topology: Topology, _ now: UInt64) {
+    for slot in (report.failed + report.suspected).map(Int.init) where slot < topology.members.count {
+      guard let other = topology.members[slot]?.id else { continue }
+      links[node, default: [:]][other] = now
+      links[other, default: [:]][node] = now
+    }
+  }
+
+  /// The number of members to which a member has had a bad link.
+  func peers(of node: NodeID, _ now: UInt64) -> Int { links[node]?.values.count { now < $0 + Self.memory } ?? 0 }
+
+  /// Forgets former members.
+  mutating func keep(_ isMember: (NodeID) -> Bool) {
+    links = links.filter { isMember($0.key) }.mapValues { $0.filter { isMember($0.key) } }
+  }
+}
