@@ -76,6 +76,7 @@ package struct LeaveWatch: Sendable {
     leader = (control.leader, changed)
     // A leader that was lost may have had the other copies: what is at stake shows only when it is missed.
     guard let idleSince, now >= changed + LeaveWatch.leaderlessPatience else { return false }
+    if control.leader != nil, control.parts.topology.departureObstacle(of: control.id) != nil { return false }
     return now >= idleSince + (control.leader == nil ? LeaveWatch.leaderlessPatience : LeaveWatch.patience)
   }
 
@@ -121,9 +122,9 @@ package struct LeaveWatch: Sendable {
   private func isLost(_ member: Member, _ control: ControlPlane, _ now: UInt64) -> Bool {
     let isRunning = control.health(of: member.id) != .unhealthy && !control.settings.has(.abandonsRunningMembers)
     guard !isRunning, !control.settings.has(.waitsForDownMembers) else { return false }
-    let isRefused = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
     let downSince = control.failover.history.downSince(member.id) ?? since
-    return now >= downSince + (isRefused ? control.settings.joinTimeout : control.settings.evictAfter)
+    return now >= downSince
+      + (control.hasExited(member.id) ? control.settings.joinTimeout : control.settings.evictAfter)
   }
 }
 

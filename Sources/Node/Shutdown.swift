@@ -61,6 +61,10 @@ struct Shutdown {
       output.log(
         hasLeader ? .notice : .warning, departure.sentence(hasLeader: hasLeader), type: "LEAVING",
         departure.logFields + [("rate", "\(departure.rate)")])
+    } else if now >= nextLogLine, control.leader != nil, let text = control.topology?.departureObstacle(of: control.id)
+    {
+      nextLogLine = now + Self.logInterval
+      output.log(.warning, text, type: "LEAVING")
     }
     return .wait
   }

@@ -128,6 +128,8 @@ extension Checker {
     let leaving = nodes.filter { $0.isLeaving && !isExcused($0.id) }
     if !leaving.isEmpty {
       guard leaving.count < nodes.count else { return nil }
+      // Nor can the last but one, while a third member is silent.
+      if leaving.count == nodes.count - 1, topology.members.contains(where: { $0?.state == .down }) { return nil }
       return "some are leaving: "
         + leaving.map { "\(name(of: $0.id))\(uses(of: $0.id, topology, hosts))" }.joined(separator: ", ") + "; "
         + state(of: leader)

@@ -25,6 +25,7 @@ extension World {
     guard report.faults.leaves + report.faults.restarts == 0, options.settings.copies > 1 else { return }
     // Those that stop in such a run leave in an orderly way.
     if options.partialFault == .handOver, partial.stoppedBy != .max { return }
+    if options.partialFault == .departure, partial.phase == .over { return }
     for number in hosts.indices {
       guard let control = hosts[number].control, control.holdsLease(hosts[number].clock(now)),
         let version = control.topologyVersion, version != hosts[number].checkedVersion, let topology = control.topology
@@ -65,7 +66,7 @@ extension World {
     }
     guard hasFailedOver else { return }
     let ready = hosts.indices.filter(isReady)
-    let least = kind == .unreplicatedCut ? hosts.count - 2 : hosts.count / 2 + 1
+    let least = kind == .unreplicatedCut || kind == .departure ? hosts.count - 2 : hosts.count / 2 + 1
     if ready.count < least { checker.violate(.truthfulProbes, "only \(ready) are ready", now) }
     if [.blockedTCP, .blackHole, .stuckCore].contains(kind), ready.contains(partial.culprit!) {
       checker.violate(.truthfulProbes, "\(name(partial.culprit!)) is ready", now)

@@ -34,6 +34,8 @@ package struct PartialFault: Sendable {
     case stop = "stop of all nodes"
     /// A cut between two of three nodes takes one out of service, and then the other two are told to stop.
     case handOver = "stop of the ready nodes"
+    /// One of three nodes is cut off, and then another one is told to stop.
+    case departure = "departure beside a silent node"
   }
 
   enum Phase: Equatable {
@@ -86,7 +88,7 @@ extension SimulationOptions {
       options.hosts = options.zones.count
     case .leaderCut, .twoBlocked: options.hosts = 5
     case .handOver: (options.hosts, options.seconds) = (3, 70)
-    case .creepingIsolation: (options.hosts, options.seconds) = (3, 55)
+    case .creepingIsolation, .departure: (options.hosts, options.seconds) = (3, 55)
     case .blackHole: options.longValues = 200
     case .unreplicatedCut: options.settings.copies = 1
     case .slowLinks:
@@ -176,6 +178,9 @@ extension World {
       _ = network.begin(links([leader], [followers[0]]))
       partial.culprit = leader
       partial.nextStep = now + options.settings.evictAfter + 6 * World.second
+    case .departure:
+      _ = network.begin(links([victim], all), chance.permille(500) ? .all : .streams)
+      (partial.culprit, partial.nextStep) = (victim, now + (5 + chance.below(10)) * World.second)
     case .flapping: (partial.culprit, partial.nextStep) = (victim, now)
     case .slowLinks:
       // With the default chunk size the values are sent whole, as to a node of 0.3.0, and delay other requests.
@@ -200,6 +205,11 @@ extension World {
       trace.add(now, "", "n\(culprit) is cut off completely")
       _ = network.begin(links([culprit], all))
       partial.recoveredBy = now + PartialFault.failover
+    case .departure:
+      let number = (culprit + 1 + chance.below(2)) % all.count
+      trace.add(now, name(number), "is told to stop")
+      hosts[number].machine!.node.leave(now: hosts[number].clock(now))
+      afterStep(number)
     case .flapping:
       if let cut = partial.cut {
         network.end(cut)

@@ -56,6 +56,8 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case evictsToOne
   /// The replication factor follows the number of active members down to one.
   case lowersFactorToOne
+  /// A departure leaves a single voter although the third member is only silent.
+  case leavesBesideSilence
   /// Members do not report failed links and stalled cores.
   case ignoresFaults
   /// A member that is down gets leases as long as the leader hears it.

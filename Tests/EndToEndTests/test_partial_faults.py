@@ -278,16 +278,52 @@ def test_stopping_nodes_hand_over_to_one_that_is_out_of_service(roles):
 
 
 @pytest.mark.extended
-def test_a_keeper_without_tcp_does_not_hold_up_the_final_snapshot(cluster, tmp_path):
-    def start(number, host):
-        (directory := tmp_path / str(number)).mkdir()
-        return cluster.start([host], "--expect", "3", "--data-dir", str(directory), is_ready=False)[0]
+def test_a_node_that_is_needed_for_a_majority_leaves_once_the_silent_one_is_back(cluster, roles):
+    assert roles.leader.call("PUT", "/key", b"v").status == 201
+    with cut_off(roles, "follower"):
+        until(lambda: any(member["state"] == "down" for member in cluster.view(roles.leader)["members"]), "a failover")
+        roles.other.send_signal(signal.SIGTERM)
+        until(lambda: f"kvd recover --lost {name_of(roles.follower)}" in str(roles.other.lines), "it says why it stays")
+        # Longer than a node waits to be removed if the others have its data.
+        lasts(11)
+        assert roles.leader.call("PUT", "/key", b"w").status == 200
+        assert all(member["voter"] for member in cluster.view(roles.leader)["members"])
+    assert roles.other.wait(30) == 0
 
-    nodes = [start(number, host) for number, host in enumerate(cluster.network.hosts[:3])]
+
+def start_with_directories(cluster, folder):
+    return [cluster.start([host], "--expect", "3", "--data-dir", str(folder / str(number)), is_ready=False)[0]
+            for number, host in enumerate(cluster.network.hosts[:3])]
+
+
+@pytest.fixture
+def keepers(cluster, tmp_path):
+    """Three nodes with data directories and a key."""
+    nodes = start_with_directories(cluster, tmp_path)
     cluster.until_one(nodes)
     cluster.until_in_step(nodes)
-    roles = Roles.of(nodes, cluster.goose(nodes))
-    assert roles.leader.call("PUT", "/key?w=all", b"v").status == 201
+    assert nodes[0].call("PUT", "/key?w=all&sync=true", b"v").status == 201
+    return Roles.of(nodes, cluster.goose(nodes))
+
+
+@pytest.mark.extended
+def test_nodes_without_any_tcp_stop_and_two_of_them_restart_without_the_third(cluster, keepers, tmp_path):
+    with cut_off(keepers, "follower", only="tcp"):
+        with cut_off(keepers, "other", only="tcp"):
+            for node in keepers:
+                node.send_signal(signal.SIGTERM)
+            assert [node.wait(20) for node in keepers] == [0, 0, 0]
+        cluster.network.cut(keepers.follower.host, keepers.other.host, only="tcp")
+        first, second = (node for node in start_with_directories(cluster, tmp_path)
+                         if node.host is not keepers.follower.host)
+        until(lambda: first.is_ready() and second.is_ready(), "the other two are ready", 20)
+        assert first.call("GET", "/key?read=linearizable").body == b"v"
+        assert {first.call("PUT", f"/key{number}", b"v").status for number in range(30)} == {201}
+
+
+@pytest.mark.extended
+def test_a_keeper_without_tcp_does_not_hold_up_the_final_snapshot(keepers):
+    roles = keepers
     with injected(FAULTS["tcp-blocked-at-follower"], roles):
         until_out_of_service(roles)
         for node in roles:

@@ -28,6 +28,7 @@ import Testing
       Bug(control: .evictsToOne, kind: .creepingIsolation, catcher: .noLoneMajority),
       Bug(control: .evictsToOne, kind: .stop, catcher: .noLoneMajority),
       Bug(control: .lowersFactorToOne, kind: .stop, catcher: .noLoneMajority),
+      Bug(control: .leavesBesideSilence, kind: .departure, catcher: .noLoneMajority),
       Bug(control: .ignoresFaults, kind: .pairCut, catcher: .failsOver),
       Bug(control: .ignoresFaults, kind: .unreplicatedCut, catcher: .failsOver),
       Bug(control: .ignoresFaults, kind: .stuckCore, catcher: .truthfulProbes),

@@ -344,8 +344,8 @@ extension ControlPlane {
     }
   }
 
-  /// Whether three voters may become fewer after members have left or died. Not while all members are stopping: the
-  /// leader would confirm their last writes alone.
+  /// Whether three voters may become fewer after members have left or died. Not while all members are stopping, and not
+  /// while one is silent: the remaining member would confirm writes alone.
   private func mayShrinkVoters(_ topology: Topology, _ now: UInt64) -> Bool {
     let active = topology.members.count { $0?.state == .active && !($0?.id == id && isLeaving) }
     guard active < 2, !settings.has(.evictsToOne) else {
@@ -354,6 +354,8 @@ extension ControlPlane {
     }
     let since = planner.loneSince ?? now
     planner.loneSince = since
+    let isSilenced = topology.members.contains { $0?.state == .down && !isDead($0!, topology) && !hasExited($0!.id) }
+    if isSilenced, topology.isWritten, !settings.has(.leavesBesideSilence) { return false }
     return active == 1 && (parts.raft.voters.count < 3 || now >= since + settings.loneVoterDelay)
   }
 

@@ -171,6 +171,9 @@ private func sizeWarnings(_ view: ClusterView) -> [Warning] {
 
 /// While the node is leaving, reports the data that other members have yet to receive.
 private func departureWarnings(_ view: ClusterView) -> [Warning] {
-  guard let departure = view.departure, !departure.isEmpty, view.topology?.isClosing != true else { return [] }
+  guard let departure = view.departure, view.topology?.isClosing != true else { return [] }
+  guard !departure.isEmpty else {
+    return view.topology?.departureObstacle(of: view.identity.id).map { [Warning(name: "leaving", text: $0)] } ?? []
+  }
   return [Warning(name: "leaving", text: departure.sentence(hasLeader: view.leader != nil))]
 }
