@@ -50,6 +50,7 @@ package struct FaultCounts: Equatable, Sendable {
   package var leaderCrashes = 0
   package var crashesInTransfers = 0
   package var crashesInJoins = 0
+  package var crashesInMoves = 0
   package var minorityLosses = 0
   package var majorityLosses = 0
   package var lossesOfAll = 0
@@ -70,6 +71,7 @@ package struct FaultCounts: Equatable, Sendable {
   package var zoneLossesWithLeader = 0
   package var partialFaults = 0
   package var diskFaults = 0
+  package var fullMemories = 0
 
   /// Adds another run's.
   package static func += (a: inout FaultCounts, b: FaultCounts) {
@@ -112,6 +114,7 @@ package struct FaultCounts: Equatable, Sendable {
       ("crashes of leaders", \.leaderCrashes),
       ("crashes during a transfer", \.crashesInTransfers),
       ("crashes during a join", \.crashesInJoins),
+      ("power failures while partitions move", \.crashesInMoves),
       ("losses of as many as can be spared", \.minorityLosses),
       ("losses of a majority", \.majorityLosses),
       ("losses of all", \.lossesOfAll),
@@ -132,6 +135,7 @@ package struct FaultCounts: Equatable, Sendable {
       ("losses of the leader's zone", \.zoneLossesWithLeader),
       ("lasting partial faults", \.partialFaults),
       ("slow, full or hung disks", \.diskFaults),
+      ("clusters with full memory", \.fullMemories),
     ]
   }
 }

@@ -3,117 +3,168 @@ import Journal
 import Topology
 import Wire
 
-/// What the users of a cluster with journals were promised about one key. Its values count up, and 0 stands for none.
-struct PromisedKey {
-  /// The value that must survive, and later ones that may, with the time at which each was acknowledged.
-  var saved = 0
-  var later: [(value: Int, time: UInt64)] = []
-
-  /// Writes that were acknowledged before a time must survive.
-  mutating func promise(before time: UInt64) {
-    guard let index = later.lastIndex(where: { $0.time < time }) else { return }
-    saved = later[index].value
-    later.removeFirst(index + 1)
-  }
-}
-
 extension SimulationOptions {
   /// Clusters with journals and without snapshots lose power, stop and restart, on disks that fail or get damaged.
   package static func powerFailures(_ seed: UInt64) -> SimulationOptions {
     var options = restarts(seed)
+    var chance = Chance(seed: seed ^ 0x90E4)
     (options.hasJournals, options.node.snapshotInterval) = (true, nil)
+    if chance.permille(150) { options.settings.copies = 1 }
+    options.limits.catchUpRate = 4 << 20
+    // A node then serves for a while after its signal, as it does during a long handover.
+    if chance.permille(500) { options.node.leaveDelay = 2000 }
     return options
   }
 }
 
 // A run that checks the promises of `--data-dir`.
 extension World {
+  /// The hosts that the cluster is meant to run on. The last host joins and leaves.
+  private var cluster: Range<Int> { 0..<restarts.size }
+  /// Whether every partition can spare one copy.
+  private var isRedundant: Bool { cluster.count >= 3 && options.settings.copies >= 3 }
+
   mutating func runPowerFailures() {
-    restarts.keys = Array(repeating: PromisedKey(), count: 24)
-    startWithJournals(members)
+    restarts.size = chance.permille(300) ? hosts.count : members.count
+    startWithJournals(cluster)
+    createAtomicMap()
+    if chance.permille(200) { fillMemory() }
     for _ in 0..<3 where isRunning {
-      let victim = hosts[chance.below(members.count)].disk!
+      let victim = hosts[chance.below(cluster.count)].disk!
+      if chance.permille(200) { suspend(victim) }
       if chance.permille(300) { victim.failingSyncs = 1 }
-      overwriteKeys(milliseconds: 1200 + chance.below(2000))
-      switch chance.below(members.count >= 3 ? 6 : 2) {
-      case 0: stopInAnyOrder()
-      case 1:
-        victim.operationsLeft = 1 + chance.below(20)
-        overwriteKeys(milliseconds: 500)
-        losePower(members)
-      case 2: losePower(members.dropFirst(members.count / 2))
-      case 3:
-        // Synced writes must not wait for a minority of the disks.
-        victim.hung = now..<now + 60 * World.second
-        overwriteKeys(milliseconds: 1500, mustSucceed: true)
-        losePower(members)
-      default: loseDisk()
-      }
+      writeValues(milliseconds: 1200 + chance.below(2000))
+      interrupt(victim)
       for host in hosts { host.disk!.repair() }
-      startWithJournals(members)
+      startWithJournals(cluster)
+      checkValues()
     }
+  }
+
+  /// Ends some or all of the processes.
+  private mutating func interrupt(_ victim: SimulatedDisk) {
+    switch chance.below(isRedundant ? 10 : 6) {
+    case 0: stopInAnyOrder(spread: [1, 300, 4000][chance.below(3)])
+    case 1:
+      victim.operationsLeft = 1 + chance.below(20)
+      writeValues(milliseconds: 500)
+      losePower(cluster)
+    case 2: losePower(cluster.dropFirst(cluster.count / 2))
+    case 3: killDuringHandover()
+    case 4, 5: if cluster == members { losePowerDuringJoin() } else { losePowerDuringDeparture() }
+    case 6:
+      // Synced writes must not wait for a minority of the disks.
+      victim.hung = now..<now + 60 * World.second
+      writeValues(milliseconds: 1500, mustSucceed: true)
+      losePower(cluster)
+    case 7: startWithoutTCP()
+    default: loseDisk()
+    }
+  }
+
+  /// A disk is full or hung for a while. Only synced writes may notice, and only if they depend on it.
+  private mutating func suspend(_ disk: SimulatedDisk) {
+    let milliseconds = 500 + chance.below(3000)
+    if chance.permille(500) { disk.isFull = true } else { disk.hung = now..<now + UInt64(milliseconds) * 1_000_000 }
+    report.faults.diskFaults += 1
+    writeValues(milliseconds: milliseconds, syncs: isRedundant, mustSucceed: true)
+    disk.repair()
   }
 
   /// The power fails, and one disk is damaged, replaced or late.
   private mutating func loseDisk() {
-    let victim = members.last!
+    let victim = cluster.last!
     // Then only the victim has the last writes, unless they waited for a majority of the disks.
-    for number in members.dropLast() { hosts[number].disk!.hung = now..<now + World.second / 4 }
-    overwriteKey(isSynced: true)
-    losePower(members)
+    for number in cluster.dropLast() { hosts[number].disk!.hung = now..<now + World.second / 4 }
+    writeValue(isSynced: true)
+    losePower(cluster)
     for host in hosts { host.disk!.repair() }
     report.faults.diskFaults += 1
     switch chance.below(3) {
     case 0: hosts[victim].disk = SimulatedDisk()
     case 1: for _ in 0..<8 { hosts[victim].disk!.flipBit(&chance) }
     default:
-      startWithJournals(members.dropLast())
-      overwriteKeys(milliseconds: 500)
+      startWithJournals(cluster.dropLast())
+      checkValues()
+      writeValues(milliseconds: 500)
     }
   }
 
+  /// All nodes end together, and then one has no TCP connection to the others. They must serve without it.
+  private mutating func startWithoutTCP() {
+    if chance.permille(500) { losePower(cluster) } else { stopInAnyOrder(spread: 1) }
+    for host in hosts { host.disk!.repair() }
+    let victim = cluster.last!
+    let cut = network.begin(cluster.dropLast().flatMap { [($0, victim), (victim, $0)] }, .streams)
+    hosts[victim].expect = cluster.count
+    revive(victim, within: 20_000_000)
+    startWithJournals(cluster.dropLast())
+    checkValues()
+    network.end(cut)
+  }
+
+  private mutating func losePowerDuringJoin() {
+    restarts.size = hosts.count
+    hosts[stranger].expect = hosts.count
+    revive(stranger, within: 1000)
+    report.faults.joins += 1
+    writeValues(milliseconds: chance.below(2500))
+    losePower(cluster)
+  }
+
+  private mutating func losePowerDuringDeparture() {
+    signal(stranger)
+    let end = now + chance.below(5 * World.second)
+    while isRunning, now < end, hosts[stranger].isUp { writeValues(milliseconds: 1) }
+    let hasLeft = !hosts[stranger].isUp
+    losePower(cluster)
+    // The disk of a node that has left may be discarded at once, unless it had the only copies.
+    guard hasLeft, options.settings.copies > 1 else { return }
+    (restarts.size, hosts[stranger].disk) = (members.count, SimulatedDisk())
+  }
+
+  /// One node gets SIGTERM, and SIGKILL before it has handed over its data.
+  private mutating func killDuringHandover() {
+    let victim = chance.below(cluster.count)
+    signal(victim)
+    writeValues(milliseconds: 1000 + chance.below(1000))
+    // The others keep running, so nothing may be lost.
+    cutPower(victim)
+    advance(1000)
+    restarts.data.promise(before: .max)
+  }
+
   private mutating func losePower(_ numbers: Range<Int>) {
-    let time = restarts.powerFailure.take() ?? now
-    for key in restarts.keys.indices { restarts.keys[key].promise(before: time - World.second) }
+    restarts.data.promise(before: (restarts.powerFailure.take() ?? now) - World.second)
+    let isMoving = leader.flatMap { hosts[$0].control?.topology }?.partitions.contains { $0.synced != $0.replicas }
+    if isMoving == true { report.faults.crashesInMoves += 1 }
     for number in numbers { cutPower(number) }
     advance(500)
   }
 
   /// SIGTERM, and SIGKILL ten seconds later.
-  private mutating func stopInAnyOrder() {
-    let (first, spread) = (chance.below(members.count), [1, 300, 4000][chance.below(3)] as UInt64)
-    for number in members {
-      signal((first + number) % members.count)
-      overwriteKey(isSynced: false)
+  ///
+  /// - Parameter spread: the most milliseconds between two signals.
+  private mutating func stopInAnyOrder(spread: UInt64) {
+    let first = chance.below(cluster.count)
+    for number in cluster {
+      signal((first + number) % cluster.count)
+      writeValue(isSynced: false)
       advance(chance.below(spread))
     }
     _ = wait(seconds: 10) { $0.hosts.allSatisfy { !$0.isUp } }
-    for key in restarts.keys.indices { restarts.keys[key].promise(before: .max) }
-    losePower(members)
+    restarts.data.promise(before: .max)
+    losePower(cluster)
   }
 
-  private mutating func overwriteKeys(milliseconds: Int, mustSucceed: Bool = false) {
+  private mutating func writeValues(milliseconds: Int, syncs: Bool = true, mustSucceed: Bool = false) {
     let end = now + UInt64(milliseconds) * 1_000_000
     while isRunning, now < end {
-      if !overwriteKey(isSynced: chance.permille(200)), mustSucceed, options.loss == 0 {
+      if !writeValue(isSynced: syncs && chance.permille(200)), mustSucceed, options.loss == 0 {
         checker.violate(.keepsSavedData, "a write has failed because of one disk", now)
       }
       advance(chance.below(80))
     }
-  }
-
-  /// Returns whether the write was acknowledged.
-  @discardableResult
-  private mutating func overwriteKey(isSynced: Bool) -> Bool {
-    restarts.writes += 1
-    let (key, value) = (chance.below(restarts.keys.count), chance.permille(200) ? 0 : restarts.writes)
-    let body = Array("\(value)".utf8) + [UInt8](repeating: 0x20, count: chance.permille(100) ? 100_000 : 10)
-    let (node, target) = (chance.below(members.count), "/k\(key)?sync=\(isSynced)")
-    let status = value == 0 ? call(node, "DELETE", target) : call(node, "PUT", target, body: body)
-    let isAcknowledged = status ?? 500 < 300
-    restarts.keys[key].later.append((value, isAcknowledged ? now : .max))
-    if isAcknowledged, isSynced { restarts.keys[key].promise(before: .max) }
-    return isAcknowledged || status == 404
   }
 
   private mutating func startWithJournals(_ numbers: Range<Int>) {
@@ -122,25 +173,8 @@ extension World {
       hosts[number].expect = numbers.count
       revive(number, within: spread)
     }
-    guard wait(seconds: 60, until: { numbers.allSatisfy($0.isReady) }) else {
-      let reasons = hosts.compactMap { $0.machine?.view.awaitedData }
-      return checker.violate(.keepsSavedData, "the cluster has not started: \(waitingReasons) \(reasons)", now)
-    }
-    for key in restarts.keys.indices where isRunning {
-      var found: Int?
-      _ = wait(seconds: 20) { world in
-        guard found == nil, let response = world.request(0, "GET", "/k\(key)?read=linearizable") else {
-          return found != nil
-        }
-        found = response.status == 404 ? 0 : Int(String(decoding: response.body.prefix { $0 != 0x20 }, as: UTF8.self))
-        return found != nil
-      }
-      let promised = restarts.keys[key]
-      guard let found, found == promised.saved || promised.later.contains(where: { $0.value == found }) else {
-        return checker.violate(.keepsSavedData, "k\(key) is \(found ?? -1), and was promised to be \(promised)", now)
-      }
-      restarts.keys[key].later.removeAll { $0.time != .max }
-      restarts.keys[key].later.insert((found, now), at: 0)
-    }
+    guard !wait(seconds: 60, until: { numbers.allSatisfy($0.isReady) }) else { return }
+    let reasons = hosts.compactMap { $0.machine?.view.awaitedData }
+    checker.violate(.keepsSavedData, "the cluster has not started: \(waitingReasons) \(reasons)", now)
   }
 }

@@ -16,8 +16,9 @@ struct RestartRecord {
   /// Keys that some file must have, even if the cluster has lost them.
   var saved: [String] = []
   var writes = 0
-  /// For `runPowerFailures`: keys that are overwritten, and when the power last failed.
-  var keys: [PromisedKey] = []
+  /// For `runPowerFailures`: its data, the number of nodes, and when the power last failed.
+  var data = JournalWorkload()
+  var size = 0
   var powerFailure: UInt64?
 
   /// A snapshot has all writes that were acknowledged before it began.

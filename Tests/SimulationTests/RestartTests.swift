@@ -15,7 +15,8 @@ import Testing
     #expect(report.convergence != nil)
   }
 
-  @Test("journals keep synced writes, and all others but those of the last second", arguments: [UInt64](1...6) + [43])
+  @Test(
+    "journals keep synced writes, and all others but those of the last second", arguments: [UInt64](1...6) + [24, 43])
   func journals(seed: UInt64) {
     let report = World.run(.powerFailures(seed))
     #expect(report.violation == nil)
@@ -28,8 +29,8 @@ import Testing
     @Test("a bug in saving or in choosing a file is found", arguments: StorageBug.allCases)
     func planted(bug: StorageBug) {
       expectCaught("\(bug)", by: [Self.catcher], seeds: 1..<200) { seed in
-        let concernsJournal = [.skipsJournalSync, .retriesFailedSync, .syncsOneCopy].contains(bug)
-        var options: SimulationOptions = concernsJournal ? .powerFailures(seed) : .restarts(seed)
+        let journalBugs: [StorageBug] = [.skipsJournalSync, .retriesFailedSync, .syncsOneCopy, .skipsSyncWhileLeaving]
+        var options: SimulationOptions = journalBugs.contains(bug) ? .powerFailures(seed) : .restarts(seed)
         options.node.bug = bug
         return options
       }
