@@ -1,7 +1,7 @@
-import Engine
 import Wire
 
 @testable import ServerWire
+@testable import Topology
 
 /// Datagrams, commands of the log and snapshots of the topology, from bytes of any content.
 ///
