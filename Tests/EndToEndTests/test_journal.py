@@ -2,6 +2,7 @@
 
 import json
 import resource
+import shutil
 import signal
 
 import pytest
@@ -87,6 +88,82 @@ def test_checkpoints_bound_the_journal(site):
     until(lambda: metric(node, "kvd_journal_bytes") < 14 << 20, "old segments are deleted")
     crash([node])
     assert values(start(site, 0)[0]) == {f"{19:1000}"}
+
+
+@pytest.mark.parametrize("content", [None, b"kvdjrnl"])
+def test_a_node_returns_without_its_list_of_segments(site, content):
+    node, = start(site, 0)
+    write(node, "v")
+    crash([node])
+    path, = site.files(0, "journal")
+    path.unlink() if content is None else path.write_bytes(content)
+    node, = start(site, 0)
+    assert values(node) == {"v"} and node.call("GET", "/v1/lost").json()["incomplete"] == []
+    assert any(event.get("file") == str(path) for event in node.events)
+
+
+def test_a_full_cache_accepts_writes_right_after_a_restart(site):
+    options = {"memory": "48MiB", "arguments": ["--evict", "lru"]}
+    node, = start(site, 0, **options)
+    write(node, "v" * 1000, 60_000)
+    stop([node])
+    node, = start(site, 0, **options)
+    assert {node.call("PUT", f"/new{number}", b"v" * 1000).status for number in range(2000)} == {201}
+
+
+def test_sigkill_after_sigterm_loses_no_write_of_a_node_with_the_only_copies(site):
+    node, = start(site, 0, limits={"leaveDelay": 60_000})
+    put(node, "/k0?sync=true", b"v")
+    node.send_signal(signal.SIGTERM)
+    until(lambda: not node.is_ready(), "it is leaving")
+    write(node, "last", 500)
+    kill([node])
+    assert values(start(site, 0)[0], 500) == {"last"}
+
+
+def test_a_harmless_crash_of_a_majority_sets_no_file_aside(site):
+    nodes = site.start(0, 1, 2, every="1s")
+    write(nodes[0], "v")
+    until(lambda: site.files(0), "a snapshot")
+    crash(nodes, nodes[1:])
+    old = set(site.files(0))
+    site.start(1, 2, every="1s")
+    until(lambda: not old & set(site.files(0)), "the old snapshots are replaced", 30)
+    assert values(nodes[0]) == {"v"} and [path for n in range(3) for path in site.files(n, "*.before-loss")] == []
+
+
+def test_a_node_that_lost_its_disk_and_started_first_does_not_replace_the_data(site):
+    nodes = start(site, 0, 1, 2)
+    write(nodes[0], "v")
+    crash(nodes)
+    shutil.rmtree(site.folder / "0")
+    blank, = start(site, 0)
+    put(blank, "/new", b"v")
+    nodes = start(site, 1, 2, is_ready=False)
+    until(lambda: all("stop that cluster" in awaited(node) for node in nodes), "the others ask the operator")
+    kill([blank])
+    shutil.rmtree(site.folder / "0")
+    start(site, 0)
+    until(lambda: is_serving(nodes[0]) and values(nodes[0]) == {"v"}, "the data is back", 20)
+
+
+def test_a_journal_that_was_set_aside_can_be_brought_back(site):
+    node, = start(site, 0)
+    write(node, "v")
+    crash([node])
+    other, = start(site, 1)
+    put(other, "/new", b"v")
+    node, = start(site, 0)
+    ignored = until(lambda: site.files(0, "journal-*.ignored"), "the journal is set aside")
+    kill([node, other])
+    (site.folder / "2").mkdir()
+    for path in ignored:
+        path.rename(site.folder / "2" / path.stem)
+    node, = start(site, 2, is_ready=False)
+    assert "kvd recover" in awaited(node)
+    assert run_kvd("recover", node.url[len("http://"):], "--yes").returncode == 0
+    until(lambda: is_serving(node), "it continues", 20)
+    assert values(node) == {"v"}
 
 
 def test_a_damaged_journal_is_used_only_on_request(site):
