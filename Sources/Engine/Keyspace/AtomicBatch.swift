@@ -130,3 +130,19 @@ struct AtomicBatch {
     }
   }
 }
+
+extension Operation {
+  /// Whether a write may need memory: it is neither a deletion nor an atomic batch that only reads and deletes.
+  @inline(__always) var storesValues: Bool { kind == .batch ? batchStoresValues : kind != .delete }
+
+  private var batchStoresValues: Bool {
+    guard OperationView.count(in: body) != nil else { return true }
+    var rest = body
+    while rest.count > 0 {
+      let view = OperationView(rest.baseAddress!)
+      guard view.operation == .get || view.operation == .delete else { return true }
+      rest = UnsafeRawBufferPointer(rebasing: rest[FrameLayout.padded(view.length)...])
+    }
+    return false
+  }
+}

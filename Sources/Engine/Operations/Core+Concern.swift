@@ -97,8 +97,8 @@ extension Core {
         return .notYetWritable(isTransient: true)
       }
       // A copy that had no memory for it would hold up all behind it, removals too.
-      if operation.pointee.kind != .delete, !operation.pointee.key.isCached, !shard.store.isReplicaFull,
-        shard.isReplicated, replicator.hasShortCopy(shard.part(partition))
+      if !operation.pointee.key.isCached, !shard.store.isReplicaFull, shard.isReplicated,
+        replicator.hasShortCopy(shard.part(partition)), operation.pointee.storesValues
       {
         guard shard.store.isEvicting else { return .copyFull }
         hasShortCopy = true
@@ -116,7 +116,7 @@ extension Core {
       shard.store.evictForCopy(time: wall)
       return .makingRoom
     }
-    if operation.pointee.kind.isWrite, shard.store.isEvicting, operation.pointee.kind != .delete,
+    if operation.pointee.kind.isWrite, shard.store.isEvicting, operation.pointee.storesValues,
       !shard.store.hasRoom(for: body(operation), time: wall)
     {
       return .makingRoom
