@@ -52,6 +52,8 @@ extension Checker {
       let cluster = hosts[number].control!.cluster
       guard cluster != .none else { continue }
       for key in keys {
+        // A copy from a journal counts as committed once it is loaded, although the recovery may continue without it.
+        if options.hasJournals, !machine.isSynced(key.partition) { continue }
         let core = machine.core(of: key.partition)
         let state = machine.cores[core].inspect(key.partition)
         let slot = number * partitionCount + key.partition

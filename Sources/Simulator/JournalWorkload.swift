@@ -140,6 +140,7 @@ extension World {
       }
       return response?.status ?? 500 < 500
     }
+    if !isServed { trace.add(now, "", "\(target) fails: \(String(decoding: response?.body ?? [], as: UTF8.self))") }
     return isServed ? response : nil
   }
 

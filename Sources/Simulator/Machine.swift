@@ -126,6 +126,12 @@ final class Machine {
     count == 1 ? 0 : (0..<count).first { cores[$0].executes(partition) }!
   }
 
+  /// Whether a partition has an owner, and this node is in its synced set.
+  func isSynced(_ partition: Int) -> Bool {
+    guard let topology = view.topology, let slot = topology.slot(of: view.identity.id) else { return false }
+    return topology.partitions[partition].isActive && topology.partitions[partition].synced.contains(slot)
+  }
+
   /// Queues a core's report for the node.
   func report(_ report: CoreReport, core: Int) {
     reports.add(report, core: core)

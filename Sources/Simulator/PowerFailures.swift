@@ -117,6 +117,8 @@ extension World {
     let end = now + chance.below(5 * World.second)
     while isRunning, now < end, hosts[stranger].isUp { writeValues(milliseconds: 1) }
     let hasLeft = !hosts[stranger].isUp
+    // One of two disks is no minority, so the other one must first record the departure.
+    if hasLeft, cluster.count == 2 { writeValues(milliseconds: 1000) }
     losePower(cluster)
     // The disk of a node that has left may be discarded at once, unless it had the only copies.
     guard hasLeft, options.settings.copies > 1 else { return }

@@ -16,7 +16,8 @@ import Testing
   }
 
   @Test(
-    "journals keep synced writes, and all others but those of the last second", arguments: [UInt64](1...6) + [24, 43])
+    "journals keep synced writes, and all others but those of the last second",
+    arguments: [UInt64](1...6) + [24, 43, 100_090])
   func journals(seed: UInt64) {
     let report = World.run(.powerFailures(seed))
     #expect(report.violation == nil)
