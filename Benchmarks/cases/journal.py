@@ -83,8 +83,9 @@ class Journal:
         self.synced_puts(load, options, result)
         result.notes += [
             f"{load.keys:,} keys, without snapshots. A round of PUTs, 16 pipelined, has as many writes as there are "
-            "keys, so it includes checkpoints; the CPU time of Valkey's rewriting process is not counted.",
-            "Starts use both cores and read from the page cache. Each p99 is that of 200 ms at 5,000 requests a "
+            "keys, so it includes checkpoints; one without pipelining has a 20th of that. The CPU time of Valkey's "
+            "rewriting process is not counted.",
+            "Starts use both cores; all but the first read from the page cache. Each p99 is that of 200 ms at 5,000 requests a "
             "second, of which a tenth are writes.",
             "The nodes of a cluster share one core and one disk. Synced writes go to kvd's owners and to etcd's "
             "leader; etcd holds only 10,000 keys."]
@@ -102,16 +103,18 @@ class Journal:
             for server in running:
                 fill(server, load)
             settle()
-            rates = {server.name: Samples() for server in running}
-            for _ in range(options.rounds):
-                for server in running:
-                    before = machine.cpu_seconds(server.pid)
-                    measure(server, load.but(records=load.keys), options.seconds)
-                    settle()
-                    rates[server.name].values.append(load.keys / max(machine.cpu_seconds(server.pid) - before, 0.005))
-        add_rows(result, "PUTs per CPU-second", rates)
-        result.bars += [at_least(f"PUTs per CPU-second with a journal, to {name}", rates["kvd"].over(rates[name]), bar)
-                        for name, bar in ((PLAIN, 0.85), ("Valkey", 1.3)) if name in rates]
+            for figure, count, depth in (("PUTs", load.keys // 20, 1), ("pipelined PUTs", load.keys, load.pipeline)):
+                rates = {server.name: Samples() for server in running}
+                for _ in range(options.rounds):
+                    for server in running:
+                        before = machine.cpu_seconds(server.pid)
+                        measure(server, load.but(records=count, pipeline=depth), options.seconds)
+                        settle()
+                        rates[server.name].values.append(count / max(machine.cpu_seconds(server.pid) - before, 0.005))
+                add_rows(result, f"{figure} per CPU-second", rates)
+                result.bars += [
+                    at_least(f"{figure} per CPU-second with a journal, to {name}", rates["kvd"].over(rates[name]), bar)
+                    for name, bar in ((PLAIN, 0.85), ("Valkey", 1.3)) if name in rates]
 
     @staticmethod
     def starts(folder: Path, load: Load, options: Any, result: Result) -> None:
