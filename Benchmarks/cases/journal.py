@@ -85,8 +85,8 @@ class Journal:
             f"{load.keys:,} keys, without snapshots. A round of PUTs, 16 pipelined, has as many writes as there are "
             "keys, so it includes checkpoints; one without pipelining has a 20th of that. The CPU time of Valkey's "
             "rewriting process is not counted.",
-            "Starts use both cores; all but the first read from the page cache. Each p99 is that of 200 ms at 5,000 requests a "
-            "second, of which a tenth are writes.",
+            "Starts use both cores; all but the first read from the page cache. Each p99 is that of 200 ms at "
+            "5,000 requests a second, of which a tenth are writes.",
             "The nodes of a cluster share one core and one disk. Synced writes go to kvd's owners and to etcd's "
             "leader; etcd holds only 10,000 keys."]
         return result

@@ -58,8 +58,8 @@ struct FaultReports: Sendable {
   }
 }
 
-/// The links that were reported in the last minute. A lossy node's links fail one at a time, and each of them alone does
-/// not tell which end is at fault.
+/// The links that were reported in the last minute. A lossy node's links fail one at a time, and one of them alone
+/// does not tell which end is at fault.
 struct RecentFaults: Sendable {
   /// For each member, when its link to each other member was last bad.
   private var links: [NodeID: [NodeID: UInt64]] = [:]

@@ -5,8 +5,8 @@ import ServerWire
 /// An open file of the machine's file system.
 ///
 /// Writes bypass the page cache (`O_DIRECT`) where the file system permits it. The cache would cost more CPU time than
-/// all the rest of the journal, and would count against a container's memory. Direct writes must be aligned, so the last
-/// block is padded with zeros, and is written again when it grows.
+/// all the rest of the journal, and would count against a container's memory. Direct writes must be aligned, so the
+/// last block is padded with zeros, and is written again when it grows.
 final class SystemFile: RandomAccessFile {
   let length: Int
   private let path: String
