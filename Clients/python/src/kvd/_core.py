@@ -14,7 +14,7 @@ from ._effects import Failure, Op, Request, Sleep
 from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, refusal
 from ._http import Expectation, Response, is_replayed
 from ._types import Duration, Mode, seconds
-from ._windows import Ticket, Windows
+from ._windows import REVIEW_INTERVAL, Ticket, Windows
 
 T = TypeVar("T")
 
@@ -276,6 +276,7 @@ class Core:
                 yield from self.await_admission(ticket, when_full)
             return (yield from call)
         finally:
+            ticket.is_done = True
             self.windows.leave(ticket)
 
     def await_admission(self, ticket: Ticket, when_full: Callable[[float], Op[None]] | None) -> Op[None]:
@@ -285,7 +286,9 @@ class Core:
             remaining = ticket.deadline - monotonic()
             if remaining <= 0 or self.is_closed:
                 raise self._give_up(False, "An earlier write to the same key, log or atomic map is unfinished.")
-            yield Sleep(remaining, ticket.on_admission)
+            yield Sleep(min(remaining, REVIEW_INTERVAL), ticket.on_admission)
+            if not ticket.is_admitted:
+                self.windows.review(ticket)
 
     def suspect_node(self) -> None:
         """Checks the current node before the next call, but at most once per second."""

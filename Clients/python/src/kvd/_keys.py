@@ -91,6 +91,7 @@ class KeyOperations(Generic[V]):
                 headers + (idempotency_key or core.idempotency_key()), body, is_grouped=is_grouped,
                 wait=JOB_TIME if mode == "checked" else FIRST_ATTEMPT)
         finally:
+            ticket.is_done = True
             core.windows.leave(ticket)
         if response.status < 300 and response.tag:
             core.writes.record(self.name, key, response.tag + suffix, version)

@@ -11,6 +11,8 @@ from time import monotonic
 
 # Half of `limits.idempotencyKeys`, which leaves room for other keys of the partition.
 WINDOW = 128
+# Seconds between two calls of `Windows.review` for a write that waits.
+REVIEW_INTERVAL = 1.0
 
 
 class Ticket:
@@ -60,7 +62,7 @@ class Windows:
             return False
 
     def leave(self, ticket: Ticket) -> None:
-        ticket.is_done = True
+        """The caller sets `is_done` first, since a signal can raise an exception at the start of any function."""
         with self._lock:
             tickets = self._tickets.get(ticket.target)
             if self._waiting or not tickets or tickets[0] is not ticket:
@@ -72,6 +74,13 @@ class Windows:
                 if tickets[0].is_done:
                     self._advance(ticket.target)
 
+    def review(self, ticket: Ticket) -> None:
+        """Admits a waiting ticket if an interrupted thread should have done so."""
+        with self._lock:
+            self._advance(ticket.target)
+            if ticket.target not in self._waiting:
+                ticket.is_admitted = True
+
     def _advance(self, target: Hashable) -> None:
         tickets = self._tickets.get(target)
         # The deadline removes a write that a KeyboardInterrupt has kept from leaving.
@@ -82,7 +91,8 @@ class Windows:
         if waiting := self._waiting.get(target):
             while waiting and (not tickets or waiting[0].start <= tickets[0].start
                                or waiting[0].end - tickets[0].start <= WINDOW):
-                waiting.popleft().admit()
+                waiting[0].admit()
+                waiting.popleft()
             if not waiting:
                 del self._waiting[target]
 
