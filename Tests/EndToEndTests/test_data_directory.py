@@ -191,7 +191,8 @@ def test_nodes_that_left_early_wait_for_the_last_one(site):
     put(nodes[2], "/k", b"last")
     stop(nodes[2:])
     early = site.start(0, 1, is_ready=False)
-    until(lambda: "n2" in awaited(early[0]), "it names the missing keeper")
+    # Once n0 has heard n1, which left later, it only refers to that node.
+    until(lambda: "n2" in awaited(early[1]), "it names the missing keeper")
     site.start(2)
     until(lambda: is_serving(early[0]), "it is ready", 20)
     assert get(early[0], "/k") == b"last"
