@@ -147,15 +147,16 @@ def check_digests(fleet):
     return compare_digests(fleet.ring(), {name: view["data"] for name, view in views.items()})
 
 
-def check_key_count(fleet, records, actors, append_times=()):
+def check_key_count(fleet, records, actors, append_times=(), interrupted_appends=0):
     """The nodes store the `records` of the datasets and the keys of the actors, and nothing else: no keys of other
     maps, no expired keys, and none of partitions that they gave up. The result of an idempotent append to a log counts
-    as a key until it expires."""
+    as a key until it expires. Those of `interrupted_appends` may have survived a crash."""
     with Client(fleet) as client:
         keys = sum(actor.stored_keys(client) for actor in actors)
     ages = [time.monotonic() - moment for moment in append_times]
     least, most = (records + min(COPIES, len(fleet.nodes)) * (keys + sum(age < limit for age in ages))
                    for limit in (IDEMPOTENCY_SECONDS - 60, IDEMPOTENCY_SECONDS + 60))
+    most += COPIES * interrupted_appends
     counts = {node.label: int(fleet.metrics(node)["kvd_keys"]) for node in fleet.nodes}
     return [] if least <= sum(counts.values()) <= most else [f"kvd_keys is {counts}, not {least} to {most} in all"]
 

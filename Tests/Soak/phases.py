@@ -315,7 +315,8 @@ def check_everything(run, bounds):
         run.expect(f"every copy of {dataset.name} ({records:,} records)", differences)
     run.totals["records compared"] += total
     run.expect("the nodes store nothing else", checker.eventually(
-        run.fleet, lambda: checker.check_key_count(run.fleet, total, run.retired, appends), run.patience))
+        run.fleet, lambda: checker.check_key_count(run.fleet, total, run.retired, appends, run.interrupted_appends),
+        run.patience))
     run.expect("no lost writes are reported", checker.check_nothing_lost(run.fleet))
 
 
@@ -353,6 +354,8 @@ def full_crash(run):
         # The step that was under way may count.
         if actor in before:
             run.snapshot_bounds[actor] = (before[actor], actor.done + 1)
+        if isinstance(actor, Appender):
+            run.interrupted_appends += actor.done + 1
     for dataset in run.datasets:
         run.snapshot_bounds[dataset] = (run.snapshot_bounds[dataset][0], dataset.generations[:])
     # Retries through the outage: none of these writes may land before the data is back.
