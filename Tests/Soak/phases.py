@@ -307,7 +307,7 @@ def snapshot(run):
 
 def check_everything(run, bounds):
     appends = [moment for actor in run.stop_actors() if isinstance(actor, Appender) for moment in actor.append_times]
-    total = 0
+    run.checked_appends, total = len(appends), 0
     for dataset in run.datasets:
         differences, records = checker.check_copies(run.fleet, dataset, bounds.get(dataset))
         differences += checker.check_lookups(run.fleet, dataset, run.seed, bounds.get(dataset))
@@ -350,6 +350,8 @@ def full_crash(run):
     run.wait_for_writers()
     saved = newest_snapshot()
     fleet.kill(*fleet.nodes)
+    # The previous phase used the same cluster, so the journals have the results of its appends too.
+    run.interrupted_appends = run.checked_appends
     for actor in run.abandon_actors():
         # The step that was under way may count.
         if actor in before:

@@ -40,7 +40,7 @@ class Run:
         self.snapshot = folder / "snapshot.kvd"
         # What phases leave for later ones: metrics by node, and (low, high) by writer and by dataset.
         self.before_join, self.snapshot_bounds = {}, {}
-        self.interrupted_appends = 0
+        self.interrupted_appends = self.checked_appends = 0
         # Seconds for a phase, and for copies and followers to catch up.
         self.phase_seconds = 120 + 180 * keys / FULL_SIZE
         self.patience = 20 + 40 * keys / FULL_SIZE
