@@ -85,6 +85,8 @@ package struct ClusterSettings: Equatable, Sendable {
   /// arrived, and at most a minute however often it has failed.
   package var minimumReturnDelay = 300 * millisecond
   package var maximumReturnDelay = 60_000 * millisecond
+  /// Added to that delay after a link has failed: ten pings on each link, which a lossy one hardly answers in time.
+  package var linkProbation = 5000 * millisecond
   /// How long a member must stay up until its earlier failures are forgotten.
   package var failureMemory = 600_000 * millisecond
   /// How often a node at most gives up the leadership because it cannot hear some members.

@@ -64,6 +64,10 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case leasesDownMembers
   /// A member that keeps failing returns without a back-off.
   case returnsAtOnce
+  /// A member returns as soon after a failed link as after a pause.
+  case skipsProbation
+  /// An owner keeps a partition although only other members reach a majority of its copies.
+  case keepsCutOffOwners
   /// A leader marks all members down that it cannot hear, even if the others hear them.
   case keepsLeadership
   /// A stopping node waits for members that are down.

@@ -73,6 +73,24 @@ import Wire
     #expect(plan.victims(leader: 0, canResign: true) { recent.peers(of: $0, 30 * second) } == [1])
   }
 
+  @Test("a cut between two groups is bridged if each has most copies of a partition")
+  func cutBetweenGroups() {
+    let members = (1...5).map { Member(id: NodeID(high: $0, low: $0), peer: .none) }
+    var topology = Topology(founding: a, copies: 3, members: members, voters: [a], index: LogIndex(1))
+    var reports = FaultReports()
+    for slot in [1, 2] { reports.note(FaultReport(failed: [3, 4]), of: members[slot].id, settings, second) }
+    func plan(_ sets: [SlotList]) -> FailoverPlan {
+      for (partition, synced) in sets.enumerated() {
+        (topology.partitions[partition].synced, topology.partitions[partition].replicationFactor) = (synced, 3)
+      }
+      return FailoverPlan(topology, reports, isHeard: [Bool](repeating: true, count: 5))
+    }
+    #expect(Set(plan([[0, 1, 3], [1, 2, 4]]).victims(leader: 0, canResign: true) { _ in 0 }) == [3, 4])
+    let bridged = plan([[0, 1, 3], [1, 2, 4], [2, 3, 4], [1, 3]])
+    #expect(bridged.victims(leader: 0, canResign: true) { _ in 0 } == [] && bridged.stranded == [1, 2, 3, 4])
+    #expect(topology.partitions.prefix(4).map(bridged.connectedCopies) == [[0, 1, 3], [1, 2], [3, 4], nil])
+  }
+
   @Test("links to a member that was unreachable altogether get time to reconnect")
   func reconnectGrace() {
     var reporter = FaultReporter()

@@ -67,7 +67,10 @@ extension ControlPlane {
     let victims = plan.victims(leader: Int(own), canResign: canResign) { node in
       min(failover.recent.peers(of: node, now), 255) * 256 + min(failover.history.failures(of: node), 255)
     }
-    if victims.isEmpty { drain(plan.stranded.map { topology.members[$0]!.id }, now) }
+    if victims.isEmpty, case let stranded = plan.stranded, !stranded.isEmpty {
+      drain(stranded.map { topology.members[$0]!.id }, now)
+      if !settings.has(.keepsCutOffOwners) { (planner.bridgedCut, planner.idleVersion) = (plan, 0) }
+    }
     for slot in victims {
       let member = topology.members[slot]!
       guard markDown(member, now) else { return }
@@ -98,13 +101,20 @@ extension ControlPlane {
     let since = planner.workingSince[node] ?? now
     planner.workingSince[node] = since
     guard now >= since + settings.minimumReturnDelay else { return false }
-    return now >= since + failover.history.returnDelay(of: node, settings) || plan.isNeeded(slot)
+    return now >= since + returnDelay(of: node, now) || plan.isNeeded(slot)
+  }
+
+  /// A lossy or slow link often looks sound for a moment once its load is gone, so it is watched for longer.
+  private func returnDelay(of node: NodeID, _ now: UInt64) -> UInt64 {
+    let isOnProbation = failover.recent.hasFailedLink(node, now) && !settings.has(.skipsProbation)
+    let delay = failover.history.returnDelay(of: node, settings) + (isOnProbation ? settings.linkProbation : 0)
+    return min(delay, settings.maximumReturnDelay)
   }
 
   /// A leader that is down hands over if it has faults or a back-off to serve, or is leaving. Otherwise it returns.
   func returnOrResign(_ plan: FailoverPlan, _ topology: Topology, _ now: UInt64) {
     let own = Int(topology.slot(of: id)!)
-    let mustWait = failover.history.returnDelay(of: id, settings) > settings.minimumReturnDelay && !plan.isNeeded(own)
+    let mustWait = returnDelay(of: id, now) > settings.minimumReturnDelay && !plan.isNeeded(own)
     if plan.isFaulty(own) || mustWait || isLeaving, let successor = bestSuccessor(plan, topology, now) {
       parts.raft.transfer(to: successor.id, now)
     } else {
@@ -119,7 +129,8 @@ extension ControlPlane {
     let members = topology.members
     let unheard = members.indices.filter { slot in
       guard let member = members[slot], member.id != id, member.state != .joining else { return false }
-      return !isHeard(member.id, now) && health(of: member.id) == .healthy
+      // One that only others reach is suspected now and then, until one of them has pinged it.
+      return !isHeard(member.id, now) && [.healthy, .suspected].contains(health(of: member.id))
     }
     let isOverdue = unheard.contains { slot in
       parts.raft.leaseEnd(of: members[slot]!.id).map { now >= $0 + settings.downGrace } ?? false

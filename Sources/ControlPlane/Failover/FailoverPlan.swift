@@ -3,12 +3,15 @@ import Wire
 
 /// The leader's decisions about members that it hears, but whose links or cores do not work: which to take out of
 /// service, and which may return.
-struct FailoverPlan {
+struct FailoverPlan: Sendable {
   private let topology: Topology
   private let graph: FaultGraph
   /// By slot: whether the leader hears the member, and whether it also is active or has work to do before it leaves.
   private let isHeard: [Bool]
   private let isServing: [Bool]
+  private let servingCount: Int
+  /// The members in the graph: those that serve, and those that are down but heard.
+  private let included: [Int]
 
   /// - Parameter isHeard: by slot; true for the leader itself.
   init(_ topology: Topology, _ reports: FaultReports, isHeard: [Bool]) {
@@ -23,9 +26,10 @@ struct FailoverPlan {
       return topology.holdsPartitions(MemberSlot(slot)) || keepers.contains(member.id)
     }
     self.isServing = isServing
-    graph = FaultGraph(
-      members.map { $0.flatMap { reports[$0.id] } },
-      includes: members.indices.map { isServing[$0] || isHeard[$0] && members[$0]?.state == .down })
+    servingCount = isServing.count { $0 }
+    let includes = members.indices.map { isServing[$0] || isHeard[$0] && members[$0]?.state == .down }
+    included = includes.indices.filter { includes[$0] }
+    graph = FaultGraph(members.map { $0.flatMap { reports[$0.id] } }, includes: includes)
   }
 
   /// The number of a member's links that are suspected or have failed.
@@ -67,23 +71,64 @@ struct FailoverPlan {
     }
     guard 2 * counted.count(where: { isHeard[$0] && !cover.contains($0) }) > counted.count else { return [] }
     var victims: [Int] = []
-    for slot in cover where isAtFault(slot) && canSpare(slot) {
-      victims.append(slot)
-      isPresent[slot] = false
+    func takeOut(_ slots: [Int]) {
+      for slot in slots where isAtFault(slot) && canSpare(slot) {
+        victims.append(slot)
+        isPresent[slot] = false
+      }
     }
+    takeOut(cover.filter { !works($0) })
+    let working = cover.filter(works)
+    var remaining = isPresent
+    for slot in working { remaining[slot] = false }
+    // A cut between two groups is bridged instead, if partitions would stall without one of them.
+    let isSpare = working.allSatisfy { topology.canSpare(MemberSlot($0), present: remaining) }
+    if isSpare || stranded.isEmpty { takeOut(working) }
     return victims
   }
 
   /// The members that cannot serve all keys, although both ends of their failed link work and must stay in service, as
   /// with one copy per partition. None, unless another member remains for their clients.
   var stranded: [Int] {
-    let serving = isServing.indices.filter { isServing[$0] }
-    func works(_ slot: Int) -> Bool {
-      isServing[slot] && !graph.isStalled[slot] && 2 * graph.neighbours[slot].count { isServing[$0] } < serving.count
-    }
-    let stranded = serving.filter { works($0) && graph.failed[$0].contains(where: works) }
-    let remains = serving.contains { works($0) && topology.members[$0]!.state == .active && !stranded.contains($0) }
+    let working = isServing.indices.filter(works)
+    let stranded = working.filter { graph.failed[$0].contains(where: works) }
+    let remains = working.contains { topology.members[$0]!.state == .active && !stranded.contains($0) }
     return remains ? stranded : []
+  }
+
+  /// The members of a partition's synced set that reach a majority of its copies. Nil if they are too few to answer a
+  /// fence.
+  func connectedCopies(of entry: PartitionEntry) -> SlotList? { connectedCopies(of: entry, among: isServing) }
+
+  private func connectedCopies(of entry: PartitionEntry, among present: [Bool]) -> SlotList? {
+    let serving = entry.synced.filter { Int($0) < present.count && present[Int($0)] }
+    let connected = serving.filter { slot in
+      serving.count { !graph.neighbours[Int(slot)].contains(Int($0)) } > Int(entry.replicationFactor) / 2
+    }
+    return connected.count >= entry.promisesNeeded ? connected : nil
+  }
+
+  /// Whether a member serves, and reaches most of those that do, or would if those that are down returned.
+  private func works(_ slot: Int) -> Bool {
+    guard isServing[slot], !graph.isStalled[slot] else { return false }
+    return reachesMajority(slot) || 2 * graph.neighbours[slot].count { isServing[$0] } < servingCount
+  }
+
+  private func reachesMajority(_ slot: Int) -> Bool { 2 * graph.neighbours[slot].count < included.count }
+
+  /// Whether a member that is down belongs to a group that has most copies of some partition, and whose cut can be
+  /// bridged if the whole group returns.
+  private func completesGroup(_ slot: Int) -> Bool {
+    var present = isServing
+    for other in included where !graph.isStalled[other] && reachesMajority(other) { present[other] = true }
+    func isBridge(_ slot: Int) -> Bool {
+      works(slot) && topology.members[slot]?.state == .active && !graph.neighbours[slot].contains { present[$0] }
+    }
+    guard present[slot], included.contains(where: isBridge) else { return false }
+    return topology.partitions.contains { entry in
+      entry.synced.contains(MemberSlot(slot)) && connectedCopies(of: entry) == nil
+        && connectedCopies(of: entry, among: present)?.contains(MemberSlot(slot)) == true
+    }
   }
 
   /// Whether keeping a member in service helps none of the partitions that would stall without it, while it harms all
@@ -98,7 +143,7 @@ struct FailoverPlan {
   func isFaulty(_ slot: Int) -> Bool {
     let faults = graph.neighbours[slot].count { isServing[$0] }
     guard faults > 0, !graph.isStalled[slot] else { return graph.isStalled[slot] }
-    return 2 * faults >= isServing.count { $0 } || !endsStall(slot)
+    return !completesGroup(slot) && (2 * faults >= servingCount || !endsStall(slot))
   }
 
   /// Whether the cluster cannot wait for a member's back-off to end.
@@ -107,6 +152,7 @@ struct FailoverPlan {
     let active = topology.members.indices.count { isHeard[$0] && topology.members[$0]?.state == .active }
     return 2 * active <= expected
       || topology.partitions.contains { topology.isStalled($0) && $0.synced.contains(MemberSlot(slot)) }
+      || !graph.neighbours[slot].isEmpty && completesGroup(slot)
   }
 
   /// Whether a stalled partition would get an owner if this member returned.

@@ -1,7 +1,7 @@
 /// The links that do not work, as a graph over the members' slots. A report from either end makes an edge.
 ///
 /// Members that all reach each other are the complement of a vertex cover of this graph.
-struct FaultGraph {
+struct FaultGraph: Sendable {
   /// For each slot, the members to which its link is suspected or has failed, and those to which it has failed.
   private(set) var neighbours: [[Int]]
   private(set) var failed: [[Int]]

@@ -63,12 +63,15 @@ struct FaultReports: Sendable {
 struct RecentFaults: Sendable {
   /// For each member, when its link to each other member was last bad.
   private var links: [NodeID: [NodeID: UInt64]] = [:]
+  /// When a link of each member was last reported as failed, not merely suspected.
+  private var failedAt: [NodeID: UInt64] = [:]
 
   private static var memory: UInt64 { 60_000 * ClusterSettings.millisecond }
 
   mutating func note(_ report: FaultReport, of node: NodeID, _ topology: Topology, _ now: UInt64) {
-    for slot in (report.failed + report.suspected).map(Int.init) where slot < topology.members.count {
-      guard let other = topology.members[slot]?.id else { continue }
+    for (position, slot) in (report.failed + report.suspected).map(Int.init).enumerated() {
+      guard slot < topology.members.count, let other = topology.members[slot]?.id else { continue }
+      if position < report.failed.count { (failedAt[node], failedAt[other]) = (now, now) }
       links[node, default: [:]][other] = now
       links[other, default: [:]][node] = now
     }
@@ -77,8 +80,11 @@ struct RecentFaults: Sendable {
   /// The number of members to which a member has had a bad link.
   func peers(of node: NodeID, _ now: UInt64) -> Int { links[node]?.values.count { now < $0 + Self.memory } ?? 0 }
 
+  func hasFailedLink(_ node: NodeID, _ now: UInt64) -> Bool { failedAt[node].map { now < $0 + Self.memory } ?? false }
+
   /// Forgets former members.
   mutating func keep(_ isMember: (NodeID) -> Bool) {
+    failedAt = failedAt.filter { isMember($0.key) }
     links = links.filter { isMember($0.key) }.mapValues { $0.filter { isMember($0.key) } }
   }
 }

@@ -17,7 +17,9 @@ extension ControlPlane {
     defer { plan.recovery = stalled.isEmpty ? planRecovery(topology, view, now) : .begin(stalled) }
     for partition in topology.partitions.indices {
       let entry = topology.partitions[partition]
-      if entry.isActive {
+      if isCutOff(entry) {
+        plan.fences.append(PartitionID(UInt16(partition)))
+      } else if entry.isActive {
         serve(partition, entry, view, &plan)
         relieve(partition, entry, view, now, &plan)
       } else if topology.recovery.partitions.contains(partition) {
@@ -31,6 +33,12 @@ extension ControlPlane {
         reconcile(partition, topology, view, now, &plan)
       }
     }
+  }
+
+  /// Whether a partition's owner or candidate cannot reach a majority of its copies, while other members can.
+  private func isCutOff(_ entry: PartitionEntry) -> Bool {
+    guard let leader = entry.isActive ? entry.owner : entry.candidate else { return false }
+    return planner.bridgedCut?.connectedCopies(of: entry)?.contains(leader) == false
   }
 
   /// What an active partition's owner asks for.
@@ -124,13 +132,16 @@ extension ControlPlane {
     }
     // One that is down may have promised before; it can't bring others in step.
     let all = planner.partitionRequests.promises(partition, entry.epoch)
-    let promises = all.filter { view.isActive[Int($0.slot)] || view.isLeaving[Int($0.slot)] }
+    var promises = all.filter { view.isActive[Int($0.slot)] || view.isLeaving[Int($0.slot)] }
     func hasPromised(_ slot: MemberSlot) -> Bool { promises.contains { $0.slot == slot } }
     if let last = entry.owner, view.mayHoldLease[Int(last)], !all.contains(where: { $0.slot == last }) { return }
     let mayCome = entry.synced.contains {
       (view.isActive[Int($0)] || view.isLeaving[Int($0)]) && view.isHeard[Int($0)] && !hasPromised($0)
     }
     if mayCome, now < since + ControlPlane.promiseGrace { return }
+    if let connected = planner.bridgedCut?.connectedCopies(of: entry) {
+      promises.removeAll { !connected.contains($0.slot) }
+    }
     if let candidate = entry.candidate(of: promises, needed: settings.has(.choosesEarly) ? 1 : nil)
       ?? successorOfRest(entry, promises, view)
     {

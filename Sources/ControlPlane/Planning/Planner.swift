@@ -16,6 +16,8 @@ struct Planner: Sendable {
   var downSince: [(id: NodeID, time: UInt64)] = []
   /// Members that are down, and since when they have worked without a fault.
   var workingSince: [NodeID: UInt64] = [:]
+  /// The current plan, while members stay in service although links between them have failed.
+  var bridgedCut: FailoverPlan?
   /// Since when at most one member is active.
   var loneSince: UInt64?
   /// What decided where partitions should be, and where that is, so that it isn't computed without need.
@@ -139,6 +141,7 @@ extension ControlPlane {
       return member.state == .down || (member.state == .joining && !isHeard(down.id, now))
     }
     planner.workingSince = planner.workingSince.filter { topology.member($0.key)?.state == .down }
+    planner.bridgedCut = nil
     let plan = failoverPlan(topology, now)
     if resignIfCutOff(plan, topology, now) { return }
     // Who leads is there, whatever an earlier leader thought.
@@ -296,7 +299,9 @@ extension ControlPlane {
     let healthy = members.filter {
       $0.state == .active && !voters.contains($0.id) && isHeard($0.id, now) && health(of: $0.id) == .healthy
     }
+    // One without bad links may have to lead, if it alone reaches both sides of a cut.
     let candidates = zones.preferred(healthy).filter { isInStep($0.id, now) }
+      .sorted { failover.reports[$0.id] == nil && failover.reports[$1.id] != nil }
     let expired = members.filter { isExpired($0, topology, now) }.map(\.id)
     let expected = members.count { $0.state == .active || $0.state == .down && !expired.contains($0.id) }
     let keepsThree = voters.count > 1 && nominalSize(topology) >= 3 && !settings.has(.evictsToOne)
