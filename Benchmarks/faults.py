@@ -16,7 +16,7 @@ from cluster import Cluster
 from http1 import Closed
 from namespaces import Host, Network, NotPermitted, refusal
 from node import BINARY, Node, lasts, until
-from partial_faults import FAULTS, LARGE_VALUE_BYTES, Roles, isolated_leader, slow_links
+from partial_faults import FAULTS, LARGE_VALUE_BYTES, Roles, isolated_leader, lossy_follower, slow_follower, slow_links
 from writers import VALUE_BYTES, Writers, probe
 
 Fault = Callable[[Roles], AbstractContextManager[list[Node]]]
@@ -63,6 +63,8 @@ def large_value_on_slow_links(roles: Roles) -> Iterator[list[Node]]:
 CASES: dict[str, Fault] = {
     "kill-9-of-leader": killed_leader,
     **FAULTS,
+    "packet-loss-at-follower": lossy_follower,
+    "slow-link-at-follower": slow_follower,
     "large-value-on-slow-links": large_value_on_slow_links,
     "isolated-leader": isolated_and_killed_leader,
 }

@@ -124,6 +124,8 @@ package struct Limits: Sendable, Equatable {
   /// room for two lost words and a pause.
   package var linkPing = 500
   package var linkSilence = 2_000
+  /// Bytes per second of a node's links together, below which a link that is seconds behind has failed: 4 Mbit/s.
+  package var linkMinimumRate = 512 << 10
   /// How long an operation that another node didn't execute waits for a newer topology.
   package var linkRefresh = 1_000
   /// How much longer than the owner of a key this node waits before it answers that the outcome is unknown.
@@ -265,6 +267,7 @@ extension Limits {
     Limit("linkRetryMost", \.linkRetryMost, 1...600_000),
     Limit("linkPing", \.linkPing, 10...60_000),
     Limit("linkSilence", \.linkSilence, 20...600_000),
+    Limit("linkMinimumRate", \.linkMinimumRate, 0...1 << 30),
     Limit("linkRefresh", \.linkRefresh, 1...60_000),
     Limit("linkGrace", \.linkGrace, 0...60_000),
     Limit("headTimeout", \.headTimeout, 1...604_800_000),

@@ -66,7 +66,12 @@ extension World {
     }
     guard hasFailedOver else { return }
     let ready = hosts.indices.filter(isReady)
-    let least = kind == .unreplicatedCut || kind == .departure ? hosts.count - 2 : hosts.count / 2 + 1
+    let least =
+      switch kind {
+      case .unreplicatedCut, .departure: hosts.count - 2
+      case .groupCut: partial.bridges
+      default: hosts.count / 2 + 1
+      }
     if ready.count < least { checker.violate(.truthfulProbes, "only \(ready) are ready", now) }
     if [.blockedTCP, .blackHole, .stuckCore].contains(kind), ready.contains(partial.culprit!) {
       checker.violate(.truthfulProbes, "\(name(partial.culprit!)) is ready", now)
@@ -80,10 +85,14 @@ extension World {
     case .lost, .remnants: checker.violate(.noLoneMajority, "\(name(number)) declares writes lost", now)
     case .memberState(let node, .down) where hosts[number].control!.standing.role == .leader:
       partial.failovers += 1
-      // The back-off exceeds the four seconds for which a flapping node works after its third failure.
-      let allowed = kind == .flapping ? 4 : kind == .slowLinks || kind == .overload ? 0 : .max
+      // A flapping node must work for 5, 7 and 9 s before it returns.
+      let allowed =
+        kind == .flapping ? partial.calmSeconds < 5 ? 1 : 3 : kind == .slowLinks || kind == .overload ? 0 : .max
       guard partial.failovers > allowed else { return }
       checker.violate(.failsOver, "\(kind.rawValue): failover \(partial.failovers), of \(checker.name(of: node))", now)
+    case .memberState(_, .active) where kind == .slowNode:
+      // Its links look sound while they are idle, so each return is a new fault.
+      partial.recoveredBy = .max
     default: break
     }
   }

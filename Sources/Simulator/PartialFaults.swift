@@ -19,6 +19,8 @@ package struct PartialFault: Sendable {
     /// The same with one copy per partition, so that neither node can be taken out of service.
     case unreplicatedCut = "cut between two nodes without replicas"
     case zoneCut = "cut between two zones"
+    /// The same without zones, so that either group has most copies of some partitions. Other nodes reach both.
+    case groupCut = "cut between two groups"
     /// The leader cannot reach two of its four followers, which the others can.
     case leaderCut = "cut between the leader and two followers"
     case stuckCore = "stuck core"
@@ -28,6 +30,8 @@ package struct PartialFault: Sendable {
     case flapping = "flapping node"
     /// The long values of one key take longer than a request's timeout to cross a link.
     case slowLinks = "slow links"
+    /// One node sends so slowly that a single ordinary value outlasts a request's timeout.
+    case slowNode = "slow node"
     /// Every node is late with everything.
     case overload = "overload"
     /// All nodes are told to stop, after one has crashed or was cut off.
@@ -56,6 +60,10 @@ package struct PartialFault: Sendable {
   var nextStep = UInt64.max
   /// How often a member has been marked down since the fault began.
   var failovers = 0
+  /// How long a flapping node works between its failures.
+  var calmSeconds: UInt64 = 0
+  /// How many nodes reach both sides of a cut between groups.
+  var bridges = 0
   /// Of a run that stops all nodes.
   var stoppedBy = UInt64.max
 
@@ -66,6 +74,9 @@ package struct PartialFault: Sendable {
   /// Nanoseconds per byte on a slow link, and what its sender's kernel buffers, in proportion to the shorter values.
   static var slowByte: UInt64 { 25_000 }
   static var slowBuffer: Int { 4 << 10 }
+  /// Nanoseconds per byte that a slow node sends, and the size of the values that it cannot keep up with.
+  static var slowNodeByte: UInt64 { 250_000 }
+  static var slowNodeValue: Int { 24_000 }
 }
 
 extension SimulationOptions {
@@ -87,6 +98,7 @@ extension SimulationOptions {
       options.zones = ["abc", "aabbcc", "abcabc"][chance.below(3)].map(String.init)
       options.hosts = options.zones.count
     case .leaderCut, .twoBlocked: options.hosts = 5
+    case .groupCut: options.hosts = [5, 5, 6, 7][chance.below(4)]
     case .handOver: (options.hosts, options.seconds) = (3, 70)
     case .creepingIsolation, .departure: (options.hosts, options.seconds) = (3, 55)
     case .blackHole: options.longValues = 200
@@ -94,10 +106,13 @@ extension SimulationOptions {
     case .slowLinks:
       (options.hosts, options.clients, options.longValues) = (3, 6, 300)
       if chance.permille(700) { options.limits.linkChunk = PartialFault.slowBuffer }
+      // The values are a hundredth of the longest ones, and so are the rates.
+      options.limits.linkMinimumRate /= 100
+    case .slowNode: options.clients = 6
     case .flapping: options.seconds = 70
     default: break
     }
-    if chance.below(50) == 0, ![.stop, .handOver, .flapping, .slowLinks, .overload].contains(kind) {
+    if chance.below(50) == 0, ![.stop, .handOver, .flapping, .slowLinks, .slowNode, .overload].contains(kind) {
       (options.seconds, options.think) = (630, 400)
     }
     options.settings.expect = options.hosts
@@ -158,7 +173,7 @@ extension World {
       let topology = hosts[leader].control!.topology!
       let slots = victims.map { topology.slot(of: hosts[$0].control!.id)! }
       partial.excused = Set((0..<partitionCount).filter { slots.allSatisfy(topology.partitions[$0].synced.contains) })
-    case .blackHole:
+    case .blackHole, .slowNode:
       // It is a fault only once a large segment is sent.
       (partial.culprit, partial.recoveredBy) = (victim, .max)
     case .pairCut, .unreplicatedCut, .handOver:
@@ -169,6 +184,12 @@ extension World {
       let spared = options.zones[victim]
       let zones = ["a", "b", "c"].filter { $0 != spared }.map { zone in all.filter { options.zones[$0] == zone } }
       _ = network.begin(links(zones[0], zones[1]))
+    case .groupCut:
+      let size = 2 + chance.below((all.count - 1) / 2 - 1)
+      let order = all.map { ($0 + victim) % all.count }
+      partial.bridges = all.count - 2 * size
+      _ = network.begin(
+        links(Array(order.prefix(size)), Array(order.suffix(size))), chance.permille(500) ? .all : .streams)
     case .leaderCut: _ = network.begin(links([leader], Array(followers.prefix(2))))
     case .stuckCore:
       let core = chance.permille(250) ? 0 : 1
@@ -181,7 +202,8 @@ extension World {
     case .departure:
       _ = network.begin(links([victim], all), chance.permille(500) ? .all : .streams)
       (partial.culprit, partial.nextStep) = (victim, now + (5 + chance.below(10)) * World.second)
-    case .flapping: (partial.culprit, partial.nextStep) = (victim, now)
+    case .flapping:
+      (partial.culprit, partial.nextStep, partial.calmSeconds) = (victim, now, chance.permille(500) ? 4 : 8)
     case .slowLinks:
       // With the default chunk size the values are sent whole, as to a node of 0.3.0, and delay other requests.
       partial.recoveredBy = options.limits.linkChunk == PartialFault.slowBuffer ? now : .max
@@ -213,7 +235,7 @@ extension World {
     case .flapping:
       if let cut = partial.cut {
         network.end(cut)
-        (partial.cut, partial.nextStep) = (nil, now + 4 * World.second)
+        (partial.cut, partial.nextStep) = (nil, now + partial.calmSeconds * World.second)
       } else {
         partial.cut = network.begin(links([culprit], all), .streams)
         (partial.recoveredBy, partial.nextStep) = (now + PartialFault.failover, now + 4 * World.second)
@@ -261,6 +283,18 @@ extension World {
 
   /// Bytes that a sender's kernel takes before the process has to wait.
   var sendBuffer: Int { suffers(.slowLinks) ? PartialFault.slowBuffer : Pipe.buffer }
+
+  /// Whether a host's sends arrive in small segments.
+  func isSlow(_ host: Int) -> Bool { suffers(.slowLinks) || suffers(.slowNode) && host == partial.culprit }
+
+  /// When a segment arrives that a sound link would deliver at `time`. A slow node is at fault once it is 4 s behind.
+  mutating func arrival(of count: Int, from: Int, to: Int, at time: UInt64) -> UInt64 {
+    guard from >= 0, to >= 0, isSlow(from) else { return time }
+    guard suffers(.slowNode) else { return time + UInt64(count) * PartialFault.slowByte }
+    let arrival = time + UInt64(count) * PartialFault.slowNodeByte
+    if arrival > now + 4 * World.second { partial.recoveredBy = min(partial.recoveredBy, now + PartialFault.failover) }
+    return arrival
+  }
 
   /// Whether a black hole swallows a segment between two hosts. The first one starts the clock.
   mutating func swallows(_ count: Int, from: Int, to: Int) -> Bool {

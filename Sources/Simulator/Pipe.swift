@@ -102,8 +102,7 @@ extension World {
       delay += chance.below(options.tail) * 1000
     }
     if from >= 0, to >= 0, network.clogged(from, to) > now { delay += network.clogged(from, to) - now }
-    var ready = max(departure + delay, pipe.directions[d].lastReady)
-    if from >= 0, to >= 0, suffers(.slowLinks) { ready += UInt64(bytes.count) * PartialFault.slowByte }
+    let ready = arrival(of: bytes.count, from: from, to: to, at: max(departure + delay, pipe.directions[d].lastReady))
     pipe.directions[d].lastReady = ready
     pipe.directions[d].segments.append(Pipe.Segment(kind: kind, bytes: bytes, ready: ready))
     pipe.directions[d].bytes += bytes.count

@@ -250,7 +250,7 @@ extension World {
         pipe.directions[side].scan.take(bytes) { world.checker.sentOn($0, by: number, world.now) }
       }
       // Networks cut streams anywhere.
-      if world.suffers(.slowLinks) {
+      if world.isSlow(number) {
         for start in stride(from: 0, to: bytes.count, by: 4096) {
           world.push(place, side, .bytes, [UInt8](bytes[start..<min(start + 4096, bytes.count)]))
         }

@@ -20,6 +20,8 @@ struct Form: Sendable {
   var losesZones = false
   /// Whether one partial fault lasts for long; see `--partial`.
   var isPartial = false
+  /// Its kind, unless each seed draws one.
+  var partialKind: PartialFault.Kind?
   /// Whether clusters with data directories stop and start; see `--restarts`.
   var restarts = false
   /// The same with journals; see `--power`.
@@ -54,7 +56,7 @@ struct Form: Sendable {
     if isBulk { options = .bulk(seed) }
     if let ambush { options = .ambushed(ambush, seed) }
     if losesZones { options = .zoneOutages(seed) }
-    if isPartial { options = .partialFaults(seed) }
+    if isPartial { options = .partialFaults(seed, kind: partialKind) }
     if restarts { options = .restarts(seed) }
     if power { options = .powerFailures(seed) }
     if hasFewShards { options.addConnectionCores() }
@@ -69,7 +71,7 @@ struct Form: Sendable {
 
   private var modeFlags: String {
     if losesZones { return "--zone-outages " }
-    if isPartial { return "--partial " }
+    if isPartial { return "--partial " + (partialKind.map { "\($0) " } ?? "") }
     if power { return "--power " }
     if restarts { return "--restarts " }
     let start =
@@ -98,6 +100,8 @@ struct Form: Sendable {
     if words.first == "--partial" {
       isPartial = true
       words.removeFirst()
+      partialKind = PartialFault.Kind.allCases.first { "\($0)" == words.first }
+      if partialKind != nil { words.removeFirst() }
       return
     }
     if words.first == "--restarts" || words.first == "--power" {

@@ -22,7 +22,7 @@ import Topology
     simulate --control …        the same with control planes alone instead of whole nodes: faster, and larger clusters
     simulate --zones …          any of the above with hosts in random zones
     simulate --zone-outages …   whole zones fail while nodes join and leave
-    simulate --partial …        a link, a core or a node fails partly for longer than the default timeouts
+    simulate --partial [KIND] … a link, a core or a node fails partly for longer than the default timeouts
     simulate --restarts …       clusters with data directories stop, crash and start again, under disk faults
     simulate --power …          the same with journals: power failures, torn writes, flipped bits and failed syncs
     simulate --shards …         any of the above with cores that have no partitions, and mail in the middle of turns

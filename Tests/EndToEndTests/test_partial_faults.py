@@ -15,7 +15,7 @@ from http1 import Closed, Connection
 from namespaces import NotPermitted
 from node import BINARY, lasts, until
 from partial_faults import (BEYOND_EVICTION_SECONDS, FAULTS, LARGE_VALUE_BYTES, RECOVERY_SECONDS, Roles, cut_link,
-                            cut_off, isolated_leader, slow_links)
+                            cut_off, isolated_leader, lossy_follower, slow_follower, slow_links)
 from timing import within
 from writers import Write, Writers, probe
 
@@ -123,6 +123,16 @@ def test_one_node_is_out_of_service_until_the_fault_ends(cluster, client, roles,
     assert within(time.monotonic() - ended, RETURN_SECONDS)
     until_serving(writers, 3, ended)
     assert writers.lost(victim) == []
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("fault", [lossy_follower, slow_follower])
+def test_a_node_whose_link_barely_works_is_taken_out_of_service(cluster, roles, writers, fault):
+    with injected(fault, roles):
+        assert until_serving(writers, 2, time.monotonic(), seconds=30) == roles.without(roles.follower)
+    until(lambda: cluster.is_balanced(list(roles)) and roles.follower.is_ready(), "the node returns", 60, every=0.2)
+    assert writers.lost(roles.follower) == []
 
 
 @pytest.mark.extended

@@ -34,11 +34,14 @@ import Testing
       Bug(control: .ignoresFaults, kind: .stuckCore, catcher: .truthfulProbes),
       Bug(control: .leasesDownMembers, kind: .stuckCore, catcher: .truthfulProbes),
       Bug(control: .returnsAtOnce, kind: .flapping, catcher: .failsOver),
+      Bug(control: .skipsProbation, kind: .flapping, catcher: .failsOver),
+      Bug(control: .keepsCutOffOwners, kind: .groupCut, catcher: .failsOver),
       Bug(control: .keepsLeadership, kind: .leaderCut, catcher: .failsOver),
       Bug(control: .waitsForDownMembers, kind: .stop, catcher: .stops),
       Bug(control: .abandonsRunningMembers, kind: .handOver, catcher: .stops),
       Bug(data: .skipsLinkProbe, kind: .blackHole, catcher: .truthfulProbes),
       Bug(data: .ignoresSlowProgress, kind: .slowLinks, catcher: .failsOver),
+      Bug(data: .toleratesSlowLinks, kind: .slowNode, catcher: .failsOver),
       Bug(data: .sendsValuesWhole, kind: .slowLinks, catcher: .failsOver),
     ]
 

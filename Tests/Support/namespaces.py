@@ -225,10 +225,10 @@ class Network:
         shape = ["replace", *place, "tbf", "rate", rate, "burst", "16k", "limit", "64k"] if rate else ["del", *place]
         _run(_tool("ip"), "netns", "exec", self.switch, _tool("tc"), "qdisc", *shape)
 
-    def throttle(self, host, rate=None):
+    def throttle(self, host, rate=None, burst="256k"):
         """Limits the rate at which a host sends, as in "100mbit"; without a rate, removes the limit."""
         root = ["dev", "eth0", "root"]
-        shape = ["replace", *root, "tbf", "rate", rate, "burst", "256k", "latency", "20ms"] if rate else ["del", *root]
+        shape = ["replace", *root, "tbf", "rate", rate, "burst", burst, "latency", "20ms"] if rate else ["del", *root]
         _run(_tool("tc"), "-n", host.namespace, "qdisc", *shape)
 
     def set_congestion_control(self, name):

@@ -107,6 +107,28 @@ def slow_links(roles, rate="100mbit"):
         yield []
 
 
+@contextmanager
+def lossy_follower(roles, percent=30):
+    """Drops a share of the packets between one node and both others."""
+    host, peers = roles.follower.host, [roles.leader.host, roles.other.host]
+    host.network.lose(percent, *[(host, peer) for peer in peers], *[(peer, host) for peer in peers])
+    try:
+        yield [roles.follower]
+    finally:
+        host.network.lose(0)
+
+
+@contextmanager
+def slow_follower(roles, rate="200kbit"):
+    """One node sends far less than its share of the load needs. Its queue is short, so heartbeats arrive in time."""
+    host = roles.follower.host
+    host.network.throttle(host, rate, burst="4k")
+    try:
+        yield [roles.follower]
+    finally:
+        host.network.throttle(host)
+
+
 # The faults that begin at once and end with one node out of service.
 FAULTS = {
     "complete-cut-of-follower": partial(cut_off, role="follower"),

@@ -27,6 +27,7 @@ struct PeerState {
   var uncountedBytes = 0
   /// While a frame from a node takes long to arrive: when to tell the sender next (monotonic milliseconds); else 0.
   var keepAliveAt: UInt64 = 0
+  var flow = LinkFlow()
   /// The other node has sent its last plain frame: a PONG with `upgradeMarkerID`. TLS follows.
   var hasUpgradeMarker = false
   static var upgradeMarkerID: UInt64 { .max }

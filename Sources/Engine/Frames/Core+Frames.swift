@@ -78,6 +78,15 @@ extension Core {
     if let value = value ?? link?.pointee.pausedValue, let waiter = operations.postponed.find(value.token) {
       operations.postponed.postpone(value.token, to: max(waiter.pointee.deadline, now + UInt64(limits.linkSilence)))
     }
+    let isBusy = peer.pointee.flow.received(
+      peer.pointee.uncountedBytes,
+      isLongValue: peer.pointee.chunkRemaining > 0 || peer.pointee.isBetweenChunks(link),
+      links: links.all.count * shard.configuration.shardCount, limits, now: now)
+    if isBusy, shard.judgesLinkRates {
+      link?.pointee.busyAt = now
+      if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
+      connections.writeSignal(.pong, id: LinkFlow.busyID, to: connection, &shard)
+    }
     guard peer.pointee.isInValue || value != nil || !connection.pointee.input.isEmpty else {
       peer.pointee.keepAliveAt = 0
       return
@@ -281,12 +290,18 @@ extension Core {
     case .ping:
       guard frame.length == FrameLayout.headCount else { return refuse(connection, .malformed) }
       runBatch()
+      if let link = links.link(using: connection) {
+        let now = monotonicMilliseconds
+        peer.pointee.flow.pinged(
+          id: frame.id, isCongested: link.pointee.isCongested(limits, now: now), limits, now: now)
+      }
       connections.writeSignal(.pong, id: frame.id, to: connection, &shard)
     case .pong:
       guard frame.length == FrameLayout.headCount else { return refuse(connection, .malformed) }
       if frame.id == PeerState.upgradeMarkerID { peer.pointee.hasUpgradeMarker = true }
       if isLinks {
         let link = links[peer.pointee.link]
+        if frame.id == LinkFlow.busyID { link.pointee.busyAt = monotonicMilliseconds }
         link.pointee.health.pong(of: frame.id, latest: link.pointee.pinged)
       }
     case .close:

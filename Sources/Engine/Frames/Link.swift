@@ -41,6 +41,8 @@ package struct Link {
   var heard: UInt64 = 0
   var pinged: UInt64 = 0
   var health = LinkHealth()
+  /// When either end last found it busy; see `LinkFlow`.
+  var busyAt: UInt64 = 0
   /// The other side's limits.
   var frameLimit = 0
   /// The least that a node may name: some operation must fit.
@@ -157,6 +159,11 @@ struct LinkValue {
 }
 
 extension PeerState {
+  /// Whether a value that arrives in chunks waits for its next one.
+  func isBetweenChunks(_ link: UnsafeMutablePointer<Link>?) -> Bool {
+    pausedLong != nil || pausedRecord != nil || link?.pointee.pausedValue != nil
+  }
+
   /// Switches between the value that arrives in chunks and the one that follows its frame directly. There is at most
   /// one of each.
   mutating func switchValues(_ link: UnsafeMutablePointer<Link>?) {

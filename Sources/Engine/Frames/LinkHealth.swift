@@ -68,8 +68,12 @@ struct LinkHealth {
 }
 
 extension Link {
-  /// When the link last carried data, or was created.
-  var lastWorking: UInt64 { health.unprovenSince ?? heard }
+  /// When the link last carried data without falling behind, or was created.
+  func lastWorking(_ shard: borrowing Shard) -> UInt64 {
+    if let since = health.unprovenSince { return since }
+    guard let since = health.unansweredSince, shard.judgesLinkRates else { return heard }
+    return min(heard, max(since + UInt64(shard.limits.linkPing), busyAt))
+  }
 
   /// Whether what was sent is still in transit behind earlier data, or the responses are.
   func isCongested(_ limits: borrowing Limits, now: UInt64) -> Bool {
@@ -97,6 +101,11 @@ extension Link {
 }
 
 extension Shard {
+  /// Whether a link can fail by being too slow. Older nodes do not report that one is busy.
+  var judgesLinkRates: Bool {
+    limits.linkMinimumRate > 0 && cluster.permits(.faultReports) && !has(.toleratesSlowLinks)
+  }
+
   /// Whether a bug of the links is planted.
   @inline(__always) func has(_ bug: LinkBug) -> Bool {
     #if DEBUG
@@ -104,6 +113,7 @@ extension Shard {
       case .skipsLinkProbe: return configuration.mutation == .skipsLinkProbe
       case .ignoresSlowProgress: return configuration.mutation == .ignoresSlowProgress
       case .sendsValuesWhole: return configuration.mutation == .sendsValuesWhole
+      case .toleratesSlowLinks: return configuration.mutation == .toleratesSlowLinks
       }
     #else
       return false
@@ -111,7 +121,7 @@ extension Shard {
   }
 
   /// The cases of `ReplicationMutation` that concern links. That type exists in debug builds only.
-  enum LinkBug { case skipsLinkProbe, ignoresSlowProgress, sendsValuesWhole }
+  enum LinkBug { case skipsLinkProbe, ignoresSlowProgress, sendsValuesWhole, toleratesSlowLinks }
 }
 
 extension Connections {

@@ -58,5 +58,7 @@
     case ignoresSlowProgress
     /// A long value delays every later frame on its link.
     case sendsValuesWhole
+    /// A link works as long as it carries any data, however far it is behind.
+    case toleratesSlowLinks
   }
 #endif

@@ -43,7 +43,7 @@ package struct CoreMonitor: Sendable {
     let stalled = heartbeats.indices.filter { $0 != own && hasPassed(stallAfter, since: heartbeats[$0]) }
     var bad: [LocalFaults.Link] = []
     for link in links.all where link.pointee.isWanted && link.pointee.address != .none {
-      let time = link.pointee.lastWorking * 1_000_000
+      let time = link.pointee.lastWorking(shard) * 1_000_000
       guard hasPassed(suspectAfter, since: time) else { continue }
       let isFailed = hasPassed(failAfter, since: time)
       bad.append(.init(node: link.pointee.node, isFailed: isFailed, isRefused: link.pointee.health.isRefused))
