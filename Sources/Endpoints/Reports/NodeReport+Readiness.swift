@@ -15,7 +15,10 @@ extension NodeReport {
   /// Sets `wasReady` once a node with a quorum has caught up. It is never cleared: if one node's failure made the
   /// others unready, all of them would stop serving at once.
   mutating func updateWasReady() {
-    if !wasReady, hasQuorum { wasReady = readiness?.problem == nil }
+    guard !wasReady, hasQuorum else { return }
+    // After a cold start no node is ready, so none may wait for copies that do not fit.
+    let cannotCatchUp = hasSeenRestore && !fullNodes.isEmpty
+    wasReady = readiness?.problem == nil || cannotCatchUp && readiness?.reachesOwners == true
   }
 
   /// Why the node must not receive requests, even if it has been ready before.

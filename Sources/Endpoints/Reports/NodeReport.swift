@@ -22,6 +22,8 @@ package struct NodeReport {
   var isShuttingDown = false
   /// Whether the node has been ready before.
   var wasReady = false
+  /// Whether it has taken part in a cold start of its cluster.
+  var hasSeenRestore = false
   /// The node's progress since it joined. Nil if it is the only member, or if the report doesn't need it.
   var readiness: Readiness?
   /// The state of this core's link to each other node.
@@ -42,7 +44,7 @@ extension NodeReport {
       uptime: (context.monotonic - (context.turn.startedAt ?? context.monotonic)) / 1_000_000_000,
       view: context.cluster.view, members: context.cluster.routes.members, hasLease: context.cluster.hasLease,
       isRestoring: context.cluster.isRestoring, isShuttingDown: context.isShuttingDown,
-      wasReady: context.cluster.wasReady,
+      wasReady: context.cluster.wasReady, hasSeenRestore: context.cluster.hasSeenRestore,
       stalledCopies: context.state.stalledCopies, stalledCores: context.health.stalledCores)
     let peers = context.peers
     for link in peers where linkStates[link.node] == nil { linkStates[link.node] = link.state }

@@ -103,7 +103,7 @@ struct Readiness {
   }
 
   private var hasCopies: Bool { wanted > 0 && inSync == wanted }
-  private var reachesOwners: Bool { reachable == owners && ownerless == 0 }
+  var reachesOwners: Bool { reachable == owners && ownerless == 0 }
 
   /// The response of `/readyz`; nil if the node is ready.
   var problem: Problem? {
