@@ -157,9 +157,8 @@ class Journal:
                 slices = (p99() for _ in range(options.pick(10, 5, 1)))
                 resting.values += [each for each in slices if not is_checkpointing(server)]
                 if all(map(overwrite_until, (True, False, True))):
-                    deadline = time.monotonic() + TIMEOUT
-                    while is_checkpointing(server) and time.monotonic() < deadline:
-                        during.values.append(p99())
+                    slices = (p99() for _ in range(options.pick(10, 5, 1)))
+                    during.values += [each for each in slices if is_checkpointing(server)]
             live = server.metric("kvd_log_live_bytes")
         if not any(sizes):
             raise RuntimeError("the data directory has no journal")

@@ -19,7 +19,7 @@ struct CheckpointPolicy {
   /// Returns whether a checkpoint begins.
   mutating func review(_ index: CopyIndex, _ segments: [JournalSegment]) -> Bool {
     pending.removeAll { [sizes] in sizes[$0.partition] == nil || index.copies[$0.partition]?.id != $0.image }
-    let limit = 2 * liveBytes + slack
+    let limit = liveBytes + max(liveBytes, slack)
     guard pending.isEmpty, segments.reduce(liveBytes, { $0 + $1.length }) > limit else { return false }
     var rewritten: [UInt32: Int] = [:]
     for case (let size?, let copy?) in zip(sizes, index.copies) { rewritten[copy.start.segment, default: 0] += size }

@@ -86,7 +86,7 @@ package struct JournalQueue: Sendable {
   }
 
   /// Shards submit nothing while so many bytes are not synced. Their changes then wait in the store.
-  package static var capacity: Int { 16 << 20 }
+  package let capacity: Int
   /// The usual size of a buffer.
   package static var bufferSize: Int { 192 << 10 }
 
@@ -114,7 +114,11 @@ package struct JournalQueue: Sendable {
   private var wakesWorker = false
   private var shardsToWake: [Int] = []
 
-  package init(shards: Int) { lanes = Array(repeating: Lane(), count: shards) }
+  /// - Parameter memory: the node's memory limit. The queue uses a part of the headroom above it.
+  package init(shards: Int, memory: Int) {
+    lanes = Array(repeating: Lane(), count: shards)
+    capacity = min(max(memory / 64, 4 << 20), 16 << 20)
+  }
 
   /// Who has to be woken after an update.
   package mutating func takeWakeUps() -> (worker: Bool, shards: [Int]) {
@@ -145,7 +149,7 @@ package struct JournalQueue: Sendable {
       batch.bytes = spareBuffers.popLast() ?? []
     }
     if queuedSince == nil { (queuedSince, wakesWorker) = (now, true) }
-    if unsyncedBytes >= Self.capacity / 4 { expedite() }
+    if unsyncedBytes >= capacity / 4 { expedite() }
   }
 
   /// Has what was submitted synced without delay.

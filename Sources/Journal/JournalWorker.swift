@@ -50,6 +50,8 @@ package final class JournalWorker {
   /// Nanoseconds for which entries wait for others, and between two attempts after a failure.
   private static var syncDelay: UInt64 { 200_000_000 }
   private static var retryDelay: UInt64 { 250_000_000 }
+  /// With fewer free bytes, a full volume is the likely cause of a failure.
+  private static var lowSpace: Int { 16 << 20 }
 
   /// - Parameter names: the files in the directory, which must be locked.
   package init(_ options: Options, files system: any FileSystem, names: [String], channel: any JournalChannel) {
@@ -119,7 +121,7 @@ package final class JournalWorker {
       (status.failure, status.isClosed, retryAt) = (error.description, isProcessEnding, now + Self.retryDelay)
       measureSpace()
       // Old segments can be deleted only after new ones were written, so deleting keys frees nothing.
-      if status.freeBytes < JournalQueue.capacity { status.failure! += "; free space on the volume, or enlarge it" }
+      if status.freeBytes < Self.lowSpace { status.failure! += "; free space on the volume, or enlarge it" }
       return retryAt
     }
   }
@@ -162,7 +164,9 @@ package final class JournalWorker {
         queue.lanes[shard].synced = batch
         if exchange(&queue.lanes[shard].isWaiting, with: false) { queue.wake(shard: shard) }
       }
-      while queue.spareBuffers.count < 32, var buffer = commit.buffers.popLast() {
+      while queue.spareBuffers.count < queue.capacity / (3 * JournalQueue.bufferSize),
+        var buffer = commit.buffers.popLast()
+      {
         guard buffer.capacity < 2 * JournalQueue.bufferSize else { continue }
         buffer.removeAll(keepingCapacity: true)
         queue.spareBuffers.append(buffer)
@@ -218,7 +222,7 @@ package final class JournalWorker {
     var buffers: [[UInt8]] = []
     channel.update { queue in
       let waiting = queue.lanes.reduce(0) { $0 + $1.inbox.reduce(0) { $0 + $1.count } }
-      if waiting < JournalQueue.capacity / 4 { buffers = Array(repeating: [], count: queue.lanes.count) }
+      if waiting < queue.capacity / 4 { buffers = Array(repeating: [], count: queue.lanes.count) }
     }
     // A shard wakes the worker when it takes a buffer.
     guard !buffers.isEmpty else { return .max }

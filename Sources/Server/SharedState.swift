@@ -74,7 +74,7 @@ final class SharedState: @unchecked Sendable {
     let count = settings.cores
     for _ in 0..<count { wakers.append(try Waker()) }
     if settings.dataDirectory != nil {
-      journal = try JournalThread(wakers: Array(wakers.prefix(settings.layout.shards)))
+      journal = try JournalThread(wakers: Array(wakers.prefix(settings.layout.shards)), memory: settings.memory)
     }
     let posts = (0..<count).map { CorePost(core: $0, count: count) }
     for from in 0..<count {

@@ -9,7 +9,7 @@ final class JournalDriver: JournalChannel, @unchecked Sendable {
   var isClosing = false
 
   init(shards: Int) {
-    queue = JournalQueue(shards: shards)
+    queue = JournalQueue(shards: shards, memory: 0)
     queue.wakeWorker()
   }
 

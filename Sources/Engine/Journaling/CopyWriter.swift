@@ -25,9 +25,13 @@ struct CopyWriter: ~Copyable {
   /// Bytes that the checkpoint may write now, and when that was updated.
   private var credit = 0
   private var creditAt: UInt64 = 0
+  /// When the shard last had a turn that the journal had not asked for.
+  var busyAt: UInt64 = 0
 
-  /// A checkpoint writes this many bytes per microsecond, and this multiple of what clients write.
-  private static var checkpointRate: Int { 32 }
+  /// A checkpoint writes this many bytes per microsecond. While clients are served, it occupies the processor and the
+  /// disk for less than a hundredth of the time.
+  private var checkpointRate: Int { creditAt < busyAt + 20_000_000 ? 4 : 64 }
+  /// It also writes this multiple of what clients write, which bounds the journal's size at any rate.
   private static var checkpointFactor: Int { 5 }
   /// The bytes of a checkpoint that a turn writes unless clients write more, since requests wait meanwhile.
   private static var checkpointSlice: Int { 32 << 10 }
@@ -95,7 +99,7 @@ struct CopyWriter: ~Copyable {
   var nextImage: UInt64 {
     guard missing.isEmpty else { return 0 }
     return rewrites.isEmpty
-      ? .max : creditAt + UInt64(max(0, Self.checkpointSlice - credit) / Self.checkpointRate) * 1000
+      ? .max : creditAt + UInt64(max(0, Self.checkpointSlice - credit) / checkpointRate) * 1000
   }
 
   mutating func beginCheckpoint(_ images: [JournalQueue.Rewrite], now: UInt64) {
@@ -110,8 +114,8 @@ struct CopyWriter: ~Copyable {
       copies[missing.removeLast()].isQueued = false
     }
     guard missing.isEmpty, !rewrites.isEmpty else { return }
-    credit += Int(min(shard.monotonic - creditAt, 2_000_000) / 1000) * Self.checkpointRate
-    (credit, creditAt) = (min(credit, 4 * JournalQueue.capacity), shard.monotonic)
+    credit += Int(min(shard.monotonic - creditAt, 10_000_000) / 1000) * checkpointRate
+    (credit, creditAt) = (min(credit, 64 << 20), shard.monotonic)
     left = min(left, max(Self.checkpointSlice, credit / 256))
     let before = batch.bytes.count
     while left > 0, let rewrite = rewrites.last {

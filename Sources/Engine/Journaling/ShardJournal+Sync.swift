@@ -90,7 +90,7 @@ extension ShardJournal {
       queue.lanes[index].isWaiting = true
       guard queue.status.hasManifest else { return }
       (submitted, synced) = (queue.lanes[index].submitted, queue.lanes[index].synced)
-      free = min(JournalQueue.capacity - queue.unsyncedBytes, 16 * Self.slice)
+      free = min(queue.capacity - queue.unsyncedBytes, 16 * Self.slice)
     }
     if requests.hasPending, free > 0 {
       let hasNew = requests.prepareReplies(batch: submitted + 1, now: now) { part in

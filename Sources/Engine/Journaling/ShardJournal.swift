@@ -75,6 +75,7 @@ struct ShardJournal: ~Copyable {
   mutating func endTurn(_ keyspace: inout Keyspace, _ replicator: inout Replicator, _ shard: inout Shard) {
     // Any turn may have written something, so a round follows it. An idle shard is not woken again after that.
     deadline = nextPoll
+    if shard.monotonic < nextPoll { writer.busyAt = shard.monotonic }
     if shard.monotonic >= nextPoll || isRecovering || shard.isShuttingDown { work(&keyspace, &replicator, &shard) }
     if isSyncing { deadline = min(deadline, waiters.unasked.isEmpty ? nextRetry : 0) }
   }
@@ -82,12 +83,12 @@ struct ShardJournal: ~Copyable {
   @inline(never)
   private mutating func work(_ keyspace: inout Keyspace, _ replicator: inout Replicator, _ shard: inout Shard) {
     let (now, index, version) = (shard.monotonic, shard.index, shard.cluster.routes.version)
-    var (isOpen, free, hasBarrier, isLoading) = (false, 0, false, false)
+    var (isOpen, free, capacity, hasBarrier, isLoading) = (false, 0, 0, false, false)
     var entries: [UInt8]?
     var rewrites: [JournalQueue.Rewrite] = []
     let needsEntries = reader?.needsEntries != false
     channel!.update { queue in
-      (isOpen, free) = (queue.isOpen, JournalQueue.capacity - queue.unsyncedBytes)
+      (isOpen, free, capacity) = (queue.isOpen, queue.capacity - queue.unsyncedBytes, queue.capacity)
       hasBarrier = queue.barrier != nil && queue.lanes[index].barrierBatch == nil
       swap(&rewrites, &queue.lanes[index].rewrites)
       isLoading = !queue.lanes[index].inbox.isEmpty && version >= queue.loadVersion
@@ -105,7 +106,7 @@ struct ShardJournal: ~Copyable {
     } else {
       (blockedSince, hasDroppedFloors) = (nil, false)
       if hasBarrier { nextRound = min(nextRound, now + Self.interval / 20) }
-      write(free: free, keyspace.results, &shard)
+      write(free: free, of: capacity, keyspace.results, &shard)
       if hasBarrier { deadline = min(deadline, nextRound) }
     }
     if isLoading || !needsEntries { deadline = reader?.needsEntries == false ? now + Self.blockedInterval : now }
@@ -144,7 +145,7 @@ struct ShardJournal: ~Copyable {
 
   // MARK: Writing
 
-  private mutating func write(free: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
+  private mutating func write(free: Int, of capacity: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
     let now = shard.monotonic
     if round == nil, now >= nextRound || shard.isShuttingDown {
       let isFinal = shard.cluster.isClosing || shard.isShuttingDown
@@ -158,7 +159,7 @@ struct ShardJournal: ~Copyable {
     let budget = min(free, shard.isShuttingDown ? free : Self.slice << min(6, Int(4 * delay / Self.interval)))
     let finished = round == nil ? nil : continueRound(budget: budget, results, &shard)
     // Changes come first, and images leave them half of the queue.
-    let hasRoom = free - writer.batch.bytes.count > JournalQueue.capacity / 2
+    let hasRoom = free - writer.batch.bytes.count > capacity / 2
     if hasRoom, now >= writer.nextImage, writer.lacksImages || !shard.isShuttingDown {
       writer.writeImages(budget: 2 * Self.slice + 4 * writer.batch.bytes.count, results, &shard)
     }

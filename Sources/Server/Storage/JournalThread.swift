@@ -15,8 +15,8 @@ final class JournalThread: JournalChannel, @unchecked Sendable {
   private let progressAt = Atomic<UInt64>(0)
 
   /// - Parameter wakers: those of the shards.
-  init(wakers: [Waker]) throws(StorageError) {
-    queue = Mutex(JournalQueue(shards: wakers.count))
+  init(wakers: [Waker], memory: Int) throws(StorageError) {
+    queue = Mutex(JournalQueue(shards: wakers.count, memory: memory))
     self.wakers = wakers
     guard let pair = socketPair(flags: Int32(SOCK_NONBLOCK.rawValue)) else {
       throw StorageError("cannot create a socket: \(String(cString: strerror(errno)))")
