@@ -65,7 +65,11 @@ extension Endpoint {
     bodyLimit: { (1 << 20) + $0.editedValue }, advice: " Use kvd restore for larger snapshots.",
     serve: { (core, request) throws(Problem) in
       guard core.cluster.permits(.snapshots) else { throw .needs(.snapshots) }
-      if request.head.pointee.method == .post { return try RestoreTask(request, &core).start(&core) }
+      if request.head.pointee.method == .post {
+        let task = try RestoreTask(request, &core)
+        if !core.cluster.isRestoring { task.sampleRecords(&core.shard) }
+        return task.start(&core)
+      }
       try core.access.checkAllMaps(request.entry.connection, .read)
       try SnapshotTask(request, &core).start(&core)
     })

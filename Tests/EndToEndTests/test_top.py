@@ -105,6 +105,25 @@ def test_light_traffic_of_every_kind_is_counted_exactly(start):
     assert (report["requests"], len(report["hot_keys"])) == (18, 1)
 
 
+def test_imports_are_counted_as_writes(start):
+    node = start()
+    Commands(node)("import", "--map", "bulk", input=b"key,value\na,12\nb,345\n")
+    assert find(top(node)["maps"], map="bulk", writes=2, written_bytes=5)
+
+
+def test_failed_operations_of_batches_and_refused_bodies_are_attributed(start):
+    node = start()
+    Commands(node)("map", "shop", "--quota", "1KiB")
+    batch = json.dumps([{"op": "put", "map": "shop", "key": "k", "value": "v" * 5000}] * 3)
+    assert [result["status"] for result in node.call("POST", "/v1/batch", batch).json()] == [507] * 3
+    assert b'kvd_requests_total{route="batch",code="5xx"} 3\n' in node.call("GET", "/metrics").body
+    with node.connect() as client:
+        client.send(b"PUT /v1/maps/shop/huge HTTP/1.1\r\nHost: kvd\r\nContent-Length: 2000000000\r\n\r\n")
+        assert client.response().status == 413
+    failed = top(node)["failed_requests"]
+    assert find(failed, route="batch", map="shop", status=507) and find(failed, map="shop", key="huge", status=413)
+
+
 def test_the_largest_of_many_small_values_are_found_until_they_are_deleted(start):
     node = start("--cores", "1")
     sizes = {1234: 900, 7777: 800}

@@ -78,7 +78,9 @@ private struct FakeContext: TaskContext, ~Copyable {
   }
   mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) { connections.markDirty(connection) }
   mutating func flushFirst(_ id: ConnectionID) { connections.flushFirst(id) }
-  mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64) {}
+  mutating func recordFailure(
+    _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64
+  ) {}
   mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
   var buffers: BufferBudget {
     _read { yield connections.budget }

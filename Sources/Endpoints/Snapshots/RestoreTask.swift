@@ -101,6 +101,18 @@ final class RestoreTask: HTTPTask, RequestTask {
     }
   }
 
+  /// Shows the records in `/v1/top` as writes, which they are for `kvd import`.
+  func sampleRecords(_ shard: inout Shard) {
+    for case .records(var records) in restore.blocks {
+      while let record = records.next() {
+        shard.sample(1) { _ in
+          SampledRequest(
+            KeyRef(map: record.map, key: record.key), .put, writing: record.value.count, on: entry.connection)
+        }
+      }
+    }
+  }
+
   func start(_ context: inout some TaskHost) { advance(&context) }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {

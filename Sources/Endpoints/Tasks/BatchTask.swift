@@ -9,6 +9,8 @@ final class BatchTask: HTTPTask, RequestTask {
   /// Its bytes are counted in `Connections.collectedBytes`.
   private var results: BatchResults
   private let bodyBytes: Int
+  /// What `/v1/top` shows of failed operations. Copying their keys would cost too much.
+  private let map: RequestTarget
   /// Whether its results can be much larger than its body.
   private let readsValues: Bool
   /// Bytes of results that its reservation covers.
@@ -25,6 +27,7 @@ final class BatchTask: HTTPTask, RequestTask {
   init(_ entry: BatchEntry, _ request: BatchRequest, bodyBytes: Int) {
     self.bodyBytes = bodyBytes
     readsValues = request.items.contains { !$0.operation.kind.isWrite || $0.operation.kind == .touch }
+    map = RequestTarget(mapOf: request.items.lazy.filter { $0.problem == nil }.map { $0.operation.key })
     self.request = request
     isAtomic = request.atomic != nil
     results = BatchResults(count: isAtomic ? 0 : request.items.count)
@@ -112,7 +115,9 @@ final class BatchTask: HTTPTask, RequestTask {
       }
       return true
     }
-    if result.status.isServerError { context.recordFailure(result, inBatchOf: connection, since: entry.started) }
+    if result.status.isServerError {
+      context.recordFailure(result, on: map, inBatchOf: connection, since: entry.started)
+    }
     switch results.collect(result, at: index, &context) {
     case .added: break
     case .complete: respond(results.finish(context.configuration), &context)

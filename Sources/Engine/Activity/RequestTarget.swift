@@ -30,6 +30,19 @@ extension RequestTarget {
 
   init(log: UnsafeRawBufferPointer) { self.init(name: Array(log.prefix(255)), isLog: true) }
 
+  /// The map that all these keys are in; unknown if there is none.
+  @inline(__always)
+  package init(mapOf keys: some Collection<KeyRef>) {
+    func map(_ key: KeyRef) -> UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: key.map, count: key.mapCount) }
+    guard let first = keys.first.map(map), first.first != RecordLayout.logMark,
+      keys.allSatisfy({ $0.mapCount == first.count && (first.isEmpty || map($0).elementsEqual(first)) })
+    else {
+      self.init()
+      return
+    }
+    self.init(map: first, key: UnsafeRawBufferPointer(start: nil, count: 0))
+  }
+
   init(_ key: KeyRef) {
     self.init(
       map: UnsafeRawBufferPointer(start: key.map, count: key.mapCount),

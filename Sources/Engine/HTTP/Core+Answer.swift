@@ -52,7 +52,11 @@ extension Core {
   }
 
   /// Answers a request that can't be read any further and ends the connection behind it.
-  mutating func fail(_ connection: UnsafeMutablePointer<Connection>, _ problem: Problem, route: Route) {
+  /// `/v1/top` shows `method` and `path`.
+  mutating func fail(
+    _ connection: UnsafeMutablePointer<Connection>, _ problem: Problem, route: Route, method: HTTPMethod = .get,
+    path: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
+  ) {
     if case .frames = connection.pointee.client { return refuse(connection, CloseReason(problem)) }
     runBatch()
     guard connection.pointee.state == .open, !connection.pointee.isLast else { return }
@@ -61,8 +65,8 @@ extension Core {
     connection.pointee.isLast = true
     connection.pointee.activity = monotonicMilliseconds  // the client has its time to take the answer
     let request = BatchEntry(
-      connection: connection, route: route, isHead: isHead, keepAlive: false, isHTTP10: false, method: .get, core: 0,
-      started: monotonic, path: UnsafeRawBufferPointer(start: nil, count: 0))
+      connection: connection, route: route, isHead: isHead, keepAlive: false, isHTTP10: false, method: method, core: 0,
+      started: monotonic, path: path)
     respond(connection, request, OperationResult(problem))
   }
 

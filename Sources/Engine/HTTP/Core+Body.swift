@@ -16,7 +16,9 @@ extension Core {
     do {
       plan = try planBody(connection, head, bytes)
     } catch {
-      fail(connection, error, route: .other)
+      let path = UnsafeRawBufferPointer(
+        start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
+      fail(connection, error, route: .other, method: head.pointee.method, path: path)
       return count
     }
     let headBytes = UnsafeMutableRawPointer.allocate(byteCount: Int(head.pointee.headCount), alignment: 16)

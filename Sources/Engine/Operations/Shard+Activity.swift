@@ -104,7 +104,7 @@ package struct SampledRequest {
   }
 
   /// - Parameter bytes: nil for a read.
-  init(_ key: KeyRef, _ route: Route, writing bytes: Int?, on connection: UnsafeMutablePointer<Connection>) {
+  package init(_ key: KeyRef, _ route: Route, writing bytes: Int?, on connection: UnsafeMutablePointer<Connection>) {
     (self.key, self.route, self.connection) = (key, route, connection)
     (isWrite, self.bytes) = (bytes != nil, bytes ?? 0)
   }

@@ -87,10 +87,15 @@ extension Core: TaskContext {
   package mutating func flushFirst(_ id: ConnectionID) { connections.flushFirst(id) }
   /// Counts a response that a task has written itself.
   package mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
-  /// Lists a failed operation of a batch in `/v1/top`; the batch itself gets 200.
-  package mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64) {
+  /// Counts a failed operation of a batch, and lists it in `/v1/top`; the batch itself gets 200.
+  package mutating func recordFailure(
+    _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64
+  ) {
+    shard.metrics.answered(.batch, result.status)
     guard let connection = connections.find(client) else { return }
-    shard.record(result, .batch, nanoseconds: monotonic &- start, on: connection, hasKey: false) { RequestTarget() }
+    shard.record(result, .batch, nanoseconds: monotonic &- start, on: connection, hasKey: !target.name.isEmpty) {
+      target
+    }
   }
   /// Bytes of responses that tasks of this core hold in memory.
   package var collectedBytes: Int {

@@ -93,8 +93,9 @@ package protocol TaskContext: ~Copyable {
   mutating func flushFirst(_ id: ConnectionID)
   /// Counts a response that a task has written itself.
   mutating func countResponse(_ route: Route, _ status: Status)
-  /// Lists a failed operation of a batch in `/v1/top`; the batch itself gets 200.
-  mutating func recordFailure(_ result: OperationResult, inBatchOf client: ConnectionID, since start: UInt64)
+  /// Counts a failed operation of a batch, and lists it in `/v1/top`; the batch itself gets 200.
+  mutating func recordFailure(
+    _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64)
   /// Bytes of responses that tasks of this core hold in memory.
   var collectedBytes: Int { get set }
   /// The memory for large responses.
