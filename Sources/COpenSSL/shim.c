@@ -1,5 +1,6 @@
 #include "copenssl.h"
 
+#include <openssl/core_names.h>
 #include <openssl/kdf.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -89,6 +90,13 @@ SSL *kvd_tls_new(SSL_CTX *context, kvd_tls_buffers *buffers) {
   BIO_set_init(bio, 1);
   SSL_set_bio(ssl, bio, bio);
   return ssl;
+}
+
+bool kvd_tls_has_explicit_curve(const SSL_CTX *context) {
+  const EVP_PKEY *key = X509_get0_pubkey(SSL_CTX_get0_certificate(context));
+  int is_explicit = 0;
+  return key && EVP_PKEY_is_a(key, "EC") &&
+         EVP_PKEY_get_int_param(key, OSSL_PKEY_PARAM_EC_DECODED_FROM_EXPLICIT_PARAMS, &is_explicit) && is_explicit;
 }
 
 bool kvd_tls_try_handshake(SSL_CTX *context) {

@@ -51,6 +51,10 @@ package final class TLSContext: @unchecked Sendable {
       ERR_clear_error()
       throw TLSError("the key usage of the certificate in \"\(identity.chain.path)\" excludes server authentication")
     }
+    guard !kvd_tls_has_explicit_curve(context.handle) else {
+      throw TLSError(
+        "the key in \"\(identity.chain.path)\" has explicit curve parameters, which clients reject: use a named curve")
+    }
     guard kvd_tls_try_handshake(context.handle) else {
       throw .pending("the certificate in \"\(identity.chain.path)\" cannot complete a handshake")
     }

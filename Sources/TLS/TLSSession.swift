@@ -231,6 +231,10 @@ package final class TLSSession: StreamEncryption {
     discardPlaintext()
     let reason = TLSError.takeReason()
     if context.usesSharedKey, !isEstablished {
+      let versions = [SSL_R_NO_PROTOCOLS_AVAILABLE, SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_TLSV1_ALERT_PROTOCOL_VERSION]
+      if versions.contains(reason.code) {
+        return TLSError("links need TLS 1.3, which the OpenSSL configuration of a node forbids (\(reason.text))")
+      }
       return TLSError("the other node does not have the same cluster key (\(reason.text))")
     }
     let verification = Int32(SSL_get_verify_result(ssl))

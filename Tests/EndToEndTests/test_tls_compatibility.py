@@ -58,12 +58,14 @@ def test_a_policy_that_excludes_the_cipher_of_links_is_reported(start, tmp_path)
     assert any("OpenSSL policy" in line for line in node.lines)
 
 
-def test_a_certificate_that_cannot_complete_a_handshake_is_refused(tmp_path):
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp256k1", "-nodes", "-subj", "/CN=kvd",
-            "-keyout", "key", "-out", "cert", cwd=tmp_path)
+@pytest.mark.parametrize("curve, encoding, message", [("secp256k1", "named_curve", "cannot complete a handshake"),
+                                                      ("P-256", "explicit", "use a named curve")])
+def test_a_certificate_that_cannot_complete_a_handshake_is_refused(tmp_path, curve, encoding, message):
+    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", f"ec_paramgen_curve:{curve}", "-pkeyopt",
+            f"ec_param_enc:{encoding}", "-nodes", "-subj", "/CN=kvd", "-keyout", "key", "-out", "cert", cwd=tmp_path)
     done = run_kvd("--http", "127.0.0.1:0", "--peer", "127.0.0.1:0", "--cluster", own_cluster(),
                    "--tls-cert", tmp_path / "cert", "--tls-key", tmp_path / "key")
-    assert done.returncode == 64 and "cannot complete a handshake" in done.stderr
+    assert done.returncode == 64 and message in done.stderr
 
 
 @pytest.mark.extended

@@ -31,6 +31,9 @@ bool kvd_tls_restrict(SSL_CTX *context, int minimum_version);
 // Whether the context may use the cipher with this OpenSSL name.
 bool kvd_tls_has_cipher(const SSL_CTX *context, const char *name);
 
+// Whether the key of the context's certificate spells out its elliptic curve, which RFC 5480 forbids.
+bool kvd_tls_has_explicit_curve(const SSL_CTX *context);
+
 // Runs a handshake in memory, with the context at both ends and without verification. Errors stay in the queue.
 bool kvd_tls_try_handshake(SSL_CTX *context);
 
