@@ -19,6 +19,7 @@ extension ClientCommand {
 
   /// Executes the command, and reports its error.
   package func run() throws {
+    reserveClosedStreams()
     do {
       try execute()
     } catch let error where !(error is ExitCode || error is ValidationError) {

@@ -53,8 +53,30 @@ package enum StandardOutput {
     try write(Array(escapingControlCharacters(String(decoding: bytes, as: UTF8.self)).utf8), isLast: isLast)
   }
 
+  /// Ends the process as a failed write would once the reader of a pipe has gone, even if there is nothing to write.
+  package static func exitWithReader() {
+    var (status, thread) = (stat(), pthread_t())
+    guard fstat(1, &status) == 0, status.st_mode & S_IFMT == S_IFIFO else { return }
+    pthread_create(
+      &thread, nil,
+      { _ in
+        var output = pollfd(fd: 1, events: 0, revents: 0)
+        while poll(&output, 1, -1) < 0, errno == EINTR {}
+        guard output.revents & Int16(POLLERR) != 0 else { return nil }
+        raise(SIGPIPE)
+        _exit(1)
+      }, nil)
+  }
+
   /// Writes text as UTF-8.
   package static func write(_ text: String) throws { try write(Array(text.utf8)) }
+}
+
+/// Occupies standard streams that are closed, so that they keep failing and no socket or file takes their place.
+func reserveClosedStreams() {
+  for descriptor in 0...2 as ClosedRange<Int32> where fcntl(descriptor, F_GETFD) < 0 {
+    _ = open("/dev/null", descriptor == 0 ? O_WRONLY : O_RDONLY)
+  }
 }
 
 /// Replaces control characters other than line ends and tabs with escapes such as `\u001b`.

@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandSupport
 import Glibc
 import KVClientCore
+import Reactor
 import ServerWire
 import Wire
 
@@ -24,13 +25,19 @@ struct KeyOptions: ParsableArguments {
     guard isURL || map == nil && key.hasPrefix("v1/"),
       let home = try isURL ? connection.homeAddress() : connection.address()
     else { return false }
+    let isElsewhere = isURL && (try? home.isOrigin(of: Target(key))) != true
     do {
       let response = try home.target("/v1/maps/default/" + URLText.encode(key).addingSync(syncs)).request("DELETE")
-      guard response.status < 500 else { throw response.failure(from: home.authority) }
+      // After 403 the key may exist, and a token that can list it must not turn it into a request to another host.
+      guard response.status < 500, response.status != 429, response.status != 403 || !isElsewhere else {
+        throw response.failure(from: home.authority)
+      }
+      if response.status == 404, !isURL {
+        printNotice("\"\(key)\" is no key, so it is read as an API path. That is deprecated: use a URL or --map.")
+      }
       return response.status < 300
-    } catch {
+    } catch let error as ReactorError where isElsewhere && error.errno != ETIMEDOUT {
       // A URL of another node must work while this one is down.
-      guard isURL, try !home.isOrigin(of: Target(key)) else { throw error }
       return false
     }
   }

@@ -24,6 +24,7 @@ struct LogAppend: ClientCommand {
 
   /// Bytes that are sent at once.
   private static var chunkSize: Int { 512 << 10 }
+  private static var maximumLine: Int { 256 << 20 }
 
   func execute() throws {
     if let message { return try send(Array(message.utf8), "") }
@@ -32,9 +33,13 @@ struct LogAppend: ClientCommand {
     var decoder = LineDecoder()
     while true {
       let more = try StandardInput.readSome(atMost: LogAppend.chunkSize)
+      let searched = text.count
       text += try decoder.decode(more)
       guard !more.isEmpty else { break }
-      guard let end = text.lastIndex(of: UInt8(ascii: "\n")) else { continue }
+      guard let end = text[searched...].lastIndex(of: UInt8(ascii: "\n")) else {
+        if text.count > Self.maximumLine { throw ClientFailure(description: "a line is longer than 256 MiB.") }
+        continue
+      }
       try send(Array(text[...end]), "?split=lines", wasReached: wasReached)
       wasReached = true
       text.removeFirst(end + 1)
@@ -82,6 +87,7 @@ struct LogTail: ClientCommand {
     // Nodes up to 0.2.0 have no cursors, and refuse to be asked for one.
     let probe = try Target.log(log, "?limit=1&ids=cursor", at: connection.address())
     let hasCursors = try Retry.untilAnswered(wasReached: true) { try probe.request("GET") }.status != 400
+    if !once { StandardOutput.exitWithReader() }
     var cursor: String?
     var waits = false
     while true {

@@ -27,6 +27,7 @@ struct Watch: ClientCommand {
     path += "&prefix=" + URLText.encode(prefix ?? "", inQuery: true)
     if now { path += "&from=now" }
     if keys { path += "&values=false" }
+    StandardOutput.exitWithReader()
     var last: String?
     var window = RetryWindow()
     // Streams send a heartbeat every 15 s.

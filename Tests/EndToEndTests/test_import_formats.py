@@ -42,6 +42,22 @@ def test_dumps_are_detected_and_decoded(load, node, space, dump, indent):
         'a/"]}\\': ("café".encode(), TEXT), "empty": (b"", TEXT), "binary": (b"\xff\0", BINARY_TYPE)}
 
 
+@pytest.mark.parametrize("text, options, message", [
+    ("u1\tDoe, John\n", ["--columns", "key,value"], "--delimiter"),
+    ('key\tvalue\na\t"To be\nb\tplain\nc\t27"\n', [], "--format copy"),
+    ("key,value \nk,  x\n", [], "ignoring blanks"),
+    ('id,a,b\n1,,""\n', ["--key", "id"], "NULL"),
+    (json.dumps(etcd([("a", b""), ("b", b"")])), [], "--keys-only")], ids=range(5))
+def test_a_guess_that_may_alter_a_value_is_reported_once(load, text, options, message):
+    assert load(text, *options).count(message) == 1
+
+
+def test_the_delimiter_can_be_chosen(load, node, space):
+    assert load("u1\tDoe, John\n", "--columns", "key,value", "--delimiter", "tab") == ""
+    assert values(node, space) == {"u1": "Doe, John"}
+    assert "one ASCII character" in load("", "--delimiter", ";;", code=64)
+
+
 @pytest.mark.extended
 def test_elements_may_span_reads(load, node, space):
     expected = {f"k{number}": "x" * 997 * number for number in range(40)}

@@ -37,7 +37,7 @@ def test_del_deletes_the_keys_that_keys_prints(node, space):
         for key in kvd("keys").split():
             kvd("del", key)
     assert (other.requests, kvd("keys"), kvd("log", "tail", space, "--once")) == ([], "", "kept\n")
-    kvd("del", f"v1/logs/{space}")
+    assert "deprecated" in kvd.error("del", f"v1/logs/{space}", code=0)
     assert kvd("log", "tail", space, "--once") == ""
 
 
@@ -54,3 +54,10 @@ def test_without_a_selection_the_token_belongs_to_the_local_node_if_there_is_one
       serve 4000; "$0" incr http://127.0.0.1:4000/k
       serve 3000; "$0" incr http://127.0.0.1:4000/k""")
     assert done.stdout == "1\n" and "only to the selected node" in done.stderr, done
+
+
+def test_a_key_that_the_token_may_not_delete_is_not_read_as_a_url(start, tmp_path):
+    node = with_tokens(start, tmp_path, f"read {TOKEN}")
+    with Scripted(lambda _: http_answer()) as other:
+        Commands(node, KVD_TOKEN=TOKEN).error("del", f"{other.url}/page")
+    assert other.requests == []

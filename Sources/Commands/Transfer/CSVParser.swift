@@ -16,6 +16,9 @@ struct CSVParser: RowParser {
   private var texts: [UnsafeRawBufferPointer?] = []
   /// Whether the format was guessed, so that a file with tabs may be in the format of `CopyParser` instead.
   var mayBeCopy = false
+  /// A file with both kinds of empty cell probably tells NULL from an empty string.
+  private var hasQuotedEmptyCell = false
+  private var hasBareEmptyCell = false
   /// Lines with text before the header.
   private var skippedLines = 0
   private let buffer = RowBuffer()
@@ -25,8 +28,10 @@ struct CSVParser: RowParser {
 
   /// - Parameters:
   ///   - layout: of a file without a header.
+  ///   - delimiter: nil to detect it.
   ///   - removesApostrophes: whether to undo `SpreadsheetText`; nil to do so only for an export.
-  init(layout: TableLayout?, keyColumn: String?, removesApostrophes: Bool?) {
+  init(layout: TableLayout?, keyColumn: String?, delimiter: UInt8?, removesApostrophes: Bool?) {
+    if let delimiter { delimiters = [delimiter] }
     self.layout = layout
     self.keyColumn = keyColumn
     self.removesApostrophes = removesApostrophes
@@ -62,6 +67,9 @@ struct CSVParser: RowParser {
     if let columns = layout?.fields {
       let counts = [UInt8](delimiters).map { names(text, delimiter: $0).count }
       scanner.delimiter = delimiters[counts.firstIndex(of: columns.count) ?? counts.firstIndex { $0 > 1 } ?? 0]
+      if counts.count(where: { $0 == columns.count }) > 1, columns.count > 1 {
+        importer.warn("several delimiters fit the first row; using \(delimiterName). Choose one with --delimiter.")
+      }
       hasLayout = true
       return false
     }
@@ -82,6 +90,8 @@ struct CSVParser: RowParser {
     return true
   }
 
+  private var delimiterName: String { String(Unicode.Scalar(scanner.delimiter)).debugDescription }
+
   private mutating func names(_ text: UnsafeRawBufferPointer, delimiter: UInt8) -> [String] {
     (scanner.delimiter, scanner.trimsCells) = (delimiter, true)
     defer { scanner.trimsCells = false }
@@ -101,8 +111,7 @@ struct CSVParser: RowParser {
     guard let last = cells.lastIndex(where: { !input.part($0.range).trimmed.isEmpty }) else { return }
     if cells.count == 1, columns > 1, input[cells[0].range.lowerBound] == UInt8(ascii: "#") { return }
     guard last < columns else {
-      let delimiter = String(Unicode.Scalar(scanner.delimiter)).debugDescription
-      throw RowError("expected \(columns) cells, found \(last + 1). Quote cells that contain \(delimiter).")
+      throw RowError("expected \(columns) cells, found \(last + 1). Quote cells that contain \(delimiterName).")
     }
     var free = buffer.reserve(size)
     texts.removeAll(keepingCapacity: true)
@@ -115,17 +124,31 @@ struct CSVParser: RowParser {
           importer.warnOnce(line: line, "keeping leading apostrophes. If `kvd export` added them, use --spreadsheet.")
         }
       }
-      // COPY neither quotes cells nor leaves backslashes unescaped.
       let isQuoted = cell.range.lowerBound > 0 && input[cell.range.lowerBound - 1] == CSVScanner.quote
-      if mayBeCopy, scanner.delimiter == 9,
-        text.offset(of: UInt8(ascii: "\\")) != nil || isQuoted && !cell.hasEscapes && scanner.innerLineBreaks == 0
-      {
-        importer.warnOnce(
-          line: line, "reading quotes and backslashes as in CSV. For PostgreSQL's text format, use --format copy.")
-      }
+      warnOfGuesses(cell, text, isQuoted: isQuoted, importer)
       texts.append(text)
     }
     try layout.add(texts, line: line, to: importer)
+  }
+
+  /// Mentions each way in which a cell may not be read as its author meant it.
+  private mutating func warnOfGuesses(
+    _ cell: CSVScanner.Cell, _ text: UnsafeRawBufferPointer, isQuoted: Bool, _ importer: Importer
+  ) {
+    // COPY neither quotes cells nor leaves backslashes unescaped.
+    if mayBeCopy, scanner.delimiter == 9, isQuoted || text.offset(of: UInt8(ascii: "\\")) != nil {
+      importer.warnOnce(
+        line: line, "reading quotes and backslashes as in CSV. For PostgreSQL's text format, use --format copy.")
+    }
+    if cell.isPadded, !isQuoted {
+      importer.warnOnce(
+        line: line, "ignoring blanks around cells, since the header has some. Quote cells to keep them.")
+    }
+    guard text.isEmpty, keyColumn != nil else { return }
+    if isQuoted { hasQuotedEmptyCell = true } else { hasBareEmptyCell = true }
+    if hasQuotedEmptyCell, hasBareEmptyCell {
+      importer.warnOnce(line: line, "storing all empty cells as \"\". To keep PostgreSQL's NULL, use --format copy.")
+    }
   }
 
   /// Copies a quoted cell's text, with one quote for each pair.

@@ -24,6 +24,8 @@ struct ImportCommand: ClientCommand {
   @Option(
     help: ArgumentHelp("Columns of a file without a header, such as key,value; - skips one.", valueName: "list"))
   var columns: String?
+  @Option(help: ArgumentHelp("CSV: the character between cells, or tab. (default: detected)", valueName: "character"))
+  var delimiter: String?
   @Flag(help: "CSV: keep the apostrophes that mark cells as text in spreadsheets.") var raw = false
   @Flag(help: "CSV: remove those apostrophes even if the file lacks columns of an export.") var spreadsheet = false
   @Flag(help: "Print the summary as a JSON object.") var json = false
@@ -36,7 +38,7 @@ struct ImportCommand: ClientCommand {
   private static var maximumRowSize: Int { 400 << 20 }
 
   func validate() throws {
-    _ = try (map.map(mapPath), ttl.map(parseTimeToLive), layout())
+    _ = try (map.map(mapPath), ttl.map(parseTimeToLive), layout(), delimiterByte())
     guard columns == nil || [nil, .csv, .copy].contains(format) else {
       throw ValidationError("--columns applies only to CSV and COPY.")
     }
@@ -44,6 +46,16 @@ struct ImportCommand: ClientCommand {
       throw ValidationError("--key does not apply to dumps of Consul and etcd.")
     }
     guard !raw || !spreadsheet else { throw ValidationError("Use either --raw or --spreadsheet.") }
+  }
+
+  private func delimiterByte() throws -> UInt8? {
+    guard let delimiter else { return nil }
+    guard format == nil || format == .csv else { throw ValidationError("--delimiter applies only to CSV.") }
+    if ["tab", "\\t"].contains(delimiter) { return UInt8(ascii: "\t") }
+    guard delimiter.utf8.count == 1, !"\"\r\n".utf8.contains(delimiter.utf8.first!) else {
+      throw ValidationError("--delimiter expects one ASCII character other than a quote, or the word tab.")
+    }
+    return delimiter.utf8.first
   }
 
   /// The layout that `--columns` specifies.
@@ -147,10 +159,11 @@ struct ImportCommand: ClientCommand {
     }
     let detected = TransferFormat(fileName: file) ?? ("{[".utf8.contains(first) ? .jsonl : .csv)
     let rows: JSONRows?
-    switch format ?? (columns == nil && detected == .jsonl ? .jsonl : .csv) {
+    switch format ?? (columns == nil && delimiter == nil && detected == .jsonl ? .jsonl : .csv) {
     case .csv:
       var parser = CSVParser(
-        layout: try layout(), keyColumn: key, removesApostrophes: raw || spreadsheet ? spreadsheet : nil)
+        layout: try layout(), keyColumn: key, delimiter: try delimiterByte(),
+        removesApostrophes: raw || spreadsheet ? spreadsheet : nil)
       parser.mayBeCopy = format == nil
       return parser
     case .copy: return CopyParser(layout: try layout(), keyColumn: key)
