@@ -38,6 +38,11 @@ def is_rewriting(server: servers.Server) -> bool:
     return is_checkpointing(server)
 
 
+def wait_for_checkpoints(running: list[servers.Server]) -> None:
+    # Frequent requests would keep kvd at the pace of a busy node.
+    wait_until(lambda: not any(map(is_rewriting, running)), "the end of a checkpoint", every=0.25)
+
+
 def journal_bytes(folder: Path) -> int:
     total = 0
     for path in [*folder.glob("journal*"), *folder.glob("journal*/*")]:
@@ -83,7 +88,7 @@ class Journal:
         self.synced_puts(load, options, result)
         result.notes += [
             f"{load.keys:,} keys, without snapshots. A round of PUTs, 16 pipelined, has as many writes as there are "
-            "keys, so it includes checkpoints; one without pipelining has a 20th of that. The CPU time of Valkey's "
+            "keys, so it includes checkpoints; one without pipelining has a 100th of that. The CPU time of Valkey's "
             "rewriting process is not counted.",
             "Starts use both cores; all but the first read from the page cache. Each p99 is that of 200 ms at "
             "5,000 requests a second, of which a tenth are writes.",
@@ -94,7 +99,7 @@ class Journal:
     @staticmethod
     def puts(folder: Path, load: Load, options: Any, result: Result) -> None:
         def settle() -> None:
-            wait_until(lambda: not any(map(is_rewriting, running)), "the end of a checkpoint")
+            wait_for_checkpoints(running)
 
         with ExitStack() as stack:
             running = [stack.enter_context(servers.kvd(PLAIN)), stack.enter_context(start_kvd(folder))]
@@ -103,9 +108,11 @@ class Journal:
             for server in running:
                 fill(server, load)
             settle()
-            for figure, count, depth in (("PUTs", load.keys // 20, 1), ("pipelined PUTs", load.keys, load.pipeline)):
+            # The machine's speed drifts within seconds, so small differences need many short rounds.
+            for figure, count, depth, rounds in (("PUTs", load.keys // 100, 1, 5 * options.rounds),
+                                                 ("pipelined PUTs", load.keys, load.pipeline, options.rounds)):
                 rates = {server.name: Samples() for server in running}
-                for _ in range(options.rounds):
+                for _ in range(rounds):
                     for server in running:
                         before = machine.cpu_seconds(server.pid)
                         measure(server, load.but(records=count, pipeline=depth), options.seconds)
@@ -153,7 +160,7 @@ class Journal:
         resting, during = Samples(), Samples()
         with start_kvd(folder) as server, sampled_sizes(folder / "kvd") as sizes:
             for _ in range(options.rounds):
-                wait_until(lambda: not is_checkpointing(server), "the end of a checkpoint")
+                wait_for_checkpoints([server])
                 slices = (p99() for _ in range(options.pick(10, 5, 1)))
                 resting.values += [each for each in slices if not is_checkpointing(server)]
                 if all(map(overwrite_until, (True, False, True))):
@@ -180,7 +187,7 @@ class Journal:
         with ExitStack() as stack:
             running = {"kvd": stack.enter_context(clusters.kvd_nodes(options=NO_SNAPSHOTS, disk=machine.WORK))}
             fill(running["kvd"], load)
-            wait_until(lambda: not any(map(is_checkpointing, running["kvd"].members)), "the end of a checkpoint")
+            wait_for_checkpoints(running["kvd"].members)
             if options.has("etcd"):
                 running["etcd"] = stack.enter_context(clusters.etcd_nodes(disk=machine.WORK))
             rates = {name: Samples() for name in running}

@@ -17,12 +17,12 @@ BOTH_CORES = f"{machine.SERVER_CORE},{machine.LOAD_CORE}"
 TIMEOUT = 300
 
 
-def wait_until(condition: Callable[[], bool], what: str) -> None:
+def wait_until(condition: Callable[[], bool], what: str, every: float = 0.01) -> None:
     deadline = time.monotonic() + TIMEOUT
     while not condition():
         if time.monotonic() > deadline:
             raise RuntimeError(f"timed out waiting for {what}")
-        time.sleep(0.01)
+        time.sleep(every)
 
 
 def valkey_command(server: servers.Server, command: str) -> bytes:

@@ -159,9 +159,10 @@ struct ShardJournal: ~Copyable {
     let budget = min(free, shard.isShuttingDown ? free : Self.slice << min(6, Int(4 * delay / Self.interval)))
     let finished = round == nil ? nil : continueRound(budget: budget, results, &shard)
     // Changes come first, and images leave them half of the queue.
-    let hasRoom = free - writer.batch.bytes.count > capacity / 2
+    let room = free - writer.batch.bytes.count - capacity / 2
+    let hasRoom = room > 0
     if hasRoom, now >= writer.nextImage, writer.lacksImages || !shard.isShuttingDown {
-      writer.writeImages(budget: 2 * Self.slice + 4 * writer.batch.bytes.count, results, &shard)
+      writer.writeImages(budget: 2 * Self.slice + 4 * writer.batch.bytes.count, room: room, results, &shard)
     }
     isDrained = finished.map { $0.isComplete || !$0.hasMore && !writer.lacksImages && shard.hasGaps } ?? false
     if let finished { behindSince = finished.isComplete ? nil : behindSince ?? finished.start }
