@@ -81,6 +81,8 @@ package struct JournalQueue: Sendable {
     package internal(set) var reservedBytes = 0
     package internal(set) var freeBytes = Int.max
     package internal(set) var loadedPercent = 0
+    /// The speed of the last commit.
+    var bytesPerMillisecond = 0
 
     package init() {}
   }
@@ -117,7 +119,7 @@ package struct JournalQueue: Sendable {
   /// - Parameter memory: the node's memory limit. The queue uses a part of the headroom above it.
   package init(shards: Int, memory: Int) {
     lanes = Array(repeating: Lane(), count: shards)
-    capacity = min(max(memory / 64, 4 << 20), 16 << 20)
+    capacity = min(max(memory / 64, 4 << 20), 64 << 20)
   }
 
   /// Who has to be woken after an update.
@@ -134,6 +136,12 @@ package struct JournalQueue: Sendable {
 
   // MARK: For shards
 
+  /// How many more bytes of images may be submitted.
+  package var roomForImages: Int { imageLimit - unsyncedBytes }
+
+  /// Changes wait behind images, so those get what the disk writes in 150 ms, and at most half of the queue.
+  private var imageLimit: Int { min(max(status.bytesPerMillisecond * 150, 2 << 20), capacity / 2) }
+
   /// Queues the entries of a batch, and leaves it empty.
   package mutating func submit(_ batch: inout Batch, shard: Int, now: UInt64) {
     lanes[shard].submitted += 1
@@ -149,7 +157,7 @@ package struct JournalQueue: Sendable {
       batch.bytes = spareBuffers.popLast() ?? []
     }
     if queuedSince == nil { (queuedSince, wakesWorker) = (now, true) }
-    if unsyncedBytes >= capacity / 4 { expedite() }
+    if unsyncedBytes >= min(capacity / 4, imageLimit / 2) { expedite() }
   }
 
   /// Has what was submitted synced without delay.

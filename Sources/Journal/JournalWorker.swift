@@ -41,6 +41,7 @@ package final class JournalWorker {
   private var isScanned = false
   private var loader: CopyLoader?
   private var pending: Commit?
+  private var lastCommit: (start: UInt64, bytes: Int)?
   private var isClusterClosing = false
   private var isProcessEnding = false
   private var (retryAt, nextReview): (UInt64, UInt64) = (0, 0)
@@ -62,6 +63,10 @@ package final class JournalWorker {
 
   /// Does a bounded amount of work. Returns when the next step is due unless the worker is woken earlier.
   package func step(now: UInt64) -> UInt64 {
+    // The step after a commit follows it at once.
+    if let (start, bytes) = lastCommit.take() {
+      status.bytesPerMillisecond = bytes / Int(1 + (now - start) / 1_000_000)
+    }
     let next = isScanned ? min(write(now), load()) : scan()
     status.steps += 1
     status.isBusy = next <= now
@@ -150,6 +155,7 @@ package final class JournalWorker {
     let hasManifest = status.hasManifest || pending!.manifest != nil
     try files.commit(&pending!.buffers, keepsTimes: hasManifest)
     var commit = pending.take()!
+    lastCommit = (now, commit.submittedBytes)
     (status.hasManifest, syncPointAt) = (hasManifest, now + Self.syncDelay)
     if let topology = commit.manifest?.topology {
       isClusterClosing = topology.isClosing
@@ -222,7 +228,7 @@ package final class JournalWorker {
     var buffers: [[UInt8]] = []
     channel.update { queue in
       let waiting = queue.lanes.reduce(0) { $0 + $1.inbox.reduce(0) { $0 + $1.count } }
-      if waiting < queue.capacity / 4 { buffers = Array(repeating: [], count: queue.lanes.count) }
+      if waiting < min(queue.capacity / 4, 4 << 20) { buffers = Array(repeating: [], count: queue.lanes.count) }
     }
     // A shard wakes the worker when it takes a buffer.
     guard !buffers.isEmpty else { return .max }

@@ -95,6 +95,9 @@ struct CopyWriter: ~Copyable {
 
   var lacksImages: Bool { !missing.isEmpty }
 
+  /// What a turn must write so that the checkpoint keeps pace with the clients.
+  var backlog: Int { rewrites.isEmpty ? 0 : credit / 32 }
+
   /// When `writeImages` has something to do.
   var nextImage: UInt64 {
     guard missing.isEmpty else { return 0 }
@@ -107,9 +110,7 @@ struct CopyWriter: ~Copyable {
   }
 
   /// Writes missing images as fast as `budget` permits, and those of a checkpoint at its pace.
-  ///
-  /// - Parameter room: what the queue can take. Under load a checkpoint needs more than `budget` to keep its pace.
-  mutating func writeImages(budget: Int, room: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
+  mutating func writeImages(budget: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
     var left = budget
     while left > 0, let part = missing.last {
       guard writeDraft(part, &left, results, &shard) != .hasMore else { return }
@@ -118,7 +119,7 @@ struct CopyWriter: ~Copyable {
     guard missing.isEmpty, !rewrites.isEmpty else { return }
     credit += Int(min(shard.monotonic - creditAt, 10_000_000) / 1000) * checkpointRate
     (credit, creditAt) = (min(credit, 64 << 20), shard.monotonic)
-    left = max(Self.checkpointSlice, min(credit / 32, room))
+    left = min(left, max(Self.checkpointSlice, backlog))
     let before = batch.bytes.count
     while left > 0, let rewrite = rewrites.last {
       let part = rewrite.partition - shard.partitions.lowerBound

@@ -83,12 +83,12 @@ struct ShardJournal: ~Copyable {
   @inline(never)
   private mutating func work(_ keyspace: inout Keyspace, _ replicator: inout Replicator, _ shard: inout Shard) {
     let (now, index, version) = (shard.monotonic, shard.index, shard.cluster.routes.version)
-    var (isOpen, free, capacity, hasBarrier, isLoading) = (false, 0, 0, false, false)
+    var (isOpen, free, room, hasBarrier, isLoading) = (false, 0, 0, false, false)
     var entries: [UInt8]?
     var rewrites: [JournalQueue.Rewrite] = []
     let needsEntries = reader?.needsEntries != false
     channel!.update { queue in
-      (isOpen, free, capacity) = (queue.isOpen, queue.capacity - queue.unsyncedBytes, queue.capacity)
+      (isOpen, free, room) = (queue.isOpen, queue.capacity - queue.unsyncedBytes, queue.roomForImages)
       hasBarrier = queue.barrier != nil && queue.lanes[index].barrierBatch == nil
       swap(&rewrites, &queue.lanes[index].rewrites)
       isLoading = !queue.lanes[index].inbox.isEmpty && version >= queue.loadVersion
@@ -106,7 +106,7 @@ struct ShardJournal: ~Copyable {
     } else {
       (blockedSince, hasDroppedFloors) = (nil, false)
       if hasBarrier { nextRound = min(nextRound, now + Self.interval / 20) }
-      write(free: free, of: capacity, keyspace.results, &shard)
+      write(free: free, forImages: room, keyspace.results, &shard)
       if hasBarrier { deadline = min(deadline, nextRound) }
     }
     if isLoading || !needsEntries { deadline = reader?.needsEntries == false ? now + Self.blockedInterval : now }
@@ -145,7 +145,7 @@ struct ShardJournal: ~Copyable {
 
   // MARK: Writing
 
-  private mutating func write(free: Int, of capacity: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
+  private mutating func write(free: Int, forImages: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
     let now = shard.monotonic
     if round == nil, now >= nextRound || shard.isShuttingDown {
       let isFinal = shard.cluster.isClosing || shard.isShuttingDown
@@ -158,16 +158,21 @@ struct ShardJournal: ~Copyable {
     let delay = now - (round?.start ?? now)
     let budget = min(free, shard.isShuttingDown ? free : Self.slice << min(6, Int(4 * delay / Self.interval)))
     let finished = round == nil ? nil : continueRound(budget: budget, results, &shard)
-    // Changes come first, and images leave them half of the queue.
-    let room = free - writer.batch.bytes.count - capacity / 2
+    // Changes come first.
+    let room = forImages - writer.batch.bytes.count
     let hasRoom = room > 0
     if hasRoom, now >= writer.nextImage, writer.lacksImages || !shard.isShuttingDown {
-      writer.writeImages(budget: 2 * Self.slice + 4 * writer.batch.bytes.count, room: room, results, &shard)
+      writer.writeImages(budget: 2 * Self.slice + 4 * writer.batch.bytes.count, results, &shard)
     }
     isDrained = finished.map { $0.isComplete || !$0.hasMore && !writer.lacksImages && shard.hasGaps } ?? false
     if let finished { behindSince = finished.isComplete ? nil : behindSince ?? finished.start }
     if finished?.hasMore == true { nextRound = now }
     submit(after: finished, &shard)
+    // In slices, so that the buffers keep their usual size and are reused.
+    for _ in 1..<max(1, min(writer.backlog, room) / (2 * Self.slice)) where !shard.isShuttingDown {
+      writer.writeImages(budget: 2 * Self.slice, results, &shard)
+      submit(after: nil, &shard)
+    }
     (nextPoll, deadline) = (nextRound, finished?.isComplete == true ? .max : round == nil ? nextRound : now)
     if writer.lacksImages || !shard.isShuttingDown {
       deadline = min(deadline, max(writer.nextImage, hasRoom ? now : now + Self.blockedInterval))
