@@ -16,6 +16,8 @@ struct CSVParser: RowParser {
   private var texts: [UnsafeRawBufferPointer?] = []
   /// Whether the format was guessed, so that a file with tabs may be in the format of `CopyParser` instead.
   var mayBeCopy = false
+  /// Whether the header's only blanks are at its end, where they may be a slip.
+  private var hasStrayBlank = false
   /// A file with both kinds of empty cell probably tells NULL from an empty string.
   private var hasQuotedEmptyCell = false
   private var hasBareEmptyCell = false
@@ -83,6 +85,7 @@ struct CSVParser: RowParser {
       (layout, hasLayout) = (header, true)
       // A file whose header is padded was aligned by hand, and so are its rows.
       scanner.trimsCells = scanner.cells.contains { $0.isPadded }
+      hasStrayBlank = scanner.cells.count { $0.isPadded } == 1 && text.last?.isBlank == true
       return true
     }
     skippedLines += 1
@@ -135,12 +138,13 @@ struct CSVParser: RowParser {
   private mutating func warnOfGuesses(
     _ cell: CSVScanner.Cell, _ text: UnsafeRawBufferPointer, isQuoted: Bool, _ importer: Importer
   ) {
-    // COPY neither quotes cells nor leaves backslashes unescaped.
-    if mayBeCopy, scanner.delimiter == 9, isQuoted || text.offset(of: UInt8(ascii: "\\")) != nil {
+    // Spreadsheets quote a cell only for a quote or a line break in it. With a tab as well, it may be several rows.
+    let isOdd = isQuoted && (scanner.innerLineBreaks == 0 ? !cell.hasEscapes : text.offset(of: 9) != nil)
+    if mayBeCopy, scanner.delimiter == 9, isOdd || text.offset(of: UInt8(ascii: "\\")) != nil {
       importer.warnOnce(
         line: line, "reading quotes and backslashes as in CSV. For PostgreSQL's text format, use --format copy.")
     }
-    if cell.isPadded, !isQuoted {
+    if hasStrayBlank, cell.isPadded, !isQuoted {
       importer.warnOnce(
         line: line, "ignoring blanks around cells, since the header has some. Quote cells to keep them.")
     }

@@ -3,6 +3,8 @@ import Wire
 
 /// Validates rows, passes them to a writer, and reports those that fail.
 final class Importer {
+  /// Whether an entry of a dump has had a value so far.
+  var hasSeenValue = false
   var progress = ProgressBar()
   private(set) var failed = 0
 

@@ -53,7 +53,8 @@ enum JSONRows: Equatable {
   private func warnOfMetadata(_ object: JSONValue, line: Int, _ importer: Importer) {
     func isSet(_ name: String) -> Bool { object[name].map { $0.integer != 0 } ?? false }
     if self == .consul, isSet("flags") { importer.warnOnce(line: line, "Consul's flags are not imported.") }
-    if self == .etcd, line == 1, object["value"] == nil {
+    if object["value"] != nil { importer.hasSeenValue = true }
+    if self == .etcd, !importer.hasSeenValue {
       importer.warnOnce(line: line, "an entry has no value, so it is stored empty. Was the dump made with --keys-only?")
     }
     if self == .etcd, isSet("lease") { importer.warnOnce(line: line, "etcd's leases are not imported.") }
