@@ -31,7 +31,7 @@ struct CopyWriter: ~Copyable {
   /// A checkpoint writes this many bytes per microsecond. While clients are served, it occupies the processor and the
   /// disk for less than a hundredth of the time.
   private var checkpointRate: Int { creditAt < busyAt + 20_000_000 ? 4 : 64 }
-  /// It also writes this multiple of what clients write, which bounds the journal's size at any rate.
+  /// It also writes this multiple of what clients write, which bounds the journal's size if the disk keeps up.
   private static var checkpointFactor: Int { 5 }
   /// The bytes of a checkpoint that a turn writes unless clients write more, since requests wait meanwhile.
   private static var checkpointSlice: Int { 32 << 10 }
