@@ -92,7 +92,16 @@ extension World {
 
   /// All nodes end together, and then one has no TCP connection to the others. They must serve without it.
   private mutating func startWithoutTCP() {
-    if chance.permille(500) { losePower(cluster) } else { stopInAnyOrder(spread: 1) }
+    switch chance.below(3) {
+    case 0: losePower(cluster)
+    case 1: stopInAnyOrder(spread: 1)
+    default:
+      // With a disk lost as well, the fence of some partitions needs the promise of the node without TCP.
+      for host in hosts { host.disk!.repair() }
+      advance(2000)
+      losePower(cluster)
+      hosts[0].disk = SimulatedDisk()
+    }
     for host in hosts { host.disk!.repair() }
     let victim = cluster.last!
     let cut = network.begin(cluster.dropLast().flatMap { [($0, victim), (victim, $0)] }, .streams)

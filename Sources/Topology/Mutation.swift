@@ -66,6 +66,10 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case returnsAtOnce
   /// A member returns as soon after a failed link as after a pause.
   case skipsProbation
+  /// A link that reconnects quickly never fails, however often it times out.
+  case toleratesLossyLinks
+  /// A fence waits for a holder that is down, even if that one has promised a log that others have too.
+  case waitsForCoveredHolders
   /// An owner keeps a partition although only other members reach a majority of its copies.
   case keepsCutOffOwners
   /// A leader marks all members down that it cannot hear, even if the others hear them.

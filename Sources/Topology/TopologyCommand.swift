@@ -14,7 +14,8 @@ package enum TopologyCommand: Equatable, Sendable {
   case fence([PartitionID])
   /// Gives fenced partitions an owner.
   case activate([Activation])
-  /// Changes the synced set and the replication factor of active partitions.
+  /// Changes the synced set and the replication factor of active partitions. From `Feature.journals` on, it may also
+  /// remove members from the set of a fenced partition that has no candidate.
   case resize([Resize])
   /// Makes members the candidates of fenced partitions.
   case choose([Choice])
@@ -383,8 +384,15 @@ extension Topology {
   private mutating func resize(_ resize: TopologyCommand.Resize) -> Bool {
     let index = Int(resize.partition.rawValue)
     let entry = partitions[index]
-    guard entry.isActive, entry.epoch == resize.epoch, entry.version == resize.version else { return false }
-    guard isSound(resize.synced), let owner = entry.owner, resize.synced.contains(owner) else { return false }
+    guard entry.epoch == resize.epoch, entry.version == resize.version, isSound(resize.synced) else { return false }
+    if entry.isActive {
+      guard let owner = entry.owner, resize.synced.contains(owner) else { return false }
+    } else {
+      guard permits(.journals), entry.candidate == nil, !resize.synced.isEmpty,
+        resize.synced.allSatisfy(entry.synced.contains)
+      else { return false }
+      if entry.owner.map(resize.synced.contains) != true { partitions[index].owner = resize.synced[0] }
+    }
     partitions[index].synced = resize.synced
     partitions[index].replicationFactor = max(resize.replicationFactor, 1)
     partitions[index].version += 1

@@ -44,6 +44,21 @@ struct ReadinessTests {
     #expect(readiness(topology, of: 1, readyCopies: Limits.readyCopiesInKubernetes).problem == nil)
   }
 
+  @Test("after a cold start, stalled partitions keep no node from becoming ready")
+  func stalled() {
+    var topology = topology([256, 256, 256]) { _ in [0, 1, 2] }
+    topology.members[2]!.state = .down
+    topology.partitions[7].replicationFactor = 1
+    topology.apply(.markWritten, at: LogIndex(2))
+    topology.apply(.fence([PartitionID(7)]), at: LogIndex(3))
+    var report = NodeReport(nodeName: "n0", node: NodeID(high: 1, low: 7), version: "1", coreCount: 1, uptime: 1)
+    report.readiness = readiness(topology, of: 0)
+    let inRunningCluster = report.checkReadiness()
+    report.hasSeenRestore = true
+    let afterColdStart = report.checkReadiness()
+    #expect(report.readiness?.stalled == 1 && inRunningCluster != nil && afterColdStart == nil)
+  }
+
   @Test("small nodes beside the last large one are not ready, although each partition has two copies")
   func lastLarge() {
     let topology = topology([256, 32, 32]) { [0, MemberSlot(1 + $0 % 2)] }

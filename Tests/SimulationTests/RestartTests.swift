@@ -36,5 +36,14 @@ import Testing
         return options
       }
     }
+
+    @Test("a cold start that waits for a holder without TCP, although another has its log, is found")
+    func coveredHolder() {
+      expectCaught("waitsForCoveredHolders", by: [Self.catcher], seeds: 1..<200) { seed in
+        var options = SimulationOptions.powerFailures(seed)
+        options.settings.mutation = .waitsForCoveredHolders
+        return options
+      }
+    }
   #endif
 }

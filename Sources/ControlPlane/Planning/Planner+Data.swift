@@ -102,6 +102,22 @@ extension ControlPlane {
     return left > 0 ? entry.candidate(of: promises, needed: left) : nil
   }
 
+  /// After a recovery, a fence may need the promises of all holders, since any of them may have the furthest log. Once
+  /// all have promised, those that are down can leave the synced set, unless one of them is ahead of the rest.
+  private func holdersWithoutDown(_ entry: PartitionEntry, _ promises: [Promise], _ topology: Topology, _ view: View)
+    -> SlotList?
+  {
+    guard entry.replicationFactor == 1, topology.permits(.journals), !settings.has(.waitsForCoveredHolders) else {
+      return nil
+    }
+    let valid = promises.filter { entry.synced.contains($0.slot) }
+    let rest = entry.synced.filter { !view.isDown[Int($0)] }
+    guard valid.count == entry.synced.count, rest.count < valid.count,
+      valid.filter({ rest.contains($0.slot) }).map(\.end).max() == valid.map(\.end).max()
+    else { return nil }
+    return rest
+  }
+
   /// A fenced partition: enough of its synced set promise, one of them is chosen, and when it has brought others in
   /// step it is activated.
   private func reconcile(
@@ -146,6 +162,9 @@ extension ControlPlane {
       ?? successorOfRest(entry, promises, view)
     {
       plan.choices.append(.init(partition: id, epoch: entry.epoch, candidate: candidate))
+    } else if let rest = holdersWithoutDown(entry, all, topology, view) {
+      plan.resizes.append(
+        .init(partition: id, epoch: entry.epoch, version: entry.version, replicationFactor: 1, synced: rest))
     } else if mayBeginAnew(entry, topology, view), let owner = successor(of: partition, entry, view) {
       plan.activations.append(
         .init(

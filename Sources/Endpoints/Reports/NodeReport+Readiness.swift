@@ -16,9 +16,9 @@ extension NodeReport {
   /// others unready, all of them would stop serving at once.
   mutating func updateWasReady() {
     guard !wasReady, hasQuorum else { return }
-    // After a cold start no node is ready, so none may wait for copies that do not fit.
-    let cannotCatchUp = hasSeenRestore && !fullNodes.isEmpty
-    wasReady = readiness?.problem == nil || cannotCatchUp && readiness?.reachesOwners == true
+    // After a cold start no node is ready, so none may wait for copies that do not fit or for stalled partitions.
+    let cannotCatchUp = hasSeenRestore && (!fullNodes.isEmpty || readiness?.stalled ?? 0 > 0)
+    wasReady = readiness?.problem == nil || cannotCatchUp && readiness?.reachesPossibleOwners == true
   }
 
   /// Why the node must not receive requests, even if it has been ready before.

@@ -23,8 +23,9 @@ struct Readiness {
   /// Other members that own partitions, and those to which a link is up.
   private(set) var owners = 0
   private(set) var reachable = 0
-  /// Partitions that have no owner now.
+  /// Partitions that have no owner now, and those of them that cannot get one.
   private(set) var ownerless = 0
+  let stalled: Int
   private(set) var obstacle: Obstacle?
 
   /// - Parameters:
@@ -33,6 +34,7 @@ struct Readiness {
   init(
     _ topology: Topology, own: MemberSlot, readyCopies: Int, isLinked: (Int) -> Bool, partitionBytes: (Int) -> Int?
   ) {
+    stalled = topology.stalledCount
     var isOwner = [Bool](repeating: false, count: topology.members.count)
     for entry in topology.partitions {
       if entry.replicas.contains(own) {
@@ -104,6 +106,7 @@ struct Readiness {
 
   private var hasCopies: Bool { wanted > 0 && inSync == wanted }
   var reachesOwners: Bool { reachable == owners && ownerless == 0 }
+  var reachesPossibleOwners: Bool { reachable == owners && ownerless == stalled }
 
   /// The response of `/readyz`; nil if the node is ready.
   var problem: Problem? {
@@ -111,6 +114,8 @@ struct Readiness {
     case .tooSmall, .cannotTakeOver:
       return Problem(
         .unavailable, "The node has too little memory for the data. Do not stop another node: see /readyz?verbose.")
+    case _ where stalled > 0:
+      return Problem(.unavailable, "Some partitions wait for nodes that are down: see /readyz?verbose.")
     case _ where !hasCopies: return Problem(.unavailable, "The node is still receiving its copies of the data.")
     case _ where !reachesOwners: return Problem(.unavailable, "The node can't reach the owners of all partitions yet.")
     case .missingCopies: return Problem(.unavailable, "Other nodes still lack copies of the data: see /readyz?verbose.")
