@@ -19,7 +19,7 @@ struct CheckpointPolicy {
   /// Returns whether a checkpoint begins.
   mutating func review(_ index: CopyIndex, _ segments: [JournalSegment]) -> Bool {
     pending.removeAll { [sizes] in sizes[$0.partition] == nil || index.copies[$0.partition]?.id != $0.image }
-    let limit = liveBytes + max(liveBytes, slack)
+    let limit = liveBytes + max(liveBytes * 7 / 8, slack)
     guard pending.isEmpty, segments.reduce(liveBytes, { $0 + $1.length }) > limit else { return false }
     var rewritten: [UInt32: Int] = [:]
     for case (let size?, let copy?) in zip(sizes, index.copies) { rewritten[copy.start.segment, default: 0] += size }
@@ -34,7 +34,7 @@ struct CheckpointPolicy {
       bytes -= segment.length
     }
     // The rest up to `peakBytes` is for the writes during the checkpoint.
-    guard peak > limit + liveBytes / 8 else { return false }
+    guard peak > limit else { return false }
     pending = index.held.elements.filter { sizes[$0] != nil }
       .sorted { index.copies[$0]!.start < index.copies[$1]!.start }
       .map { JournalQueue.Rewrite(partition: $0, image: index.copies[$0]!.id) }

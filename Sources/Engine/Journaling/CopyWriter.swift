@@ -28,13 +28,14 @@ struct CopyWriter: ~Copyable {
   /// When the shard last had a turn that the journal had not asked for.
   var busyAt: UInt64 = 0
 
+  private var isBusy: Bool { creditAt < busyAt + 20_000_000 }
   /// A checkpoint writes this many bytes per microsecond. While clients are served, it occupies the processor and the
-  /// disk for less than a hundredth of the time.
-  private var checkpointRate: Int { creditAt < busyAt + 20_000_000 ? 4 : 64 }
+  /// disk for far less than a hundredth of the time.
+  private var checkpointRate: Int { isBusy ? 1 : 64 }
   /// It also writes this multiple of what clients write, which bounds the journal's size if the disk keeps up.
   private static var checkpointFactor: Int { 5 }
   /// The bytes of a checkpoint that a turn writes unless clients write more, since requests wait meanwhile.
-  private static var checkpointSlice: Int { 32 << 10 }
+  private var checkpointSlice: Int { isBusy ? 8 << 10 : 32 << 10 }
 
   init(parts: Int) { copies = Array(repeating: Copy(), count: parts) }
 
@@ -102,7 +103,7 @@ struct CopyWriter: ~Copyable {
   var nextImage: UInt64 {
     guard missing.isEmpty else { return 0 }
     return rewrites.isEmpty
-      ? .max : creditAt + UInt64(max(0, Self.checkpointSlice - credit) / checkpointRate) * 1000
+      ? .max : creditAt + UInt64(max(0, checkpointSlice - credit) / checkpointRate) * 1000
   }
 
   mutating func beginCheckpoint(_ images: [JournalQueue.Rewrite], now: UInt64) {
@@ -119,7 +120,7 @@ struct CopyWriter: ~Copyable {
     guard missing.isEmpty, !rewrites.isEmpty else { return }
     credit += Int(min(shard.monotonic - creditAt, 10_000_000) / 1000) * checkpointRate
     (credit, creditAt) = (min(credit, 64 << 20), shard.monotonic)
-    left = min(left, max(Self.checkpointSlice, backlog))
+    left = min(left, max(checkpointSlice, backlog))
     let before = batch.bytes.count
     while left > 0, let rewrite = rewrites.last {
       let part = rewrite.partition - shard.partitions.lowerBound
