@@ -49,6 +49,10 @@ package struct Limits: Sendable, Equatable {
   /// Values above this size are shared by the streams that send them, and encoded as their sockets drain. It is what a
   /// stream may have unsent anyway.
   package static var largeValue: Int { 32 << 10 }
+  /// Bodies and frames up to this size never wait for memory. One read of a throttled client takes as much anyway.
+  package static var smallBody: Int { 4 << 10 }
+  /// Milliseconds for which a client that makes no progress may keep a buffer that others need.
+  package static var stallTimeout: UInt64 { 5_000 }
   /// Maps whose keys a core counts for `/v1/maps`. Each takes about 12 KiB per node outside `--memory`.
   package static var countedMaps: Int { 4096 }
   /// Entries in a page of `/v1/maps` or `/v1/logs`, and their bytes in one core's reply: less than a quarter of the

@@ -208,4 +208,7 @@ extension Problem {
   package static var bodyTimeout: Problem {
     Problem(.timedOut, "The request's body did not arrive in time (limits.bodyTimeout).")
   }
+  package static var stalledUpload: Problem {
+    Problem(.timedOut, "The request stopped arriving, and other clients need its memory. Send it again.")
+  }
 }

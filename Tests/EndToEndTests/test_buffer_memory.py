@@ -3,20 +3,15 @@
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
-from pathlib import Path
+from contextlib import ExitStack
 
 import pytest
 
+from buffers import HEADROOM, PATHS, full_node, peak_bytes, send_until_stalled
 from http1 import request
-from pipelines import fill, get_all, metric, put_all, statuses
+from pipelines import get_all, metric, put_all, statuses
 
 HOSTS = 3
-VALUE = b"v" * 3000
-LARGE = b"v" * 500_000
-PATHS = [f"/v1/maps/m/{number}" for number in range(500)]
-# What 1.15 * 128 MiB + 64 MiB leaves beside the data and the program.
-HEADROOM = 56 << 20
 
 
 def batch(keys):
@@ -36,29 +31,6 @@ LOADS = {
     "chunked bodies": (100, lambda _: [CHUNKED % (len(PADDED), PADDED)]),
     "pipelines": (100, lambda _: [request("GET", path) for path in PATHS] * 40),
 }
-
-
-def peak_bytes(node):
-    return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
-
-
-def full_node(start, cores):
-    node = start("--cores", str(cores), "--threads", "all", memory="128MiB")
-    assert set(put_all(node, PATHS, VALUE) + put_all(node, ["/v1/maps/m/large"], LARGE)) == {201}
-    assert set(statuses(node, [request("POST", "/v1/logs/l", VALUE)] * 500)) == {201}
-    fill(node, "/", bytes(20_000))
-    return node
-
-
-def send_until_stalled(node, unsent):
-    """Sends without reading, until the node neither receives nor sends more than its metrics."""
-    before, quiet_rounds = 0, 0
-    while quiet_rounds < 10:
-        for client, rest in unsent.items():
-            with suppress(BlockingIOError, ConnectionError):
-                unsent[client] = rest[client.send(rest):]
-        total = metric(node, "kvd_received_bytes_total") + metric(node, "kvd_sent_bytes_total")
-        before, quiet_rounds = total, quiet_rounds + 1 if total - before < 100_000 else 0
 
 
 @pytest.mark.parametrize("cores", [1, 8])

@@ -54,6 +54,35 @@ extension BufferBudget {
     #expect(ledger.excess(of: .batches) == full - 32 << 20)
   }
 
+  @Test("bytes in transit hold up bodies, but reservations alone never reach their limit")
+  func transit() {
+    var ledger: BufferLedger = BufferLedger(memory: 0)
+    ledger.heldBytes = 3 * Limits.bufferBytes
+    #expect(ledger.excess(of: .bodies) == 0 && ledger.excess(of: .pages) < 0 && ledger.isUnderPressure)
+    ledger.adjust(.batches, by: 4 * Limits.bufferBytes)
+    #expect(ledger.excess(of: .bodies) < 0 && !ledger.isUnderPressure)
+  }
+
+  @Test("binary connections share a window, in operations of their own size")
+  func windows() {
+    var windows: FrameWindows = FrameWindows(limit: 100_000)
+    var (large, small) = (FrameWindow(), FrameWindow())
+    var count: Int = 0
+    while !windows.isFull(large) {
+      windows.begin(&large, valueBytes: 9744)
+      count += 1
+    }
+    #expect(count == 10)
+    for _ in 0..<200 {
+      windows.begin(&small, valueBytes: 0)
+      windows.end(&small, resultBytes: 244)
+    }
+    windows.begin(&small, valueBytes: 0)
+    #expect(windows.fits(99, in: small) && !windows.fits(100, in: small))
+    windows.close(large)
+    #expect(windows.fits(199, in: small))
+  }
+
   @Test("pipelines resume in order, even if the responses before them never come")
   func pipelines() {
     var connections: Connections = Connections(capacity: 20)

@@ -58,6 +58,7 @@ extension CoreMetrics {
     let kinds: [(Gauge, String)] = [
       (.storeBytes, "data"), (.idleBytes, "free"), (.metadataBytes, "metadata"), (.resultBytes, "retry_results"),
       (.outputBytes, "output"), (.collectedBytes, "bodies"), (.inputBytes, "connections"),
+      (.queuedBytes, "queued"), (.cachedBytes, "cached_copies"),
     ]
     text.describe("kvd_memory_bytes", "gauge", "Bytes of resident memory, by kind.")
     for (gauge, kind) in kinds { text.add("kvd_memory_bytes{kind=\"\(kind)\"} \(self[gauge])") }

@@ -43,6 +43,21 @@ package struct BufferBudget {
     if let shared { shared.update(body) } else { body(&local) }
   }
 
+  func hasWaiters(for pool: BufferPool) -> Bool { !waiting[pool.rawValue].isEmpty }
+
+  func inspect(_ predicate: (BufferLedger) -> Bool) -> Bool {
+    guard let shared else { return predicate(local) }
+    var result: Bool = false
+    shared.update { result = predicate($0) }
+    return result
+  }
+
+  /// Changes this core's part of `BufferLedger.heldBytes` and `pinnedBytes`.
+  mutating func adjustTransit(held: Int, pinned: Int) {
+    update { ($0.heldBytes, $0.pinnedBytes) = ($0.heldBytes + held, $0.pinnedBytes + pinned) }
+    if held < 0, deadline != .max { deadline = 0 }
+  }
+
   /// Lets a core without a shared ledger use the free memory of its store.
   mutating func noteFreeMemory(of store: borrowing Store) {
     if shared == nil { local.freeBytes = (store.freePages - store.idlePages) << PageAllocator.pageShift }

@@ -87,12 +87,17 @@ extension Connections {
     case .frames(let peer):
       // Two nodes that each waited for the other to read would deadlock, and so would writes whose acknowledgements
       // are behind requests. What a node sends is bounded at the sender (`limits.linkBytes`, `limits.waitingAnswers`).
-      if peer.pointee.link >= 0 || peer.pointee.isNode { return false }
+      if peer.pointee.isOfNode { return false }
       if isShortOfChunks && hasShareOfChunks(gaps: 0, unsent: unsent) { return true }
+      if windows.isFull(peer.pointee.window) || unsent >= Chunk.pageCount && isShortOfPages(shard) { return true }
       return gaps >= shard.limits.pendingOperations || unsent >= shard.limits.unsentBytes
         || gaps > 0 && shard.hasMail(beyond: shard.limits.mailbox / 2)
     }
   }
+
+  /// Whether the pages that carry the results of frames exceed the core's share.
+  @inline(__always)
+  func isShortOfPages(_ shard: borrowing Shard) -> Bool { shard.pages.used &* PagePool.pageBytes > windows.limit }
 
   /// Stops parsing input until responses have been sent.
   mutating func block(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {

@@ -22,6 +22,7 @@ extension Connections {
     connection.pointee.sendStart = shard.monotonicMilliseconds
     let isAwaited = isAwaited(connection, chunk, shard)
     connection.pointee.isSendAwaited = isAwaited
+    if isAwaited, holdsOutput(connection, chunk) { schedule(shard.monotonicMilliseconds + Limits.stallTimeout) }
     if let tail = chunk.pointee.tail {
       let length = min(chunk.pointee.tailCount, Chunk.maximumSend)
       chunk.pointee.tailSent = length

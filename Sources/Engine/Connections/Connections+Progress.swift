@@ -18,7 +18,8 @@ extension Connections {
         continue
       }
       let start = isDraining ? connection.pointee.phaseStart : connection.pointee.sendStart
-      guard now >= start + UInt64(isDraining ? limits.lingerTimeout : limits.sendTimeout),
+      let stall = stalledSince(connection) == nil ? .max : Limits.stallTimeout
+      guard now >= start + min(stall, UInt64(isDraining ? limits.lingerTimeout : limits.sendTimeout)),
         let idle = idleTime(connection.pointee.id), idle < now - start
       else { continue }
       if isDraining { connection.pointee.phaseStart = now - idle } else { connection.pointee.sendStart = now - idle }
@@ -29,7 +30,7 @@ extension Connections {
   package var clients: [ConnectionID] {
     (0..<high).compactMap { index in
       guard slots[index].state == .open || slots[index].state == .draining else { return nil }
-      let isNode = slots[index].peer.map { $0.pointee.isNode || $0.pointee.link >= 0 } ?? false
+      let isNode = slots[index].peer?.pointee.isOfNode ?? false
       return isNode ? nil : slots[index].id
     }
   }

@@ -24,6 +24,8 @@ package struct Connections: ~Copyable {
   /// Bytes of bodies being collected in memory, over all connections.
   var collectedBytes = 0
   var budget = BufferBudget()
+  var transit: TransitBudget = TransitBudget()
+  var windows: FrameWindows = FrameWindows()
   var pipelines: PipelineQueue = PipelineQueue()
   /// Bounds the unparsed input of blocked connections.
   package var throttle: InputThrottle = InputThrottle()
@@ -61,6 +63,7 @@ package struct Connections: ~Copyable {
     budget = BufferBudget(core: configuration.index, memory: memory, shared: configuration.bufferLedger)
     pipelines = PipelineQueue(chunkLimit: share / Chunk.pageCount)
     throttle = InputThrottle(limit: share / 2)
+    windows = FrameWindows(limit: share)
   }
 
   /// When the requests that wait for memory need a turn (monotonic nanoseconds).

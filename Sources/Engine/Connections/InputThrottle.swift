@@ -3,7 +3,7 @@
 /// Pausing a connection takes effect a turn later. By then a megabyte may have been read from it, which has to be kept.
 package struct InputThrottle {
   /// Bytes of unparsed input that a core keeps before it throttles.
-  fileprivate let limit: Int
+  let limit: Int
   /// An upper bound on the input that blocked connections have gained since the last review.
   fileprivate var added: Int = 0
   fileprivate var isActive: Bool = false

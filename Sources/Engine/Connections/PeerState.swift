@@ -80,7 +80,12 @@ struct PeerState {
   static var pageCount: Int { ReplicationPeer.frameCount }
   /// Bytes of `input` that are counted in `Connections.collectedBytes`.
   var counted = 0
+  /// Bytes of `BufferPool.bodies` that its incomplete frame holds.
+  var reserved = 0
+  var window = FrameWindow()
 
+  /// Whether the connection is between two nodes.
+  @inline(__always) var isOfNode: Bool { link >= 0 || isNode }
   /// A value is being received behind a frame of the other side's.
   var isInValue: Bool { long != nil || record != nil }
 

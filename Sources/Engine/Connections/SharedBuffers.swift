@@ -87,7 +87,9 @@ extension Connections {
   mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment, &budget) }
 
   /// Whether a response of this size may be built in memory. Small ones always may: `Limits.unsentBytes` bounds them.
-  func hasCapacity(forResponse count: Int, limit: Int) -> Bool { count <= Limits.largeValue || collectedBytes < limit }
+  func hasCapacity(forResponse count: Int, limit: Int) -> Bool {
+    count <= Limits.largeValue || collectedBytes < limit && isBelow(percent: 100)
+  }
 }
 
 extension UnsafeRawBufferPointer {

@@ -117,7 +117,14 @@ extension Core {
   private mutating func sweepConnections() {
     let now = monotonicMilliseconds
     var next = UInt64.max
+    var isShort: Bool?
     forEachConnection { core, connection in
+      if let since = core.connections.stalledSince(connection) {
+        let end = since + Limits.stallTimeout
+        if now >= end, isShort == nil { isShort = core.connections.isShortOfBuffers(core.shard) }
+        if now >= end, isShort! { return core.shed(connection) }
+        next = min(next, now < end ? end : now + Limits.stallTimeout / 5)
+      }
       if core.connections.probe(connection, &core.shard) { next = min(next, now + HangUps.interval) }
       guard let deadline = core.connections.deadline(connection, core.shard) else { return }
       guard now >= deadline else {
@@ -129,6 +136,13 @@ extension Core {
     }
     connections.nextSweep = next == .max ? .max : max(next, now + 250)
     connections.hangUps.isDue = !connections.hangUps.connections.isEmpty
+  }
+
+  /// Ends the connection of a stalled client whose buffer others need.
+  private mutating func shed(_ connection: UnsafeMutablePointer<Connection>) {
+    shard.metrics.count(.overloaded)
+    if connection.pointee.output.inFlight != nil { return abort(connection) }
+    connection.pointee.isLast ? close(connection) : fail(connection, .stalledUpload, route: .other)
   }
 
   /// The client had its time: an unfinished request is answered with 408, anything else is closed.

@@ -11,6 +11,11 @@ extension Core {
     var at = frame.base + peer.pointee.resumeOffset
     var position = peer.pointee.resumeIndex
     let count = frame.count
+    let isTight =
+      count > FrameWindow.minimum && !peer.pointee.isOfNode
+      && (!connections.windows.fits(RequestBatch.capacity, in: peer.pointee.window)
+        || connections.isShortOfPages(shard))
+    let capacity = isTight ? FrameWindow.minimum : RequestBatch.capacity
     while position < count {
       if frames.count == 0 && position > peer.pointee.resumeIndex && connections.isBackedUp(connection, shard) {
         peer.pointee.resumeOffset = at - frame.base
@@ -22,7 +27,7 @@ extension Core {
       receive(view, connection, peer, frame, index: position)
       at += FrameLayout.padded(view.length)
       position &+= 1
-      if frames.count == RequestBatch.capacity { runBatch() }
+      if frames.count >= capacity { runBatch() }
     }
     finishRequest(frame.id, operations: count, connection, peer)
     return true
@@ -230,7 +235,9 @@ extension Core {
       : submit(operation, at: place, over: connection) { $0.wait(operation, entry, connection) }
     guard var result = immediate else { return }
     if operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
-    if result.isCopiedRead(operation.pointee.kind, pin: .none), connections.collectedBytes >= limits.collectedBytes {
+    if result.isCopiedRead(operation.pointee.kind, pin: .none),
+      !connections.hasCapacity(forResponse: result.value.count, limit: limits.collectedBytes)
+    {
       result = OperationResult(.overloaded)
     }
     shard.metrics.answered(operation.pointee.kind.route, result.status)
@@ -247,6 +254,9 @@ extension Core {
       entry.pointee.id, isWrite: kind.isWrite, operationsBefore: entry.pointee.operationsBefore, now: monotonic)
     connection.pointee.output.gaps += 1
     let isLongPoll = operation.pointee.mayLongPoll && !kind.isWrite
+    if kind.fillsWindow, !isLongPoll {
+      connections.windows.begin(&connection.pointee.peer!.pointee.window, valueBytes: operation.pointee.body.count)
+    }
     if let peer = connection.pointee.peer, peer.pointee.tracked.request == 0, !peer.pointee.isNode, !isLongPoll {
       peer.pointee.tracked.track(Operation.shownKey(operation), request: number, index: entry.pointee.index)
     }
@@ -318,7 +328,9 @@ extension Core {
     guard let connection = connections.find(id), let peer = connection.pointee.peer else {
       return connections.release(pin, of: result.value, &shard)
     }
-    if result.isCopiedRead(element.kind, pin: pin), connections.collectedBytes >= limits.collectedBytes {
+    if result.isCopiedRead(element.kind, pin: pin),
+      !connections.hasCapacity(forResponse: result.value.count, limit: limits.collectedBytes)
+    {
       connections.release(pin, of: result.value, &shard)
       return finishFrame(id, request: number, element, OperationResult(.overloaded), pin: .none)
     }
@@ -351,6 +363,9 @@ extension Core {
       log(element.kind, nil, result, request.id, Int(element.index), connection)
     }
     connection.pointee.output.gaps -= 1
+    if element.kind.fillsWindow, !element.isLongPoll {
+      connections.windows.end(&peer.pointee.window, resultBytes: element.kind.isWrite ? nil : result.value.count)
+    }
     if peer.pointee.pending.finish(number, isWrite: element.kind.isWrite) { replies.scheduleAck(connection, peer) }
     if connection.pointee.output.gaps == 0 {
       replies.sealReply(&connections, &shard)
@@ -358,4 +373,9 @@ extension Core {
     }
     connections.unblock(connection, &shard)
   }
+}
+
+extension OperationKind {
+  /// Whether it counts in a `FrameWindow`: the operations on a key, and appends to a log.
+  @inline(__always) fileprivate var fillsWindow: Bool { rawValue <= Self.jsonPatch.rawValue || self == .appendMessage }
 }

@@ -22,6 +22,8 @@ extension Core {
       peer.pointee.switchValues(nil)
     }
     connections.collectedBytes -= peer.pointee.counted
+    connections.releaseFrame(of: peer)
+    connections.windows.close(peer.pointee.window)
     if peer.pointee.isNode, let place = frames.fromNodes.firstIndex(of: connection.pointee.id) {
       frames.fromNodes.remove(at: place)
     }
@@ -82,7 +84,6 @@ extension Core {
       peer.pointee.uncountedBytes,
       isLongValue: peer.pointee.chunkRemaining > 0 || peer.pointee.isBetweenChunks(link),
       links: links.all.count * shard.configuration.shardCount, limits, now: now)
-    if isBusy, shard.judgesLinkRates {
       link?.pointee.busyAt = now
       if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
       connections.writeSignal(.pong, id: LinkFlow.busyID, to: connection, &shard)
@@ -102,7 +103,7 @@ extension Core {
   /// Takes the frames that were kept, as far as it goes, and answers them at once: their bytes don't outlive this call.
   mutating func receiveKeptFrames(_ connection: UnsafeMutablePointer<Connection>) {
     runBatch()
-    while isTaking(connection), let bytes = connection.pointee.input.bytes {
+    while isTaking(connection), !connection.pointee.isQueued, let bytes = connection.pointee.input.bytes {
       let used = receiveWholeFrames(connection, bytes, connection.pointee.input.count)
       runBatch()
       guard connection.pointee.state == .open else { return }
@@ -143,10 +144,12 @@ extension Core {
   private mutating func boundKept(
     _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
   ) {
-    guard connection.pointee.input.count != peer.pointee.counted else { return }
-    connections.collectedBytes += connection.pointee.input.count - peer.pointee.counted
-    peer.pointee.counted = connection.pointee.input.count
-    if peer.pointee.link >= 0 || peer.pointee.isNode { return }
+    // `InputThrottle` bounds the input of blocked connections.
+    let kept = connection.pointee.isBlocked ? 0 : connection.pointee.input.count
+    guard kept != peer.pointee.counted else { return }
+    connections.collectedBytes += kept - peer.pointee.counted
+    peer.pointee.counted = kept
+    if peer.pointee.isOfNode { return }
     if connections.collectedBytes > limits.collectedBytes && isTaking(connection) && !connection.pointee.isBlocked {
       refuse(connection, .overloaded)
     }
@@ -178,6 +181,7 @@ extension Core {
       let limit = frameLimit(peer)
       switch FrameView.read(bytes + used, count &- used, limit: limit) {
       case .incomplete:
+        if connections.mustWait(connection, forFrame: bytes + used, count &- used, &shard) { return used }
         if used > 0 { connections.enter(connection, .idle, &shard) }  // another frame than the one that was waited for
         connections.enter(connection, .head, &shard)
         return used
@@ -196,6 +200,7 @@ extension Core {
       let isDone = receive(frame, connection, peer)
       if !isTaking(connection) { return count }
       guard isDone else { break }
+      if peer.pointee.reserved > 0 { connections.releaseFrame(of: peer) }
       used &+= frame.length
     }
     connections.enter(connection, peer.pointee.isInValue ? .body : .idle, &shard)

@@ -251,7 +251,7 @@ extension Core {
       staleness: Staleness(rawValue: reply.staleness) ?? .replica,
       revision: reply.revision, prefix: prefix, block: nil, lead: 0, count: count)
     if let answer = operations.postponed.find(token),
-      connections.collectedBytes + start + count <= limits.collectedBytes
+      connections.admits(start + count, limits)
     {
       // Of a page, the record is only the wrapping.
       let kind = answer.pointee.kind

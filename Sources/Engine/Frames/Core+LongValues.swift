@@ -52,7 +52,7 @@ extension Core {
   /// Memory for a value that an edit reads.
   private mutating func collect(_ count: Int, atMost limit: Int) throws(Problem) -> UnsafeMutableRawPointer {
     guard count <= limit else { throw .editTooLarge }
-    guard connections.collectedBytes + count <= limits.collectedBytes else { throw .overloaded }
+    guard connections.admits(count, limits) else { throw .overloaded }
     connections.collectedBytes += count
     return .allocate(byteCount: count, alignment: 16)
   }

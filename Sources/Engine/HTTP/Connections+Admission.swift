@@ -18,7 +18,8 @@ extension Connections {
     }
     // A shard receives values straight into its store.
     let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
-    return length > Limits.largeValue && !isStored
+    let reserves: Bool = length > Limits.largeValue ? !isStored : length > Limits.smallBody && hasManyPartialRequests
+    return reserves
       && mustWait(connection, for: min(length, budget.largestBodyClaim), in: .bodies, &shard)
   }
 

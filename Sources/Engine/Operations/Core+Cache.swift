@@ -40,8 +40,10 @@ extension Core {
       shard.core(of: partition) == index
     else { return }
     let lease = UInt64(limits.cacheLease) * 1_000_000
+    let share = BufferLedger.allowance(memory: shard.configuration.nodeMemory) / shard.configuration.shardCount
     keyspace.cachedCopies.keep(
-      prefix, value, record.hash, asked: since, until: since * 1_000_000 + lease - lease / 8, limit: limits.cacheBytes,
+      prefix, value, record.hash, asked: since, until: since * 1_000_000 + lease - lease / 8,
+      limit: min(limits.cacheBytes, share),
       monotonic: monotonic)
   }
 

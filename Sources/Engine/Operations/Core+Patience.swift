@@ -24,6 +24,7 @@ extension Core {
       return connections.collectedBytes + staged.value.count <= limits.collectedBytes
     }
     return operations.held.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= limits.linkBytes
+      && (operations.held.bytes < TransitBudget.granularity || connections.isBelow(percent: 100))
   }
 
   /// Keeps an operation that `mayHold`, until it can be executed or its time is over.

@@ -36,9 +36,10 @@ extension Connections {
   @inline(never)
   mutating func share(mailed result: inout OperationResult, limit: Int) -> Pin {
     let (block, before) = (result.value, collectedBytes)
+    let wasBelowLimit = block.count <= Limits.largeValue || isBelow(percent: 100)
     let variant = [xxh3(block.baseAddress, count: block.count, seed: 0), UInt64(block.count)]
     let buffer = share(block, as: SharedBuffers.Key(revision: result.revision, variant: variant))
-    guard collectedBytes <= max(limit, before) else {
+    guard collectedBytes == before || collectedBytes <= limit && wasBelowLimit else {
       release(shared: buffer.pin)
       result = OperationResult(.overloaded)
       return .none

@@ -13,6 +13,7 @@ package struct CoreMetrics {
     case connections, keys, usedBytes, limitBytes, liveBytes, deadBytes, expired, evicted, commits
     case linksUp, linksDown, waiting, relaying, committed, lost
     case storeBytes, idleBytes, metadataBytes, resultBytes, outputBytes, collectedBytes, inputBytes
+    case queuedBytes, cachedBytes
     /// Of the whole process; only core 0 sets it.
     case residentBytes
   }
@@ -68,7 +69,8 @@ package struct CoreMetrics {
     set(.outputBytes, connections.chunks.footprint)
     set(.collectedBytes, connections.collectedBytes)
     let slots = connections.slots
-    set(.inputBytes, (0..<connections.high).reduce(0) { $0 + MemoryLayout<Connection>.stride + slots[$1].input.count })
+    let kept = (0..<connections.high).reduce(0) { $0 + slots[$1].input.count - (slots[$1].peer?.pointee.counted ?? 0) }
+    set(.inputBytes, connections.high * MemoryLayout<Connection>.stride + max(0, kept))
   }
 
   /// The value of a gauge.

@@ -17,6 +17,9 @@ package enum BufferPool: Int, CaseIterable, Sendable {
 package struct BufferLedger: Sendable {
   /// Bytes of `--memory` that data does not use. The pools may borrow a part of them.
   package var freeBytes: Int = 0
+  /// Bytes in transit, whether reserved or not, and bytes of removed values that are still being sent.
+  var heldBytes: Int = 0
+  var pinnedBytes: Int = 0
   private let memory: Int
   private var reserved: SIMD4<Int> = .zero
   /// By pool, in the order of their turns.
@@ -32,8 +35,24 @@ package struct BufferLedger: Sendable {
 
   /// Bytes by which a pool exceeds its limit; negative if it has capacity.
   func excess(of pool: BufferPool) -> Int {
-    // A full store has unused pages too, and they are resident.
-    reserved[pool.rawValue] - Self.allowance(memory: memory) - max(0, freeBytes - memory / 4) / 6
+    let own: Int = reserved[pool.rawValue] - Self.allowance(memory: memory) - borrowedBytes
+    // A body may cause a response that cannot wait, as a worker's reply does.
+    return pool == .bodies ? max(own, heldBytes - heldLimit) : own
+  }
+
+  /// What each pool may take of the free memory. A full store has unused pages too, and they are resident.
+  private var borrowedBytes: Int { max(0, freeBytes - memory / 4) / 6 }
+
+  /// The limit of `heldBytes`: that of all pools together, but reservations alone never reach it.
+  var heldLimit: Int {
+    let pool: Int = Self.allowance(memory: memory) + borrowedBytes
+    return max(BufferPool.allCases.count * pool, reserved.wrappedSum() + pool)
+  }
+
+  /// Whether stalled clients would soon make others wait or fail, or already do.
+  var isUnderPressure: Bool {
+    heldBytes * 4 > heldLimit * 3 || !waitingCores[BufferPool.bodies.rawValue].isEmpty
+      || pinnedBytes > memory / 8 && borrowedBytes == 0
   }
 
   /// Reserves bytes, or else queues the core until it succeeds or calls `stopWaiting`.

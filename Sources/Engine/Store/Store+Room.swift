@@ -193,6 +193,8 @@ extension Store {
     let segment = segments + Int(id)
     precondition(id > 0 && id < segmentCount && segment.pointee.pins > 0, "segment \(id) is not pinned")
     segment.pointee.pins -= 1
-    if segment.pointee.pins == 0 && segment.pointee.flags.contains(.zombie) { recycle(id) }
+    guard segment.pointee.pins == 0, segment.pointee.flags.contains(.zombie) else { return }
+    pinnedDeadPages -= Int(segment.pointee.pages)
+    recycle(id)
   }
 }

@@ -183,6 +183,8 @@ package struct Store: ~Copyable {
   var borrowedPages = 0
   /// Memory outside the store that counts against its limit; see `charge`.
   var chargedPages = 0
+  /// Pages of segments that only pins keep alive.
+  var pinnedDeadPages = 0
 
   /// Keys, expired ones that were not noticed yet included.
   package private(set) var count = 0

@@ -71,6 +71,9 @@ extension Core {
     metrics.set(.waiting, operations.postponed.count)
     metrics.set(.lost, replicator.lostWrites)
     metrics.setMemory(shard.store, connections, results: keyspace.results.footprint)
+    let relayed = links.all.reduce(0) { $0 + $1.pointee.bytes }
+    metrics.set(.queuedBytes, operations.jobs.bytes + operations.held.bytes + relayed)
+    metrics.set(.cachedBytes, keyspace.cachedCopies.bytes)
     metrics.set(.retryWindow, keyspace.results.window(now: wall, limits: limits))
     guard withDigests else { return metrics.bytes + MapMetrics(keyspace.maps, shard.store).bytes }
     return metrics.bytes + samples.digests.sample(&shard, slot: replicator.ownSlot).bytes
