@@ -45,8 +45,13 @@ extension World {
   /// Whether a request that is sent to a host now must succeed.
   func mustServe(_ number: Int) -> Bool { now >= partial.recoveredBy && isReady(number) }
 
-  /// A request has failed that was sent while `mustServe` held.
+  /// A request has failed. That is a violation if it was sent while `mustServe` held.
   mutating func checkFailure(of client: Int, _ word: String) {
+    // Some clients are too impatient for a single retransmission.
+    if suffers(.lossyNode), word != "no answer" {
+      partial.recoveredBy = min(partial.recoveredBy, now + PartialFault.failover)
+    }
+    guard clients[client].isPromised else { return }
     // A further fault may have begun meanwhile.
     let (host, key) = (clients[client].host, workload.keys[clients[client].request!.key])
     guard clients[client].call >= partial.recoveredBy, !partial.excused.contains(key.partition) else { return }
@@ -90,7 +95,7 @@ extension World {
         kind == .flapping ? partial.calmSeconds < 5 ? 1 : 3 : kind == .slowLinks || kind == .overload ? 0 : .max
       guard partial.failovers > allowed else { return }
       checker.violate(.failsOver, "\(kind.rawValue): failover \(partial.failovers), of \(checker.name(of: node))", now)
-    case .memberState(_, .active) where kind == .slowNode:
+    case .memberState(_, .active) where kind == .slowNode || kind == .lossyNode:
       // Its links look sound while they are idle, so each return is a new fault.
       partial.recoveredBy = .max
     default: break

@@ -328,7 +328,7 @@ extension World {
     trace.add(
       now, "c\(number)",
       "n\(clients[number].host) \(operation.key) \(request.query): \(History.words(operation)) (\(word))")
-    if clients[number].isPromised, outcome == .refused || outcome == .unknown { checkFailure(of: number, word) }
+    if outcome == .refused || outcome == .unknown { checkFailure(of: number, word) }
     clients[number].told = word
     if case .done(let value?, _) = outcome { clients[number].told += " \(value)" }
     switch outcome {

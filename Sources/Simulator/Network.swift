@@ -74,7 +74,7 @@ extension World {
       return
     }
     guard !isHealing else { return schedule(datagram, from: from, to: to) }
-    if options.loss > 0, chance.permille(options.loss) {
+    if options.loss > 0 && chance.permille(options.loss) || partial.losesDatagrams && losesPacket(from: from, to: to) {
       report.faults.lost += 1
       return
     }

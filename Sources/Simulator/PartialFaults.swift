@@ -32,6 +32,8 @@ package struct PartialFault: Sendable {
     case slowLinks = "slow links"
     /// One node sends so slowly that a single ordinary value outlasts a request's timeout.
     case slowNode = "slow node"
+    /// One node loses 30 % of its TCP segments, or of all its packets.
+    case lossyNode = "lossy node"
     /// Every node is late with everything.
     case overload = "overload"
     /// All nodes are told to stop, after one has crashed or was cut off.
@@ -64,6 +66,8 @@ package struct PartialFault: Sendable {
   var calmSeconds: UInt64 = 0
   /// How many nodes reach both sides of a cut between groups.
   var bridges = 0
+  /// Whether a lossy node loses datagrams too.
+  var losesDatagrams = false
   /// Of a run that stops all nodes.
   var stoppedBy = UInt64.max
 
@@ -77,6 +81,8 @@ package struct PartialFault: Sendable {
   /// Nanoseconds per byte that a slow node sends, and the size of the values that it cannot keep up with.
   static var slowNodeByte: UInt64 { 250_000 }
   static var slowNodeValue: Int { 24_000 }
+  /// Per mille of a lossy node's packets.
+  static var lossRate: Int { 300 }
 }
 
 extension SimulationOptions {
@@ -176,6 +182,9 @@ extension World {
     case .blackHole, .slowNode:
       // It is a fault only once a large segment is sent.
       (partial.culprit, partial.recoveredBy) = (victim, .max)
+    case .lossyNode:
+      // It is a fault only once a request fails.
+      (partial.culprit, partial.recoveredBy, partial.losesDatagrams) = (victim, .max, chance.permille(500))
     case .pairCut, .unreplicatedCut, .handOver:
       if kind == .handOver { partial.nextStep = now + (6 + chance.below(35)) * World.second }
       let other = (victim + 1 + chance.below(all.count - 1)) % all.count
@@ -294,6 +303,12 @@ extension World {
     let arrival = time + UInt64(count) * PartialFault.slowNodeByte
     if arrival > now + 4 * World.second { partial.recoveredBy = min(partial.recoveredBy, now + PartialFault.failover) }
     return arrival
+  }
+
+  /// Whether a lossy node loses a packet between two hosts.
+  mutating func losesPacket(from: Int, to: Int) -> Bool {
+    suffers(.lossyNode) && from >= 0 && to >= 0 && (from == partial.culprit || to == partial.culprit)
+      && chance.permille(PartialFault.lossRate)
   }
 
   /// Whether a black hole swallows a segment between two hosts. The first one starts the clock.

@@ -134,8 +134,11 @@ extension World {
     pipe.directions[d].isScheduled = false
     guard !pipe.directions[d].isEmpty else { return }
     let to = pipe.ends[1 - d].party
-    let size = pipe.directions[d].segments[pipe.directions[d].first].bytes.count
-    if isStuck(pipe, d) || (to >= 0 && hosts[to].isDark) || swallows(size, from: pipe.ends[d].party, to: to) {
+    let (from, segment) = (pipe.ends[d].party, pipe.directions[d].segments[pipe.directions[d].first])
+    // What has queued up behind a lost segment is repaired without further timeouts.
+    let isLost = (pipe.directions[d].patience > 0 || segment.ready >= now) && losesPacket(from: from, to: to)
+    let isDark = to >= 0 && hosts[to].isDark
+    if isLost || isStuck(pipe, d) || isDark || swallows(segment.bytes.count, from: from, to: to) {
       // TCP sends it again after a while, and waits twice as long each time.
       pipe.directions[d].patience = min(max(2 * pipe.directions[d].patience, 200_000_000), 2_000_000_000)
       report.faults.retransmissions += 1

@@ -53,7 +53,7 @@ package enum ClusterLimits {
   package static let rumors = 64
 
   /// Links in a member's report of faults, failed ones first: what fits a datagram.
-  package static let reportedLinks = 500
+  package static let reportedLinks = 490
 
   /// Nodes whose feature levels are remembered: all members and as many newcomers as one sees at once; 32 KB.
   package static let announcedLevels = Topology.maximumMembers + 256

@@ -34,13 +34,16 @@ import Wire
 
   @Test("a report survives encoding, and fits a datagram with its failed links first")
   func encoding() throws {
-    let report = FaultReport(hasStalledCore: true, suspected: [7], failed: [1, 258])
-    #expect(report.encoded() == [1, 2, 0, 1, 0, 2, 1, 1, 0, 7, 0])
+    let report = FaultReport(
+      hasStalledCore: true, suspected: [7], failed: [1, 258], behind: [8], delayed: [9], isSaturated: true, totalRate: 5
+    )
+    #expect(report.encoded().prefix(13) == [3, 5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0])
+    #expect(report.encoded().dropFirst(13) == [2, 0, 1, 0, 2, 1, 0, 0, 1, 0, 7, 0, 1, 0, 8, 0, 1, 0, 9, 0])
     #expect(try FaultReport(decoding: report.encoded()) == report)
     #expect(throws: BeaconError.self) { try FaultReport(decoding: report.encoded().dropLast()) }
     let large = FaultReport(suspected: Array(0..<600), failed: Array(600..<1000)).encoded()
     let decoded = try FaultReport(decoding: large)
-    #expect(large.count < 1024 && decoded.failed.count == 400 && decoded.suspected.count == 100)
+    #expect(large.count < 1024 && decoded.failed.count == 400 && decoded.suspected.count == 90)
   }
 
   @Test("the back-off doubles up to a minute, and ten minutes of service reset it")
@@ -101,6 +104,35 @@ import Wire
     #expect(reporter.current.links == [.init(node: a, isFailed: false)])
     _ = reporter.update(settings, 4 * second) { _ in false }
     #expect(reporter.current.unreachable == [a])
+  }
+
+  @Test("a link that times out has failed if it also delays pings, unless its member was unreachable altogether")
+  func lossyLink() {
+    var reporter = FaultReporter()
+    func failed(at time: UInt64, delayed: [NodeID] = [], timedOut: [NodeID] = [], isPaused: Bool = false) -> [NodeID] {
+      (reporter.observed.traffic.delayed, reporter.observed.traffic.timedOut) = (delayed, timedOut)
+      _ = reporter.update(settings, time * second) { _ in isPaused }
+      return reporter.current.unreachable
+    }
+    #expect(failed(at: 1, delayed: [b], timedOut: [a]) == [])
+    #expect(failed(at: 3, delayed: [a], timedOut: [b]) == [a, b] && failed(at: 4) == [])
+    #expect(failed(at: 20, delayed: [a, b]) == [])
+    #expect(failed(at: 21, timedOut: [a], isPaused: true) == [] && failed(at: 22, timedOut: [a]) == [])
+    #expect(failed(at: 26, delayed: [a]) == [])
+  }
+
+  @Test("congested links fail at a member that is far slower than the others, and not because of overload")
+  func congestion() {
+    func failed(_ reports: FaultReport...) -> [[Int]] { FaultGraph(reports, includes: [true, true, true]).failed }
+    let other = FaultReport(behind: [0], totalRate: 60, timelyRate: 50)
+    #expect(failed(FaultReport(behind: [1], isSaturated: true, totalRate: 20), other, other) == [[1, 2], [0], [0]])
+    #expect(failed(FaultReport(behind: [1], isSaturated: true, totalRate: 30), other, other) == [[], [], []])
+    let receiver = FaultReport(behind: [0], totalRate: 60, timelyRate: 50, delayedRate: 15)
+    #expect(failed(FaultReport(behind: [1], totalRate: 1), receiver, receiver) == [[], [], []])
+    let starved = FaultReport(slow: [0])
+    #expect(failed(FaultReport(), starved, FaultReport()) == [[1], [0], []])
+    #expect(failed(FaultReport(isSaturated: true, totalRate: 30), starved, other) == [[], [], []])
+    #expect(failed(FaultReport(failed: [1], isSaturated: true), FaultReport(), other) == [[1], [0], []])
   }
 
   @Test("a link has failed if it has on any core that still runs")

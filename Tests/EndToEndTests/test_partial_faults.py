@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -133,6 +134,34 @@ def test_a_node_whose_link_barely_works_is_taken_out_of_service(cluster, roles, 
         assert until_serving(writers, 2, time.monotonic(), seconds=30) == roles.without(roles.follower)
     until(lambda: cluster.is_balanced(list(roles)) and roles.follower.is_ready(), "the node returns", 60, every=0.2)
     assert writers.lost(roles.follower) == []
+
+
+@contextmanager
+def large_writes(client, node, *options):
+    load = client.popen([BINARY, "bench", "--url", node.url, "-w", "put", "-k", 100, "-m", "500k", "-l", 100,
+                         "-d", "100s", *options], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        yield
+    finally:
+        load.kill()
+        load.wait()
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_a_node_that_is_far_slower_than_the_load_and_the_others_is_taken_out_of_service(client, roles, writers):
+    roles.follower.host.network.slow(roles.follower.host, "20mbit")
+    with injected(partial(slow_follower, rate="20mbit"), roles), large_writes(client, roles.other, "--rate", 20):
+        assert until_serving(writers, 2, time.monotonic(), seconds=15) == roles.without(roles.follower)
+    assert writers.lost(roles.leader) == []
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_overload_of_equally_slow_links_causes_no_failover(client, roles):
+    with injected(partial(slow_links, rate="10mbit"), roles), large_writes(client, roles.leader):
+        lasts(3 * RECOVERY_SECONDS)
+    assert [node.events_named("member taken out of service") for node in roles] == [[], [], []]
 
 
 @pytest.mark.extended

@@ -42,7 +42,7 @@ import Testing
     @Test("a planted bug of the library breaks a promise", arguments: plants.indices)
     func planted(_ place: Int) {
       let (mutation, catchers) = Self.plants[place]
-      expectCaught("\(mutation)", by: catchers, seeds: 1..<61) { seed in
+      expectCaught("\(mutation)", by: catchers, seeds: 1..<400) { seed in
         var options = options(seed)
         options.clientMutation = mutation
         return options

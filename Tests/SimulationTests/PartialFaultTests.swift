@@ -35,6 +35,7 @@ import Testing
       Bug(control: .leasesDownMembers, kind: .stuckCore, catcher: .truthfulProbes),
       Bug(control: .returnsAtOnce, kind: .flapping, catcher: .failsOver),
       Bug(control: .skipsProbation, kind: .flapping, catcher: .failsOver),
+      Bug(control: .toleratesLossyLinks, kind: .lossyNode, catcher: .failsOver),
       Bug(control: .keepsCutOffOwners, kind: .groupCut, catcher: .failsOver),
       Bug(control: .keepsLeadership, kind: .leaderCut, catcher: .failsOver),
       Bug(control: .waitsForDownMembers, kind: .stop, catcher: .stops),

@@ -33,7 +33,7 @@ extension ControlPlane {
     let isDue = reporter.update(settings, now) { health(of: $0) == .unhealthy }
     failover.reporter = reporter
     guard isDue, parts.topology.permits(.faultReports), !settings.has(.ignoresFaults), let leader else { return }
-    let report = FaultReport(reporter.current, in: parts.topology)
+    let report = FaultReport(reporter.current, reporter.observed.traffic, in: parts.topology)
     guard leader != id else { return note(report, of: id, now) }
     send(.request(.faults(report.encoded())), cluster: cluster, to: leader, at: address(of: leader) ?? PeerAddress.none)
   }

@@ -14,12 +14,14 @@ struct FaultGraph: Sendable {
     var neighbours = [Set<Int>](repeating: [], count: includes.count)
     var failed = neighbours
     isStalled = includes.indices.map { includes[$0] && reports[$0]?.hasStalledCore == true }
+    let congestion = Congestion(reports, includes: includes)
     for case (let slot, let report?) in reports.enumerated() where includes[slot] {
-      for (position, other) in (report.failed + report.suspected).map(Int.init).enumerated()
+      let bad = report.failed.map(Int.init) + congestion.failedLinks(of: slot)
+      for (position, other) in (bad + (report.slow + report.suspected).map(Int.init)).enumerated()
       where other != slot && other < includes.count && includes[other] {
         neighbours[slot].insert(other)
         neighbours[other].insert(slot)
-        guard position < report.failed.count else { continue }
+        guard position < bad.count else { continue }
         failed[slot].insert(other)
         failed[other].insert(slot)
       }

@@ -9,11 +9,12 @@ struct FaultReporter: Sendable {
   private(set) var current = LocalFaults()
   /// When each of those members was last seen unhealthy.
   private var unhealthyAt: [NodeID: UInt64] = [:]
+  private var losses = LossDetector()
   private var nextReport: UInt64 = 0
   private var drainedUntil: UInt64 = 0
 
   /// Whether there is nothing to report and nothing to withdraw.
-  var isIdle: Bool { observed.isEmpty && current.isEmpty }
+  var isIdle: Bool { observed.isEmpty && observed.traffic.isEmpty && current.isEmpty }
 
   /// Takes the leader's request to turn clients away. It is repeated while it holds, and must outlast an election.
   mutating func drain(_ settings: ClusterSettings, _ now: UInt64) { drainedUntil = now + 10 * settings.faultReport }
@@ -22,18 +23,27 @@ struct FaultReporter: Sendable {
   mutating func update(_ settings: ClusterSettings, _ now: UInt64, isUnhealthy: (NodeID) -> Bool) -> Bool {
     var next = LocalFaults(stalledCores: observed.stalledCores)
     var recent: [NodeID: UInt64] = [:]
-    for var link in observed.links {
+    var links = observed.links
+    for node in observed.traffic.timedOut { recent[node] = isUnhealthy(node) ? now : unhealthyAt[node] }
+    let timedOut = observed.traffic.timedOut.filter { recent[$0] == nil }
+    for node in losses.update(delayed: observed.traffic.delayed, timedOut: timedOut, now: now)
+    where !settings.has(.toleratesLossyLinks) && !links.contains(where: { $0.node == node && $0.isDead }) {
+      links = (links.filter { $0.node != node } + [.init(node: node, isFailed: true, isSlow: true)]).sorted {
+        $0.node < $1.node
+      }
+    }
+    for var link in links {
       recent[link.node] = isUnhealthy(link.node) ? now : unhealthyAt[link.node]
       if let time = recent[link.node] {
         if time == now { continue }
         // After a complete outage, datagrams get through before the links have reconnected.
-        if now < time + settings.reconnectGrace { link.isFailed = false }
+        if now < time + settings.reconnectGrace { (link.isFailed, link.isSlow) = (false, false) }
       }
       next.links.append(link)
     }
     unhealthyAt = recent
     next.isDrained = now < drainedUntil && !next.links.isEmpty
-    guard next != current || !next.isEmpty && now >= nextReport else { return false }
+    guard next != current || (!next.isEmpty || !observed.traffic.isEmpty) && now >= nextReport else { return false }
     current = next
     nextReport = now + settings.faultReport
     return true
@@ -61,7 +71,7 @@ struct FaultReports: Sendable {
 /// The links that were reported in the last minute. A lossy node's links fail one at a time, and one of them alone
 /// does not tell which end is at fault.
 struct RecentFaults: Sendable {
-  /// For each member, when its link to each other member was last bad.
+  /// For each member, when its link to each other member was last bad or delayed.
   private var links: [NodeID: [NodeID: UInt64]] = [:]
   /// When a link of each member was last reported as failed, not merely suspected.
   private var failedAt: [NodeID: UInt64] = [:]
@@ -69,9 +79,10 @@ struct RecentFaults: Sendable {
   private static var memory: UInt64 { 60_000 * ClusterSettings.millisecond }
 
   mutating func note(_ report: FaultReport, of node: NodeID, _ topology: Topology, _ now: UInt64) {
-    for (position, slot) in (report.failed + report.suspected).map(Int.init).enumerated() {
+    let failed = report.failed + report.slow + report.behind
+    for (position, slot) in (failed + report.suspected + report.delayed).map(Int.init).enumerated() {
       guard slot < topology.members.count, let other = topology.members[slot]?.id else { continue }
-      if position < report.failed.count { (failedAt[node], failedAt[other]) = (now, now) }
+      if position < failed.count { (failedAt[node], failedAt[other]) = (now, now) }
       links[node, default: [:]][other] = now
       links[other, default: [:]][node] = now
     }

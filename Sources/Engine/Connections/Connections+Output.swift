@@ -18,6 +18,7 @@ extension Connections {
     let count = Int(chunk.pointee.count)
     connection.pointee.output.unsent &-= count &+ chunk.pointee.tailCount
     shard.metrics.count(.sentBytes, count &+ chunk.pointee.tailCount)
+    connection.pointee.peer?.pointee.traffic.sent &+= count &+ chunk.pointee.tailCount
     schedule(shard.monotonicMilliseconds + UInt64(shard.limits.sendTimeout))
     connection.pointee.sendStart = shard.monotonicMilliseconds
     let isAwaited = isAwaited(connection, chunk, shard)

@@ -28,6 +28,8 @@ struct PeerState {
   /// While a frame from a node takes long to arrive: when to tell the sender next (monotonic milliseconds); else 0.
   var keepAliveAt: UInt64 = 0
   var flow = LinkFlow()
+  /// Bytes since the last update of its link's `LinkRate`.
+  var traffic: (sent: Int, received: Int) = (0, 0)
   /// The other node has sent its last plain frame: a PONG with `upgradeMarkerID`. TLS follows.
   var hasUpgradeMarker = false
   static var upgradeMarkerID: UInt64 { .max }

@@ -60,6 +60,7 @@ extension Core {
     boundKept(connection, peer)
     guard peer.pointee.isNode else { return }
     peer.pointee.uncountedBytes &+= count
+    peer.pointee.traffic.received &+= count
     if peer.pointee.uncountedBytes >= LinkHealth.progressBytes { noteProgress(connection, peer) }
   }
 
@@ -84,6 +85,7 @@ extension Core {
       peer.pointee.uncountedBytes,
       isLongValue: peer.pointee.chunkRemaining > 0 || peer.pointee.isBetweenChunks(link),
       links: links.all.count * shard.configuration.shardCount, limits, now: now)
+    if isBusy, shard.judgesLinkRates {
       link?.pointee.busyAt = now
       if replies.isOpen(on: connection) { replies.sealReply(&connections, &shard) }
       connections.writeSignal(.pong, id: LinkFlow.busyID, to: connection, &shard)
@@ -307,7 +309,7 @@ extension Core {
       if isLinks {
         let link = links[peer.pointee.link]
         if frame.id == LinkFlow.busyID { link.pointee.busyAt = monotonicMilliseconds }
-        link.pointee.health.pong(of: frame.id, latest: link.pointee.pinged)
+        link.pointee.health.pong(of: frame.id, latest: link.pointee.pinged, now: monotonicMilliseconds)
       }
     case .close:
       guard CloseFrame.read(frame) != nil else { return refuse(connection, .malformed) }

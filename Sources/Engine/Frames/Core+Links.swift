@@ -180,7 +180,10 @@ extension Core {
     case .dialing, .greeting:
       if now >= link.pointee.since + UInt64(limits.linkGreeting) { lose(link.pointee.index, .silent) }
     case .up:
-      if now >= link.pointee.heard + UInt64(limits.linkSilence) { return lose(link.pointee.index, .silent) }
+      if now >= link.pointee.heard + UInt64(limits.linkSilence) {
+        link.pointee.health.timedOut(now: now)
+        return lose(link.pointee.index, .silent)
+      }
       if !link.pointee.isWanted, now >= link.pointee.since + UInt64(limits.shutdownTimeout) {
         return lose(link.pointee.index, .removed)
       }
@@ -189,6 +192,7 @@ extension Core {
         now + UInt64(limits.linkPing) / 4 >= link.pointee.pingTime(hasSent: peer.pointee.hasSent, limits)
       else { return }
       link.pointee.pinged = now
+      link.pointee.health.rate.update(exchange(&peer.pointee.traffic, with: (0, 0)), now: now)
       link.pointee.extendReads(&operations.postponed, to: now + UInt64(limits.linkSilence), peer)
       for _ in 0..<link.pointee.health.ping(now: now) {
         connections.writeSignal(.ping, id: now, to: connection, &shard)

@@ -17,6 +17,14 @@ struct LinkHealth {
   /// When the oldest ping without a response was sent. All earlier bytes may still be in transit.
   private(set) var unansweredSince: UInt64?
 
+  /// When a response to a ping was last delayed as if by a retransmission, and when silence last ended a connection.
+  private(set) var delayedAt: UInt64?
+  private(set) var timedOutAt: UInt64?
+  private var shortestRoundTrip = UInt64.max
+  var rate = LinkRate()
+
+  /// A little less than Linux's minimum retransmission timeout.
+  private static var retransmissionDelay: UInt64 { 180 }
   /// Pings in a probe: 12 KiB.
   static var probePings: Int { 512 }
   /// Received bytes that count as progress even if they complete no frame. It is more than pings ever add up to, so a
@@ -34,6 +42,8 @@ struct LinkHealth {
     provenBytes = 0
     unansweredSince = nil
   }
+
+  mutating func timedOut(now: UInt64) { timedOutAt = now }
 
   mutating func connected(skipsProbe: Bool) {
     isRefused = false
@@ -61,8 +71,11 @@ struct LinkHealth {
   }
 
   /// Takes the response to the ping that was sent at `time`; the newest one was sent at `latest`.
-  mutating func pong(of time: UInt64, latest: UInt64) {
+  mutating func pong(of time: UInt64, latest: UInt64, now: UInt64) {
     guard let since = unansweredSince, time >= since else { return }
+    let roundTrip = now - min(now, time)
+    shortestRoundTrip = min(shortestRoundTrip, roundTrip)
+    if roundTrip >= shortestRoundTrip + LinkHealth.retransmissionDelay { delayedAt = now }
     unansweredSince = time >= latest ? nil : time
   }
 }

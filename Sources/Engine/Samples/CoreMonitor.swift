@@ -42,11 +42,12 @@ package struct CoreMonitor: Sendable {
     }
     let stalled = heartbeats.indices.filter { $0 != own && hasPassed(stallAfter, since: heartbeats[$0]) }
     var bad: [LocalFaults.Link] = []
-    for link in links.all where link.pointee.isWanted && link.pointee.address != .none {
+    for link in links.all where link.pointee.isMonitored {
       let time = link.pointee.lastWorking(shard) * 1_000_000
       guard hasPassed(suspectAfter, since: time) else { continue }
-      let isFailed = hasPassed(failAfter, since: time)
-      bad.append(.init(node: link.pointee.node, isFailed: isFailed, isRefused: link.pointee.health.isRefused))
+      let (isFailed, health) = (hasPassed(failAfter, since: time), link.pointee.health)
+      let isSlow = isFailed && !hasPassed(failAfter, since: (health.unprovenSince ?? link.pointee.heard) * 1_000_000)
+      bad.append(.init(node: link.pointee.node, isFailed: isFailed, isRefused: health.isRefused, isSlow: isSlow))
     }
     if links.all.isEmpty, heartbeats.count < 2 {
       (deadline, earliest, runningSince) = (.max, .max, nil)
@@ -55,11 +56,41 @@ package struct CoreMonitor: Sendable {
       deadline = min(next, now + period)
       earliest = min(deadline, now + period / 2)
     }
-    let found = LocalFaults(links: bad, stalledCores: stalled)
+    var found = LocalFaults(links: bad, stalledCores: stalled)
+    // What happens right after this core was delayed says nothing about its links.
+    if now >= start + 3 * ping { found.traffic = CoreMonitor.traffic(of: links, shard) }
     defer { faults = found }
     return found != faults
   }
 
+  private static func traffic(of links: borrowing LinkTable, _ shard: borrowing Shard) -> LocalFaults.Traffic {
+    let (now, ping, silence) = (shard.monotonicMilliseconds, UInt64(shard.limits.linkPing), shard.limits.linkSilence)
+    func isWithin(_ period: UInt64, _ time: UInt64?) -> Bool { time.map { now < $0 + period } ?? false }
+    var traffic = LocalFaults.Traffic()
+    var hasDelay = false
+    for link in links.all where link.pointee.isMonitored {
+      let (node, health) = (link.pointee.node, link.pointee.health)
+      let lag = now - min(now, health.unansweredSince ?? now)
+      let isDelayed = isWithin(2 * ping, health.delayedAt)
+      if isDelayed { traffic.delayed.append(node) }
+      if isWithin(2 * ping, health.timedOutAt) { traffic.timedOut.append(node) }
+      if lag >= UInt64(silence) + 2 * ping, shard.judgesLinkRates { traffic.behind.append(node) }
+      let (isTimely, rate) = (lag < ping && !isDelayed, health.rate.value(now: now))
+      traffic.totalRate += max(rate.sent, rate.received)
+      if isTimely { traffic.timelyRate += rate.received } else { traffic.delayedRate += rate.received }
+      if !isTimely { hasDelay = true }
+      if !isTimely, link.pointee.busyAt > 0, isWithin(UInt64(silence), link.pointee.busyAt) {
+        traffic.isSaturated = true
+      }
+    }
+    if !hasDelay { (traffic.totalRate, traffic.timelyRate) = (0, 0) }
+    return traffic
+  }
+
   /// Between the heartbeats of a node without links.
   private static var idlePeriod: UInt64 { 1_000_000_000 }
+}
+
+extension Link {
+  fileprivate var isMonitored: Bool { isWanted && address != .none }
 }

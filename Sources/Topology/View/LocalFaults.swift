@@ -11,11 +11,47 @@ package struct LocalFaults: Equatable, Sendable {
     package var isFailed: Bool
     /// Whether the last attempt to connect was refused, so that no process seems to listen there.
     package var isRefused = false
+    /// Whether it has failed although data still arrives, so that congestion may be the cause.
+    package var isSlow = false
 
-    package init(node: NodeID, isFailed: Bool, isRefused: Bool = false) {
+    package init(node: NodeID, isFailed: Bool, isRefused: Bool = false, isSlow: Bool = false) {
+      self.isSlow = isSlow
       self.node = node
       self.isFailed = isFailed
       self.isRefused = isRefused
+    }
+
+    /// Whether it has failed, and carries nothing.
+    package var isDead: Bool { isFailed && !isSlow }
+  }
+
+  /// Signs of packet loss or congestion, none of which is a fault by itself.
+  package struct Traffic: Equatable, Sendable {
+    /// The members whose links have delayed a ping, or have timed out, in the last second.
+    package var delayed: [NodeID] = []
+    package var timedOut: [NodeID] = []
+    /// The members whose links are seconds behind, at whatever rate.
+    package var behind: [NodeID] = []
+    /// Whether some congested link has just moved data at an acceptable rate.
+    package var isSaturated = false
+    /// Bytes per second of all links in their busier direction, and those received on timely links and on the others.
+    /// Only cores that have a delayed link count.
+    package var totalRate = 0
+    package var timelyRate = 0
+    package var delayedRate = 0
+
+    package init() {}
+
+    /// Whether there is no such sign.
+    package var isEmpty: Bool { self == Traffic() }
+
+    fileprivate mutating func add(_ other: Traffic) {
+      delayed = Set(delayed + other.delayed).sorted()
+      timedOut = Set(timedOut + other.timedOut).sorted()
+      behind = Set(behind + other.behind).sorted()
+      isSaturated = isSaturated || other.isSaturated
+      (totalRate, timelyRate) = (totalRate + other.totalRate, timelyRate + other.timelyRate)
+      delayedRate += other.delayedRate
     }
   }
 
@@ -23,6 +59,7 @@ package struct LocalFaults: Equatable, Sendable {
   package var links: [Link] = []
   /// Cores that have stopped taking turns.
   package var stalledCores: [Int] = []
+  package var traffic = Traffic()
   /// Whether the leader keeps this node in service despite a failed link, and has asked it to turn clients away.
   package var isDrained = false
 
@@ -34,12 +71,14 @@ package struct LocalFaults: Equatable, Sendable {
   /// Combines the observations of all cores, on core 0. A stalled core's last observation is out of date.
   package init(merging cores: [LocalFaults]) {
     stalledCores = cores.first?.stalledCores ?? []
-    let current = cores.indices.filter { !stalledCores.contains($0) }.flatMap { cores[$0].links }
-    for link in current.sorted(by: { $0.node < $1.node }) {
+    let current = cores.indices.filter { !stalledCores.contains($0) }.map { cores[$0] }
+    for core in current where !core.traffic.isEmpty { traffic.add(core.traffic) }
+    for link in current.flatMap(\.links).sorted(by: { $0.node < $1.node }) {
       guard let last = links.last, last.node == link.node else {
         links.append(link)
         continue
       }
+      links[links.count - 1].isSlow = (last.isSlow || link.isSlow) && !last.isDead && !link.isDead
       links[links.count - 1].isFailed = last.isFailed || link.isFailed
       links[links.count - 1].isRefused = last.isRefused && link.isRefused
     }
