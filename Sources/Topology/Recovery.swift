@@ -202,6 +202,9 @@ extension Topology {
     let isLost = entry.synced.isEmpty
     if isLost { entry.synced = [entry.replicas.first { members[Int($0)]!.state == .active } ?? spare] }
     if entry.owner.map(entry.synced.contains) != true { entry.owner = entry.synced[0] }
+    // The placement may still be that for the founders alone. The owner would then drop the other copies.
+    let places = entry.synced.filter { members[Int($0)]!.state == .active }.prefix(Int(copies))
+    if entry.replicas.count < places.count { entry.replicas = SlotList(Array(places)) }
     (entry.epoch, entry.fencedAt) = (Epoch(max(entry.epoch, epoch).rawValue + 1), index)
     entry.version += 1
     partitions[partition] = entry

@@ -77,7 +77,7 @@
     "toleratesSlowLinks, slow node": 1,
     "votesForStaleLogs": 6,
     "votesTwice": 13,
-    "waitsForCoveredHolders": 1,
+    "waitsForCoveredHolders": 300_223,
     "waitsForDownMembers, stop of all nodes": 3,
     "waitsForFullDisk": 2,
     "waitsForHungDisk": 5,

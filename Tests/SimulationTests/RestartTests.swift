@@ -17,7 +17,7 @@ import Testing
 
   @Test(
     "journals keep synced writes, and all others but those of the last second",
-    arguments: [UInt64](1...6) + [24, 43, 100_090])
+    arguments: [UInt64](1...6) + [24, 43, 100_090, 300_223])
   func journals(seed: UInt64) {
     let report = World.run(.powerFailures(seed))
     #expect(report.violation == nil)

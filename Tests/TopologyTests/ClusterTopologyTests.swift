@@ -17,6 +17,20 @@ import Wire
     Topology(
       founding: cluster, copies: 3, members: (0..<3).map(member), voters: (0..<3).map(id), index: LogIndex(1))
   }
+
+  @Test("a recovered partition keeps its copies although it was placed for a lone founder")
+  func recoveryBeforePlacement() {
+    var topology = three()
+    topology.level = FeatureLevel.current
+    topology.partitions[5].replicas = [0]
+    topology.partitions[5].synced = [2, 1]
+    topology.awaitJournals([5])
+    var resolution = Recovery.Resolution()
+    resolution.partitions.insert(5)
+    topology.apply(.recover(.resolve(round: topology.recovery.round, resolution)), at: LogIndex(2))
+    #expect(topology.recovery.partitions.isEmpty && topology.partitions[5].replicas == [2, 1])
+  }
+
   private func activation(_ partition: UInt16, _ epoch: UInt32, _ owner: MemberSlot, _ synced: SlotList)
     -> TopologyCommand
   {
