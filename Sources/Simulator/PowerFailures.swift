@@ -81,7 +81,13 @@ extension World {
     for host in hosts { host.disk!.repair() }
     report.faults.diskFaults += 1
     switch chance.below(3) {
-    case 0: hosts[victim].disk = SimulatedDisk()
+    case 0:
+      hosts[victim].disk = SimulatedDisk()
+      guard chance.permille(500) else { break }
+      // Without --expect, it founds an empty cluster before the others start.
+      hosts[victim].expect = 1
+      start(victim)
+      _ = wait(seconds: 10) { $0.isReady(victim) }
     case 1: for _ in 0..<8 { hosts[victim].disk!.flipBit(&chance) }
     default:
       startWithJournals(cluster.dropLast())

@@ -181,6 +181,18 @@ def test_a_damaged_journal_is_used_only_on_request(site):
     until(lambda: site.files(0, "journal-*.before-loss"), "the files are set aside")
 
 
+def test_journals_are_restored_into_the_unwritten_cluster_of_a_node_that_lost_its_disk(site):
+    nodes = start(site, 0, 1, 2)
+    write(nodes[0], "v")
+    crash(nodes)
+    shutil.rmtree(site.folder / "0")
+    blank, = start(site, 0)
+    first, = start(site, 1, is_ready=False)
+    until(lambda: "--data-dir" in awaited(first), "one journal of three does not suffice")
+    start(site, 2)
+    until(lambda: is_serving(blank) and values(blank) == {"v"}, "the data is back", 20)
+
+
 @pytest.mark.parametrize("is_absent", [False, True])
 def test_a_cluster_returns_without_one_of_its_disks(site, is_absent):
     nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))

@@ -457,7 +457,8 @@ package struct Discovery: Sendable {
     heard(cluster: cluster)
     // A promise to another cluster is waited for.
     if founded != nil || (promise != nil && proposal == nil) { return }
-    if let objection = snapshots.objection(to: cluster, hello, from: address) {
+    let objection = snapshots.objection(to: cluster, hello, from: address)
+    if let objection = objection ?? snapshots.obstacle(toJoiningEmpty: hello, now) {
       if proposal != nil { abandon(now, &chance) }
       (target, waiting) = (nil, objection)
       return
