@@ -55,8 +55,27 @@ def test_stalled_uploads_make_way_for_one_that_waits(start):
     with ExitStack() as stack:
         stall(stack, node, 60, lambda seed: frames.request(1, WRITES, seed)[:-10])
         assert metric(node, "kvd_overloaded_total") == 0
-        assert statuses(node, [request("POST", "/v1/batch", b"[" + b" " * 900_000 + b"]")]) == [200]
+        with node.frames() as client:
+            assert {result.status for result in client.ask(*WRITES)} == {200}
         assert metric(node, "kvd_overloaded_total") > 0
+
+
+def test_uploads_that_wait_delay_no_smaller_write_and_disconnect_no_reader(start):
+    node = full_node(start, 1)
+    with ExitStack() as stack:
+        reader = stack.enter_context(node.connect(receive_buffer=4096))
+        reader.send(request("GET", "/v1/maps/m/large") * 20)
+        uploads = [stack.enter_context(node.connect()).socket for _ in range(30)]
+        for upload in uploads:
+            upload.setblocking(False)
+        body = memoryview(request("POST", "/v1/batch", b"[" + b" " * 900_000 + b"]"))[:-10]
+        send_until_stalled(node, dict.fromkeys(uploads, body))
+        assert set(put_all(node, [f"/{number}" for number in range(200)], bytes(20_000))) == {200}
+        with node.frames() as client:
+            assert {result.status for result in client.ask(*WRITES)} == {200}
+        assert metric(node, "kvd_overloaded_total") == 0, "nobody had to make way"
+        until(lambda: metric(node, "kvd_overloaded_total") > 0, "stalled uploads are disconnected", every=0.2)
+        assert {reader.response().status for _ in range(20)} == {200}
 
 
 def test_jobs_for_a_stalled_worker_stay_within_the_headroom(start):

@@ -58,9 +58,9 @@ extension BufferBudget {
   func transit() {
     var ledger: BufferLedger = BufferLedger(memory: 0)
     ledger.heldBytes = 3 * Limits.bufferBytes
-    #expect(ledger.excess(of: .bodies) == 0 && ledger.excess(of: .pages) < 0 && ledger.isUnderPressure)
+    #expect(ledger.excess(of: .bodies) == 0 && ledger.excess(of: .pages) < 0 && ledger.shortage.isHeapShort)
     ledger.adjust(.batches, by: 4 * Limits.bufferBytes)
-    #expect(ledger.excess(of: .bodies) < 0 && !ledger.isUnderPressure)
+    #expect(ledger.excess(of: .bodies) < 0 && !ledger.shortage.isHeapShort)
   }
 
   @Test("binary connections share a window, in operations of their own size")

@@ -45,11 +45,11 @@ package struct BufferBudget {
 
   func hasWaiters(for pool: BufferPool) -> Bool { !waiting[pool.rawValue].isEmpty }
 
-  func inspect(_ predicate: (BufferLedger) -> Bool) -> Bool {
-    guard let shared else { return predicate(local) }
-    var result: Bool = false
-    shared.update { result = predicate($0) }
-    return result
+  func inspect<Value>(_ read: (BufferLedger) -> Value) -> Value {
+    guard let shared else { return read(local) }
+    var result: Value?
+    shared.update { result = read($0) }
+    return result!
   }
 
   /// Changes this core's part of `BufferLedger.heldBytes` and `pinnedBytes`.

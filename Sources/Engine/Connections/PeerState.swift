@@ -82,7 +82,7 @@ struct PeerState {
   static var pageCount: Int { ReplicationPeer.frameCount }
   /// Bytes of `input` that are counted in `Connections.collectedBytes`.
   var counted = 0
-  /// Bytes of `BufferPool.bodies` that its incomplete frame holds.
+  /// Bytes of `BufferPool.frames` that its incomplete frame holds.
   var reserved = 0
   var window = FrameWindow()
 

@@ -43,14 +43,20 @@ extension Connections {
     budget.inspect { ($0.heldBytes + heldBytes - transit.published.held) * 100 < $0.heldLimit * percent }
   }
 
-  /// Whether clients that have stalled must give up their buffers.
-  mutating func isShortOfBuffers(_ shard: borrowing Shard) -> Bool {
+  mutating func shortage(_ shard: borrowing Shard) -> BufferShortage {
     budget.noteFreeMemory(of: shard.store)
-    return budget.inspect(\.isUnderPressure)
+    return budget.inspect(\.shortage)
   }
 
-  /// Whether requests that arrive in pieces must reserve their memory even if they are small.
-  var hasManyPartialRequests: Bool { collectedBytes > throttle.limit || budget.hasWaiters(for: .bodies) }
+  /// Whether closing a stalled connection would relieve a shortage.
+  func relieves(_ shortage: BufferShortage, _ connection: UnsafeMutablePointer<Connection>) -> Bool {
+    guard let chunk = connection.pointee.output.inFlight else {
+      return shortage.isHeapShort || shortage.areUploadsWaiting
+    }
+    // Nothing tells where a stream's value is.
+    if connection.pointee.stream != 0 { return shortage.isHeapShort || shortage.isStoreShort }
+    return chunk.pointee.pin.kind == .segment ? shortage.isStoreShort : shortage.isHeapShort
+  }
 
   /// Whether a connection that is sending a chunk may hold much memory. A stream sends a large value in small pieces.
   func holdsOutput(_ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>) -> Bool {

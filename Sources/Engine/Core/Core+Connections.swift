@@ -117,12 +117,12 @@ extension Core {
   private mutating func sweepConnections() {
     let now = monotonicMilliseconds
     var next = UInt64.max
-    var isShort: Bool?
+    var shortage: BufferShortage?
     forEachConnection { core, connection in
       if let since = core.connections.stalledSince(connection) {
         let end = since + Limits.stallTimeout
-        if now >= end, isShort == nil { isShort = core.connections.isShortOfBuffers(core.shard) }
-        if now >= end, isShort! { return core.shed(connection) }
+        if now >= end, shortage == nil { shortage = core.connections.shortage(core.shard) }
+        if now >= end, core.connections.relieves(shortage!, connection) { return core.shed(connection) }
         next = min(next, now < end ? end : now + Limits.stallTimeout / 5)
       }
       if core.connections.probe(connection, &core.shard) { next = min(next, now + HangUps.interval) }

@@ -18,8 +18,7 @@ extension Connections {
     }
     // A shard receives values straight into its store.
     let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
-    let reserves: Bool = length > Limits.largeValue ? !isStored : length > Limits.smallBody && hasManyPartialRequests
-    return reserves
+    return length > Limits.largeValue && !isStored
       && mustWait(connection, for: min(length, budget.largestBodyClaim), in: .bodies, &shard)
   }
 

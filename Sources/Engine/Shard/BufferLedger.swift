@@ -9,6 +9,18 @@ package enum BufferPool: Int, CaseIterable, Sendable {
   case batches
   /// Pages of listings and logs, and batches that are much larger than estimated.
   case pages
+  /// Large frames that are being received. They do not queue behind bodies, which may be much longer.
+  case frames
+}
+
+/// Which buffers of stalled clients a node needs back.
+struct BufferShortage {
+  /// Bytes in transit are near their limit.
+  var isHeapShort: Bool
+  /// Removed values that are still being sent take much of a full store.
+  var isStoreShort: Bool
+  /// Bodies or frames wait for their pool.
+  var areUploadsWaiting: Bool
 }
 
 /// The bytes that all cores of a node have reserved in each `BufferPool`, and the cores that wait for more.
@@ -43,16 +55,18 @@ package struct BufferLedger: Sendable {
   /// What each pool may take of the free memory. A full store has unused pages too, and they are resident.
   private var borrowedBytes: Int { max(0, freeBytes - memory / 4) / 6 }
 
-  /// The limit of `heldBytes`: that of all pools together, but reservations alone never reach it.
+  /// The limit of `heldBytes`: that of three pools, but reservations alone never reach it.
   var heldLimit: Int {
     let pool: Int = Self.allowance(memory: memory) + borrowedBytes
-    return max(BufferPool.allCases.count * pool, reserved.wrappedSum() + pool)
+    return max(3 * pool, reserved.wrappedSum() + pool)
   }
 
-  /// Whether stalled clients would soon make others wait or fail, or already do.
-  var isUnderPressure: Bool {
-    heldBytes * 4 > heldLimit * 3 || !waitingCores[BufferPool.bodies.rawValue].isEmpty
-      || pinnedBytes > memory / 8 && borrowedBytes == 0
+  var shortage: BufferShortage {
+    BufferShortage(
+      // Reservations have limits of their own.
+      isHeapShort: heldBytes * 4 > heldLimit * 3 && heldBytes > reserved.wrappedSum(),
+      isStoreShort: pinnedBytes > memory / 8 && borrowedBytes == 0,
+      areUploadsWaiting: [BufferPool.bodies, .frames].contains { !waitingCores[$0.rawValue].isEmpty })
   }
 
   /// Reserves bytes, or else queues the core until it succeeds or calls `stopWaiting`.
