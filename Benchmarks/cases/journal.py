@@ -91,7 +91,7 @@ class Journal:
             "keys, so it includes checkpoints; one without pipelining has a 100th of that. The CPU time of Valkey's "
             "rewriting process is not counted.",
             "Starts use both cores; all but the first read from the page cache. Each p99 is that of 200 ms at "
-            "5,000 requests a second, of which a tenth are writes.",
+            "5,000 requests a second, of which a tenth are writes, within a second of a burst of writes.",
             "The nodes of a cluster share one core and one disk. Synced writes go to kvd's owners and to etcd's "
             "leader; etcd holds only 10,000 keys."]
         return result
@@ -146,33 +146,35 @@ class Journal:
     @staticmethod
     def checkpoints(folder: Path, load: Load, options: Any, result: Result) -> None:
         """Each round provokes two checkpoints: one under full load for the size, and one for the latency."""
-        def p99() -> float:
-            return float(measure(server, paced, 0.2)["latency"]["p99"])
-
-        def overwrite_until(state: bool) -> bool:
-            for seed in range(options.pick(200, 200, 2)):
+        def sample() -> None:
+            """A burst of writes leaves work behind, so both kinds of samples follow one."""
+            for _ in range(options.pick(5, 5, 1)):
+                state = is_checkpointing(server)
+                p99 = float(measure(server, paced, 0.2)["latency"]["p99"])
                 if is_checkpointing(server) == state:
-                    return True
+                    (during if state else resting).values.append(p99)
+
+        def overwrite_until(state: bool, samples: bool) -> None:
+            for seed in range(options.pick(200, 200, 2)):
                 measure(server, load.but(records=load.keys // 40, seed=seed), options.seconds)
-            return False
+                if samples and seed % 3 == 0:
+                    sample()
+                if is_checkpointing(server) == state:
+                    return
 
         paced = load.but(workload="mixed", pipeline=1, connections=16, rate=5_000, urgent=True)
         resting, during = Samples(), Samples()
         with start_kvd(folder) as server, sampled_sizes(folder / "kvd") as sizes:
-            for _ in range(options.rounds):
-                wait_for_checkpoints([server])
-                slices = (p99() for _ in range(options.pick(10, 5, 1)))
-                resting.values += [each for each in slices if not is_checkpointing(server)]
-                if all(map(overwrite_until, (True, False, True))):
-                    slices = (p99() for _ in range(options.pick(10, 5, 1)))
-                    during.values += [each for each in slices if is_checkpointing(server)]
+            for samples in (False, True) * options.rounds:
+                overwrite_until(True, samples)
+                overwrite_until(False, samples)
             live = server.metric("kvd_log_live_bytes")
         if not any(sizes):
             raise RuntimeError("the data directory has no journal")
         result.rows += [[figure, "kvd", format_number(size / 2**20), ""]
                         for figure, size in (("live data, MiB", live), ("largest journal, MiB", max(sizes)))]
         result.bars.append(at_most("journal and checkpoints, to the live data", Samples([max(sizes) / live]), 2.5))
-        if not during.values:
+        if not (during.values and resting.values):
             if options.size != "smoke":
                 raise RuntimeError("no checkpoint was observed")
             return
