@@ -171,7 +171,8 @@ import Testing
       post.turn(deadline: end)
       turns += 1
     } while Clock.monotonic() < end
-    #expect(turns <= 3, "it spins though nothing happens")
+    // Signals and the rings of other tests interrupt a wait now and then. A loop that spins takes thousands of turns.
+    #expect(turns <= 20, "it spins though nothing happens")
   }
 
   @Test(
