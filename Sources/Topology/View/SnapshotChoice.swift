@@ -233,8 +233,8 @@ package struct SnapshotChoice: Sendable {
     return unrelated.flatMap { $0.cluster == cluster ? .otherCluster($0.member) : nil }
   }
 
-  /// What must change before this node joins a cluster that has no data yet. Its journal would be restored there, so the
-  /// conditions are those for founding one; a node that has joined hears no more offers.
+  /// What must change before this node joins a cluster that has no data yet. Its journal would be restored there, so
+  /// the conditions are those for founding one; a node that has joined hears no more offers.
   package func obstacle(toJoiningEmpty hello: Hello, _ now: UInt64) -> Waiting? {
     let isEmpty = !hello.isWritten && hello.notes.offer == nil && !hello.notes.hasOnlyRestoredData
     return isEmpty && own?.isJournal == true ? obstacle(now) : nil
