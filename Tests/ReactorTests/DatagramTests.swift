@@ -171,8 +171,7 @@ import Testing
       post.turn(deadline: end)
       turns += 1
     } while Clock.monotonic() < end
-    // Signals and the rings of other tests interrupt a wait now and then. A loop that spins takes thousands of turns.
-    #expect(turns <= 20, "it spins though nothing happens")
+    #expect(turns <= 3, "it spins though nothing happens")
   }
 
   @Test(
