@@ -107,15 +107,18 @@ struct EpollBackend: ~Copyable {
     readyCount = 0
     let capacity = Int32(Self.readyCapacity)
     var result: Int32
-    if deadline == .max {
-      result = epoll_wait(epoll, ready, capacity, -1)
-      if result < 0 { result = -errno }
-    } else {
-      let now = deadline == 0 ? 0 : Clock.monotonic()
-      result = wait(nanoseconds: deadline > now ? deadline &- now : 0)
-    }
-    precondition(result >= 0 || result == -EINTR, "epoll_wait: \(describe(errno: -result))")
-    readyCount = max(0, Int(result))
+    // Signals arrive as events, so an interruption means nothing. Each io_uring that the thread has closed causes one.
+    repeat {
+      if deadline == .max {
+        result = epoll_wait(epoll, ready, capacity, -1)
+        if result < 0 { result = -errno }
+      } else {
+        let now = deadline == 0 ? 0 : Clock.monotonic()
+        result = wait(nanoseconds: deadline > now ? deadline &- now : 0)
+      }
+    } while result == -EINTR
+    precondition(result >= 0, "epoll_wait: \(describe(errno: -result))")
+    readyCount = Int(result)
   }
 
   private mutating func wait(nanoseconds: UInt64) -> Int32 {

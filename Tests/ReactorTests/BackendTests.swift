@@ -38,6 +38,14 @@ import Testing
 }
 
 @Suite("Waking and waiting, on each backend") struct WaitingTests {
+  @Test("epoll keeps waiting while the kernel tears down a ring of the same thread")
+  func interruption() throws {
+    let server = try Server(.epoll)
+    server.turn(deadline: 0)
+    for backend in backends { try Server(backend).turn(deadline: 0) }
+    #expect(server.turns(until: Clock.monotonic() + 200_000_000) == 1)
+  }
+
   @Test("poll waits until its deadline and no longer than something happens", arguments: backends)
   func deadline(_ backend: Backend) throws {
     let server = try Server(backend)
