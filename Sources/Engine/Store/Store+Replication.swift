@@ -400,6 +400,7 @@ extension Store {
 
   /// Whether a record that may be taken back replaced this one.
   func isVictim(_ p: UnsafeMutablePointer<Partition>, _ record: RecordView) -> Bool {
+    guard p.pointee.committed < p.pointee.nextOffset &- 1 else { return false }
     let id = segmentOfPage[Int(position(record)) >> (PageAllocator.pageShift - 3)]
     return segments[Int(id)].victims > 0 && replacement(p, of: record) != nil
   }
