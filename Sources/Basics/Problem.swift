@@ -211,4 +211,7 @@ extension Problem {
   package static var stalledUpload: Problem {
     Problem(.timedOut, "The request stopped arriving, and other clients need its memory. Send it again.")
   }
+  package static var outOfHeadroom: Problem {
+    Problem(.unavailable, "Not applied: this node has no memory for more pending requests. Try again shortly.")
+  }
 }

@@ -10,3 +10,9 @@ void kvd_return_large_blocks(int bytes) {
   (void)bytes;
 #endif
 }
+
+void kvd_trim_heap(void) {
+#ifdef __GLIBC__
+  malloc_trim(0);
+#endif
+}

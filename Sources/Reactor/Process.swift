@@ -78,6 +78,9 @@ package struct Processors: Equatable, Sendable {
 package enum Heap {
   /// Keeps large responses from staying resident. By default, each thread may retain 64 MiB after they are freed.
   package static func returnBlocks(from bytes: Int) { kvd_return_large_blocks(Int32(bytes)) }
+
+  /// Returns the free pages between allocated blocks to the kernel.
+  package static func trim() { kvd_trim_heap() }
 }
 
 /// The resident memory of this process; 0 if it is unknown.

@@ -51,6 +51,8 @@ struct CoreDriver: ~Copyable {
   /// The rounds of its thread in which its last turn began and ended.
   var rounds: (begun: UInt64, ended: UInt64) = (0, 0)
   private var monitor = CoreMonitor()
+  /// The sample of the `MemoryMonitor` that the engine has, and when to look for the next one (monotonic nanoseconds).
+  private var memorySample: (number: Int, expiry: UInt64) = (0, 0)
 
   init(
     shared: SharedState, post: CorePost, configuration: CoreConfiguration, options: LoopOptions, waker: Waker
@@ -111,6 +113,7 @@ struct CoreDriver: ~Copyable {
     let now = core.monotonic
     if shared.isStopping.load(ordering: .acquiring) { stop() }
     if core.connections.isSweepDue(now: now) { creditSendProgress(now) }
+    if now >= memorySample.expiry { checkMemory(now) }
     core.endTurn()
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
     if now >= core.connections.throttle.reviewTime { throttleInput(now) }
@@ -164,6 +167,13 @@ struct CoreDriver: ~Copyable {
   private mutating func throttleInput(_ now: UInt64) {
     let bytes: Int? = core.connections.reviewInput(now: now)
     loop.throttle(bytes == nil ? [] : core.connections.clients.map { SocketID($0) }, to: bytes)
+  }
+
+  @inline(never)
+  private mutating func checkMemory(_ now: UInt64) {
+    guard let sample = shared.memoryMonitor.sample(now: now) else { return }
+    if sample.number != memorySample.number { core.relieve(sample.pressure) }
+    memorySample = (sample.number, sample.expiry)
   }
 
   @inline(never)

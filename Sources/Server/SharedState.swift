@@ -14,6 +14,7 @@ import Wire
 final class SharedState: @unchecked Sendable {
   let settings: ServerSettings
   let buffers: BufferPlan
+  let memoryMonitor: MemoryMonitor
   let log: LogSink
   let backend: Backend
   /// Connections of the node at most, and now.
@@ -56,6 +57,7 @@ final class SharedState: @unchecked Sendable {
   init(settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: Int) {
     self.settings = settings
     buffers = BufferPlan(memory: settings.memory, settings.layout)
+    memoryMonitor = MemoryMonitor(memory: settings.memory)
     self.log = log
     tls = TLSState(settings.tls.certificates?.context)
     self.backend = backend

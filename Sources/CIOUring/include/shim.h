@@ -70,3 +70,6 @@ char *_Nullable const *_Nonnull kvd_arguments(void);
 
 /// Makes the allocator return blocks of at least this size to the kernel as soon as they are freed.
 void kvd_return_large_blocks(int bytes);
+
+/// Returns the free pages of all heaps to the kernel.
+void kvd_trim_heap(void);

@@ -122,7 +122,7 @@ package struct Connection {
 /// Received bytes that can't be parsed yet: a growable buffer whose consumed front is given up lazily.
 struct ByteQueue {
   private var base: UnsafeMutableRawPointer?
-  private var capacity = 0
+  private(set) var capacity = 0
   private(set) var count = 0
 
   /// The bytes, valid until the next append or removal.

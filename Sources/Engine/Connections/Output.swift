@@ -96,6 +96,27 @@ struct ChunkPool: ~Copyable {
     (slabs, free) = ([], nil)
   }
 
+  /// Frees the slabs that have no chunk in use. It takes time in proportion to the free chunks.
+  mutating func releaseFreeSlabs() {
+    guard slabs.count * Self.slabChunks - used > 4 * Self.slabChunks else { return }
+    var unused: [UnsafeMutablePointer<Chunk>] = []
+    while let chunk = free {
+      unused.append(chunk)
+      free = chunk.pointee.next
+    }
+    var rest: ArraySlice<UnsafeMutablePointer<Chunk>> = unused.sorted()[...]
+    for slab in exchange(&slabs, with: []).sorted() {
+      let chunks = rest.prefix { UnsafeMutableRawPointer($0) < slab + Self.stride * Self.slabChunks }
+      rest = rest.dropFirst(chunks.count)
+      guard chunks.count < Self.slabChunks else {
+        slab.deallocate()
+        continue
+      }
+      slabs.append(slab)
+      for chunk in chunks { (chunk.pointee.next, free) = (free, chunk) }
+    }
+  }
+
   private mutating func addSlab() {
     let slab = UnsafeMutableRawPointer.allocate(byteCount: Self.stride * Self.slabChunks, alignment: 64)
     slabs.append(slab)

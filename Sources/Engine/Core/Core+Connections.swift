@@ -122,7 +122,7 @@ extension Core {
       if let since = core.connections.stalledSince(connection) {
         let end = since + Limits.stallTimeout
         if now >= end, shortage == nil { shortage = core.connections.shortage(core.shard) }
-        if now >= end, core.connections.relieves(shortage!, connection) { return core.shed(connection) }
+        if now >= end, core.connections.relieves(shortage!, connection) { return core.shed(connection, .stalledUpload) }
         next = min(next, now < end ? end : now + Limits.stallTimeout / 5)
       }
       if core.connections.probe(connection, &core.shard) { next = min(next, now + HangUps.interval) }
@@ -139,10 +139,15 @@ extension Core {
   }
 
   /// Ends the connection of a stalled client whose buffer others need.
-  private mutating func shed(_ connection: UnsafeMutablePointer<Connection>) {
+  mutating func shed(_ connection: UnsafeMutablePointer<Connection>, _ problem: Problem) {
     shard.metrics.count(.overloaded)
-    if connection.pointee.output.inFlight != nil { return abort(connection) }
-    connection.pointee.isLast ? close(connection) : fail(connection, .stalledUpload, route: .other)
+    if connection.pointee.output.inFlight != nil || connection.pointee.stream != 0 { return abort(connection) }
+    // Only a request that is being received can get an error. A response to none would be taken for the next one's.
+    guard !connection.pointee.isLast, connection.pointee.phase != .idle || !connection.pointee.input.isEmpty else {
+      return close(connection)
+    }
+    fail(connection, problem, route: .other)
+    if connection.pointee.isLast { connection.pointee.input.removeAll() }
   }
 
   /// The client had its time: an unfinished request is answered with 408, anything else is closed.

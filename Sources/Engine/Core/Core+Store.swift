@@ -22,6 +22,23 @@ extension Core {
     if let range = shard.store.takeWanted() { shard.effects.append(.populate(range)) }
   }
 
+  /// Frees this core's part of the memory that the process has too much.
+  package mutating func relieve(_ pressure: MemoryPressure) {
+    let allowance: Int = BufferLedger.allowance(memory: shard.configuration.nodeMemory)
+    shard.store.trim.isUrgent = pressure.level > .normal
+    shard.longPollLimit = .max
+    guard pressure.level > .normal else { return }
+    shard.pages.releaseFree()
+    connections.chunks.releaseFreeSlabs()
+    guard pressure.level == .critical else { return }
+    // The cause may lie elsewhere, so clients keep an allowance.
+    shard.longPollLimit = allowance / Limits.largeValue / shard.configuration.shardCount
+    runBatch()
+    let victims: [ConnectionID] = ClientEviction(connections, now: monotonicMilliseconds).victims(
+      toFree: 2 * pressure.excess / shard.coreCount, allowance: allowance / shard.coreCount)
+    for id in victims { if let connection = connections.find(id) { shed(connection, .outOfHeadroom) } }
+  }
+
   @inline(never)
   private mutating func discardSurplus(beyond limit: Int) {
     if shard.store.isReturningMemory { connections.chunks.shrink() }

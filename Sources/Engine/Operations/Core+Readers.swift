@@ -99,6 +99,9 @@ extension Core {
     guard !isShuttingDown, operations.postponed.count < limits.waitingAnswers else {
       return result.status == .ok ? result : OperationResult(isShuttingDown ? .goingDown : .overloaded)
     }
+    guard revision != nil || operations.postponed.count < shard.longPollLimit else {
+      return OperationResult(.overloaded)
+    }
     shard.metrics.count(.readsParked)
     let partition = operation.pointee.key.partition
     var kept = operation.pointee

@@ -11,6 +11,11 @@ struct PagePool: ~Copyable {
     for page in free { page.deallocate() }
   }
 
+  /// Frees the pages that are kept for reuse.
+  mutating func releaseFree() {
+    while let page = free.popLast() { page.deallocate() }
+  }
+
   mutating func take() -> UnsafeMutableRawPointer {
     used &+= 1
     return free.popLast() ?? UnsafeMutableRawPointer.allocate(byteCount: Self.pageBytes, alignment: 16)

@@ -25,6 +25,8 @@ package struct Shard: ~Copyable {
   /// The node is stopping: it accepts no connections, and nothing starts to wait.
   var isShuttingDown = false
   var journalState = JournalState()
+  /// Under critical `MemoryPressure`, the pending operations beyond which long polls are refused.
+  var longPollLimit: Int = .max
 
   init(_ configuration: CoreConfiguration) {
     Metrics.checkInvariants()

@@ -33,6 +33,8 @@ struct ResidentTrim {
   fileprivate var cursor: Int?
   /// `PageZones.freedTotal` at the start of the round.
   fileprivate var freedBefore = 0
+  /// Whether the process needs the memory, so that free pages are returned even below the limit.
+  var isUrgent: Bool = false
 }
 
 extension Store {
@@ -41,7 +43,7 @@ extension Store {
 
   /// Whether `takeExcess` has work to do.
   @inline(__always) var hasExcess: Bool {
-    let unused = partitionTotal == 0 ? 0 : max(0, limitPages &- countedPages)
+    let unused = partitionTotal == 0 || trim.isUrgent ? 0 : max(0, limitPages &- countedPages)
     guard idlePages > unused &+ max(sharePages / 64, 1024) else { return false }
     return trim.cursor != nil || pages.freedTotal &- trim.freedBefore > sharePages / 64
   }

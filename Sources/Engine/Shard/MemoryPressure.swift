@@ -1,0 +1,28 @@
+/// How close the process is to its bound of 1.15 × `--memory` + 64 MiB, judged by its resident memory.
+///
+/// Each kind of buffer has its own limit. This covers what those limits cannot see: their sum, the fragmentation of the
+/// heap, and the minimum that each of many connections needs.
+package struct MemoryPressure: Sendable {
+  /// What the cores do about it.
+  package enum Level: Comparable, Sendable {
+    case normal
+    /// Unused memory goes back to the kernel, instead of being kept for reuse.
+    case high
+    /// In addition, stalled clients are disconnected, and further long polls are refused.
+    case critical
+  }
+
+  /// The current level.
+  package let level: Level
+  /// Bytes above the critical level; negative below it.
+  let excess: Int
+
+  /// Both arguments are in bytes. The margin below the bound covers the growth between two samples.
+  package init(resident: Int, memory: Int) {
+    excess = resident - (memory + memory / 7 + 50 << 20)
+    level = excess > 0 ? .critical : -excess < 12 << 20 + memory / 64 ? .high : .normal
+  }
+
+  /// Nanoseconds until the next sample: the time to reach the critical level at 4 GB/s.
+  package var sampleInterval: UInt64 { UInt64(min(max(-excess / 4, 2_000_000), 100_000_000)) }
+}

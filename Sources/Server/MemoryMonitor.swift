@@ -1,0 +1,73 @@
+import Engine
+import Logging
+import Reactor
+import Synchronization
+
+/// Samples the resident memory of the process for all cores, and trims the heap under `MemoryPressure`.
+///
+/// It has no thread. Busy cores call it, since an idle node does not grow.
+final class MemoryMonitor: Sendable {
+  struct Sample {
+    var pressure: MemoryPressure
+    /// Changes whenever the cores have to act on `pressure`.
+    var number: Int = 0
+    /// When the next sample is due (monotonic nanoseconds).
+    var expiry: UInt64 = 0
+  }
+
+  private struct State {
+    var sample: Sample
+    /// The fewest resident bytes since the cores last acted.
+    var lowestResident: Int = 0
+    /// Nil while a core is trimming.
+    var lastTrim: (end: UInt64, duration: UInt64)? = (0, 0)
+    var nextWarning: UInt64 = 0
+  }
+
+  private let memory: Int
+  private let state: Mutex<State>
+
+  init(memory: Int) {
+    self.memory = memory
+    state = Mutex(State(sample: Sample(pressure: MemoryPressure(resident: 0, memory: memory))))
+  }
+
+  /// The current sample; nil while another core is taking it.
+  func sample(now: UInt64) -> Sample? {
+    guard let (sample, trims) = state.withLockIfAvailable({ update(&$0, now: now) }) else { return nil }
+    guard trims else { return sample }
+    // Without the lock, so that the other cores keep sampling.
+    let start: UInt64 = Clock.monotonic()
+    Heap.trim()
+    let end: UInt64 = Clock.monotonic()
+    state.withLock { ($0.lastTrim, $0.sample.expiry) = ((end, end - start), 0) }
+    return sample
+  }
+
+  /// Returns the sample, and whether the caller has to trim the heap.
+  private func update(_ state: inout State, now: UInt64) -> (Sample, trims: Bool) {
+    guard now >= state.sample.expiry else { return (state.sample, false) }
+    let resident: Int = residentBytesOfProcess()
+    let pressure: MemoryPressure = MemoryPressure(resident: resident, memory: memory)
+    state.sample.expiry = now + pressure.sampleInterval
+    state.lowestResident = min(state.lowestResident, resident)
+    let isUrgent: Bool = pressure.level == .critical && resident > state.lowestResident + 1 << 20
+    // Trimming takes a 50th of one core's time at most, and a fifth while memory grows at the critical level.
+    let trims: Bool =
+      pressure.level > .normal
+      && state.lastTrim.map { now >= $0.end + (isUrgent ? 4 * $0.duration : max(100_000_000, 50 * $0.duration)) }
+        == true
+    if trims { state.lastTrim = nil }
+    if trims || isUrgent || pressure.level != state.sample.pressure.level {
+      (state.sample.pressure, state.lowestResident) = (pressure, resident)
+      state.sample.number += 1
+    }
+    if pressure.level == .critical, now >= state.nextWarning {
+      state.nextWarning = now + 60_000_000_000
+      Logger(label: "kvd").warning(
+        "the headroom above --memory is used up: stalled clients may be disconnected, and long polls refused",
+        metadata: ["type": "MEMORY", "memory": "\(memory)", "resident": "\(resident)"])
+    }
+    return (state.sample, trims)
+  }
+}

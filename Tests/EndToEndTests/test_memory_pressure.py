@@ -1,0 +1,36 @@
+"""Thousands of clients that each take little cannot push a full node beyond its bound."""
+
+import resource
+from contextlib import ExitStack
+
+import pytest
+
+from buffers import PATHS, full_node, peak_bytes, send_until_stalled
+from http1 import request
+from pipelines import get_all
+
+BOUND = int(1.15 * (128 << 20)) + (64 << 20)
+
+
+@pytest.fixture(autouse=True)
+def many_descriptors():
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.mark.parametrize("cores, count, data", [
+    pytest.param(1, 4000, request("PUT", "/k", bytes(30_000))[:-100], id="incomplete uploads"),
+    pytest.param(8, 4000, request("GET", "/k", None, {"Padding": "p" * 30_000})[:-100], id="incomplete heads"),
+    pytest.param(8, 2000, request("GET", "/v1/watch"), id="watchers"),
+    pytest.param(8, 6000, request("GET", f"/{'k' * 8000}?wait=30s"), id="long polls")])
+def test_many_stalled_clients_stay_within_the_bound(start, cores, count, data):
+    node = full_node(start, cores)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(node.connect(receive_buffer=4096)).socket for _ in range(count)]
+        for client in clients:
+            client.setblocking(False)
+        send_until_stalled(node, dict.fromkeys(clients, memoryview(data)))
+        assert set(get_all(node, PATHS)) == {200}, "other clients are served"
+        assert peak_bytes(node) < BOUND

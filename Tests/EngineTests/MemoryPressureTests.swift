@@ -1,0 +1,90 @@
+import Testing
+
+@testable import Basics
+@testable import Engine
+@testable import EngineTestSupport
+
+@Suite("Memory pressure") struct MemoryPressureTests {
+  private static let memory: Int = 64 << 20
+  private static let critical: MemoryPressure = MemoryPressure(resident: 1 << 30, memory: memory)
+  private static let normal: MemoryPressure = MemoryPressure(resident: 0, memory: memory)
+
+  private func makeNode() -> TestNode {
+    var limits: Limits = TestNode.limits
+    limits.connections = 1000
+    return TestNode(limits: limits, memory: Self.memory)
+  }
+
+  private func connect(_ count: Int, to node: TestNode, sending bytes: some Collection<UInt8>) -> [TestClient] {
+    let clients: [TestClient] = (0..<count).map { _ in node.connect() }
+    for client in clients where !bytes.isEmpty { client.send(Array(bytes)) }
+    node.settle()
+    return clients
+  }
+
+  @Test("both levels begin below the bound, and data alone reaches neither", arguments: [16, 128, 4096, 1 << 18])
+  func levels(mebibytes: Int) {
+    let memory: Int = mebibytes << 20
+    let bound: Int = memory + memory * 15 / 100 + 64 << 20
+    #expect(MemoryPressure(resident: bound - 8 << 20, memory: memory).level == .critical)
+    #expect(MemoryPressure(resident: memory + memory / 7 + 46 << 20, memory: memory).level == .high)
+    #expect(MemoryPressure(resident: memory + memory / 16 + 32 << 20, memory: memory).level == .normal)
+  }
+
+  @Test("the longest stalled uploads get 503, and the others keep an allowance")
+  func uploads() {
+    let node: TestNode = makeNode()
+    let upload: [UInt8] = request("PUT", "/k", [], [UInt8](repeating: 1, count: 30_000))
+    let idle: [TestClient] = connect(5, to: node, sending: [UInt8]())
+    let old: [TestClient] = connect(300, to: node, sending: upload.dropLast())
+    node.advance(100)
+    let recent: [TestClient] = connect(200, to: node, sending: upload.dropLast())
+    node.turn(0) { $0.relieve(Self.critical) }
+    node.settle()
+    let kept: Int = BufferLedger.allowance(memory: Self.memory) / 30_000
+    #expect(old.flatMap { $0.takeAnswers().map(\.status) } == Array(repeating: 503, count: 500 - kept))
+    for client in recent { client.send(upload.suffix(1)) }
+    node.settle()
+    #expect(recent.flatMap { $0.takeAnswers() }.count { $0.status < 300 } == recent.count)
+    #expect(idle.allSatisfy { $0.isOpen && $0.received.isEmpty })
+  }
+
+  @Test("further long polls are refused while it lasts, and those that wait are served")
+  func longPolls() {
+    let node: TestNode = makeNode()
+    let poll: [UInt8] = request("GET", "/k?wait=30s")
+    let waiting: [TestClient] = connect(300, to: node, sending: poll)
+    node.turn(0) { $0.relieve(Self.critical) }
+    #expect(node.ask("GET", "/k?wait=30s").status == 503)
+    node.turn(0) { $0.relieve(Self.normal) }
+    let later: [TestClient] = connect(1, to: node, sending: poll)
+    #expect(node.ask("PUT", "/k", body: "v").status == 201)
+    #expect((waiting + later).flatMap { $0.takeAnswers().map(\.status) } == Array(repeating: 200, count: 301))
+  }
+
+  @Test("an evicted pipeline gets its pending responses, and then 503")
+  func pipelines() {
+    var limits: Limits = TestNode.limits
+    (limits.connections, limits.pipelinedRequests) = (1000, 1)
+    let node: TestNode = TestNode(limits: limits, memory: Self.memory)
+    let write: [UInt8] = request("PUT", "/other", [], [UInt8](repeating: 1, count: 30_000))
+    let clients: [TestClient] = connect(300, to: node, sending: request("GET", "/k?wait=30s") + write)
+    node.turn(0) { $0.relieve(Self.critical) }
+    #expect(node.ask("PUT", "/k", body: "v").status == 201)
+    let statuses: [[Int]] = clients.map { $0.takeAnswers().map { Int($0.status) } }
+    #expect(Set(statuses) == [[200, 201], [200, 200], [200, 503]])
+    #expect(clients.allSatisfy { !$0.wasAborted })
+  }
+
+  @Test("slabs are freed although others are in use")
+  func slabs() {
+    var pool: ChunkPool = ChunkPool()
+    let chunks: [UnsafeMutablePointer<Chunk>] = (0..<160).map { _ in pool.take() }
+    let slab: Int = pool.footprint / 10
+    for (index, chunk) in chunks.enumerated() where index != 3 && index != 100 { pool.give(chunk) }
+    pool.releaseFreeSlabs()
+    let reused: Set<UnsafeMutablePointer<Chunk>> = Set((0..<30).map { _ in pool.take() } + [chunks[3], chunks[100]])
+    let footprint: Int = pool.footprint
+    #expect(footprint == 2 * slab && reused == Set(chunks[0..<16] + chunks[96..<112]))
+  }
+}
