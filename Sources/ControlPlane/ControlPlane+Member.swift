@@ -116,6 +116,7 @@ extension ControlPlane {
     // Only an entry that this node hasn't applied can have removed it. A newcomer may have a snapshot of the time
     // before it was added, and others too: to it, this says nothing.
     guard let topology, topology.slot(of: id) != nil, eviction.index > topology.index else { return }
+    guard eviction.index != Self.supersededIndex || isRemnant else { return }
     begin(anew: isLeaving ? .left : .evicted)
   }
 
@@ -170,7 +171,7 @@ extension ControlPlane {
       if hello.isWritten { heardOfWrite = true }
       return correct(hello, beacon.source, address)
     }
-    guard beacon.cluster != .none else { return }
+    guard beacon.cluster != .none, !evictsPredecessor(hello, beacon, address, now) else { return }
     let isLed = hello.leader != .none
     if rivals.note(
       beacon.cluster, isWritten: hello.isWritten, isLed: isLed, size: max(1, Int(hello.size)),

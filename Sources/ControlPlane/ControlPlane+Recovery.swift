@@ -15,3 +15,22 @@ extension ControlPlane {
     nextRequest = min(nextRequest, now)
   }
 }
+
+// A node that was cut off or paused while the others restarted from their journals. Its cluster is over.
+extension ControlPlane {
+  /// The index of an eviction by a later cluster.
+  static var supersededIndex: LogIndex { LogIndex(.max) }
+
+  /// Whether this node's cluster cannot serve. One that an operator has recovered may have writes of its own.
+  var isRemnant: Bool { leader == nil || parts.topology.stalledCount == partitionCount }
+
+  /// Tells the sender of a beacon to restart if this cluster has replaced its own. Returns whether that is all: it is
+  /// a rival only if it keeps a leader.
+  func evictsPredecessor(_ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64) -> Bool {
+    guard parts.hasTopology, !parts.topology.recovery.isColdStart,
+      parts.topology.recovery.superseded.contains(beacon.cluster)
+    else { return false }
+    send(.evicted(EvictionNotice(index: Self.supersededIndex)), cluster: beacon.cluster, to: beacon.source, at: address)
+    return hello.leader == .none || !rivals.noteLedPredecessor(now, timeout: settings.joinTimeout)
+  }
+}

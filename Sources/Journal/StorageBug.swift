@@ -22,6 +22,10 @@ package enum StorageBug: CaseIterable, Sendable {
   case syncsOneCopy
   /// A node that was told to stop confirms writes that only its memory has.
   case skipsSyncWhileLeaving
+  /// A cluster of three that restarts without one node becomes a cluster of two, whose leader needs nobody.
+  case forgetsAbsentMembers
+  /// A node that outlives its cluster is not told to join the restarted one.
+  case ignoresPredecessor
 }
 
 extension StorageBug? {

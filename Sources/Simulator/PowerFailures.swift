@@ -39,6 +39,44 @@ extension World {
       startWithJournals(cluster)
       checkValues()
     }
+    if isRunning, isRedundant, chance.permille(600) { restartBesideSilence() }
+  }
+
+  /// One node is cut off while the others lose power and restart. It keeps running, or restarts too.
+  private mutating func restartBesideSilence() {
+    let (victim, others): (Int, Range<Int>) = (cluster.last!, cluster.dropLast())
+    writeValues(milliseconds: 2000)
+    let cut: Int = network.begin(others.flatMap { [($0, victim), (victim, $0)] })
+    advance(chance.below(4000))
+    let survives: Bool = chance.permille(600)
+    losePower(survives ? others : cluster)
+    for host in hosts { host.disk!.repair() }
+    hosts[victim].expect = cluster.count
+    if !survives { revive(victim, within: 20_000_000) }
+    startWithJournals(others, expecting: chance.permille(300) ? cluster.count : others.count)
+    checkValues()
+    if others.count == 2 { checkThatNoNodeWritesAlone() }
+    for _ in 0..<5 { writeValue(isSynced: true) }
+    network.end(cut)
+    let isWhole: Bool = wait(seconds: 60) { world in
+      world.cluster.allSatisfy {
+        world.isReady($0) && world.hosts[$0].control?.cluster == world.hosts[0].control?.cluster
+      }
+    }
+    guard isWhole else { return checker.violate(.keepsSavedData, "\(name(victim)) has not rejoined", now) }
+    restarts.data.promise(before: .max)
+    checkValues()
+  }
+
+  /// Separates the first two nodes, sometimes after the third has been silent for longer than `evictAfter`.
+  private mutating func checkThatNoNodeWritesAlone() {
+    if chance.permille(200) { advance(35_000) }
+    let cut: Int = network.begin([(0, 1), (1, 0)])
+    advance(3000)
+    for number in 0..<2 where call(number, "PUT", "/alone?timeout=1s", body: []) ?? 500 < 300 {
+      checker.violate(.keepsSavedData, "\(name(number)) confirms a write alone", now)
+    }
+    network.end(cut)
   }
 
   /// Ends some or all of the processes.
@@ -184,10 +222,10 @@ extension World {
     }
   }
 
-  private mutating func startWithJournals(_ numbers: Range<Int>) {
+  private mutating func startWithJournals(_ numbers: Range<Int>, expecting count: Int? = nil) {
     let spread = chance.permille(500) ? 20_000_000 : 3 * World.second
     for number in numbers where !hosts[number].isUp {
-      hosts[number].expect = numbers.count
+      hosts[number].expect = count ?? numbers.count
       revive(number, within: spread)
     }
     guard !wait(seconds: 60, until: { numbers.allSatisfy($0.isReady) }) else { return }

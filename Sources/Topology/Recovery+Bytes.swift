@@ -4,9 +4,11 @@ import Wire
 //   set       16 words of 8 bytes, with a bit for each partition
 //   offer     node 16, condition 1, loaded set, current set, epoch 4, generation 4, time 8
 //   step      1 claim: id 16, source, history, base 4; 2 begin: set; 3 mergeMaps: count 1, each map;
-//             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, four sets
+//             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, four sets;
+//             7 keepAbsent: member, details, zone text, directory 8; 8 supersede: clusters
+//   clusters  count 1, each id 16
 //   recovery  round 4 and, unless 0: set, count 2, each offer, cold start 1, obstacle text, forced 1, base 4,
-//             interruptions 2 + n
+//             interruptions 2 + n, superseded clusters
 
 extension BeaconWriter {
   private mutating func offer(_ offer: Recovery.Offer) {
@@ -17,6 +19,11 @@ extension BeaconWriter {
     u32(offer.epoch.rawValue)
     u32(offer.rank.generation)
     u64(offer.rank.time)
+  }
+
+  private mutating func clusters(_ clusters: [ClusterID]) {
+    u8(UInt8(clusters.count))
+    for cluster in clusters { id(cluster) }
   }
 
   mutating func recoveryStep(_ step: Recovery.Step) {
@@ -47,6 +54,15 @@ extension BeaconWriter {
       for set in [resolution.partitions, resolution.interrupted, resolution.uncertain, resolution.redundant] {
         partitions(set)
       }
+    case .keepAbsent(let absent):
+      u8(7)
+      member(absent)
+      details(absent.details)
+      text(absent.zone)
+      u64(absent.storage.directory)
+    case .supersede(let superseded):
+      u8(8)
+      clusters(superseded)
     }
   }
 
@@ -61,6 +77,7 @@ extension BeaconWriter {
     u8(recovery.isForced ? 1 : 0)
     u32(recovery.base)
     block(recovery.interruptions)
+    clusters(recovery.superseded)
   }
 }
 
@@ -72,6 +89,12 @@ extension BeaconReader {
     (offer.loaded, offer.current, offer.epoch) = (try partitions(), try partitions(), Epoch(try u32()))
     offer.rank = SnapshotRank(generation: try u32(), time: try u64())
     return offer
+  }
+
+  private mutating func clusters() throws(BeaconError) -> [ClusterID] {
+    var clusters: [ClusterID] = []
+    for _ in 0..<(try count8(atMost: Recovery.maximumSuperseded)) { clusters.append(try id()) }
+    return clusters
   }
 
   mutating func recoveryStep() throws(BeaconError) -> Recovery.Step {
@@ -90,6 +113,12 @@ extension BeaconReader {
       (resolution.partitions, resolution.interrupted) = (try partitions(), try partitions())
       (resolution.uncertain, resolution.redundant) = (try partitions(), try partitions())
       return .resolve(round: round, resolution)
+    case 7:
+      var absent: Member = try member()
+      absent.details = try details()
+      (absent.zone, absent.storage.directory) = (try text(), try u64())
+      return .keepAbsent(absent)
+    case 8: return .supersede(try clusters())
     default: throw .malformed
     }
   }
@@ -102,6 +131,7 @@ extension BeaconReader {
     (recovery.isColdStart, recovery.obstacle, recovery.isForced) = (try flag(), try text(), try flag())
     (recovery.base, recovery.interruptions) = (try u32(), try block())
     guard [0, partitionCount].contains(recovery.interruptions.count) else { throw .malformed }
+    recovery.superseded = try clusters()
     return recovery
   }
 }

@@ -48,6 +48,11 @@ package struct Recovery: Equatable, Sendable {
     case offer(round: UInt32, Offer)
     case setObstacle(String)
     case resolve(round: UInt32, Resolution)
+    /// A member of the previous cluster has not returned. It stays a member that is down, so that the cluster does not
+    /// come to depend on a single node.
+    case keepAbsent(Member)
+    /// Sets `superseded`.
+    case supersede([ClusterID])
   }
 
   /// The partitions that wait.
@@ -64,6 +69,11 @@ package struct Recovery: Equatable, Sendable {
   package var base: UInt32 = 0
   /// By partition, how often it may have lost its last writes; empty if none has.
   package var interruptions: [UInt8] = []
+  /// Earlier clusters that this one has continued without all of their members, which may still be running.
+  package var superseded: [ClusterID] = []
+
+  /// Older ones are forgotten.
+  package static var maximumSuperseded: Int { 8 }
 
   /// Epochs that a partition may have used without any journal recording them.
   fileprivate static var epochMargin: UInt32 { 64 }
@@ -77,6 +87,12 @@ extension Topology {
   /// The logs in journals of earlier generations are not those of this cluster.
   package var journalBase: UInt32 {
     isFoundedFromJournals ? recovery.base : foundingHistory(DataHistory()).runs[0].generation
+  }
+
+  /// Whether a cold start has a single voter only because a member is missing. It must not continue like that.
+  package var lacksVoters: Bool {
+    recovery.isColdStart && voters.count == 1 && members.contains { $0?.state == .down }
+      && members.count { $0?.state == .active } > 1
   }
 
   /// Whether every partition is in the journal of some member.
@@ -118,6 +134,8 @@ extension Topology {
       recovery.offers = recovery.offers.filter { $0.node != offer.node && slot(of: $0.node) != nil } + [offer]
     case .setObstacle(let text): if recovery.isColdStart { recovery.obstacle = text }
     case .resolve(let round, let resolution): if round == recovery.round { resolve(resolution) }
+    case .keepAbsent(let member): return keep(absent: member)
+    case .supersede(let clusters): if recovery.isColdStart { recovery.superseded = clusters }
     }
     return recovery != before
   }
@@ -141,6 +159,14 @@ extension Topology {
     }
     (recovery.base, recovery.isColdStart) = (base, true)
     awaitJournals(Array(partitions.indices))
+    return true
+  }
+
+  private mutating func keep(absent member: Member) -> Bool {
+    guard recovery.isColdStart, !members.contains(where: { $0?.id == member.id || $0?.journal == member.journal }),
+      change(.addMember(member))
+    else { return false }
+    members[Int(slot(of: member.id)!)]!.state = .down
     return true
   }
 

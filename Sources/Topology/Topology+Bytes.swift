@@ -48,7 +48,7 @@ import Wire
 //               from level 3 on: history, remnants 4, recovery
 
 extension BeaconWriter {
-  fileprivate mutating func member(_ member: Member) {
+  mutating func member(_ member: Member) {
     id(member.id)
     address(member.peer)
     address(member.http)
@@ -57,7 +57,7 @@ extension BeaconWriter {
     text(member.name)
   }
 
-  fileprivate mutating func details(_ details: TopologyCommand.Details) {
+  mutating func details(_ details: TopologyCommand.Details) {
     // The top bit says whether it evicts: no node has so many MiB.
     u32(details.memory & ~(3 << 30) | (details.evicts ? 1 << 31 : 0) | (details.journal == .none ? 0 : 1 << 30))
     u8(details.replicas)
@@ -77,7 +77,7 @@ extension BeaconReader {
     return state
   }
 
-  fileprivate mutating func member() throws(BeaconError) -> Member {
+  mutating func member() throws(BeaconError) -> Member {
     let id = try id()
     let peer = try address()
     let http = try address()
@@ -86,7 +86,7 @@ extension BeaconReader {
     return Member(id: id, name: try text(), peer: peer, http: http, weight: weight, state: state)
   }
 
-  fileprivate mutating func details() throws(BeaconError) -> TopologyCommand.Details {
+  mutating func details() throws(BeaconError) -> TopologyCommand.Details {
     let (memory, replicas, version) = (try u32(), try u8(), try text())
     let journal: NodeID? = memory >> 30 & 1 == 0 ? nil : try id()
     guard journal != NodeID.none else { throw .malformed }

@@ -35,6 +35,10 @@ def metric(node, name):
     return next(float(line.split()[1]) for line in lines if line.startswith(name + " "))
 
 
+def member_states(node):
+    return [member["state"] for member in node.call("GET", "/v1/cluster").json()["members"]]
+
+
 def crash(nodes, victims=None):
     """Waits for the promised second first, and for longer if the disks say that they are behind."""
     put(nodes[0], "/barrier?sync=true", b"v")
@@ -200,6 +204,35 @@ def test_a_cluster_returns_without_one_of_its_disks(site, is_absent):
     crash(nodes)
     damage(site, 2, b"victim")
     assert values(start(site, *range(2 if is_absent else 3))[-1]) == {"victim"}
+
+
+@pytest.mark.parametrize("role", ["goose", "duck"])
+def test_a_node_that_was_paused_while_the_others_restarted_joins_them(site, role):
+    nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
+    write(nodes[0], "old")
+    roles = {member["name"]: member["role"] for member in nodes[0].call("GET", "/v1/cluster").json()["members"]}
+    *numbers, number = sorted(range(3), key=lambda number: roles[f"n{number}"] == role)
+    paused = nodes[number]
+    crash(nodes, [nodes[number] for number in numbers])
+    paused.send_signal(signal.SIGSTOP)
+    others = start(site, *numbers)
+    write(others[0], "new")
+    paused.send_signal(signal.SIGCONT)
+    until(lambda: sorted(member_states(others[0])) == ["active"] * 3 and is_serving(paused), "it has joined", 30)
+    assert values(paused) == {"new"}
+    assert [event for node in others for event in node.events if event.get("type") == "RIVAL"] == []
+
+
+def test_two_of_three_expected_nodes_return_and_need_each_other(site):
+    nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
+    write(nodes[0], "v")
+    crash(nodes)
+    nodes = start(site, 0, 1, arguments=("--expect", "3"))
+    assert values(nodes[0]) == {"v"} and sorted(member_states(nodes[0])) == ["active", "active", "down"]
+    assert sum(member["voter"] for member in nodes[0].call("GET", "/v1/cluster").json()["members"]) == 2
+    until(lambda: all(b'"Unhealthy"' in node.call("GET", "/v1/cluster").body for node in nodes), "it is missed")
+    assert run_kvd("recover", nodes[0].url[len("http://"):], "--lost", "n2", "--yes").returncode == 0
+    until(lambda: member_states(nodes[0]) == ["active"] * 2, "the operator has removed the third node", 20)
 
 
 def test_a_full_disk_delays_only_synced_writes(site):

@@ -30,7 +30,10 @@ import Testing
     @Test("a bug in saving or in choosing a file is found", arguments: StorageBug.allCases)
     func planted(bug: StorageBug) {
       expectCaught("\(bug)", by: [Self.catcher], seeds: 1..<200) { seed in
-        let journalBugs: [StorageBug] = [.skipsJournalSync, .retriesFailedSync, .syncsOneCopy, .skipsSyncWhileLeaving]
+        let journalBugs: [StorageBug] = [
+          .skipsJournalSync, .retriesFailedSync, .syncsOneCopy, .skipsSyncWhileLeaving, .forgetsAbsentMembers,
+          .ignoresPredecessor,
+        ]
         var options: SimulationOptions = journalBugs.contains(bug) ? .powerFailures(seed) : .restarts(seed)
         options.node.bug = bug
         return options

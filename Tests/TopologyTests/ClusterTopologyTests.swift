@@ -31,6 +31,24 @@ import Wire
     #expect(topology.recovery.partitions.isEmpty && topology.partitions[5].replicas == [2, 1])
   }
 
+  @Test("an absent member and superseded clusters are recorded during a cold start only, and survive encoding")
+  func coldStartWithoutMember() throws {
+    var topology = three()
+    topology.level = FeatureLevel.current
+    var absent = member(7)
+    (absent.journal, absent.zone, absent.evicts, absent.storage.directory) = (id(8), "a", true, 9)
+    let steps: [Recovery.Step] = [.keepAbsent(absent), .supersede([id(10)])]
+    let commands = try steps.map { try TopologyCommand(decoding: TopologyCommand.recover($0).encoded()) }
+    #expect(commands == steps.map(TopologyCommand.recover))
+    let early = commands.map { topology.change($0) }
+    (topology.recovery.isColdStart, topology.recovery.round) = (true, 1)
+    let changes = (commands + commands).map { topology.change($0) }
+    #expect(early == [false, false] && changes == [true, true, false, false])
+    let decoded = try Topology(decoding: topology.encoded())
+    absent.state = .down
+    #expect(decoded.member(absent.id) == absent && decoded.recovery.superseded == [id(10)])
+  }
+
   private func activation(_ partition: UInt16, _ epoch: UInt32, _ owner: MemberSlot, _ synced: SlotList)
     -> TopologyCommand
   {

@@ -268,10 +268,7 @@ package struct Discovery: Sendable {
 
   private mutating func pursueFounding(_ now: UInt64, _ chance: inout Chance) {
     let mutual = mutual()
-    if mutual != set {
-      set = mutual
-      stableSince = now
-    }
+    if mutual != set { (set, stableSince) = (mutual, now) }
     if let proposal { return pursue(proposal, now, &chance) }
     waiting = obstacle(now)
     guard waiting == nil, promise == nil, now >= stableSince + patience(now) else { return }
@@ -323,7 +320,8 @@ package struct Discovery: Sendable {
         silent: watch.silent(since: since, where: isCounted(set)))
     }
     let expect = seekers.reduce(UInt8(clamping: settings.expect)) { max($0, set.contains($1.id) ? $1.expect : 0) }
-    return set.count < expect ? .nodes(heard: set.count, of: Int(expect)) : nil
+    let isEnough = set.count >= expect || set.count > expect / 2 && snapshots.continues(atLeast: expect, now)
+    return isEnough ? nil : .nodes(heard: set.count, of: Int(expect))
   }
 
   /// Whether these founders are at more than half of the addresses that `--join` lists and this node's own. Two

@@ -304,7 +304,8 @@ extension ControlPlane {
       .sorted { failover.reports[$0.id] == nil && failover.reports[$1.id] != nil }
     let expired = members.filter { isExpired($0, topology, now) }.map(\.id)
     let expected = members.count { $0.state == .active || $0.state == .down && !expired.contains($0.id) }
-    let keepsThree = voters.count > 1 && nominalSize(topology) >= 3 && !settings.has(.evictsToOne)
+    let keepsThree =
+      topology.lacksVoters || voters.count > 1 && nominalSize(topology) >= 3 && !settings.has(.evictsToOne)
     let wanted = tiebreaker == nil ? max(zones.voterCount(atMost: Planner.voterCount(expected)), keepsThree ? 3 : 1) : 3
 
     if topology.member(id)?.state == .leaving, let successor = fit.first(where: { $0 != id && $0 != tiebreaker }) {

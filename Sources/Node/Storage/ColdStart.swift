@@ -1,3 +1,4 @@
+import Journal
 import Topology
 import Wire
 
@@ -8,10 +9,14 @@ struct ColdStart {
   private(set) var obstacle: String?
   /// Whether every member of the previous cluster is accounted for.
   private(set) var hasEverybody = true
+  /// What the topology must record before the cluster continues without the operator; nil if it has all of that.
+  private(set) var preparation: Recovery.Step?
 
   /// - Parameter previous: the topology of the newest manifest.
-  init(previous: Topology, _ topology: Topology, offers: [Recovery.Offer]) {
+  init(previous: Topology, _ topology: Topology, offers: [Recovery.Offer], bug: StorageBug?) {
     let holders = Self.holders(previous, topology, offers)
+    if !bug.is(.forgetsAbsentMembers) { preparation = Self.keepAbsent(previous, topology, holders) }
+    if !bug.is(.ignoresPredecessor), preparation == nil { preparation = Self.supersede(previous, topology, holders) }
     var (unsettled, unsaved) = (0, 0)
     for (partition, entry) in previous.partitions.enumerated() {
       let tally = RecoveryTally(partition, entry, holders)
@@ -41,6 +46,34 @@ struct ColdStart {
     obstacle = cause + ", or run kvd recover to use what is available, and kvd restore to add a snapshot."
   }
 
+  /// Silence never takes a cluster below three members, also across a restart.
+  private static func keepAbsent(_ previous: Topology, _ topology: Topology, _ holders: [RecoveryTally.Holder])
+    -> Recovery.Step?
+  {
+    let staying: [Member] = previous.members.compactMap { $0 }.staying.filter { $0.state != .joining }
+    guard staying.count >= 3, topology.members.count(where: { $0 != nil && $0?.state != .joining }) < 3 else {
+      return nil
+    }
+    // A member that is proven dead is removed again at once, so the cold start must not wait for it.
+    let absent: Member? = staying.first { former in
+      holders[Int(previous.slot(of: former.id)!)] == .absent
+        && !topology.members.contains { $0?.journal == former.journal || $0?.peer == former.peer }
+    }
+    guard var absent else { return nil }
+    (absent.advertised, absent.storage) = (AdvertisedAddresses(), MemberStorage(directory: absent.storage.directory))
+    return .keepAbsent(absent)
+  }
+
+  /// A former member whose journal was not offered may still be running, in a cluster that is over.
+  private static func supersede(_ previous: Topology, _ topology: Topology, _ holders: [RecoveryTally.Holder])
+    -> Recovery.Step?
+  {
+    let mayBeRunning: Bool = zip(previous.members, holders).contains { $0 != nil && ($1 == .absent || $1 == .lost) }
+    let all: [ClusterID] = previous.recovery.superseded + (mayBeRunning ? [previous.cluster] : [])
+    let latest: [ClusterID] = all.suffix(Recovery.maximumSuperseded)
+    return latest == topology.recovery.superseded ? nil : .supersede(latest)
+  }
+
   /// At most 80 bytes; nil without members.
   private static func names(_ members: [Member]) -> String? {
     var text = members.map(\.label).joined(separator: ", ")
@@ -67,4 +100,9 @@ struct ColdStart {
       return .lost
     }
   }
+}
+
+extension [Member] {
+  /// Those that are not leaving, or all if the whole cluster is stopping.
+  var staying: [Member] { contains { $0.state == .active } ? filter { $0.state != .leaving } : self }
 }

@@ -142,8 +142,7 @@ extension DiskInventory {
     offer.isForeign = manifest.clusterName != clusterName
     // The cluster cannot have continued without a majority of the members that were staying.
     let members = topology.members.compactMap { $0 }.filter { $0.storage.directory != 0 }
-    let isStopping = !members.contains { $0.state == .active }
-    for member in members where isStopping || member.state != .leaving {
+    for member in members.staying {
       guard !offer.keepers.contains(where: { $0.directory == member.storage.directory }) else { continue }
       offer.keepers.append(SavedState.Keeper(directory: member.storage.directory, name: member.name))
     }

@@ -91,9 +91,12 @@ struct JournalRestore {
       nextReport = context.now + Self.grace / 2
       return context.commands.append(.restore(.progress(context.node, percent: UInt8(clamping: percent))))
     }
-    let start = ColdStart(previous: manifest.topology, topology, offers: offers)
+    let start = ColdStart(previous: manifest.topology, topology, offers: offers, bug: bug)
     guard start.hasEverybody || isGraceOver else { return }
-    guard let obstacle = start.obstacle, !topology.recovery.isForced, !context.view.snapshots.isForced else {
+    let isForced: Bool = topology.recovery.isForced || context.view.snapshots.isForced
+    guard let obstacle = start.obstacle, !isForced else {
+      if !isForced, let step = start.preparation { return context.commands.append(.recover(step)) }
+      guard isForced || !topology.lacksVoters else { return }
       return context.commands.append(.recover(.resolve(round: topology.recovery.round, start.resolution)))
     }
     if exchange(&loggedObstacle, with: obstacle) != obstacle { context.output.log(.error, obstacle, type: "WAITING") }

@@ -22,8 +22,18 @@ package struct Rivals: Sendable {
 
   /// Those that were heard within `ClusterLimits.rivalMemory`, at most `ClusterLimits.rivals`.
   package private(set) var all: [Rival] = []
+  /// When a superseded cluster was first and last heard to have a leader, without a long silence in between.
+  private var ledPredecessor: (first: UInt64, last: UInt64)?
 
   package init() {}
+
+  /// Returns whether a superseded cluster has had a leader for `timeout`. A node that resumes after a pause still names
+  /// its leader for a moment.
+  package mutating func noteLedPredecessor(_ now: UInt64, timeout: UInt64) -> Bool {
+    let first: UInt64 = ledPredecessor.flatMap { now < $0.last + timeout ? $0.first : nil } ?? now
+    ledPredecessor = (first, now)
+    return now >= first + timeout
+  }
 
   /// Takes news of a rival, and how many members it has if they are one of these; returns whether it is new.
   package mutating func note(

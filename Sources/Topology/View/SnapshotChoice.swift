@@ -198,16 +198,30 @@ package struct SnapshotChoice: Sendable {
     }
     guard best <= max(own.known, own.file) else { return nil }
     if own.file.isFinal, own.file >= own.known, now >= started + Self.grace { return nil }
-    let missing = own.keepers.filter { keeper in
-      keeper.directory != own.directory && !heard.contains { $0.offer.directory == keeper.directory }
-    }
-    if own.isJournal, now >= started + Self.grace {
-      let silent = own.keepers.count { keeper in
-        heard.contains { $0.offer.directory == keeper.directory && $0.offer.file == .none }
-      }
-      if 2 * (missing.count + silent) < own.keepers.count { return nil }
-    }
+    if now >= started + Self.grace, hasMajorityOfJournals { return nil }
+    let missing = missingKeepers
     return missing.isEmpty ? nil : .keepers(missing.map(\.name))
+  }
+
+  private var missingKeepers: [SavedState.Keeper] {
+    (own?.keepers ?? []).filter { keeper in
+      keeper.directory != own?.directory && !heard.contains { $0.offer.directory == keeper.directory }
+    }
+  }
+
+  /// Whether most members of this node's previous cluster have returned with their data.
+  private var hasMajorityOfJournals: Bool {
+    guard let own, own.isJournal else { return false }
+    let silent = own.keepers.count { keeper in
+      heard.contains { $0.offer.directory == keeper.directory && $0.offer.file == .none }
+    }
+    return 2 * (missingKeepers.count + silent) < own.keepers.count
+  }
+
+  /// Whether the nodes continue a cluster of at least this size, and have waited long enough for the rest of it.
+  /// `--expect` guards against a second cluster, which a majority of the journals rules out too.
+  package func continues(atLeast size: UInt8, _ now: UInt64) -> Bool {
+    now >= started + 4 * Self.grace && own?.keepers.count ?? 0 >= size && hasMajorityOfJournals
   }
 
   // MARK: Lineage
