@@ -68,7 +68,9 @@ import Testing
     (limits.connections, limits.pipelinedRequests) = (1000, 1)
     let node: TestNode = TestNode(limits: limits, memory: Self.memory)
     let write: [UInt8] = request("PUT", "/other", [], [UInt8](repeating: 1, count: 30_000))
-    let clients: [TestClient] = connect(300, to: node, sending: request("GET", "/k?wait=30s") + write)
+    let clients: [TestClient] = connect(300, to: node, sending: request("GET", "/k?wait=30s"))
+    for client in clients { client.send(write) }
+    node.settle()
     node.turn(0) { $0.relieve(Self.critical) }
     #expect(node.ask("PUT", "/k", body: "v").status == 201)
     let statuses: [[Int]] = clients.map { $0.takeAnswers().map { Int($0.status) } }
