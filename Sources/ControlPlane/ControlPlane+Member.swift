@@ -116,7 +116,7 @@ extension ControlPlane {
     // Only an entry that this node hasn't applied can have removed it. A newcomer may have a snapshot of the time
     // before it was added, and others too: to it, this says nothing.
     guard let topology, topology.slot(of: id) != nil, eviction.index > topology.index else { return }
-    guard eviction.index != Self.supersededIndex || isRemnant else { return }
+    guard accepts(eviction) else { return }
     begin(anew: isLeaving ? .left : .evicted)
   }
 

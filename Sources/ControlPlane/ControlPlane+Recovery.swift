@@ -18,19 +18,23 @@ extension ControlPlane {
 
 // A node that was cut off or paused while the others restarted from their journals. Its cluster is over.
 extension ControlPlane {
-  /// The index of an eviction by a later cluster.
-  static var supersededIndex: LogIndex { LogIndex(.max) }
-
-  /// Whether this node's cluster cannot serve. One that an operator has recovered may have writes of its own.
-  var isRemnant: Bool { leader == nil || parts.topology.stalledCount == partitionCount }
+  /// Whether an eviction applies. One from a later cluster has the superseded generation as the complement of its
+  /// index. Survivors that have served since, as after `kvd recover`, have writes of their own and ignore it.
+  func accepts(_ eviction: EvictionNotice) -> Bool {
+    guard let superseded = UInt32(exactly: ~eviction.index.rawValue) else { return true }
+    let generation: UInt32 = parts.topology.generation
+    if generation <= superseded { return leader == nil }
+    return generation - 1 == superseded && parts.topology.recovery.partitions == .all
+  }
 
   /// Tells the sender of a beacon to restart if this cluster has replaced its own. Returns whether that is all: it is
   /// a rival only if it keeps a leader.
   func evictsPredecessor(_ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64) -> Bool {
     guard parts.hasTopology, !parts.topology.recovery.isColdStart,
-      parts.topology.recovery.superseded.contains(beacon.cluster)
-    else { return false }
-    send(.evicted(EvictionNotice(index: Self.supersededIndex)), cluster: beacon.cluster, to: beacon.source, at: address)
+      let predecessor = parts.topology.recovery.superseded.first(where: { $0.cluster == beacon.cluster })
+    else { return hello.leader == .none && discovery.snapshots.superseded == beacon.cluster }
+    let notice: EvictionNotice = EvictionNotice(index: LogIndex(~UInt64(predecessor.generation)))
+    send(.evicted(notice), cluster: beacon.cluster, to: beacon.source, at: address)
     return hello.leader == .none || !rivals.noteLedPredecessor(now, timeout: settings.joinTimeout)
   }
 }

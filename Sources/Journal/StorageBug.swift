@@ -26,6 +26,8 @@ package enum StorageBug: CaseIterable, Sendable {
   case forgetsAbsentMembers
   /// A node that outlives its cluster is not told to join the restarted one.
   case ignoresPredecessor
+  /// A majority of the journals waits for a survivor that cannot hear it.
+  case waitsForPredecessor
 }
 
 extension StorageBug? {

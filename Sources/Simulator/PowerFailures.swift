@@ -42,13 +42,20 @@ extension World {
     if isRunning, isRedundant, chance.permille(600) { restartBesideSilence() }
   }
 
-  /// One node is cut off while the others lose power and restart. It keeps running, or restarts too.
+  /// One node receives nothing while the others lose power and restart. It keeps running, or restarts too.
   private mutating func restartBesideSilence() {
     let (victim, others): (Int, Range<Int>) = (cluster.last!, cluster.dropLast())
     writeValues(milliseconds: 2000)
-    let cut: Int = network.begin(others.flatMap { [($0, victim), (victim, $0)] })
-    advance(chance.below(4000))
     let survives: Bool = chance.permille(600)
+    let isHeard: Bool = survives && chance.permille(400)
+    let cut: Int = network.begin(others.flatMap { [($0, victim)] + (isHeard ? [] : [(victim, $0)]) })
+    advance(chance.below(4000))
+    if others.count == 2, chance.permille(300) {
+      // The node cannot leave, since the majority needs it.
+      advance(4000)
+      signal(chance.below(2))
+      advance(chance.below(3000))
+    }
     losePower(survives ? others : cluster)
     for host in hosts { host.disk!.repair() }
     hosts[victim].expect = cluster.count

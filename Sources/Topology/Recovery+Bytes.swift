@@ -6,7 +6,7 @@ import Wire
 //   step      1 claim: id 16, source, history, base 4; 2 begin: set; 3 mergeMaps: count 1, each map;
 //             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, four sets;
 //             7 keepAbsent: member, details, zone text, directory 8; 8 supersede: clusters
-//   clusters  count 1, each id 16
+//   clusters  count 1, each id 16, generation 4
 //   recovery  round 4 and, unless 0: set, count 2, each offer, cold start 1, obstacle text, forced 1, base 4,
 //             interruptions 2 + n, superseded clusters
 
@@ -21,9 +21,12 @@ extension BeaconWriter {
     u64(offer.rank.time)
   }
 
-  private mutating func clusters(_ clusters: [ClusterID]) {
+  private mutating func clusters(_ clusters: [Recovery.Predecessor]) {
     u8(UInt8(clusters.count))
-    for cluster in clusters { id(cluster) }
+    for predecessor in clusters {
+      id(predecessor.cluster)
+      u32(predecessor.generation)
+    }
   }
 
   mutating func recoveryStep(_ step: Recovery.Step) {
@@ -91,9 +94,11 @@ extension BeaconReader {
     return offer
   }
 
-  private mutating func clusters() throws(BeaconError) -> [ClusterID] {
-    var clusters: [ClusterID] = []
-    for _ in 0..<(try count8(atMost: Recovery.maximumSuperseded)) { clusters.append(try id()) }
+  private mutating func clusters() throws(BeaconError) -> [Recovery.Predecessor] {
+    var clusters: [Recovery.Predecessor] = []
+    for _ in 0..<(try count8(atMost: Recovery.maximumSuperseded)) {
+      clusters.append(Recovery.Predecessor(try id(), generation: try u32()))
+    }
     return clusters
   }
 

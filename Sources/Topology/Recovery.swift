@@ -37,6 +37,15 @@ package struct Recovery: Equatable, Sendable {
     package init() {}
   }
 
+  /// A cluster whose data a later one has continued, and the generation that it had then.
+  package struct Predecessor: Equatable, Sendable {
+    /// As in its last manifest.
+    package let cluster: ClusterID
+    package let generation: UInt32
+
+    package init(_ cluster: ClusterID, generation: UInt32) { (self.cluster, self.generation) = (cluster, generation) }
+  }
+
   /// A change, as an entry of the log. Each may be applied twice.
   package enum Step: Equatable, Sendable {
     /// A node with the newest manifest begins a cold start, or takes over from one that is gone.
@@ -52,7 +61,7 @@ package struct Recovery: Equatable, Sendable {
     /// come to depend on a single node.
     case keepAbsent(Member)
     /// Sets `superseded`.
-    case supersede([ClusterID])
+    case supersede([Predecessor])
   }
 
   /// The partitions that wait.
@@ -70,7 +79,7 @@ package struct Recovery: Equatable, Sendable {
   /// By partition, how often it may have lost its last writes; empty if none has.
   package var interruptions: [UInt8] = []
   /// Earlier clusters that this one has continued without all of their members, which may still be running.
-  package var superseded: [ClusterID] = []
+  package var superseded: [Predecessor] = []
 
   /// Older ones are forgotten.
   package static var maximumSuperseded: Int { 8 }

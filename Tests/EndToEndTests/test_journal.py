@@ -235,6 +235,18 @@ def test_two_of_three_expected_nodes_return_and_need_each_other(site):
     until(lambda: member_states(nodes[0]) == ["active"] * 2, "the operator has removed the third node", 20)
 
 
+def test_a_node_that_could_not_leave_counts_for_the_majority_of_a_restart(site):
+    nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
+    write(nodes[0], "v")
+    crash(nodes, nodes[2:])
+    until(lambda: "down" in member_states(nodes[0]), "the third node is down")
+    nodes[1].send_signal(signal.SIGTERM)
+    until(lambda: "leaving" in member_states(nodes[0]), "the second node tries to leave")
+    crash(nodes[:2])
+    nodes = start(site, 0, 1)
+    assert values(nodes[0]) == {"v"} and sorted(member_states(nodes[0])) == ["active", "active", "down"]
+
+
 def test_a_full_disk_delays_only_synced_writes(site):
     node, = start(site, 0, confine=lambda: signal.signal(signal.SIGXFSZ, signal.SIG_IGN))
     put(node, "/k?sync=true", b"old")

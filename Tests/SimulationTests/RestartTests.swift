@@ -32,7 +32,7 @@ import Testing
       expectCaught("\(bug)", by: [Self.catcher], seeds: 1..<200) { seed in
         let journalBugs: [StorageBug] = [
           .skipsJournalSync, .retriesFailedSync, .syncsOneCopy, .skipsSyncWhileLeaving, .forgetsAbsentMembers,
-          .ignoresPredecessor,
+          .ignoresPredecessor, .waitsForPredecessor,
         ]
         var options: SimulationOptions = journalBugs.contains(bug) ? .powerFailures(seed) : .restarts(seed)
         options.node.bug = bug

@@ -37,7 +37,8 @@ import Wire
     topology.level = FeatureLevel.current
     var absent = member(7)
     (absent.journal, absent.zone, absent.evicts, absent.storage.directory) = (id(8), "a", true, 9)
-    let steps: [Recovery.Step] = [.keepAbsent(absent), .supersede([id(10)])]
+    let superseded = [Recovery.Predecessor(id(10), generation: 11)]
+    let steps: [Recovery.Step] = [.keepAbsent(absent), .supersede(superseded)]
     let commands = try steps.map { try TopologyCommand(decoding: TopologyCommand.recover($0).encoded()) }
     #expect(commands == steps.map(TopologyCommand.recover))
     let early = commands.map { topology.change($0) }
@@ -46,7 +47,7 @@ import Wire
     #expect(early == [false, false] && changes == [true, true, false, false])
     let decoded = try Topology(decoding: topology.encoded())
     absent.state = .down
-    #expect(decoded.member(absent.id) == absent && decoded.recovery.superseded == [id(10)])
+    #expect(decoded.member(absent.id) == absent && decoded.recovery.superseded == superseded)
   }
 
   private func activation(_ partition: UInt16, _ epoch: UInt32, _ owner: MemberSlot, _ synced: SlotList)

@@ -162,9 +162,7 @@ package struct Discovery: Sendable {
       waiting = neighbour.flatMap { wait(for: $0, current, now) }
       if now >= current.since + settings.joinTimeout, !hasNeighbour(now) {
         // A node that was asleep for so long listens before it founds one.
-        stableSince = now
-        target = nil
-        shunned = (current.cluster, now + settings.joinTimeout)
+        (stableSince, target, shunned) = (now, nil, (current.cluster, now + settings.joinTimeout))
       } else if now >= current.nextSend {
         target?.nextSend = now + 2 * settings.seekerHello
         // The leader may not hear what is sent to everybody, and lets nobody in that is too old for its cluster.
@@ -363,9 +361,7 @@ package struct Discovery: Sendable {
   /// Gives the proposal up for good, and waits for a time left to chance.
   private mutating func abandon(_ now: UInt64, _ chance: inout Chance) {
     guard let given = proposal?.founding else { return }
-    proposal = nil
-    promise = nil
-    stableSince = now + chance.below(settings.settle)
+    (proposal, promise, stableSince) = (nil, nil, now + chance.below(settings.settle))
     tell(given, .abandon(FoundingReply(ballot: given.ballot, cluster: given.cluster)))
   }
 
@@ -448,6 +444,12 @@ package struct Discovery: Sendable {
       // It would not be let in.
       noteNeighbour(hello, cluster, address, isBinding: true, now)
       outdatedBy = (hello.notes.clusterLevel, now)
+      return
+    }
+    if snapshots.supersedes(cluster, isLed: hello.leader != .none, now) {
+      if target?.cluster == cluster { target = nil }
+      // The beacons of any other cluster renew the hold meanwhile.
+      if neighbour?.cluster == cluster { (neighbour, heldUntil) = (nil, now + 2 * settings.memberHello) }
       return
     }
     noteNeighbour(hello, cluster, address, now)

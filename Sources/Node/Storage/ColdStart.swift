@@ -54,13 +54,17 @@ struct ColdStart {
     guard staying.count >= 3, topology.members.count(where: { $0 != nil && $0?.state != .joining }) < 3 else {
       return nil
     }
-    // A member that is proven dead is removed again at once, so the cold start must not wait for it.
     let absent: Member? = staying.first { former in
       holders[Int(previous.slot(of: former.id)!)] == .absent
-        && !topology.members.contains { $0?.journal == former.journal || $0?.peer == former.peer }
+        && !topology.members.contains { $0?.journal == former.journal }
     }
     guard var absent else { return nil }
     (absent.advertised, absent.storage) = (AdvertisedAddresses(), MemberStorage(directory: absent.storage.directory))
+    // If addresses were reassigned, a process at its former one would not prove that it is gone.
+    let areAddressesKept: Bool = topology.members.allSatisfy { member in
+      member == nil || staying.contains { $0.journal == member?.journal && $0.peer == member?.peer }
+    }
+    if !areAddressesKept { (absent.peer, absent.http) = (.none, .none) }
     return .keepAbsent(absent)
   }
 
@@ -69,8 +73,9 @@ struct ColdStart {
     -> Recovery.Step?
   {
     let mayBeRunning: Bool = zip(previous.members, holders).contains { $0 != nil && ($1 == .absent || $1 == .lost) }
-    let all: [ClusterID] = previous.recovery.superseded + (mayBeRunning ? [previous.cluster] : [])
-    let latest: [ClusterID] = all.suffix(Recovery.maximumSuperseded)
+    var all: [Recovery.Predecessor] = previous.recovery.superseded
+    if mayBeRunning { all.append(Recovery.Predecessor(previous.cluster, generation: previous.generation)) }
+    let latest: [Recovery.Predecessor] = all.suffix(Recovery.maximumSuperseded)
     return latest == topology.recovery.superseded ? nil : .supersede(latest)
   }
 
@@ -103,6 +108,8 @@ struct ColdStart {
 }
 
 extension [Member] {
-  /// Those that are not leaving, or all if the whole cluster is stopping.
-  var staying: [Member] { contains { $0.state == .active } ? filter { $0.state != .leaving } : self }
+  /// Those that are not leaving; or all if nobody can leave, because the others would have no majority.
+  var staying: [Member] {
+    count { $0.state == .active } > count { $0.state == .down } ? filter { $0.state != .leaving } : self
+  }
 }

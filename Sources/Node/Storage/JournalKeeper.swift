@@ -139,6 +139,7 @@ extension DiskInventory {
     (offer.directory, offer.isJournal, offer.history) = (saved.directory, true, topology.history)
     offer.file = isSameRun && newestSnapshot.isFinal ? newestSnapshot : rank
     offer.known = saved.known.generation > rank.generation ? saved.known : rank
+    offer.cluster = topology.cluster
     offer.isForeign = manifest.clusterName != clusterName
     // The cluster cannot have continued without a majority of the members that were staying.
     let members = topology.members.compactMap { $0 }.filter { $0.storage.directory != 0 }

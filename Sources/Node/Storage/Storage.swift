@@ -107,6 +107,7 @@ struct Storage {
     if bug.is(.ignoresForks) {
       saved.history = DataHistory(saved.history.runs.map { DataHistory.Run(generation: $0.generation, id: $0.id) })
     }
+    if bug.is(.waitsForPredecessor) { saved.cluster = .none }
     control.offer(saved, now: now)
   }
 

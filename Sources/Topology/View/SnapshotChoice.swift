@@ -32,6 +32,8 @@ package struct SavedState: Equatable, Sendable {
   package var known = SnapshotRank.none
   /// Whether `file` stands for a journal. Then `keepers` are the cluster's members, and a majority of them suffices.
   package var isJournal = false
+  /// The cluster that wrote the journal.
+  package var cluster: ClusterID = .none
 
   package init() {}
 }
@@ -81,10 +83,16 @@ package struct SnapshotChoice: Sendable {
   private var forcedChoice = SnapshotRank.none
   /// A cluster that was restored without this node's data, and the member that said so.
   private var unrelated: (cluster: ClusterID, member: PeerAddress)?
+  /// Since when the cluster of this node's journal has had no leader, although most of its journals are here.
+  private var leaderlessSince: UInt64?
+  /// That cluster, once this node has stopped waiting for it.
+  package private(set) var superseded: ClusterID?
 
   /// Nanoseconds for which an offer counts, and for which a node with a final snapshot waits for the other keepers.
   private static var memory: UInt64 { 3_000 * ClusterLimits.millisecond }
   private static var grace: UInt64 { 2_000 * ClusterLimits.millisecond }
+  /// Nanoseconds for which a majority of the journals waits for `--expect`, and for survivors to elect a leader.
+  private static var majorityTimeout: UInt64 { 8_000 * ClusterLimits.millisecond }
 
   package init() {}
 
@@ -221,7 +229,16 @@ package struct SnapshotChoice: Sendable {
   /// Whether the nodes continue a cluster of at least this size, and have waited long enough for the rest of it.
   /// `--expect` guards against a second cluster, which a majority of the journals rules out too.
   package func continues(atLeast size: UInt8, _ now: UInt64) -> Bool {
-    now >= started + 4 * Self.grace && own?.keepers.count ?? 0 >= size && hasMajorityOfJournals
+    now >= started + Self.majorityTimeout && own?.keepers.count ?? 0 >= size && hasMajorityOfJournals
+  }
+
+  /// Takes a member's beacon, and returns whether to found a cluster in spite of it. Survivors that do not hear all of
+  /// the restarted nodes cannot elect a leader, and the journals continue as if the survivors were cut off completely.
+  package mutating func supersedes(_ cluster: ClusterID, isLed: Bool, _ now: UInt64) -> Bool {
+    guard cluster == own?.cluster else { return false }
+    leaderlessSince = !isLed && hasMajorityOfJournals ? leaderlessSince ?? now : nil
+    superseded = leaderlessSince.flatMap { now >= $0 + Self.majorityTimeout ? cluster : nil }
+    return superseded != nil
   }
 
   // MARK: Lineage
