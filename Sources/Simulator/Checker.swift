@@ -130,6 +130,11 @@ struct Checker {
       beacon.sequence > views[number].lastWords[beacon.source] ?? 0
     else { return }
     views[number].lastWords[beacon.source] = beacon.sequence
+    // Journals may continue a cluster that has no leader and has lost most of its processes.
+    if options.hasJournals, hello.leader == .none {
+      let running: Int = views.count { view in view.cluster.map { clusters[$0].id == beacon.cluster } == true }
+      if 2 * running < hello.size { return }
+    }
     let silence = hello.isWritten ? options.settings.dataSilence : options.settings.joinTimeout
     views[number].heldUntil = max(views[number].heldUntil, now + silence * 2 / 3)
   }
