@@ -408,6 +408,12 @@ extension ControlPlane {
     parts.news.roamers.removeAll { node in home(of: node.id).map { $0 == node.address } ?? true }
     let reachable = updated.map { (id: $0.id, address: address(of: $0.id) ?? .none) }
     if parts.hasMembership { parts.membership.setMembers(reachable, now) }
+    // A member that a cold start has kept may have no address at which it could be missed.
+    if parts.hasMembership, parts.topology.isFoundedFromJournals {
+      for member in members where member.state == .down && member.peer == .none {
+        parts.membership.markUnhealthy(member.id)
+      }
+    }
     parts.raft.setLearners(updated.map(\.id).filter { $0 != id }, now)
   }
 

@@ -35,7 +35,7 @@
     "ignoresFaults, stuck core": 1,
     "ignoresForks": 8,
     "ignoresLineage": 3,
-    "ignoresPredecessor": 4,
+    "ignoresPredecessor": 5,
     "ignoresSlowProgress, slow links": 1,
     "keepsCopies": 1,
     "keepsCutOffOwners, cut between two groups": 2,
@@ -83,6 +83,7 @@
     "waitsForDownMembers, stop of all nodes": 3,
     "waitsForFullDisk": 2,
     "waitsForHungDisk": 5,
+    "waitsForPredecessor": 8,
   ]
 
   /// Expects one of these invariants to catch a planted bug: with its remembered seed, or else with one of `seeds`.

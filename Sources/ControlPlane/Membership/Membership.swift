@@ -97,6 +97,12 @@ package struct Membership: Sendable {
     subjects[place].address = address
   }
 
+  /// Counts a member as unhealthy without pinging it.
+  mutating func markUnhealthy(_ id: NodeID) {
+    guard let place = index(of: id) else { return }
+    note(place, .unhealthy, subjects[place].incarnation)
+  }
+
   /// Chooses those that this node pings: the next ones in the circular order of hashes.
   private mutating func watch() {
     let count = settings.has(.pingsEverybody) ? subjects.count : min(settings.observers, subjects.count)
