@@ -20,14 +20,14 @@ def many_descriptors():
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def peak_with_stalled_clients(node, count, data):
+def peak_with_stalled_clients(node, count, data, wave=100):
     with ExitStack() as stack:
         clients = [stack.enter_context(node.connect(receive_buffer=4096)).socket for _ in range(count)]
         for client in clients:
             client.setblocking(False)
         # Every connection may start one request, so a single burst can exceed the bound while a shard is starved.
-        for first in range(0, count, 100):
-            send_until_stalled(node, dict.fromkeys(clients[first:first + 100], memoryview(data)))
+        for first in range(0, count, wave):
+            send_until_stalled(node, dict.fromkeys(clients[first:first + wave], memoryview(data)))
         assert set(get_all(node, PATHS)) == {200}, "other clients are served"
         return peak_bytes(node)
 
@@ -42,4 +42,4 @@ def test_many_stalled_clients_stay_within_the_bound(start, cores, count, data):
 
 def test_many_stalled_watchers_are_disconnected_near_the_bound(start):
     """They can still exceed it by a few percent. Without eviction they take several times as much."""
-    assert peak_with_stalled_clients(full_node(start, 8), 2000, request("GET", "/v1/watch")) < 1.2 * BOUND
+    assert peak_with_stalled_clients(full_node(start, 8), 2000, request("GET", "/v1/watch"), wave=2000) < 1.2 * BOUND
