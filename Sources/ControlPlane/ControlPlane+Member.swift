@@ -33,7 +33,7 @@ extension ControlPlane {
       parts.membership.receive(acknowledgement: probe, from: beacon.source)
     case .probeRequest(let probe) where parts.hasMembership:
       parts.membership.receive(request: probe, from: beacon.source, address)
-    case .probeReport(let probe) where parts.hasMembership: parts.membership.receive(report: probe)
+    case .probeReport(let probe) where parts.hasMembership: parts.membership.receive(report: probe, from: beacon.source)
     case .request(.drain) where beacon.source == leader: failover.reporter.drain(settings, now)
     case .request(let request): receive(request, beacon.source, address, now)
     default: break

@@ -66,7 +66,7 @@ private struct Crowd {
     case .ping(let probe): members[number].receive(ping: probe, from: from, address)
     case .acknowledgement(let probe): members[number].receive(acknowledgement: probe, from: from)
     case .probeRequest(let request): members[number].receive(request: request, from: from, address)
-    case .probeReport(let report): members[number].receive(report: report)
+    case .probeReport(let report): members[number].receive(report: report, from: from)
     default: break
     }
     changes[number] += members[number].changes
@@ -105,6 +105,18 @@ private struct Crowd {
       #expect(crowd.members[member].all.allSatisfy { $0.state == .healthy })
       #expect(crowd.changes[member].isEmpty, "nobody was ever suspected")
     }
+  }
+
+  @Test("a single member that reaches two groups keeps them healthy in each other's view")
+  func bridge() {
+    var crowd = Crowd(9)
+    for one in 0..<4 { for other in 5..<9 { crowd.cut.formUnion([[one, other], [other, one]]) } }
+    crowd.run(milliseconds: 2000)
+    #expect(!crowd.changes.joined().contains { $0.state == .unhealthy })
+    crowd.changes = crowd.changes.map { _ in [] }
+    crowd.run(milliseconds: 10_000)
+    #expect(crowd.changes.joined().isEmpty)
+    #expect(crowd.members.allSatisfy { $0.all.allSatisfy { $0.state == .healthy } })
   }
 
   @Test("a member that is heard but hears nobody is suspected, and refutes it when it can")

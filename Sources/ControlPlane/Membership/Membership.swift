@@ -44,6 +44,9 @@ package struct Membership: Sendable {
     var isAnswered = true
     var misses = 0
     var nextPing: UInt64 = 0
+    /// The member that last reached it for this node, and the place in `subjects` of the next one to ask.
+    var relay: NodeID?
+    var nextRelay = 0
   }
 
   /// A ping sent for another.
@@ -186,18 +189,21 @@ package struct Membership: Sendable {
     }
   }
 
-  /// Asks a few others, drawn by chance, to ping a member.
+  /// Asks a few others to ping a member: the one that last succeeded, and the rest in turn from a random one on. Random
+  /// choices alone would often miss a single node that reaches both sides of a cut.
   private mutating func askOthers(_ place: Int, _ chance: inout Chance) {
     guard subjects.count > 1 else { return }
-    let first = chance.below(subjects.count)
-    var asked = 0
-    for step in subjects.indices where asked < settings.indirectProbes {
-      let other = subjects[(first + step) % subjects.count]
-      if other.id == subjects[place].id || other.state != .healthy { continue }
-      asked += 1
-      let request = IndirectProbe(sequence: subjects[place].sequence, target: subjects[place].id, incarnation: 0)
-      output.append((other.id, other.address, .probeRequest(request)))
+    let subject = subjects[place]
+    let random = chance.below(subjects.count)
+    let first = subject.misses < settings.suspectedAfter ? random : subject.nextRelay
+    var relays = subject.relay.flatMap(index).map { [$0] } ?? []
+    for step in subjects.indices where relays.count < settings.indirectProbes {
+      let other = (first + step) % subjects.count
+      subjects[place].nextRelay = other + 1
+      if other != place, subjects[other].state == .healthy, !relays.contains(other) { relays.append(other) }
     }
+    let request = IndirectProbe(sequence: subject.sequence, target: subject.id, incarnation: 0)
+    for relay in relays { output.append((subjects[relay].id, subjects[relay].address, .probeRequest(request))) }
   }
 
   // MARK: Messages
@@ -237,7 +243,10 @@ package struct Membership: Sendable {
   }
 
   /// Takes the news that another got an answer.
-  package mutating func receive(report: IndirectProbe) { alive(report.target, report.sequence, report.incarnation) }
+  package mutating func receive(report: IndirectProbe, from: NodeID) {
+    if let place = index(of: report.target) { subjects[place].relay = from }
+    alive(report.target, report.sequence, report.incarnation)
+  }
 
   /// An answer to one of the last pings of a watched member.
   private mutating func alive(_ id: NodeID, _ sequence: UInt32, _ incarnation: UInt32) {
