@@ -56,7 +56,20 @@ extension World {
     let (host, key) = (clients[client].host, workload.keys[clients[client].request!.key])
     guard clients[client].call >= partial.recoveredBy, !partial.excused.contains(key.partition) else { return }
     let time = Trace.seconds(clients[client].call)
-    checker.violate(.failsOver, "\(key.name) failed through ready \(name(host)), sent at \(time): \(word)", now)
+    let copies = describeCopies(of: key.partition, seenBy: host)
+    checker.violate(
+      .failsOver, "\(key.name) (\(copies)) failed through ready \(name(host)), sent at \(time): \(word)", now)
+  }
+
+  /// The owner and the copies of a partition in a host's topology.
+  private func describeCopies(of partition: Int, seenBy host: Int) -> String {
+    guard let topology = hosts[host].control?.topology else { return "no topology" }
+    let entry = topology.partitions[partition]
+    func names(_ slots: some Sequence<MemberSlot>) -> String {
+      slots.map { topology.members[Int($0)].map { checker.name(of: $0.id) } ?? "?" }.joined(separator: " ")
+    }
+    let owner = entry.isActive ? "owner \(names([entry.owner!]))" : "fenced"
+    return "\(owner), synced \(names(entry.synced)), wanted \(names(entry.replicas)), factor \(entry.replicationFactor)"
   }
 
   /// Most nodes stay ready, a node that cannot serve is not ready, and only one with a stuck core is to be restarted.
@@ -74,7 +87,7 @@ extension World {
     let least =
       switch kind {
       case .unreplicatedCut, .departure: hosts.count - 2
-      case .groupCut: partial.bridges
+      case .groupCut, .lateGroupCut: partial.bridges
       default: hosts.count / 2 + 1
       }
     if ready.count < least { checker.violate(.truthfulProbes, "only \(ready) are ready", now) }

@@ -42,6 +42,8 @@ package struct PartialFault: Sendable {
     case handOver = "stop of the ready nodes"
     /// One of three nodes is cut off, and then another one is told to stop.
     case departure = "departure beside a silent node"
+    /// A node is cut off until the synced sets have shrunk. As it returns, its group is cut off from another one.
+    case lateGroupCut = "cut between two groups after an outage"
   }
 
   enum Phase: Equatable {
@@ -104,7 +106,7 @@ extension SimulationOptions {
       options.zones = ["abc", "aabbcc", "abcabc"][chance.below(3)].map(String.init)
       options.hosts = options.zones.count
     case .leaderCut, .twoBlocked: options.hosts = 5
-    case .groupCut: options.hosts = [5, 5, 6, 7][chance.below(4)]
+    case .groupCut, .lateGroupCut: options.hosts = [5, 5, 6, 7][chance.below(4)]
     case .handOver: (options.hosts, options.seconds) = (3, 70)
     case .creepingIsolation, .departure: (options.hosts, options.seconds) = (3, 55)
     case .blackHole: options.longValues = 200
@@ -193,12 +195,11 @@ extension World {
       let spared = options.zones[victim]
       let zones = ["a", "b", "c"].filter { $0 != spared }.map { zone in all.filter { options.zones[$0] == zone } }
       _ = network.begin(links(zones[0], zones[1]))
-    case .groupCut:
-      let size = 2 + chance.below((all.count - 1) / 2 - 1)
-      let order = all.map { ($0 + victim) % all.count }
-      partial.bridges = all.count - 2 * size
-      _ = network.begin(
-        links(Array(order.prefix(size)), Array(order.suffix(size))), chance.permille(500) ? .all : .streams)
+    case .groupCut: cutGroups(startingAt: victim)
+    case .lateGroupCut:
+      (partial.culprit, partial.recoveredBy) = (victim, .max)
+      partial.cut = network.begin(links([victim], all))
+      partial.nextStep = now + World.second + chance.below(3 * World.second)
     case .leaderCut: _ = network.begin(links([leader], Array(followers.prefix(2))))
     case .stuckCore:
       let core = chance.permille(250) ? 0 : 1
@@ -227,6 +228,15 @@ extension World {
     }
   }
 
+  /// Cuts the links between two groups of equal size. At least one other host reaches both.
+  private mutating func cutGroups(startingAt first: Int) {
+    let size = 2 + chance.below((hosts.count - 1) / 2 - 1)
+    let order = hosts.indices.map { ($0 + first) % hosts.count }
+    partial.bridges = hosts.count - 2 * size
+    _ = network.begin(
+      links(Array(order.prefix(size)), Array(order.suffix(size))), chance.permille(500) ? .all : .streams)
+  }
+
   private mutating func step(_ kind: PartialFault.Kind) {
     partial.nextStep = .max
     let all = Array(hosts.indices)
@@ -235,6 +245,11 @@ extension World {
     case .creepingIsolation:
       trace.add(now, "", "n\(culprit) is cut off completely")
       _ = network.begin(links([culprit], all))
+      partial.recoveredBy = now + PartialFault.failover
+    case .lateGroupCut:
+      trace.add(now, "", "n\(culprit) returns, and the cut begins")
+      network.end(partial.cut!)
+      cutGroups(startingAt: culprit)
       partial.recoveredBy = now + PartialFault.failover
     case .departure:
       let number = (culprit + 1 + chance.below(2)) % all.count

@@ -72,6 +72,8 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case waitsForCoveredHolders
   /// An owner keeps a partition although only other members reach a majority of its copies.
   case keepsCutOffOwners
+  /// During a bridged cut, an owner that reaches too few copies gets no others.
+  case bridgesWithoutStandIns
   /// A leader marks all members down that it cannot hear, even if the others hear them.
   case keepsLeadership
   /// A stopping node waits for members that are down.

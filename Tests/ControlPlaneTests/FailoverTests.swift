@@ -92,6 +92,9 @@ import Wire
     let bridged = plan([[0, 1, 3], [1, 2, 4], [2, 3, 4], [1, 3]])
     #expect(bridged.victims(leader: 0, canResign: true) { _ in 0 } == [] && bridged.stranded == [1, 2, 3, 4])
     #expect(topology.partitions.prefix(4).map(bridged.connectedCopies) == [[0, 1, 3], [1, 2], [3, 4], nil])
+    (topology.partitions[3].isActive, topology.partitions[3].owner) = (true, 1)
+    #expect(plan([]).standIns(for: 3, wanted: [1, 3, 4]) == [2])
+    #expect(plan([]).standIns(for: 3, wanted: [1, 3, 0]) == [])
   }
 
   @Test("links to a member that was unreachable altogether get time to reconnect")

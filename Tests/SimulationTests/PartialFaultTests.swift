@@ -37,6 +37,7 @@ import Testing
       Bug(control: .skipsProbation, kind: .flapping, catcher: .failsOver),
       Bug(control: .toleratesLossyLinks, kind: .lossyNode, catcher: .failsOver),
       Bug(control: .keepsCutOffOwners, kind: .groupCut, catcher: .failsOver),
+      Bug(control: .bridgesWithoutStandIns, kind: .lateGroupCut, catcher: .failsOver),
       Bug(control: .keepsLeadership, kind: .leaderCut, catcher: .failsOver),
       Bug(control: .waitsForDownMembers, kind: .stop, catcher: .stops),
       Bug(control: .abandonsRunningMembers, kind: .handOver, catcher: .stops),

@@ -108,6 +108,23 @@ struct FailoverPlan: Sendable {
     return connected.count >= entry.promisesNeeded ? connected : nil
   }
 
+  /// The members that should get a temporary copy, because the owner reaches too few of the partition's copies and no
+  /// other copy could replace it. That happens if the synced set shrank just before or during the cut.
+  ///
+  /// - Parameter wanted: the partition's replicas according to the ring.
+  func standIns(for partition: Int, wanted: SlotList) -> [MemberSlot] {
+    let entry = topology.partitions[partition]
+    guard entry.isActive, let owner = entry.owner.map(Int.init), connectedCopies(of: entry) == nil else { return [] }
+    func isCopy(_ slot: Int) -> Bool { entry.synced.contains(MemberSlot(slot)) || wanted.contains(MemberSlot(slot)) }
+    let reached = isServing.indices.filter { works($0) && !graph.neighbours[owner].contains($0) }
+    let missing = Int(entry.replicationFactor) / 2 + 1 - reached.count(where: isCopy)
+    guard missing > 0 else { return [] }
+    // Each partition starts at another slot, which spreads the copies.
+    return reached.filter { !isCopy($0) && topology.members[$0]!.state == .active }
+      .sorted { ($0 + partition) % isServing.count < ($1 + partition) % isServing.count }
+      .prefix(missing).map { MemberSlot($0) }
+  }
+
   /// Whether a member serves, and reaches most of those that do, or would if those that are down returned.
   private func works(_ slot: Int) -> Bool {
     guard isServing[slot], !graph.isStalled[slot] else { return false }

@@ -118,14 +118,24 @@ extension ControlPlane {
       planner.ring = (placing, placing.replicas { topology.slot(of: $0)! })
       planner.placedVersion = 0
     }
+    var assignment = planner.ring!.assignment
+    let cut = settings.has(.bridgesWithoutStandIns) ? nil : planner.bridgedCut
+    if let cut {
+      for partition in assignment.indices {
+        for slot in cut.standIns(for: partition, wanted: assignment[partition]) where !assignment[partition].isFull {
+          assignment[partition].append(slot)
+          plan.isWaiting = true
+        }
+      }
+      planner.placedVersion = 0
+    }
     guard planner.placedVersion != topology.version else { return }
-    let assignment = planner.ring!.assignment
     topology.partitions.withUnsafeBufferPointer { entries in
       for partition in entries.indices where entries[partition].replicas != assignment[partition] {
         plan.placements.append(.init(partition: PartitionID(UInt16(partition)), replicas: assignment[partition]))
       }
     }
-    if plan.placements.isEmpty { planner.placedVersion = topology.version }
+    if plan.placements.isEmpty, cut == nil { planner.placedVersion = topology.version }
   }
 
   /// Partitions that members with so much memory can hold of so much data (MiB, 0 for unknown). Nodes that have less
