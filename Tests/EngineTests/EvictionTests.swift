@@ -39,4 +39,29 @@ struct EvictionTests {
     }
     #expect(hits > 3_800)
   }
+
+  @Test("keys whose popularity declines with age are valued by it, however they were used")
+  func age() {
+    var model = ReuseModel()
+    for (age, reuses) in [(1, 600), (6, 100)] {
+      let access = AccessClass(uses: 2, idle: 1, age: age)
+      for _ in 0..<1_000 { model.countLap(of: access) }
+      for _ in 0..<reuses { model.countReuse(of: access) }
+    }
+    model.update()
+    let (young, old) = (AccessClass(uses: 2, idle: 0, age: 1), AccessClass(uses: 2, idle: 0, age: 6))
+    #expect(model.value(of: young) > 3 * model.value(of: old))
+  }
+
+  @Test("a key that was used often outlives unused ones, however long it has been idle")
+  func longIdle() {
+    var model = ReuseModel()
+    let (once, often) = (AccessClass(uses: 1, idle: 99, age: 99), AccessClass(uses: 4, idle: 99, age: 99))
+    for lap in 0..<1_000 {
+      for access in [once, often] { model.countLap(of: access) }
+      if lap % 10 == 0 { model.countReuse(of: often) }
+    }
+    model.update()
+    #expect(model.value(of: often) > 10 * model.value(of: once))
+  }
 }

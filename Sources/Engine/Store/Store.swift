@@ -118,8 +118,8 @@ package struct Store: ~Copyable {
   let toldVictims: Int
   /// Free pages that eviction maintains ahead of the writes where nothing is replicated.
   let headroomPages: Int
-  /// Bytes of keys and values up to which cleaning keeps up with the writes; a replicated store evicts what is alive
-  /// beyond, and beyond `evictionBound`, which is lower where copies elsewhere have less memory.
+  /// The most live bytes that a replicated cache keeps. It evicts beyond `evictionBound`, which is lower while copies
+  /// elsewhere have less memory.
   let mostAlive: Int
   var evictionBound: Int
   /// When a copy was short of memory last, in milliseconds.
@@ -249,7 +249,7 @@ package struct Store: ~Copyable {
     copyPages = min(limitPages / 16, PageAllocator.pages(8 << 20))
     // Each partition has a segment that is partly empty, and a page's rest here and there.
     let usable = (limitPages - reservePages - copyPages) << PageAllocator.pageShift - owned.count * 1536
-    mostAlive = usable / 20 * 18
+    mostAlive = usable / 20 * 19
     evictionBound = mostAlive
     let perPartition = settings.memory / max(owned.count, 1)
     toldVictims = perPartition / 32

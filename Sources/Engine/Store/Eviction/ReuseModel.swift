@@ -1,18 +1,22 @@
-/// Learns how likely the keys of each `AccessClass` are to be used again, so that eviction follows frequency or
-/// recency, whichever predicts the workload (Beckmann, Chen and Cidon 2018, "LHD").
+/// Learns how likely the keys of each `AccessClass` are to be used again, so that eviction follows frequency, recency
+/// or age, whichever predicts the workload (Beckmann, Chen and Cidon 2018, "LHD").
 struct ReuseModel {
-  /// By class: laps that keys began in it, and how many of those laps had a use.
+  /// The number of laps that a key's value looks ahead.
+  private static var horizon: Int { 8 }
+
+  /// By the class that a lap leads to unless the key is used: such laps, and how many of them had a use.
   private var laps = [Int](repeating: 0, count: AccessClass.count)
   private var reuses = [Int](repeating: 0, count: AccessClass.count)
   private var values = [Float](repeating: 0, count: AccessClass.count)
 
-  init() { update() }
-
   mutating func countLap(of access: AccessClass) { laps[access.index] += 1 }
   mutating func countReuse(of access: AccessClass) { reuses[access.index] += 1 }
 
-  /// The expected hits per lap for which a key of this class is kept.
-  func value(of access: AccessClass) -> Float { values[access.index] }
+  /// The expected hits per lap for which a key of this class is kept. Without evidence, the least recently used key has
+  /// the lowest value.
+  func value(of access: AccessClass) -> Float {
+    values[access.index] + Float(access.uses) / Float(256 * (access.idle + 1))
+  }
 
   /// Reduces the weight of past observations.
   mutating func decay() {
@@ -21,24 +25,31 @@ struct ReuseModel {
 
   /// Recomputes the values. A class is worth the best rate over any number of further laps, since reuse may be delayed.
   mutating func update() {
-    for uses in 1...AccessClass.maximumUses {
-      for idle in 0..<AccessClass.maximumIdle {
+    withUnsafeTemporaryAllocation(of: Float.self, capacity: AccessClass.count) { chances in
+      estimate(chances)
+      for index in values.indices {
+        let access = AccessClass(index: index)
         var (best, hits, duration, remaining): (Float, Float, Float, Float) = (0, 0, 0, 1)
-        for later in idle..<AccessClass.maximumIdle {
-          let chance = chance(of: AccessClass(uses: uses, idle: later))
+        for lap in 1...Self.horizon {
+          let age = access.age + lap / AccessClass.lapsPerAge
+          let chance = chances[AccessClass(uses: access.uses, idle: access.idle + lap, age: age).index]
           hits += remaining * chance
           duration += remaining
           remaining *= 1 - chance
           best = max(best, hits / duration)
         }
-        // Without evidence, the least recently used key goes first.
-        values[AccessClass(uses: uses, idle: idle).index] = best + Float(uses) / Float(256 * (idle + 1))
+        values[index] = best
       }
     }
   }
 
-  private func chance(of access: AccessClass) -> Float {
-    min(1, Float(reuses[access.index]) / Float(laps[access.index] + 32))
+  /// The chance of a use within one lap, by class. With few observations, it tends to the average over all ages.
+  private func estimate(_ chances: UnsafeMutableBufferPointer<Float>) {
+    for first in stride(from: 0, to: AccessClass.count, by: AccessClass.maximum + 1) {
+      let ages = first...first + AccessClass.maximum
+      let average = Float(reuses[ages].reduce(0, +)) / Float(laps[ages].reduce(32, +))
+      for index in ages { chances[index] = min(1, (Float(reuses[index]) + 128 * average) / Float(laps[index] + 128)) }
+    }
   }
 }
 

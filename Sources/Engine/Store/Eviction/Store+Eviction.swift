@@ -8,6 +8,8 @@ struct EvictionHand {
   /// By partition index, and the pages that they take.
   var histories: [AccessHistory]
   var historyPages = 0
+  /// Completed passes over all partitions.
+  var lap = 0
 
   /// The index of the partition that it is in, or visits next if `segment` is 0.
   var partition = 0
@@ -68,18 +70,19 @@ extension Store {
     hand.offsets = 0..<p.pointee.nextOffset
     hand.totalBytes = max(1, p.pointee.used - p.pointee.dead)
     hand.bytesAhead = hand.totalBytes
-    resizeHistory(pages: hand.histories[hand.partition].wantedPages(keys: p.pointee.count))
+    resizeHistory(pages: hand.histories[hand.partition].wantedPages(keys: p.pointee.count, bytes: hand.totalBytes))
     let history = hand.histories[hand.partition]
-    history.age(&hand.model)
+    history.beginLap(hand.lap, &hand.model)
   }
 
   private mutating func advanceHand(time: UInt64) {
     (hand.partition, hand.segment) = ((hand.partition + 1) % partitionTotal, 0)
-    if hand.judgedSinceUpdate > min(4096, count / 8) {
+    if hand.judgedSinceUpdate > min(8192, max(256, count / 4)) {
       hand.model.update()
       hand.judgedSinceUpdate = 0
     }
     guard hand.partition == 0 else { return }
+    hand.lap += 1
     hand.model.decay()
     (hand.barrenAt, barrenSince) = (hand.judged == 0 ? liveBytes : nil, time)
     (hand.judgedBefore, hand.judged) = (hand.judged, 0)
@@ -120,6 +123,7 @@ extension Store {
     // These are alive, so the death of one frees no segment that has another.
     while let victim = hand.victims.popLast() {
       balance.debt -= victim.room
+      balance.uncleaned.insert(hand.partition)
       _ = try? drop(p, slot(p, victim.hash, position(victim))!, victim, kind: .evict, time: time)
     }
     return work
@@ -136,20 +140,21 @@ extension Store {
     let wasWritten = history.unseenOffset > 0 && record.offset.rawValue >= history.unseenOffset
     let reads = slot.pointee & TableLayout.referenced != 0 ? 1 : 0
     slot.pointee &= ~TableLayout.referenced
-    // The log is in order of writes, so the position in it estimates the age in laps.
-    let age = max(0, hand.bytesAhead) * 7 / hand.totalBytes
+    // The log is in order of writes, so the position in it estimates the time since the write.
+    let halfLaps = max(0, hand.bytesAhead) * 14 / hand.totalBytes
+    let laps = wasWritten ? 0 : halfLaps / 2
     let known = history.find(hash)
-    var access = known ?? AccessClass(uses: 1 + reads, idle: wasWritten || reads > 0 ? 0 : age)
+    var access = known ?? AccessClass(uses: 1 + reads, idle: reads > 0 ? 0 : laps, age: laps / AccessClass.lapsPerAge)
     if let known, wasWritten || reads > 0 {
-      if 1..<AccessClass.maximumIdle ~= known.idle {
-        hand.model.countReuse(of: AccessClass(uses: known.uses, idle: known.idle - 1))
-      }
-      access = AccessClass(uses: known.uses + reads + (wasWritten ? 1 : 0), idle: 0)
+      if known.idle > 0 { hand.model.countReuse(of: known) }
+      access = AccessClass(uses: known.uses + reads + (wasWritten ? 1 : 0), idle: 0, age: known.age)
     }
     if access != known { history.update(hash, to: access, hand.model) }
     countJudged()
-    // A lap that evicts little is short, so the newest records get a second one.
-    guard access.idle > (age == 0 ? 1 : 0) else {
+    // A new record gets half a lap for its first read. If its log is too short to tell, it gets a whole one. A lap that
+    // evicts little is short, so the newest records get a second one.
+    let protectedIdle = halfLaps == 0 ? 1 : reads > 0 || hand.totalBytes < 64 * record.room ? 0 : -1
+    guard access.idle > protectedIdle else {
       hand.threshold.countExempt(bytes: record.room)
       return false
     }

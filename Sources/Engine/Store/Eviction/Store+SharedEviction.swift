@@ -1,3 +1,4 @@
+import Topology
 import Wire
 
 /// What a replicated store needs to evict together with other nodes.
@@ -9,6 +10,8 @@ struct EvictionBalance {
   var hasOlderMembers = false
   /// Live bytes of the partitions that this node owns, divided by those of the others.
   var ownedRatio = 0.0
+  /// Partitions, by index, in which records were evicted since they were last cleaned.
+  var uncleaned = PartitionSet()
   /// Bytes that were written since reads were last reported.
   var writtenBytes = 0
   /// Slots that are due to be searched for reads, and where that continues.
@@ -24,7 +27,8 @@ extension Store {
   private static var reportSlots: Int { 2048 }
 
   /// Notes that another owner has evicted a record.
-  mutating func noteRemoteEviction(bytes: Int) {
+  mutating func noteRemoteEviction(_ p: UnsafeMutablePointer<Partition>, bytes: Int) {
+    balance.uncleaned.insert(p - partitions)
     let bound = liveBytes / 32
     balance.debt = min(bound, max(-bound, balance.debt) + Int(Double(bytes) * balance.ownedRatio))
   }

@@ -43,7 +43,9 @@ extension Store {
 
   /// Whether `takeExcess` has work to do.
   @inline(__always) var hasExcess: Bool {
-    let unused = partitionTotal == 0 || trim.isUrgent ? 0 : max(0, limitPages &- countedPages)
+    // A replicated cache keeps these pages free for bursts, so they need not be resident.
+    let spare = isReplicated && isEvicting ? sparePages : 0
+    let unused = partitionTotal == 0 || trim.isUrgent ? 0 : max(0, limitPages &- countedPages &- spare)
     guard idlePages > unused &+ max(sharePages / 64, 1024) else { return false }
     return trim.cursor != nil || pages.freedTotal &- trim.freedBefore > sharePages / 64
   }
