@@ -105,15 +105,18 @@ SERVERS: dict[str, Callable[[int], Any]] = {
 
 
 def measure(name: str, resident: int, values: list[bytes], length: int) -> dict[str, tuple[float, float]]:
-    """Finds the limit at which a server has so many resident MiB, and replays each trace with it.
+    """Replays each trace with a limit at which the server has so many resident MiB, within 1 %.
 
-    `length` is the number of requests per key that fits."""
-    capacity, limit, results = (resident << 20) // MEAN_VALUE, resident * 7 // 8, {}
-    with SERVERS[name](limit) as server:
-        limit += round(resident - replay(server, scans(capacity, random.Random(0)), length * capacity // 2, values)[1])
+    A run that misses that size only corrects the limit. `length` is the number of requests per key that fits."""
+    capacity, limit, results = (resident << 20) // MEAN_VALUE, resident * 19 // 20 - 14, {}
     for title, trace in TRACES.items():
-        with SERVERS[name](max(16, limit)) as server:
-            results[title] = replay(server, trace(capacity, random.Random(1)), length * capacity, values)
+        for _ in range(4):
+            with SERVERS[name](max(16, limit)) as server:
+                results[title] = replay(server, trace(capacity, random.Random(1)), length * capacity, values)
+            error = resident - results[title][1]
+            if abs(error) <= resident / 100 or limit <= 16:
+                break
+            limit += round(error)
     return results
 
 
