@@ -58,7 +58,10 @@ extension Endpoint {
 
   fileprivate static let watch = Endpoint(
     path: "v1/watch", route: .list, concernsKeys: true, isEventStream: true,
-    serve: { (core, request) throws(Problem) in try WatchTask(request, &core).start(&core) })
+    serve: { (core, request) throws(Problem) in
+      try core.admitLongRequest()
+      try WatchTask(request, &core).start(&core)
+    })
 
   static let snapshot = Endpoint(
     path: "v1/snapshot", route: .list, takesBoth: true, concernsKeys: true, servesWhileClosing: true,

@@ -65,7 +65,7 @@ final class MemoryMonitor: Sendable {
     if pressure.level == .critical, now >= state.nextWarning {
       state.nextWarning = now + 60_000_000_000
       Logger(label: "kvd").warning(
-        "the headroom above --memory is used up: stalled clients may be disconnected, and long polls refused",
+        "the headroom above --memory is used up: stalled clients may be disconnected, and long requests refused",
         metadata: ["type": "MEMORY", "memory": "\(memory)", "resident": "\(resident)"])
     }
     return (state.sample, trims)

@@ -20,14 +20,12 @@ def many_descriptors():
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def peak_with_stalled_clients(node, count, data, wave=100):
+def peak_with_stalled_clients(node, count, data):
     with ExitStack() as stack:
         clients = [stack.enter_context(node.connect(receive_buffer=4096)).socket for _ in range(count)]
         for client in clients:
             client.setblocking(False)
-        # Every connection may start one request, so a single burst can exceed the bound while a shard is starved.
-        for first in range(0, count, wave):
-            send_until_stalled(node, dict.fromkeys(clients[first:first + wave], memoryview(data)))
+        send_until_stalled(node, dict.fromkeys(clients, memoryview(data)))
         assert set(get_all(node, PATHS)) == {200}, "other clients are served"
         return peak_bytes(node)
 
@@ -35,11 +33,7 @@ def peak_with_stalled_clients(node, count, data, wave=100):
 @pytest.mark.parametrize("cores, count, data", [
     pytest.param(1, 4000, request("PUT", "/k", bytes(30_000))[:-100], id="incomplete uploads"),
     pytest.param(8, 4000, request("GET", "/k", None, {"Padding": "p" * 30_000})[:-100], id="incomplete heads"),
-    pytest.param(8, 6000, request("GET", f"/{'k' * 8000}?wait=30s"), id="long polls")])
+    pytest.param(8, 6000, request("GET", f"/{'k' * 8000}?wait=30s"), id="long polls"),
+    pytest.param(8, 2000, request("GET", "/v1/watch"), id="watchers")])
 def test_many_stalled_clients_stay_within_the_bound(start, cores, count, data):
     assert peak_with_stalled_clients(full_node(start, cores), count, data) < BOUND
-
-
-def test_many_stalled_watchers_are_disconnected_near_the_bound(start):
-    """They can still exceed it by a few percent. Without eviction they take several times as much."""
-    assert peak_with_stalled_clients(full_node(start, 8), 2000, request("GET", "/v1/watch"), wave=2000) < 1.2 * BOUND

@@ -26,8 +26,8 @@ import Testing
   func levels(mebibytes: Int) {
     let memory: Int = mebibytes << 20
     let bound: Int = memory + memory * 15 / 100 + 64 << 20
-    #expect(MemoryPressure(resident: bound - 8 << 20, memory: memory).level == .critical)
-    #expect(MemoryPressure(resident: memory + memory / 7 + 46 << 20, memory: memory).level == .high)
+    #expect(MemoryPressure(resident: bound - 16 << 20, memory: memory).level == .critical)
+    #expect(MemoryPressure(resident: memory + memory / 7 + 40 << 20, memory: memory).level == .high)
     #expect(MemoryPressure(resident: memory + memory / 16 + 32 << 20, memory: memory).level == .normal)
   }
 
@@ -55,7 +55,7 @@ import Testing
     let poll: [UInt8] = request("GET", "/k?wait=30s")
     let waiting: [TestClient] = connect(300, to: node, sending: poll)
     node.turn(0) { $0.relieve(Self.critical) }
-    #expect(node.ask("GET", "/k?wait=30s").status == 503)
+    #expect(node.ask("GET", "/k?wait=30s").status == 503 && node.ask("GET", "/v1/watch").status == 503)
     node.turn(0) { $0.relieve(Self.normal) }
     let later: [TestClient] = connect(1, to: node, sending: poll)
     #expect(node.ask("PUT", "/k", body: "v").status == 201)

@@ -42,6 +42,7 @@ extension Core {
         if kind == .touch { try connections.access.checkTouch(connection, head, bytes, map) }
         if kind == .touch || kind == .increment, !body.isEmpty, head.pointee.method.isWrite { throw .needlessBody }
         request.pointee.isLongPoll = operation.pointee.options.range != nil && !kind.isWrite
+        if request.pointee.isLongPoll { try admitLongRequest() }
       }
     } catch {
       if let staged { shard.discard(staged.pointee) }

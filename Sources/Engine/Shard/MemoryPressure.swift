@@ -8,7 +8,7 @@ package struct MemoryPressure: Sendable {
     case normal
     /// Unused memory goes back to the kernel, instead of being kept for reuse.
     case high
-    /// In addition, stalled clients are disconnected, and further long polls are refused.
+    /// In addition, stalled clients are disconnected, and further long polls and watches are refused.
     case critical
   }
 
@@ -19,7 +19,7 @@ package struct MemoryPressure: Sendable {
 
   /// Both arguments are in bytes. The margin below the bound covers the growth between two samples.
   package init(resident: Int, memory: Int) {
-    excess = resident - (memory + memory / 7 + 50 << 20)
+    excess = resident - (memory + memory / 7 + 44 << 20)
     level = excess > 0 ? .critical : -excess < 12 << 20 + memory / 64 ? .high : .normal
   }
 
