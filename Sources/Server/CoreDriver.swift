@@ -171,7 +171,7 @@ struct CoreDriver: ~Copyable {
 
   @inline(never)
   private mutating func checkMemory(_ now: UInt64) {
-    guard let sample = shared.memoryMonitor.sample(now: now) else { return }
+    let sample: MemoryMonitor.Sample = shared.memoryMonitor.sample(now: now)
     if sample.number != memorySample.number { core.relieve(sample.pressure) }
     memorySample = (sample.number, sample.expiry)
   }

@@ -32,11 +32,20 @@ final class MemoryMonitor: Sendable {
     state = Mutex(State(sample: Sample(pressure: MemoryPressure(resident: 0, memory: memory))))
   }
 
-  /// The current sample; nil while another core is taking it.
-  func sample(now: UInt64) -> Sample? {
-    guard let (sample, trims) = state.withLockIfAvailable({ update(&$0, now: now) }) else { return nil }
+  /// The current sample, which is taken first if it is due.
+  ///
+  /// No system call runs under the lock. The other cores would keep growing unchecked if its holder were preempted.
+  func sample(now: UInt64) -> Sample {
+    let current: Sample = state.withLock { $0.sample }
+    guard now >= current.expiry else { return current }
+    let resident: Int = residentBytesOfProcess()
+    let (sample, trims, warns) = state.withLock { update(&$0, resident: resident, now: now) }
+    if warns {
+      Logger(label: "kvd").warning(
+        "the headroom above --memory is used up: stalled clients may be disconnected, and long requests refused",
+        metadata: ["type": "MEMORY", "memory": "\(memory)", "resident": "\(resident)"])
+    }
     guard trims else { return sample }
-    // Without the lock, so that the other cores keep sampling.
     let start: UInt64 = Clock.monotonic()
     Heap.trim()
     let end: UInt64 = Clock.monotonic()
@@ -44,10 +53,8 @@ final class MemoryMonitor: Sendable {
     return sample
   }
 
-  /// Returns the sample, and whether the caller has to trim the heap.
-  private func update(_ state: inout State, now: UInt64) -> (Sample, trims: Bool) {
-    guard now >= state.sample.expiry else { return (state.sample, false) }
-    let resident: Int = residentBytesOfProcess()
+  /// Returns the sample, and whether the caller has to trim the heap and to log a warning.
+  private func update(_ state: inout State, resident: Int, now: UInt64) -> (Sample, trims: Bool, warns: Bool) {
     let pressure: MemoryPressure = MemoryPressure(resident: resident, memory: memory)
     state.sample.expiry = now + pressure.sampleInterval
     state.lowestResident = min(state.lowestResident, resident)
@@ -62,12 +69,8 @@ final class MemoryMonitor: Sendable {
       (state.sample.pressure, state.lowestResident) = (pressure, resident)
       state.sample.number += 1
     }
-    if pressure.level == .critical, now >= state.nextWarning {
-      state.nextWarning = now + 60_000_000_000
-      Logger(label: "kvd").warning(
-        "the headroom above --memory is used up: stalled clients may be disconnected, and long requests refused",
-        metadata: ["type": "MEMORY", "memory": "\(memory)", "resident": "\(resident)"])
-    }
-    return (state.sample, trims)
+    let warns: Bool = pressure.level == .critical && now >= state.nextWarning
+    if warns { state.nextWarning = now + 60_000_000_000 }
+    return (state.sample, trims, warns)
   }
 }

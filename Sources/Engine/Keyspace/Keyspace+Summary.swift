@@ -60,7 +60,7 @@ extension Keyspace {
     let items = candidates.filter { request.includes($0.key) }.map { (name: $0.key, item: $0.value) }
     let defaultUsage = shard.store.mapCounts.usage(of: UnsafeRawBufferPointer(start: nil, count: 0))!.pointee
     func figures(_ usage: MapUsage, in counted: [Int]) -> [UInt64] {
-      [UInt64(counted.reduce(0) { $0 + usage.partitionBytes[$1] }), UInt64(owned.isEmpty ? 0 : usage.evictions)]
+      [UInt64(counted.reduce(0) { $0 + usage.bytes(partition: $1) }), UInt64(owned.isEmpty ? 0 : usage.evictions)]
     }
     summary.fill(with: items, limit: request.limit) { name, entry in
       guard let entry else {
@@ -68,7 +68,7 @@ extension Keyspace {
       }
       // Nodes other than the owner have only some of a cache's keys.
       let counted = KeyRef.isCache(entry.name) ? owned : all
-      let keys = counted.reduce(0) { $0 + UInt64(entry.keys[$1]) }
+      let keys = counted.reduce(0) { $0 + UInt64(entry.usage.tallies[$1].keys) }
       return keys > 0 || configured[name] != nil ? [keys] + figures(entry.usage, in: counted) : nil
     }
   }

@@ -64,7 +64,8 @@ package struct CoreMetrics {
     set(.idleBytes, store.idlePages << PageAllocator.pageShift)
     // Each page has a segment number and two bytes of the allocator's tree.
     let mappedPages = store.pages.dirtyAreas << PageAllocator.areaShift
-    set(.metadataBytes, 6 * mappedPages + Int(store.segmentCount) * MemoryLayout<Segment>.stride)
+    let descriptors = Int(store.segmentCount) * MemoryLayout<Segment>.stride
+    set(.metadataBytes, 6 * mappedPages + descriptors + store.mapCounts.footprint)
     set(.resultBytes, results)
     set(.outputBytes, connections.chunks.footprint)
     set(.collectedBytes, connections.collectedBytes)

@@ -37,7 +37,8 @@ extension Store {
       sums[mapCounts.usage(of: record(of: word).map), default: 0] += record(of: word).room
     }
     let index = p - partitions
-    return sums.allSatisfy { $0.key?.pointee.partitionBytes[index] == $0.value } ? nil : "a map's bytes are miscounted"
+    return sums.allSatisfy { $0.key?.pointee.bytes(partition: index) == $0.value }
+      ? nil : "a map's bytes are miscounted"
   }
 
   private struct Sums {

@@ -73,7 +73,7 @@ extension Store {
     let owned = (0..<partitionTotal).filter { !partitions[$0].isPassive }
     for (name, usage) in policies.maps where usage.pointee.policy.quota > 0 {
       let quota = usage.pointee.policy.quota
-      usage.pointee.ownedBytes = owned.reduce(0) { $0 + usage.pointee.partitionBytes[$1] }
+      usage.pointee.ownedBytes = owned.reduce(0) { $0 + usage.pointee.bytes(partition: $1) }
       usage.pointee.limit = name.first == KeyRef.atomicMark ? quota : quota * owned.count / partitionCount
     }
   }

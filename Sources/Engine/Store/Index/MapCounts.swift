@@ -13,9 +13,8 @@ struct MapCounts: ~Copyable {
     fileprivate var number: UInt64 = 0
     fileprivate var total = 0
     fileprivate var nameCount = 0
-    fileprivate let nameBuffer = UnsafeMutableRawPointer.allocate(byteCount: Int(UInt8.max), alignment: 8)
-    /// Keys by partition index.
-    let keys: UnsafeMutablePointer<UInt32>
+    fileprivate var nameCapacity = 24
+    fileprivate var nameBuffer = UnsafeMutableRawPointer.allocate(byteCount: 24, alignment: 8)
     var usage: MapUsage
 
     fileprivate var isUnused: Bool { total == 0 && usage.policy == MapPolicy() }
@@ -37,6 +36,10 @@ struct MapCounts: ~Copyable {
   /// Keys that no entry counts, by partition index.
   private let untracked: UnsafeMutablePointer<Int>
   private let defaultUsage = UnsafeMutablePointer<MapUsage>.allocate(capacity: 1)
+  private let tallyBytes = UnsafeMutablePointer<Int>.allocate(capacity: 1)
+
+  /// Bytes of the heap that the counts take.
+  var footprint: Int { tallyBytes.pointee + allocated * MemoryLayout<Entry>.stride }
 
   init(partitions: Int, capacity: Int = Limits.countedMaps) {
     partitionTotal = partitions
@@ -45,7 +48,8 @@ struct MapCounts: ~Copyable {
     buckets.initialize(repeating: nil, count: Self.bucketCount)
     untracked = .allocate(capacity: partitions)
     untracked.initialize(repeating: 0, count: partitions)
-    defaultUsage.initialize(to: MapUsage(partitions: partitions))
+    tallyBytes.initialize(to: 0)
+    defaultUsage.initialize(to: MapUsage(PartitionTallies(partitions: partitions, footprint: tallyBytes)))
   }
 
   deinit {
@@ -54,8 +58,7 @@ struct MapCounts: ~Copyable {
       while let entry = next {
         next = entry.pointee.next
         entry.pointee.nameBuffer.deallocate()
-        entry.pointee.keys.deallocate()
-        entry.pointee.usage.partitionBytes.deallocate()
+        entry.pointee.usage.tallies.deallocate()
         entry.deallocate()
       }
     }
@@ -63,8 +66,9 @@ struct MapCounts: ~Copyable {
     free(spare)
     buckets.deallocate()
     untracked.deallocate()
-    defaultUsage.pointee.partitionBytes.deallocate()
+    defaultUsage.pointee.tallies.deallocate()
     defaultUsage.deallocate()
+    tallyBytes.deallocate()
   }
 
   /// The pointer that leads to a map's entry, or the nil at the end of its bucket.
@@ -90,18 +94,18 @@ struct MapCounts: ~Copyable {
       untracked[partition] += 1
       return
     }
-    entry.pointee.keys[partition] += 1
+    entry.pointee.usage.tallies[partition].keys += 1
     entry.pointee.total += 1
   }
 
   /// Counts a removed key.
   mutating func remove(_ name: UnsafeRawBufferPointer, partition: Int) {
     let link = link(to: name, MapIndex.number(name.baseAddress!, name.count))
-    guard let entry = link.pointee, entry.pointee.keys[partition] > 0 else {
+    guard let entry = link.pointee, entry.pointee.usage.tallies[partition].keys > 0 else {
       untracked[partition] -= 1
       return
     }
-    entry.pointee.keys[partition] -= 1
+    entry.pointee.usage.tallies[partition].keys -= 1
     entry.pointee.total -= 1
     if entry.pointee.isUnused { retire(link) }
   }
@@ -134,8 +138,8 @@ struct MapCounts: ~Copyable {
     for bucket in 0..<Self.bucketCount {
       var link = buckets + bucket
       while let entry = link.pointee {
-        entry.pointee.total -= Int(entry.pointee.keys[partition])
-        entry.pointee.keys[partition] = 0
+        entry.pointee.total -= Int(entry.pointee.usage.tallies[partition].keys)
+        entry.pointee.usage.tallies[partition].keys = 0
         entry.pointee.usage.add(-.max, partition: partition, isOwned: false)
         if entry.pointee.isUnused { retire(link) } else { link = entry.pointer(to: \.next)! }
       }
@@ -146,15 +150,18 @@ struct MapCounts: ~Copyable {
   private mutating func makeEntry(_ name: UnsafeRawBufferPointer, _ number: UInt64, isRequired: Bool = false) -> Chain {
     if spare == nil, allocated < capacity || isRequired {
       let entry = UnsafeMutablePointer<Entry>.allocate(capacity: 1)
-      entry.initialize(
-        to: Entry(keys: .allocate(capacity: partitionTotal), usage: MapUsage(partitions: partitionTotal)))
-      entry.pointee.keys.initialize(repeating: 0, count: partitionTotal)
+      entry.initialize(to: Entry(usage: MapUsage(PartitionTallies(partitions: partitionTotal, footprint: tallyBytes))))
       spare = entry
       allocated += 1
     }
     guard let entry = spare else { return nil }
     spare = entry.pointee.next
     (entry.pointee.next, entry.pointee.number, entry.pointee.nameCount) = (nil, number, name.count)
+    if name.count > entry.pointee.nameCapacity {
+      entry.pointee.nameBuffer.deallocate()
+      entry.pointee.nameBuffer = .allocate(byteCount: name.count, alignment: 8)
+      entry.pointee.nameCapacity = name.count
+    }
     entry.pointee.nameBuffer.copyMemory(from: name.baseAddress!, byteCount: name.count)
     return entry
   }
@@ -188,7 +195,7 @@ struct MapCounts: ~Copyable {
 
   /// The keys counted for a map in a partition.
   func keys(of name: UnsafeRawBufferPointer, partition: Int) -> Int {
-    link(to: name, MapIndex.number(name.baseAddress!, name.count)).pointee.map { Int($0.pointee.keys[partition]) } ?? 0
+    usage(of: name).map { Int($0.pointee.tallies[partition].keys) } ?? 0
   }
 
   /// The keys of a partition that aren't counted for any map.

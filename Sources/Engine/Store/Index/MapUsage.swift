@@ -8,9 +8,9 @@ struct MapPolicy: Equatable {
 
 /// The memory that one map takes in a store. A trivial handle; `MapCounts` owns it.
 struct MapUsage {
-  /// Bytes of records by partition index.
-  let partitionBytes: UnsafeMutablePointer<Int>
-  /// Their sum, and for a map with a policy the sum over the partitions that this node owns.
+  /// By partition index.
+  let tallies: PartitionTallies
+  /// The bytes of all partitions, and for a map with a policy the sum over the partitions that this node owns.
   private(set) var bytes = 0
   var ownedBytes = 0
   /// Keys that this store has evicted.
@@ -21,16 +21,16 @@ struct MapUsage {
   /// Where eviction for the quota continues.
   var cursor: ListCursor?
 
-  init(partitions: Int) {
-    partitionBytes = .allocate(capacity: partitions)
-    partitionBytes.initialize(repeating: 0, count: partitions)
-  }
+  init(_ tallies: PartitionTallies) { self.tallies = tallies }
+
+  @inline(__always) func bytes(partition: Int) -> Int { Int(tallies[partition].words) &<< 3 }
 
   /// The count never falls below zero, although the map may have keys from before it was tracked.
   @inline(__always)
   mutating func add(_ change: Int, partition: Int, isOwned: Bool) {
-    let change = max(change, -partitionBytes[partition])
-    partitionBytes[partition] &+= change
+    let before = bytes(partition: partition)
+    tallies[partition].words = UInt32(clamping: (before &+ change) >> 3)
+    let change = bytes(partition: partition) &- before
     bytes &+= change
     if isOwned { ownedBytes &+= change }
   }

@@ -82,8 +82,15 @@ extension Store {
     // The overdraft is not claimed: that would raise the limit, and with it the overdraft's end.
     // Nor are the free pages of a cache, which would never give them up; `ResidentTrim` returns them if others grow.
     quota!.update(used: min(countedPages, quota!.limit), resident: isEvicting ? 0 : countedPages &+ pages.surplusPages)
-    limitPages = min(quota!.limit, restoreLimit)
+    updateLimit()
     marginPages = isEvicting ? quota!.evictionMargin(using: countedPages) : quota!.margin(using: countedPages)
+  }
+
+  /// A cache also makes room for the counts of its maps. Other stores must hold all data that fitted into 0.3.0.
+  @inline(__always)
+  private mutating func updateLimit() {
+    limitPages = min(quota!.limit, restoreLimit)
+    if isEvicting { limitPages -= min(limitPages / 4, mapCounts.footprint >> PageAllocator.pageShift) }
   }
 
   /// Raises the limit for one large allocation, if the node as a whole has room for it.
@@ -93,7 +100,7 @@ extension Store {
     let wanted = countedPages + count
     if !isEvicting { marginPages = quota!.margin(using: wanted) }
     quota!.extend(to: wanted, leaving: max(0, keptPages(from: claim)))
-    limitPages = min(quota!.limit, restoreLimit)
+    updateLimit()
   }
 
   /// A restore fills one core after the other. Each must pack its data as it would in a full node before it takes more
