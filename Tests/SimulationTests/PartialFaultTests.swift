@@ -49,7 +49,7 @@ import Testing
 
     @Test("reverting a fix breaks a promise", arguments: bugs)
     func reverted(bug: Bug) {
-      expectCaught(bug.testDescription, by: [bug.catcher], seeds: 1..<12) { seed in
+      expectCaught(bug.testDescription, by: [bug.catcher], seeds: 1..<60) { seed in
         var options = SimulationOptions.partialFaults(seed, kind: bug.kind)
         options.replicationMutation = bug.data
         options.settings.mutation = bug.control

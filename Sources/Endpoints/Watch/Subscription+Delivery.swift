@@ -106,6 +106,12 @@ extension WatchState {
       reader.askAll(&context)
       context.turn.scratch.reset()
     }
+    for _ in 0..<readersPerTurn {
+      let now = context.monotonic
+      guard let reader = context.state.watches.catchingUp.next(now: now) else { break }
+      if context.isRegistered(reader.id) { reader.askAll(&context) }
+      context.turn.scratch.reset()
+    }
     if context.state.watches.isUnfinished {
       context.state.watches.isUnfinished = false
       for subscription in context.state.watches.subscriptions where subscription.served < subscription.members.count {

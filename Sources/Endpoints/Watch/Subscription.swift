@@ -102,8 +102,9 @@ final class Subscription {
 struct WatchState {
   /// The large values of watchers and followers.
   var values = LargeValues()
-  /// Those that may go on in the next turn.
+  /// The readers of subscriptions that may go on in the next turn, and those of single clients.
   var ready: [WatchReader] = []
+  var catchingUp = CatchUpQueue()
   /// By what they are about; and in a fixed order.
   private var byTopic: [WatchTopic: Subscription] = [:]
   private(set) var subscriptions: [Subscription] = []
@@ -128,7 +129,7 @@ struct WatchState {
 
   /// When a turn is wanted for any of them (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 {
-    !ready.isEmpty || isUnfinished || values.hasReleases ? 0 : nextBeat
+    !ready.isEmpty || isUnfinished || values.hasReleases ? 0 : min(nextBeat, catchingUp.deadline)
   }
 
   /// What is wrong with them; nil if nothing is.

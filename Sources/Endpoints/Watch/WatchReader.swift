@@ -29,6 +29,9 @@ final class WatchReader: RequestTask {
     (self.watch, self.client, self.markedAt) = (watch, client, markedAt)
   }
 
+  /// Whether it waits for a source's result.
+  var isAsking: Bool { watch.sources.contains { $0.isAsked } }
+
   func start(_ context: inout some TaskHost) {
     context.register(self)
     proceed(&context)
@@ -235,8 +238,9 @@ final class WatchReader: RequestTask {
   private func resumeSoon(_ context: inout some TaskHost) {
     if let client {
       if watch.isWhole { return client.join(after: self, &context) }
-      guard client.stream.isDrained(&context) else { return }
+      if client.stream.isDrained(&context) { context.state.watches.catchingUp.append(self) }
+    } else {
+      context.state.watches.ready.append(self)
     }
-    context.state.watches.ready.append(self)
   }
 }

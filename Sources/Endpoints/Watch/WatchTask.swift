@@ -121,7 +121,7 @@ final class WatchTask: HTTPTask, RequestTask {
     guard isConnected(&context) else { return }
     if let subscription { return feed(from: subscription, &context) }
     guard stream.flush(&context), stream.isDrained(&context), let reader else { return }
-    context.state.watches.ready.append(reader)
+    context.state.watches.catchingUp.append(reader)
   }
 
   private func readAlone(_ watch: Watch, markedAt: UInt64, _ context: inout some TaskHost) {

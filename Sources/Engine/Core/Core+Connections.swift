@@ -179,7 +179,8 @@ extension Core {
       guard connection.pointee.state == .open else { continue }
       if connection.pointee.output.isEmpty { finishIfLast(connection) } else { connections.flush(connection, &shard) }
     }
-    connections.dirty.removeAll(keepingCapacity: true)
+    // `removeAll` takes 60 instructions, and a light load has one connection per turn.
+    if position > 1 { connections.dirty.removeAll(keepingCapacity: true) } else { _ = connections.dirty.popLast() }
   }
 
   /// The reactor has delivered the connection's send to the kernel.

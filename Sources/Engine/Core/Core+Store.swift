@@ -15,7 +15,7 @@ extension Core {
   /// Gives memory that went out of use back to the kernel, a few areas per turn, when it is much; and asks for some.
   mutating func balanceMemory() {
     let limit = shard.store.isReturningMemory ? 0 : shard.configuration.surplusLimit
-    if shard.store.isReturningMemory || shard.store.surplusBytes > limit { discardSurplus(beyond: limit) }
+    if shard.store.isReturningMemory || shard.store.hasSurplus(beyond: limit) { discardSurplus(beyond: limit) }
     shard.store.updateQuota()
     connections.publishTransit(queuedBytes: operations.jobs.bytes &+ operations.held.bytes, shard)
     if shard.store.hasExcess { shard.discardExcess() }

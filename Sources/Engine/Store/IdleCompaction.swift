@@ -40,7 +40,8 @@ extension Store {
   /// Whether a compaction is under way, or would gain enough.
   @inline(__always)
   private var wantsCompaction: Bool {
-    idle.phase != .waiting || waste > idle.settledWaste &+ leastWaste &+ liveBytes / 8
+    let tolerated = idle.settledWaste &+ leastWaste &+ liveBytes / 8
+    return idle.phase != .waiting || hasSurplus(beyond: tolerated &- deadBytes)
   }
 
   /// When `compactIfIdle` has to be called even if nothing happens, in milliseconds since 1970.
@@ -52,7 +53,7 @@ extension Store {
   /// Does a slice of the compaction, if it is time for one. Returns whether more work waits.
   @inline(__always)
   mutating func compactIfIdle(now: UInt64) -> Bool {
-    idle.settledWaste = min(idle.settledWaste, waste)
+    if idle.settledWaste > 0 { idle.settledWaste = min(idle.settledWaste, waste) }
     return wantsCompaction && compact(now: now)
   }
 

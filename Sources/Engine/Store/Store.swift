@@ -417,6 +417,11 @@ package struct Store: ~Copyable {
   /// Bytes that are probably resident but not in use.
   package var surplusBytes: Int { pages.surplusPages << PageAllocator.pageShift }
 
+  /// Whether `surplusBytes` exceeds a limit. Every turn asks, so a cheap upper bound comes first.
+  @inline(__always) func hasSurplus(beyond limit: Int) -> Bool {
+    idlePages &<< PageAllocator.pageShift > limit && surplusBytes > limit
+  }
+
   private mutating func updateChecks() { checksWrites = isOverdrawn || isReplicaFull || hasQuotas }
 
   mutating func addToCount(_ change: Int) { count &+= change }

@@ -54,6 +54,9 @@ package struct MemoryQuota: Sendable {
     claimed - used > share / (used < share / 2 ? 16 : 8) && unclaimed < share * cores / 4
   }
 
+  /// Whether more is claimed than so many pages need.
+  func exceeds(_ used: Int) -> Bool { claimed > MemoryQuota.rounded(used) }
+
   /// Adjusts the claim to the pages that are in use and those that are resident, and reads what is left.
   mutating func update(used: Int, resident: Int) {
     let wanted = MemoryQuota.rounded(max(used, min(claimed, resident)))
@@ -81,7 +84,9 @@ extension Store {
     guard quota != nil else { return }
     // The overdraft is not claimed: that would raise the limit, and with it the overdraft's end.
     // Nor are the free pages of a cache, which would never give them up; `ResidentTrim` returns them if others grow.
-    quota!.update(used: min(countedPages, quota!.limit), resident: isEvicting ? 0 : countedPages &+ pages.surplusPages)
+    let used = min(countedPages, quota!.limit)
+    let keepsFreed = !isEvicting && quota!.exceeds(used)
+    quota!.update(used: used, resident: keepsFreed ? countedPages &+ pages.surplusPages : 0)
     updateLimit()
     marginPages = isEvicting ? quota!.evictionMargin(using: countedPages) : quota!.margin(using: countedPages)
   }
