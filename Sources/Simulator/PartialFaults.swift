@@ -228,13 +228,14 @@ extension World {
     }
   }
 
-  /// Cuts the links between two groups of equal size. At least one other host reaches both.
+  /// Cuts the links between two groups of two or more hosts. At least one other host reaches both.
   private mutating func cutGroups(startingAt first: Int) {
-    let size = 2 + chance.below((hosts.count - 1) / 2 - 1)
+    let size = 2 + chance.below(hosts.count - 4)
+    let otherSize = 2 + chance.below(hosts.count - size - 2)
     let order = hosts.indices.map { ($0 + first) % hosts.count }
-    partial.bridges = hosts.count - 2 * size
+    partial.bridges = hosts.count - size - otherSize
     _ = network.begin(
-      links(Array(order.prefix(size)), Array(order.suffix(size))), chance.permille(500) ? .all : .streams)
+      links(Array(order.prefix(size)), Array(order.suffix(otherSize))), chance.permille(500) ? .all : .streams)
   }
 
   private mutating func step(_ kind: PartialFault.Kind) {

@@ -97,6 +97,20 @@ import Wire
     #expect(plan([]).standIns(for: 3, wanted: [1, 3, 0]) == [])
   }
 
+  @Test("a group that most members cannot reach stays in service only while a bridge reaches it")
+  func smallGroup() {
+    let members = (1...7).map { Member(id: NodeID(high: $0, low: $0), peer: .none) }
+    var topology = Topology(founding: a, copies: 3, members: members, voters: [a], index: LogIndex(1))
+    (topology.partitions[0].synced, topology.partitions[0].replicationFactor) = ([1, 2, 3], 3)
+    func victims(cutFrom others: [MemberSlot]) -> Set<Int> {
+      var reports = FaultReports()
+      for slot in [1, 2] { reports.note(FaultReport(failed: others), of: members[slot].id, settings, second) }
+      let plan = FailoverPlan(topology, reports, isHeard: [Bool](repeating: true, count: 7))
+      return Set(plan.victims(leader: 0, canResign: true) { _ in 0 })
+    }
+    #expect(victims(cutFrom: [3, 4, 5, 6]) == [] && victims(cutFrom: [0, 3, 4, 5, 6]) == [1, 2])
+  }
+
   @Test("links to a member that was unreachable altogether get time to reconnect")
   func reconnectGrace() {
     var reporter = FaultReporter()

@@ -12,6 +12,8 @@ struct FailoverPlan: Sendable {
   private let servingCount: Int
   /// The members in the graph: those that serve, and those that are down but heard.
   private let included: [Int]
+  /// The active members that work, and reach all that serve.
+  private let bridges: [Int]
 
   /// - Parameter isHeard: by slot; true for the leader itself.
   init(_ topology: Topology, _ reports: FaultReports, isHeard: [Bool]) {
@@ -29,7 +31,12 @@ struct FailoverPlan: Sendable {
     servingCount = isServing.count { $0 }
     let includes = members.indices.map { isServing[$0] || isHeard[$0] && members[$0]?.state == .down }
     included = includes.indices.filter { includes[$0] }
-    graph = FaultGraph(members.map { $0.flatMap { reports[$0.id] } }, includes: includes)
+    let graph = FaultGraph(members.map { $0.flatMap { reports[$0.id] } }, includes: includes)
+    self.graph = graph
+    bridges = members.indices.filter { slot in
+      isServing[slot] && members[slot]?.state == .active && !graph.isStalled[slot]
+        && !graph.neighbours[slot].contains { isServing[$0] }
+    }
   }
 
   /// The number of a member's links that are suspected or have failed.
@@ -125,23 +132,26 @@ struct FailoverPlan: Sendable {
       .prefix(missing).map { MemberSlot($0) }
   }
 
-  /// Whether a member serves, and reaches most of those that do, or would if those that are down returned.
+  /// Whether a member serves, and reaches a bridge or most of those that serve, or would if those that are down
+  /// returned.
   private func works(_ slot: Int) -> Bool {
     guard isServing[slot], !graph.isStalled[slot] else { return false }
-    return reachesMajority(slot) || 2 * graph.neighbours[slot].count { isServing[$0] } < servingCount
+    return isConnected(slot) || 2 * graph.neighbours[slot].count { isServing[$0] } < servingCount
   }
 
-  private func reachesMajority(_ slot: Int) -> Bool { 2 * graph.neighbours[slot].count < included.count }
+  /// Whether a member reaches most of the others, or a bridge.
+  private func isConnected(_ slot: Int) -> Bool {
+    2 * graph.neighbours[slot].count < included.count
+      || bridges.contains { $0 != slot && !graph.neighbours[slot].contains($0) }
+  }
 
   /// Whether a member that is down belongs to a group that has most copies of some partition, and whose cut can be
   /// bridged if the whole group returns.
   private func completesGroup(_ slot: Int) -> Bool {
     var present = isServing
-    for other in included where !graph.isStalled[other] && reachesMajority(other) { present[other] = true }
-    func isBridge(_ slot: Int) -> Bool {
-      works(slot) && topology.members[slot]?.state == .active && !graph.neighbours[slot].contains { present[$0] }
-    }
-    guard present[slot], included.contains(where: isBridge) else { return false }
+    for other in included where !graph.isStalled[other] && isConnected(other) { present[other] = true }
+    func reachesAll(_ bridge: Int) -> Bool { !graph.neighbours[bridge].contains { present[$0] } }
+    guard present[slot], bridges.contains(where: reachesAll) else { return false }
     return topology.partitions.contains { entry in
       entry.synced.contains(MemberSlot(slot)) && connectedCopies(of: entry) == nil
         && connectedCopies(of: entry, among: present)?.contains(MemberSlot(slot)) == true
