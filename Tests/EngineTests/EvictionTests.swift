@@ -40,6 +40,15 @@ struct EvictionTests {
     #expect(hits > 3_800)
   }
 
+  @Test("small keys that are no longer used make way for large ones")
+  func shift() throws {
+    var cache = Cache()
+    for key in 0..<10_000 { _ = try cache.harness.put("small\(key)", bytes(100)) }
+    for step in 0..<16_000 { _ = try cache.hits("large\(step)") }
+    let kept = (0..<10_000).count { cache.harness.record("small\($0)") != nil }
+    #expect(kept < 500)
+  }
+
   @Test("keys whose popularity declines with age are valued by it, however they were used")
   func age() {
     var model = ReuseModel()

@@ -45,7 +45,7 @@ extension Core {
       return try shard.store.stage(
         operation.pointee.key, valueCapacity: count, contentType: operation.pointee.contentType, time: wall)
     } catch {
-      throw Problem(error)
+      throw shard.store.refusal(error, staging: count)
     }
   }
 

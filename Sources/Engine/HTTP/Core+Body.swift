@@ -100,7 +100,7 @@ extension Core {
           try shard.store.grow(&body.pointee.staged!, time: wall)
         }
       } catch {
-        throw Problem(error)
+        throw shard.store.refusal(error, staging: body.pointee.received)
       }
       body.pointee.staged!.take(bytes, count)
     } else {
@@ -216,7 +216,7 @@ extension Core {
           contentType: operation.pointee.contentType, time: wall)
         return BodyPlan(staged: staged, limit: limit)
       } catch {
-        throw Problem(error)
+        throw shard.store.refusal(error, staging: head.pointee.contentLength)
       }
     case _ where !head.pointee.unserved.isNone: throw Problem(head.pointee.unserved)
     case let resource:

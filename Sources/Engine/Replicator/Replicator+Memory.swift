@@ -20,6 +20,14 @@ extension Replicator {
     }
   }
 
+  /// Whether a partition that is being copied here has to pause, because the node is full. Otherwise the copies of a
+  /// dead member's partitions would take the memory that overwrites need.
+  @inline(never)
+  mutating func lacksRoomForNewCopy(_ part: Int, bytes: Int, _ shard: inout Shard) -> Bool {
+    guard !shard.store.isEvicting, let ownSlot, !state[part].entry.synced.contains(ownSlot) else { return false }
+    return !shard.store.makeRoom(PageAllocator.pages(bytes), for: .newCopy, time: shard.wall)
+  }
+
   /// Whether a replica of the write's partition is full, but has space for the write if it adds no data.
   mutating func takesOnlyReplacements(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
     switch operation.pointee.kind {

@@ -217,7 +217,8 @@ extension Replicator {
       return shard.discard(staged)
     }
     shard.store.commit(section.partition, upTo: min(section.committed, section.end))
-    do {
+    do throws(StoreError) {
+      if shard.store.isShort, lacksRoomForNewCopy(part, bytes: 0, &shard) { throw .full }
       try shard.store.append(section.record, value: staged, to: section.partition, time: shard.wall)
       if shard.logsRequests { shard.logReplicated(section.record, in: section.partition, from: slot) }
     } catch {
@@ -300,6 +301,9 @@ extension Replicator {
   ) {
     let id = shard.partition(part)
     shard.store.commit(id, upTo: min(committed, end))
+    if shard.store.isShort, !payload.isEmpty, lacksRoomForNewCopy(part, bytes: payload.count, &shard) {
+      return fallShort(of: RecordView(payload.baseAddress!).offset, part, .full, &shard)
+    }
     var rest = payload
     while rest.count > 0 {
       let record = RecordView(rest.baseAddress!)

@@ -26,6 +26,13 @@ extension Store {
     let start = Int(bitPattern: value.baseAddress.unsafelyUnwrapped)
     return pin(RecordView(UnsafeRawPointer(bitPattern: start & ~7).unsafelyUnwrapped))
   }
+
+  /// Why a value of so many bytes cannot be received. A replicated cache frees evicted records a moment later, so its
+  /// refusal is retriable unless the value is too large for that.
+  func refusal(_ error: StoreError, staging bytes: Int) -> Problem {
+    let isTransient = error == .full && isReplicated && isEvicting && PageAllocator.pages(bytes) < sharePages / 8
+    return isTransient ? .makingRoom : Problem(error)
+  }
 }
 
 extension Problem {

@@ -59,7 +59,6 @@ extension Store {
         return 64 * max(partitionTotal, 1)
       }
       hasReclaimed = false
-      balance.uncleaned.remove(reclaimed)
     }
     let p = partitions + reclaimed
     let step = sweep(p, thorough: true)
@@ -82,8 +81,6 @@ extension Store {
     var best = -1
     var (bestGain, bestCost) = (0, 1)
     let copiedPerGain = isDeepInOverdraft ? 64 : 16
-    // A full cache rather evicts than copies much. What it has evicted must be freed, though.
-    let prefersEviction = isReplicated && isEvicting && !isDeepInOverdraft && exceedsBound(less: 16)
     for looked in 0..<partitionTotal {
       if looked >= 8 && best >= 0 { break }
       let p = partitions + reclaimHand
@@ -91,8 +88,7 @@ extension Store {
       if waste < p.pointee.settledWaste { p.pointee.settledWaste = waste }
       let gain = waste - p.pointee.settledWaste
       let cost = p.pointee.used - p.pointee.reclaimable + Store.leastSegment
-      let ratio = prefersEviction && !balance.uncleaned.contains(reclaimHand) ? 8 : copiedPerGain
-      let pays = gain >= Store.leastSegment / 2 && gain * ratio > cost
+      let pays = gain >= Store.leastSegment / 2 && gain * copiedPerGain > cost
       if pays && gain * bestCost > bestGain * cost {
         best = reclaimHand
         (bestGain, bestCost) = (gain, cost)
@@ -104,25 +100,18 @@ extension Store {
 
   // MARK: Evicting where others have copies
 
-  /// Whether a replicated store has to evict: it is above its bound, or close to it and has nothing that is worth
-  /// cleaning. Overwrites cause the latter, because they spread their garbage over all logs.
+  /// Whether a replicated store has more alive than it is to keep.
   @inline(__always)
   var isOverfull: Bool {
     guard isReplicated && isEvicting else { return false }
-    if balance.debt > 0 { return exceedsBound(less: balance.hasOlderMembers ? 6 : 11) }
-    guard exceedsBound(less: 16) else { return false }
-    return exceedsBound(less: .max) || deadBytes < barrenUntil && victimBytes < liveBytes / 256 && !fits(sparePages)
-  }
-
-  /// Whether the live data exceeds `evictionBound`, reduced by one part in `divisor`.
-  private func exceedsBound(less divisor: Int) -> Bool {
     let overhead = (indexPages &+ hand.historyPages &+ chargedPages) &<< PageAllocator.pageShift &+ 10 &* count
     let bound = evictionBound &+ quotaShift
-    return liveBytes &- victimBytes &+ overhead > bound &- bound / divisor
+    return liveBytes &- victimBytes &+ overhead > bound
+      &- (balance.debt > 0 ? bound / (balance.hasOlderMembers ? 8 : 32) : 0)
   }
 
   /// What the quota adds to `evictionBound`, which is for an equal share of the node's memory.
-  private var quotaShift: Int { (limitPages &- marginPages &- sharePages) * PageAllocator.pageSize / 20 * 19 }
+  private var quotaShift: Int { (limitPages &- marginPages &- sharePages) * PageAllocator.pageSize / 10 * 9 }
 
   /// Whether a write of so many bytes has room in a replicated store that evicts; if not, something is on its way out.
   package mutating func hasRoom(for bytes: Int, time: UInt64) -> Bool {

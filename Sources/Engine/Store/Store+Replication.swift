@@ -136,7 +136,7 @@ extension Store {
     let slot = find(p, key)
     let old = slot.map { self.record(of: $0.pointee) }
     if let slot { deleteSlot(p, slot) }
-    if record.kind == .evict, let old { noteRemoteEviction(p, bytes: old.room) }
+    if record.kind == .evict, let old { noteRemoteEviction(bytes: old.room) }
     let target = p.pointee.cursor!
     copy(record, to: target, room)
     p.pointee.cursor = target + room

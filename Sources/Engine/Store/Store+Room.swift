@@ -13,6 +13,8 @@ extension Store {
     case replacement
     /// What another node has taken already: refused, it would hold up everything behind it, removals too.
     case copy
+    /// The same for a partition that does not depend on this node yet. It leaves room for replacements.
+    case newCopy
     /// A removal, or what gives memory back in the end.
     case removal
   }
@@ -28,6 +30,7 @@ extension Store {
     switch claim {
     case .removal: return -overdraftPages
     case .copy: return reservePages &- overdraftPages
+    case .newCopy: return reservePages &+ copyPages &- overdraftPages / 2
     case .replacement, .adjustment:
       let overdraft = claim == .replacement ? overdraftPages : overdraftPages / 4 &* 3
       return reservePages &+ (isReplicated ? copyPages : 0) &- overdraft
@@ -136,6 +139,9 @@ extension Store {
     let wasShort = isShort
     let ahead = isEvicting ? copyPages : 0
     isShort = !hasSpare(ahead + (wasShort ? max(1, copyPages / 4) : 1), time: time)
+    // Garbage that cleaning can't free makes a store short below its eviction bound. Others can't evict what it owns.
+    if !isShort || !wasShort { wasAmple = time }
+    if isEvicting, time &- wasAmple >= 100 { evictForCopy(time: time) }
     let wasExhausted = isExhausted
     isExhausted = isShort && !fits(wasExhausted ? overdraftPages / 16 : 0, for: .replacement)
     return isShort != wasShort || isExhausted != wasExhausted

@@ -122,6 +122,8 @@ package struct Store: ~Copyable {
   /// elsewhere have less memory.
   let mostAlive: Int
   var evictionBound: Int
+  /// When this store last had enough memory, in milliseconds.
+  var wasAmple: UInt64 = 0
   /// When a copy was short of memory last, in milliseconds.
   var copyWasShort: UInt64 = 0
   /// The cluster doesn't evict, whatever this node's own setting is: not all of its nodes are to.
@@ -249,7 +251,7 @@ package struct Store: ~Copyable {
     copyPages = min(limitPages / 16, PageAllocator.pages(8 << 20))
     // Each partition has a segment that is partly empty, and a page's rest here and there.
     let usable = (limitPages - reservePages - copyPages) << PageAllocator.pageShift - owned.count * 1536
-    mostAlive = usable / 20 * 19
+    mostAlive = usable / 20 * 18
     evictionBound = mostAlive
     let perPartition = settings.memory / max(owned.count, 1)
     toldVictims = perPartition / 32

@@ -9,17 +9,26 @@ struct ReuseModel {
   private var reuses = [Int](repeating: 0, count: AccessClass.count)
   private var values = [Float](repeating: 0, count: AccessClass.count)
 
+  /// By `uses`: consecutive laps in which the keys that have been idle longest were almost never used.
+  private var staleLaps = [Int](repeating: 0, count: AccessClass.maximum + 1)
+
   mutating func countLap(of access: AccessClass) { laps[access.index] += 1 }
   mutating func countReuse(of access: AccessClass) { reuses[access.index] += 1 }
 
   /// The expected hits per lap for which a key of this class is kept. Without evidence, the least recently used key has
-  /// the lowest value.
+  /// the lowest value. Keys that nobody wants any more have none, or small ones would outrank large ones for ever.
   func value(of access: AccessClass) -> Float {
-    values[access.index] + Float(access.uses) / Float(256 * (access.idle + 1))
+    if access.idle == AccessClass.maximum, staleLaps[access.uses] >= Self.horizon { return 0 }
+    return values[access.index] + Float(access.uses) / Float(256 * (access.idle + 1))
   }
 
-  /// Reduces the weight of past observations.
+  /// Ends a lap, and reduces the weight of past observations.
   mutating func decay() {
+    for uses in staleLaps.indices {
+      let first = AccessClass(uses: uses, idle: AccessClass.maximum, age: 0).index
+      let ages = first...first + AccessClass.maximum
+      staleLaps[uses] = reuses[ages].reduce(0, +) * 512 < laps[ages].reduce(0, +) ? staleLaps[uses] + 1 : 0
+    }
     for index in laps.indices { (laps[index], reuses[index]) = (laps[index] * 3 / 4, reuses[index] * 3 / 4) }
   }
 

@@ -123,7 +123,6 @@ extension Store {
     // These are alive, so the death of one frees no segment that has another.
     while let victim = hand.victims.popLast() {
       balance.debt -= victim.room
-      balance.uncleaned.insert(hand.partition)
       _ = try? drop(p, slot(p, victim.hash, position(victim))!, victim, kind: .evict, time: time)
     }
     return work

@@ -1,4 +1,3 @@
-import Topology
 import Wire
 
 /// What a replicated store needs to evict together with other nodes.
@@ -10,8 +9,6 @@ struct EvictionBalance {
   var hasOlderMembers = false
   /// Live bytes of the partitions that this node owns, divided by those of the others.
   var ownedRatio = 0.0
-  /// Partitions, by index, in which records were evicted since they were last cleaned.
-  var uncleaned = PartitionSet()
   /// Bytes that were written since reads were last reported.
   var writtenBytes = 0
   /// Slots that are due to be searched for reads, and where that continues.
@@ -27,8 +24,7 @@ extension Store {
   private static var reportSlots: Int { 2048 }
 
   /// Notes that another owner has evicted a record.
-  mutating func noteRemoteEviction(_ p: UnsafeMutablePointer<Partition>, bytes: Int) {
-    balance.uncleaned.insert(p - partitions)
+  mutating func noteRemoteEviction(bytes: Int) {
     let bound = liveBytes / 32
     balance.debt = min(bound, max(-bound, balance.debt) + Int(Double(bytes) * balance.ownedRatio))
   }

@@ -1,0 +1,36 @@
+"""Full clusters that have more nodes than copies."""
+
+from http1 import request
+from pipelines import fill, metric, put_all, statuses
+from node import until
+
+HOSTS = 5
+
+
+def start_small(cluster, *arguments):
+    nodes = cluster.start(None, *arguments, memory="32MiB")
+    cluster.until_in_step(nodes)
+    return nodes
+
+
+def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
+    nodes, value = start_small(cluster), bytes(3000)
+    stored = fill(nodes[0], "/", value)
+    cluster.kill(nodes.pop())
+    seen = set()
+
+    def copies_are_stalled():
+        seen.update(put_all(nodes[0], stored[::20], value))
+        return all(metric(node, 'kvd_stalled_copies{reason="memory"}') > 0 for node in nodes)
+
+    until(copies_are_stalled, "the new copies have filled the survivors", 60)
+    assert 507 not in seen and set(put_all(nodes[0], stored, value)) == {200}
+
+
+def test_a_cache_of_large_values_keeps_taking_writes(cluster):
+    nodes, value = start_small(cluster, "--evict", "lru"), bytes(1 << 20)
+    seen = []
+    for turn in range(100):
+        writes = (request("PUT", f"/{turn}-{number}", value) for number in range(10))
+        seen += [status for write in writes for status in statuses(nodes[turn % HOSTS], [write])]
+    assert set(seen) <= {201, 503} and seen.count(503) < len(seen) / 20
