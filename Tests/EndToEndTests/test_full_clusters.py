@@ -1,8 +1,9 @@
 """Full clusters that have more nodes than copies."""
 
-from http1 import request
-from pipelines import fill, metric, put_all, statuses
+from concurrent.futures import ThreadPoolExecutor
+
 from node import until
+from pipelines import fill, metric, put_all
 
 HOSTS = 5
 
@@ -29,8 +30,11 @@ def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
 
 def test_a_cache_of_large_values_keeps_taking_writes(cluster):
     nodes, value = start_small(cluster, "--evict", "lru"), bytes(1 << 20)
-    seen = []
-    for turn in range(100):
-        writes = (request("PUT", f"/{turn}-{number}", value) for number in range(10))
-        seen += [status for write in writes for status in statuses(nodes[turn % HOSTS], [write])]
-    assert set(seen) <= {201, 503} and seen.count(503) < len(seen) / 20
+
+    def write(number):
+        return put_all(nodes[number % HOSTS], [f"/large{number}"], value)[0]
+
+    with ThreadPoolExecutor(40) as pool:
+        seen = list(pool.map(write, range(600)))
+    assert 507 not in seen and seen.count(201) > len(seen) / 2
+    assert set(put_all(nodes[0], [f"/small{number}" for number in range(2000)], b"v")) == {201}
