@@ -58,11 +58,3 @@ struct ClientEviction {
     return victims
   }
 }
-
-extension Core {
-  /// Refuses a long poll or a watch under critical `MemoryPressure`, unless this core has few connections. The shard
-  /// would refuse a long poll too late, since a burst takes memory while it waits in the mailbox.
-  package func admitLongRequest() throws(Problem) {
-    if connections.open > shard.longPollLimit { throw .outOfHeadroom }
-  }
-}

@@ -39,6 +39,12 @@ extension Core {
     for id in victims { if let connection = connections.find(id) { shed(connection, .outOfHeadroom) } }
   }
 
+  /// Refuses a long poll or a watch under critical `MemoryPressure`, unless this core has few connections. The shard
+  /// would refuse a long poll too late, since a burst takes memory while it waits in the mailbox.
+  package func admitLongRequest() throws(Problem) {
+    if connections.open > shard.longPollLimit { throw .outOfHeadroom }
+  }
+
   @inline(never)
   private mutating func discardSurplus(beyond limit: Int) {
     if shard.store.isReturningMemory { connections.chunks.shrink() }
