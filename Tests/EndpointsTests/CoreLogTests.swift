@@ -244,6 +244,22 @@ struct CoreLogTests {
     for reader in readers { #expect(reader.takeAnswers().first?.text.contains("\"next\":1,") == true) }
   }
 
+  @Test("a reader that is woken behind a write that waits for the lease gets its message", arguments: [false, true])
+  func wokenBehindWrite(isPlanted: Bool) {
+    let cluster = TestCluster(3, factor: 3, owner: 0, mutation: isPlanted ? .forgetsWakeUp : nil)
+    cluster.advance(100)
+    let (writer, reader) = (cluster.nodes[0].connect(), cluster.nodes[0].connect())
+    reader.send(request("GET", "/v1/logs/orders?wait=5s"))
+    cluster.advance(100)
+    cluster.nodes[0].lease = 0
+    writer.send(request("POST", "/v1/logs/orders", body: "m"))
+    cluster.advance(50)
+    cluster.nodes[0].lease = .max
+    cluster.advance(300)
+    #expect(writer.takeAnswers().map(\.status) == [201])
+    #expect(reader.takeAnswers().map { $0.text.contains("\"value\":\"m\"") } == (isPlanted ? [] : [true]))
+  }
+
   @Test("who asks for what is yet to come gets the next messages, at any node")
   func fromNow() {
     let cluster = TestCluster(3, factor: 3)

@@ -48,13 +48,14 @@ final class TestCluster {
   init(
     _ count: Int, cores: Int = 1, coreCounts: [Int] = [], limits: Limits = TestNode.limits, seed: UInt64? = nil,
     copies: [Int] = [], adopts: Bool = true, factor: Int = 0, owner: Int? = nil, keys: [UInt64?] = [],
-    eviction: Eviction = .none, logLevel: LogLevel = .info, versions: [String] = []
+    eviction: Eviction = .none, logLevel: LogLevel = .info, versions: [String] = [],
+    mutation: ReplicationMutation? = nil
   ) {
     nodes = (0..<count).map {
       TestNode(
         cores: $0 < coreCounts.count ? coreCounts[$0] : cores, limits: limits, memory: 16 << 20, eviction: eviction,
         logLevel: logLevel, seed: seed.map { $0 &* 7 &+ 1 }, id: (UInt64($0 + 1), 7),
-        key: $0 < keys.count ? keys[$0].map(TestCluster.key) : nil)
+        key: $0 < keys.count ? keys[$0].map(TestCluster.key) : nil, mutation: mutation)
     }
     random = seed.map { TestRandom(seed: $0) }
     var members = (0..<count).map {

@@ -162,11 +162,6 @@
       return options
     }
 
-    /// Watchers of keys that are seldom written, at nodes that lose their leases for moments.
-    private static func paused(_ seed: UInt64) -> SimulationOptions {
-      busy(seed) { ($0.watchers, $0.keys, $0.think, $0.pauses, $0.partitions) = (4, 12, 100, 500, 1500) }
-    }
-
     /// Values that expire, and clients that leave them the time.
     private static func lasting(_ seed: UInt64) -> SimulationOptions {
       busy(seed) {
@@ -230,7 +225,6 @@
       Rule(mutation: .repeatsMessages, options: logging(1), catchers: [.linearizable]),
       Rule(mutation: .showsUncommitted, options: logging(deposed: 1), catchers: [.linearizable], attempts: 60),
       Rule(mutation: .skipsChanges, options: busy(1) { $0.watchers = 2 }, catchers: [.watchersFollow]),
-      Rule(mutation: .forgetsWakeUp, options: paused(1), catchers: [.watchersFollow], attempts: 3000),
       Rule(mutation: .splitsBatches, options: transferring(1), catchers: [.wholeBatches], attempts: 100),
       Rule(mutation: .keepsSurplus, options: busy(1) { $0.latecomers = 2 }, catchers: [.dropsSurplus]),
       Rule(mutation: .sendsTwice, options: busy(1) { _ in }, catchers: [.obeysReactor]),

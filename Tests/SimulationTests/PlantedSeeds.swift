@@ -23,7 +23,6 @@
     "forgetsNothing": 1,
     "forgetsRevision": 9,
     "forgetsSent": 2,
-    "forgetsWakeUp": 870,
     "forgetsWrites": 44,
     "foundsBesideData": 3,
     "foundsBesides": 2,
