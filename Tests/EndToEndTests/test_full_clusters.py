@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 from node import until
-from pipelines import fill, metric, put_all
+from pipelines import fill, get_all, metric, put_all
 
 HOSTS = 5
 
@@ -26,6 +26,17 @@ def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
 
     until(copies_are_stalled, "the new copies have filled the survivors", 60)
     assert 507 not in seen and set(put_all(nodes[0], stored, value)) == {200}
+
+
+def test_a_node_rejoins_a_cluster_that_is_in_its_overdraft(cluster):
+    hosts = cluster.network.hosts[:3]
+    nodes = cluster.start(hosts, memory="32MiB")
+    cluster.until_in_step(nodes)
+    stored = fill(nodes[0], "/", bytes(400))
+    assert set(get_all(nodes[0], [path + "?touch=1h" for path in stored])) == {200}
+    cluster.kill(nodes[2])
+    node, = cluster.start(hosts[2:], memory="32MiB", is_ready=False)
+    until(lambda: cluster.status(node) and metric(node, "kvd_keys") == len(stored), "all keys are copied", 60)
 
 
 def test_a_cache_of_large_values_keeps_taking_writes(cluster):

@@ -79,6 +79,8 @@ struct ReplicationState: ~Copyable {
   var slot: MemberSlot?
   /// What all partitions have in common of their surroundings.
   var around = Surroundings(replicas: [], replicationFactor: 1, isUp: [], isActive: [])
+  /// Whether this core has once held all partitions that it should.
+  var wasComplete = false
   /// Copies that users asked for.
   var copies = 1
   /// By slot; nil for this node and where nobody is.

@@ -20,11 +20,22 @@ extension Replicator {
     }
   }
 
+  /// Whether this core has all partitions that were placed on it, and placing is not just beginning.
+  func holdsItsShare(of topology: Topology, _ shard: borrowing Shard) -> Bool {
+    guard let ownSlot else { return false }
+    let placed = topology.partitions[shard.partitions].filter { $0.replicas.contains(ownSlot) }
+    let share = shard.partitions.count * Int(state.around.replicationFactor) / topology.memberCount
+    return 2 * placed.count > share && placed.allSatisfy { $0.synced.contains(ownSlot) }
+  }
+
   /// Whether a partition that is being copied here has to pause, because the node is full. Otherwise the copies of a
-  /// dead member's partitions would take the memory that overwrites need.
+  /// dead member's partitions would take the memory that overwrites need. A node that joins may use all of it, since
+  /// its share must fit even if the others are in their overdraft.
   @inline(never)
   mutating func lacksRoomForNewCopy(_ part: Int, bytes: Int, _ shard: inout Shard) -> Bool {
-    guard !shard.store.isEvicting, let ownSlot, !state[part].entry.synced.contains(ownSlot) else { return false }
+    guard state.wasComplete, !shard.store.isEvicting, let ownSlot, !state[part].entry.synced.contains(ownSlot) else {
+      return false
+    }
     return !shard.store.makeRoom(PageAllocator.pages(bytes), for: .newCopy, time: shard.wall)
   }
 

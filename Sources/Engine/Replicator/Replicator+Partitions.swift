@@ -40,6 +40,7 @@ extension Replicator {
     for partition in concernsAll ? Array(shard.partitions) : changed where shard.partitions.contains(partition) {
       adopt(topology.partitions[partition], partition, slot, hasCaches: hasCaches, &shard)
     }
+    if !state.wasComplete, !changed.isEmpty { state.wasComplete = holdsItsShare(of: topology, shard) }
     handOverMore(&shard)
     reportSync(&shard)
     state.nextTick = min(state.nextTick, shard.monotonic + ReplicationState.tick)
