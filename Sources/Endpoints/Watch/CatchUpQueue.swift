@@ -11,7 +11,7 @@ struct CatchUpQueue {
 
   private static var capacity: Int { 16 }
   /// Nanoseconds after which a reader no longer counts, so that an unreachable owner holds up no others.
-  private static var patience: UInt64 { 50_000_000 }
+  private static var timeout: UInt64 { 50_000_000 }
 
   private var waiting: ArraySlice<WatchReader> = []
   /// The readers that asked last, oldest first.
@@ -30,7 +30,7 @@ struct CatchUpQueue {
     active.removeAll { $0.until <= now || $0.isOver }
     guard active.count < Self.capacity, let reader = waiting.popFirst() else { return nil }
     if waiting.isEmpty { waiting = [] }
-    active.append(Turn(reader: reader, until: now + Self.patience))
+    active.append(Turn(reader: reader, until: now + Self.timeout))
     return reader
   }
 }
