@@ -5,7 +5,8 @@ extension PeerAddress: CustomStringConvertible {
   /// The address without its port: `10.0.0.7`, `fd00::1`.
   package var host: String {
     if let v4 { return "\(v4 >> 24).\(v4 >> 16 & 255).\(v4 >> 8 & 255).\(v4 & 255)" }
-    let groups = (0..<8).map { UInt16(truncatingIfNeeded: ($0 < 4 ? high : low) >> UInt64(48 - 16 * ($0 % 4))) }
+    let shifts: [UInt64] = [48, 32, 16, 0]
+    let groups: [UInt16] = [high, low].flatMap { half in shifts.map { UInt16(truncatingIfNeeded: half >> $0) } }
     let zeros = PeerAddress.longestRun(groups)
     func text(_ part: ArraySlice<UInt16>) -> String { part.map { String($0, radix: 16) }.joined(separator: ":") }
     guard zeros.count > 1 else { return text(groups[...]) }

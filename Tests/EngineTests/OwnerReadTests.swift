@@ -51,7 +51,8 @@ struct OwnerReadTests {
         }
         for (pending, after) in changes {
           for bits in 0..<64 {
-            let confirmed = Set((1..<7).filter { bits >> ($0 - 1) & 1 == 1 }.map { MemberSlot($0) })
+            let slots: [Int] = (1..<7).filter { (slot: Int) in bits & (1 << (slot - 1)) != 0 }
+            let confirmed = Set(slots.map { MemberSlot($0) })
             var owner = owner(entry)
             owner.pending = pending
             for slot in confirmed { _ = owner.confirmed(1, by: slot) }

@@ -189,7 +189,8 @@ import Testing
       """)
     // What the codes cover is what is sent, whatever was in the memory before.
     for (message, purpose) in zip(covered.messages, ["kvd WELCOME     ", "kvd session     ", "kvd PROOF       "]) {
-      #expect(message == Array(purpose.utf8) + helloBytes[16..<120] + welcomeBytes[16..<120])
+      let expected: [UInt8] = Array(purpose.utf8) + helloBytes[16..<120] + welcomeBytes[16..<120]
+      #expect(message == expected)
     }
     #expect(covered.messages.count == 3)
     #expect(Sample.view(helloBytes) { try? Greeting($0) } == hello)

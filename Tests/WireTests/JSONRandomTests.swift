@@ -73,7 +73,9 @@ import Testing
       if case .success(let result) = written {
         succeeded += 1
         if let range {
-          #expect(result == document[..<range.lowerBound] + value + document[range.upperBound...], "\(context)")
+          var expected = document
+          expected.replaceSubrange(range, with: value)
+          #expect(result == expected, "\(context)")
         } else {
           #expect(differsInOneRun(document, result), "\(context)")
         }

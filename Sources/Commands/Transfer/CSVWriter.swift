@@ -31,8 +31,8 @@ enum SpreadsheetText {
   private static func isDate(_ text: UnsafeRawBufferPointer) -> Bool {
     guard text.count > 3, text[text.count - 1].isDigit else { return false }
     let months = UnsafeRawBufferPointer(literal: "janfebmaraprmayjunjulaugsepoctnovdec")
-    return stride(from: 0, to: months.count, by: 3).contains {
-      months[$0] == text[0] | 0x20 && months[$0 + 1] == text[1] | 0x20 && months[$0 + 2] == text[2] | 0x20
+    return stride(from: 0, to: months.count, by: 3).contains { (start: Int) in
+      zip(months[start...], text.prefix(3)).allSatisfy { $0 == $1 | 0x20 }
     }
   }
 }

@@ -36,13 +36,16 @@ struct ColdStart {
     func nodes(_ condition: Recovery.Offer.Condition) -> String? {
       Self.names(offers.filter { $0.condition == condition }.compactMap { topology.member($0.node) })
     }
-    let cause =
-      nodes(.outOfMemory).map { "The journal does not fit into the memory of \($0): restart with a larger --memory" }
-      ?? Self.names(absent).map { "Newer data may be on \($0): start each with its --data-dir" }
-      ?? nodes(.damaged).map {
-        "The journal of \($0) is damaged in \(unsaved) partitions: start nodes with other copies"
+    let cause: String =
+      if let names = nodes(.outOfMemory) {
+        "The journal does not fit into the memory of \(names): restart with a larger --memory"
+      } else if let names = Self.names(absent) {
+        "Newer data may be on \(names): start each with its --data-dir"
+      } else if let names = nodes(.damaged) {
+        "The journal of \(names) is damaged in \(unsaved) partitions: start nodes with other copies"
+      } else {
+        "No running node has a copy of \(unsaved) partitions: start the nodes that had them"
       }
-      ?? "No running node has a copy of \(unsaved) partitions: start the nodes that had them"
     obstacle = cause + ", or run kvd recover to use what is available, and kvd restore to add a snapshot."
   }
 
