@@ -1,4 +1,4 @@
-"""Full clusters that have more nodes than copies."""
+"""Full clusters, most of them with more nodes than copies."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -37,6 +37,15 @@ def test_a_node_rejoins_a_cluster_that_is_in_its_overdraft(cluster):
     cluster.kill(nodes[2])
     node, = cluster.start(hosts[2:], memory="32MiB", is_ready=False)
     until(lambda: cluster.status(node) and metric(node, "kvd_keys") == len(stored), "all keys are copied", 60)
+
+
+def test_large_values_can_be_overwritten_in_a_full_cluster(cluster):
+    nodes = cluster.start(cluster.network.hosts[:3], "--cores", "1", memory="64MiB")
+    cluster.until_in_step(nodes)
+    paths, value = [f"/large{number}" for number in range(20)], bytes(2 << 20)
+    assert [nodes[0].call("PUT", path, value).status for path in paths] == [201] * len(paths)
+    fill(nodes[0], "/", bytes(1000))
+    assert [nodes[0].call("PUT", path, value).status for path in 3 * paths] == [200] * 3 * len(paths)
 
 
 def test_a_cache_of_large_values_keeps_taking_writes(cluster):

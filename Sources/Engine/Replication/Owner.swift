@@ -41,6 +41,8 @@ package struct Owner: Sendable {
   package internal(set) var followers: [Follower] = []
   /// The synced set S, itself in it.
   package private(set) var synced: SlotList
+  /// Whether followers have yet to hear of a commit that frees much memory.
+  var owesCommit = false
 
   // MARK: What is needed less often
 

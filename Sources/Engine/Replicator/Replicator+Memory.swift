@@ -39,6 +39,13 @@ extension Replicator {
     return !shard.store.makeRoom(PageAllocator.pages(bytes), for: .newCopy, time: shard.wall)
   }
 
+  /// Tells a cache about records that it receives for a partition that is being copied here.
+  @inline(never)
+  func noteCopied(_ part: Int, bytes: Int, _ shard: inout Shard) {
+    guard let ownSlot, !state[part].entry.synced.contains(ownSlot) else { return }
+    shard.store.raiseEvictionBound(forCopied: bytes)
+  }
+
   /// Whether a replica of the write's partition is full, but has space for the write if it adds no data.
   mutating func takesOnlyReplacements(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
     switch operation.pointee.kind {

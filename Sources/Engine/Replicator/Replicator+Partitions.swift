@@ -348,14 +348,16 @@ extension Replicator {
   @inline(never)
   mutating func sendCommitSoon(_ part: Int, _ shard: inout Shard) {
     let last = state[part].replica.last
+    state[part].owner?.owesCommit = true
     guard state[part].owner?.committed == last else { return }
     sendCommit(part, upTo: last, isAwaited: false, &shard)
   }
 
   private mutating func sendCommit(_ part: Int, upTo last: Offset, isAwaited: Bool, _ shard: inout Shard) {
-    // It would overtake the record. The next tick tries again.
+    // It would overtake the record. The next acknowledgement or tick tries again.
     guard !state.activeSlots.contains(where: { state.peers[$0]!.pointee.interleaved.contains(part) }) else { return }
     state[part].owner!.told = last
+    state[part].owner!.owesCommit = false
     let id = shard.partition(part)
     let epoch = state[part].owner!.epoch
     for follower in state[part].owner!.followers

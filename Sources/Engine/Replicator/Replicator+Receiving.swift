@@ -140,6 +140,7 @@ extension Replicator {
     if moves, offset > state[part].replica.committed || state.hasNews[part] || !owner.pointee.awaitsOthers {
       settle(part, after: slot, &shard)
     }
+    if owner.pointee.owesCommit { state.touch(part) }
     if !owner.pointee.isActive || owner.pointee.successor != nil { updatePartitionRequest(part, &shard) }
   }
 
@@ -219,6 +220,7 @@ extension Replicator {
     shard.store.commit(section.partition, upTo: min(section.committed, section.end))
     do throws(StoreError) {
       if shard.store.isShort, lacksRoomForNewCopy(part, bytes: 0, &shard) { throw .full }
+      if shard.store.isEvicting { noteCopied(part, bytes: staged.filled, &shard) }
       try shard.store.append(section.record, value: staged, to: section.partition, time: shard.wall)
       if shard.logsRequests { shard.logReplicated(section.record, in: section.partition, from: slot) }
     } catch {
@@ -304,6 +306,7 @@ extension Replicator {
     if shard.store.isShort, !payload.isEmpty, lacksRoomForNewCopy(part, bytes: payload.count, &shard) {
       return fallShort(of: RecordView(payload.baseAddress!).offset, part, .full, &shard)
     }
+    if shard.store.isEvicting { noteCopied(part, bytes: payload.count, &shard) }
     var rest = payload
     while rest.count > 0 {
       let record = RecordView(rest.baseAddress!)

@@ -180,6 +180,7 @@ extension Replicator {
     state[part].appended(upTo: last)
     if hasNews || !owner.pointee.awaitsOthers {
       settle(part, &shard)
+      if owner.pointee.owesCommit { sendCommitSoon(part, &shard) }
     } else {
       assert(state.isSettled(part), "somebody waits who could be answered")
     }

@@ -138,6 +138,9 @@ extension Store {
     evictionBound = min(evictionBound + quotaShift, liveBytes - victimBytes + 8 * count) / 64 * 63 - quotaShift
   }
 
+  /// A partition is being copied here. Its records are no reason to evict below the store's own limit.
+  mutating func raiseEvictionBound(forCopied bytes: Int) { evictionBound = min(mostAlive, evictionBound + bytes) }
+
   /// Copies that had been short of memory may have more now.
   mutating func raiseEvictionBound(time: UInt64) {
     guard evictionBound < mostAlive, time &- copyWasShort > 1000 else { return }

@@ -143,9 +143,13 @@ extension Store {
     if !isShort || !wasShort { wasAmple = time }
     if isEvicting, time &- wasAmple >= 100 { evictForCopy(time: time) }
     let wasExhausted = isExhausted
-    isExhausted = isShort && !fits(wasExhausted ? overdraftPages / 16 : 0, for: .replacement)
+    let transient = min(copyPages, stagedPages + replacedPages)
+    isExhausted = isShort && !fits((wasExhausted ? overdraftPages / 16 : 0) - transient, for: .replacement)
     return isShort != wasShort || isExhausted != wasExhausted
   }
+
+  /// Pages that are freed once the writes in progress are committed. Overwrites may count on no more than `copyPages`.
+  var replacedPages: Int { min(copyPages, victimBytes >> PageAllocator.pageShift) }
 
   /// Whether so many pages are free, after cleaning if need be.
   private mutating func hasSpare(_ count: Int, time: UInt64) -> Bool {

@@ -88,7 +88,11 @@ extension Store {
   }
 
   private mutating func takeExtent(_ count: Int, for claim: Claim, time: UInt64) throws(StoreError) -> Int {
-    guard makeRoom(count, for: claim, time: time), let page = pages.allocateExtent(count) else { throw .full }
+    // What the previous overwrite has replaced may be freed only a moment after its response.
+    let freedSoon = claim == .replacement || claim == .adjustment ? min(count, replacedPages) : 0
+    guard makeRoom(count - freedSoon, for: claim, time: time), let page = pages.allocateExtent(count) else {
+      throw .full
+    }
     stagedPages += count
     idle.writtenPages &+= count
     return page
