@@ -119,6 +119,7 @@ struct CoreReturnTests {
       client.send(request("PUT", "/\(cluster.key(of: 0, number, prefix: "e"))\(query)", [], bytes(8_000, number)))
       number += 1
       cluster.settle()
+      if number % 20 == 0 { cluster.advance(10) }
     }
     func evicted() -> Int { cluster.nodes[0].cores[0].shard.store.evictedTotal }
     while evicted() == 0 && number < 4_000 { put() }

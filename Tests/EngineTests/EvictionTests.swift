@@ -1,4 +1,5 @@
 import Testing
+import Wire
 
 @testable import ClusterTestSupport
 @testable import Engine
@@ -72,5 +73,24 @@ struct EvictionTests {
     }
     model.update()
     #expect(model.value(of: often) > 10 * model.value(of: once))
+  }
+
+  @Test("a node that must evict all that it owns spares new keys, and those that are read every 20 ms")
+  func replicatedStorm() throws {
+    var harness = StoreHarness(memory: 16 << 20, eviction: .lru, partitions: 0..<partitionCount)
+    let (partitions, value) = ((0..<partitionCount).map { PartitionID(UInt16($0)) }, bytes(1_000))
+    for id in partitions { harness.store.setReplicated(id, isPassive: false) }
+    for number in 0..<2_000 { _ = try harness.put("old\(number)", value) }
+    harness.store.evictionBound = 0
+    for step in 1...100 {
+      let now = UInt64(2_000 + 20 * step)
+      _ = try harness.put("new\(step)", value, time: now)
+      #expect((0..<50).allSatisfy { harness.record("old\($0)", now: now) != nil })
+      for id in partitions { harness.store.commit(id, upTo: harness.store.nextOffset(of: id).previous) }
+      harness.settle(now: now)
+      if step > 4 { #expect(harness.get("new\(step - 4)", now: now) != nil) }
+    }
+    let count = harness.store.count
+    #expect(count < 200)
   }
 }

@@ -29,6 +29,7 @@ struct EvictionHand {
   var judgedSinceUpdate = 0
   /// `liveBytes` at the end of a lap that found nothing evictable.
   var barrenAt: Int?
+  var pace = LapPace()
   /// The victims of one step; kept for its capacity.
   var victims: [RecordView] = []
 
@@ -44,6 +45,7 @@ extension Store {
     if let index = hand.cleans { return cleanBehindHand(index) }
     if !isReplicated, !isForced, deadBytes * 6 > liveBytes, mayReclaim(time) { return reclaim(time: time) }
     if hand.barrenAt == liveBytes && time &- barrenSince < 100 * Store.barrenFor { return 0 }
+    if isReplicated, hand.pace.isPaused(at: time) { return 0 }
     let p = partitions + hand.partition
     if p.pointee.isPassive || p.pointee.head == 0 {
       resizeHistory(pages: 0)
@@ -83,6 +85,7 @@ extension Store {
     }
     guard hand.partition == 0 else { return }
     hand.lap += 1
+    hand.pace.endLap(at: time)
     hand.model.decay()
     (hand.barrenAt, barrenSince) = (hand.judged == 0 ? liveBytes : nil, time)
     (hand.judgedBefore, hand.judged) = (hand.judged, 0)
@@ -113,7 +116,9 @@ extension Store {
         hand.offsets = record.offset.rawValue + 1..<hand.offsets.upperBound
         if record.isPut, case let hash = record.hash, let slot = slot(p, hash, position(record)) {
           hand.bytesAhead -= record.room
-          if isEvictable(record, time: time), judge(record, hash, slot) || isForced { hand.victims.append(record) }
+          if isEvictable(record, time: time), judge(record, hash, slot, time: time) || isForced {
+            hand.victims.append(record)
+          }
         }
       }
       work += min(record.room, 256)
@@ -123,6 +128,7 @@ extension Store {
     // These are alive, so the death of one frees no segment that has another.
     while let victim = hand.victims.popLast() {
       balance.debt -= victim.room
+      hand.pace.evictedBytes += victim.room
       _ = try? drop(p, slot(p, victim.hash, position(victim))!, victim, kind: .evict, time: time)
     }
     return work
@@ -134,14 +140,16 @@ extension Store {
   }
 
   /// Updates a key's history, clears its reference bit, and returns whether to evict it.
-  private mutating func judge(_ record: RecordView, _ hash: UInt64, _ slot: UnsafeMutablePointer<Slot>) -> Bool {
+  private mutating func judge(_ record: RecordView, _ hash: UInt64, _ slot: UnsafeMutablePointer<Slot>, time: UInt64)
+    -> Bool
+  {
     let history = hand.histories[hand.partition]
     let wasWritten = history.unseenOffset > 0 && record.offset.rawValue >= history.unseenOffset
     let reads = slot.pointee & TableLayout.referenced != 0 ? 1 : 0
     slot.pointee &= ~TableLayout.referenced
     // The log is in order of writes, so the position in it estimates the time since the write.
-    let halfLaps = max(0, hand.bytesAhead) * 14 / hand.totalBytes
-    let laps = wasWritten ? 0 : halfLaps / 2
+    let quarterLaps = max(0, hand.bytesAhead) * 28 / hand.totalBytes
+    let laps = wasWritten ? 0 : quarterLaps / 4
     let known = history.find(hash)
     var access = known ?? AccessClass(uses: 1 + reads, idle: reads > 0 ? 0 : laps, age: laps / AccessClass.lapsPerAge)
     if let known, wasWritten || reads > 0 {
@@ -150,10 +158,11 @@ extension Store {
     }
     if access != known { history.update(hash, to: access, hand.model) }
     countJudged()
-    // A new record gets half a lap for its first read. If its log is too short to tell, it gets a whole one. A lap that
-    // evicts little is short, so the newest records get a second one.
-    let protectedIdle = halfLaps == 0 ? 1 : reads > 0 || hand.totalBytes < 64 * record.room ? 0 : -1
-    guard access.idle > protectedIdle else {
+    if wasWritten { hand.pace.writtenBytes += record.room }
+    // A new record gets a quarter of a lap for its first read. If its log is too short to tell, it gets a whole one.
+    // A lap that evicts little is short, so the newest records get a second one.
+    let protectedIdle = quarterLaps == 0 ? 1 : reads > 0 || hand.totalBytes < 64 * record.room ? 0 : -1
+    guard access.idle > protectedIdle, !isReplicated || time &- record.time >= LapPace.minimumAge else {
       hand.threshold.countExempt(bytes: record.room)
       return false
     }
