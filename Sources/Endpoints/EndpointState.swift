@@ -40,7 +40,9 @@ extension EndpointState: EndpointService {
   }
 
   func readLog(_ request: LogRequest, position: UInt64?, _ core: inout Core) throws(Problem) {
-    try LogReadTask(request, position: position, &core).start(&core)
+    let task = try LogReadTask(request, position: position, &core)
+    if task.mayWait { try core.admitLongRequest() }
+    task.start(&core)
   }
 
   func writeLog(_ operation: Operation, _ entry: BatchEntry, _ core: inout Core) {

@@ -103,7 +103,10 @@ struct CoreDriver: ~Copyable {
     if tls.isEnabled {
       takeThroughTLS(count, now: now)
     } else {
-      for position in 0..<count { take(loop.events + position) }
+      for position in 0..<count {
+        checkMemory(beforeEvent: position)
+        take(loop.events + position)
+      }
     }
     if readsMailboxes { readMail() }
   }
@@ -169,6 +172,13 @@ struct CoreDriver: ~Copyable {
     loop.throttle(bytes == nil ? [] : core.connections.clients.map { SocketID($0) }, to: bytes)
   }
 
+  /// The events of one turn can take several times their size, which on all cores together exceeds the margin.
+  @inline(__always)
+  private mutating func checkMemory(beforeEvent position: Int) {
+    guard position & 15 == 15, case let now = Clock.monotonic(), now >= memorySample.expiry else { return }
+    checkMemory(now)
+  }
+
   @inline(never)
   private mutating func checkMemory(_ now: UInt64) {
     let sample: MemoryMonitor.Sample = shared.memoryMonitor.sample(now: now)
@@ -202,7 +212,10 @@ struct CoreDriver: ~Copyable {
   @inline(never)
   private mutating func takeThroughTLS(_ count: Int, now: UInt64) {
     tls.beginTurn(now: now, &loop, &core)
-    for position in 0..<count where !tls.handle(loop.events + position, &loop, &core) { take(loop.events + position) }
+    for position in 0..<count {
+      checkMemory(beforeEvent: position)
+      if !tls.handle(loop.events + position, &loop, &core) { take(loop.events + position) }
+    }
     tls.endEvents(&loop, &core)
   }
 

@@ -27,6 +27,7 @@ private struct FakeContext: TaskContext, ~Copyable {
   var wall: UInt64 { shard.wall }
   var monotonic: UInt64 { shard.monotonic }
   var monotonicMilliseconds: UInt64 { shard.monotonicMilliseconds }
+  var memoryPressure: MemoryPressure.Level { shard.pressure }
   var limits: Limits { shard.limits }
   var index: Int { shard.index }
   var isShuttingDown: Bool { shard.isShuttingDown }

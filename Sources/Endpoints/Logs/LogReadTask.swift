@@ -20,6 +20,8 @@ final class LogReadTask: HTTPTask, RequestTask {
   private static var heartbeat: UInt64 { 15_000 }
   /// Bytes of messages in a page of a stream.
   private static var streamBytes: UInt32 { 32 << 10 }
+  /// Bytes of a page beyond which long polls share it, since one append wakes all of them.
+  private static var sharedBytes: Int { 1 << 10 }
   /// Nanoseconds until a stream reads again when memory was short, at most.
   private static var retryInterval: UInt64 { 100_000_000 }
 
@@ -77,6 +79,9 @@ final class LogReadTask: HTTPTask, RequestTask {
     (name, partition) = ([UInt8](request.name), KeyRef.log(request.name).partition)
     super.init(entry)
   }
+
+  /// Whether it is a long poll or a stream.
+  var mayWait: Bool { reader.timeout > 0 }
 
   func start(_ context: inout some TaskHost) {
     if isStream {
@@ -145,6 +150,12 @@ final class LogReadTask: HTTPTask, RequestTask {
     }
     guard let page else { return finish(result, &context) }
     guard page.byteCount > Limits.largeValue else {
+      if mayWait, page.byteCount > Self.sharedBytes {
+        let key = page.key(form, in: partition)
+        let body = context.retainShared(key) ?? context.share(page.body(form), as: key)
+        result.value = body.bytes
+        return finish(result, pin: body.pin, &context)
+      }
       result.value = page.body(form)
       context.collectedBytes += result.value.count
       return finish(result, pin: .counted, &context)
@@ -154,8 +165,9 @@ final class LogReadTask: HTTPTask, RequestTask {
     key.pool = .pages
     var body = context.retainShared(key)
     if body == nil, context.hasCapacity(forResponse: page.byteCount) {
-      // The page is read again after a wait. A read from the end of the log would then miss its messages.
-      guard reader.range.from == .max || reservePage(bytes: page.byteCount, &context) else { return }
+      // The page is read again after a wait, and the end of the log has moved by then.
+      if reader.range.from == .max, let first = page.message(0) { reader.range.from = page.position(of: first) }
+      guard reservePage(bytes: page.byteCount, &context) else { return }
       body = context.share(page.body(form), as: key)
     }
     guard let body else { return fail(.overloaded) }

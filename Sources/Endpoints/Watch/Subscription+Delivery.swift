@@ -106,7 +106,9 @@ extension WatchState {
       reader.askAll(&context)
       context.turn.scratch.reset()
     }
-    for _ in 0..<readersPerTurn {
+    let isThrottled = context.memoryPressure > .normal
+    context.state.watches.catchingUp.isThrottled = isThrottled
+    for _ in 0..<(isThrottled ? 1 : readersPerTurn) {
       let now = context.monotonic
       guard let reader = context.state.watches.catchingUp.next(now: now) else { break }
       if context.isRegistered(reader.id) { reader.askAll(&context) }

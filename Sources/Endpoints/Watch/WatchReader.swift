@@ -29,8 +29,8 @@ final class WatchReader: RequestTask {
     (self.watch, self.client, self.markedAt) = (watch, client, markedAt)
   }
 
-  /// Whether it waits for a source's result.
-  var isAsking: Bool { watch.sources.contains { $0.isAsked } }
+  /// Whether it waits for a source's result, or has events that are not in its client's output yet.
+  var holdsPage: Bool { watch.sources.contains { $0.isAsked } || client?.stream.rest.isEmpty == false }
 
   func start(_ context: inout some TaskHost) {
     context.register(self)

@@ -13,22 +13,29 @@ struct ClientEviction {
   private static var sendTimeout: UInt64 { 250 }
 
   /// Examines all clients. `now` is in monotonic milliseconds.
-  init(_ connections: borrowing Connections, now: UInt64) {
+  ///
+  /// - Parameter includesAllStreams: also those that wait for the node, although they go last.
+  init(_ connections: borrowing Connections, now: UInt64, includesAllStreams: Bool) {
     for index in 0..<connections.high {
       let connection: UnsafeMutablePointer<Connection> = connections.slots + index
-      guard connection.pointee.state == .open, connection.pointee.peer?.pointee.isOfNode != true,
-        Self.isEvictable(connection, now: now)
-      else { continue }
+      guard connection.pointee.state == .open, connection.pointee.peer?.pointee.isOfNode != true else { continue }
+      let isEvictable: Bool = Self.isEvictable(connection, now: now)
+      guard isEvictable || includesAllStreams && connection.pointee.stream != 0 else { continue }
       let bytes: Int = Self.footprint(of: connection)
       let stalled: Int = Int(now - min(now, connection.pointee.activity))
-      if bytes > 0 { candidates.append((connection.pointee.id, bytes, bytes * (1 + stalled))) }
+      if bytes > 0 { candidates.append((connection.pointee.id, bytes, isEvictable ? bytes * (1 + stalled) : 0)) }
     }
   }
 
   /// A client that waits for the node gets its responses. Only the HTTP requests behind them can be refused.
   private static func isEvictable(_ connection: UnsafeMutablePointer<Connection>, now: UInt64) -> Bool {
-    if connection.pointee.stream != 0 { return true }
-    if connection.pointee.output.inFlight != nil { return now >= connection.pointee.sendStart + sendTimeout }
+    let isStream: Bool = connection.pointee.stream != 0
+    if connection.pointee.output.inFlight != nil {
+      // Streams pile up too fast to wait for the timeout.
+      if isStream, connection.pointee.output.unsent > Chunk.pageCount { return true }
+      return now >= connection.pointee.sendStart + sendTimeout
+    }
+    if isStream { return false }
     if connection.pointee.output.isEmpty, !connection.pointee.isBlocked { return connection.pointee.output.gaps == 0 }
     return connection.pointee.client == .http && !connection.pointee.input.isEmpty
   }

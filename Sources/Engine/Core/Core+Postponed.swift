@@ -28,7 +28,7 @@ extension Core {
 
   @inline(never)
   private mutating func executePacedReads() {
-    operations.pacer.setDraining(true)
+    operations.pacer.beginDraining(isThrottled: shard.pressure > .normal)
     while let paced = operations.pacer.next(now: monotonic) {
       let operation = operations.retried
       do {
@@ -42,7 +42,7 @@ extension Core {
       paced.bytes.deallocate()
       shard.turn.scratch.reset()
     }
-    operations.pacer.setDraining(false)
+    operations.pacer.endDraining(now: monotonic)
   }
 
   /// Tries those that wait, when a moment has passed, and reads whenever something may have come; at the end of a turn,

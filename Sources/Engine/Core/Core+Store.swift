@@ -26,7 +26,7 @@ extension Core {
   package mutating func relieve(_ pressure: MemoryPressure) {
     let allowance: Int = BufferLedger.allowance(memory: shard.configuration.nodeMemory)
     shard.store.trim.isUrgent = pressure.level > .normal
-    shard.longPollLimit = .max
+    (shard.pressure, shard.longPollLimit) = (pressure.level, .max)
     guard pressure.level > .normal else { return }
     shard.pages.releaseFree()
     connections.chunks.releaseFreeSlabs()
@@ -34,15 +34,22 @@ extension Core {
     // The cause may lie elsewhere, so clients keep an allowance.
     shard.longPollLimit = allowance / Limits.largeValue / shard.configuration.shardCount
     runBatch()
-    let victims: [ConnectionID] = ClientEviction(connections, now: monotonicMilliseconds).victims(
+    let eviction: ClientEviction = ClientEviction(
+      connections, now: monotonicMilliseconds, includesAllStreams: pressure.isEmergency)
+    let victims: [ConnectionID] = eviction.victims(
       toFree: 2 * pressure.excess / shard.coreCount, allowance: allowance / shard.coreCount)
     for id in victims { if let connection = connections.find(id) { shed(connection, .outOfHeadroom) } }
   }
 
-  /// Refuses a long poll or a watch under critical `MemoryPressure`, unless this core has few connections. The shard
+  /// The level that `relieve` was last given.
+  package var memoryPressure: MemoryPressure.Level { shard.pressure }
+
+  /// Refuses a long poll or a stream under critical `MemoryPressure`, unless this core has few connections. The shard
   /// would refuse a long poll too late, since a burst takes memory while it waits in the mailbox.
   package func admitLongRequest() throws(Problem) {
-    if connections.open > shard.longPollLimit { throw .outOfHeadroom }
+    guard shard.pressure == .critical else { return }
+    let share: Int = shard.longPollLimit * shard.configuration.shardCount / shard.coreCount
+    if connections.open > share { throw .outOfHeadroom }
   }
 
   @inline(never)

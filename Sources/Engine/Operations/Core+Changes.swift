@@ -288,7 +288,8 @@ extension Core {
       }
       if isDone { from = max(from, end) } else { page.isWhole = false }
       page.places.append(ChangePage.Place(place.partition, from, resets: resets))
-      if !isDone {
+      // A log that a new reader has not begun needs no state, which would take most of its memory.
+      if !isDone, from > 0 || asOf != nil || place.offset == ChangePage.Place.end {
         page.places.append(ChangePage.Place(place.partition, removalsFrom, isAsOf: true))
       }
     }

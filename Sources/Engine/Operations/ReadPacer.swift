@@ -21,11 +21,16 @@ struct ReadPacer: ~Copyable {
   /// the checksum is computed on the client's core, whose turns this one doesn't see.
   private var nextChangeRead: UInt64 = 0
   private var isDraining = false
+  /// Near the memory bound, queued reads of messages are paced by the clock too, so that the other cores keep up.
+  private var isThrottled = false
+  private var nextMessageRead: UInt64 = 0
 
   /// Bytes of messages for new reads in one turn, and as many again for queued ones: about a millisecond each.
   private static var turnBytes: Int { 1 << 20 }
   /// Large pages of changes are made at 1 GB/s, several times slower than they are hashed.
   private static var nanosecondsPerByte: UInt64 { 1 }
+  /// Throttled reads of messages take this many times as long, and a turn has that much less of them.
+  private static var slowdown: Int { 16 }
 
   deinit {
     for read in messageReads + changeReads { read.bytes.deallocate() }
@@ -35,10 +40,12 @@ struct ReadPacer: ~Copyable {
   /// Whether there is anything to do at the end of this turn.
   @inline(__always) var isActive: Bool { messageBytes > 0 || !messageReads.isEmpty || !changeReads.isEmpty }
   /// When a turn is wanted (monotonic nanoseconds).
-  @inline(__always) var deadline: UInt64 { !messageReads.isEmpty ? 0 : changeReads.isEmpty ? .max : nextChangeRead }
+  @inline(__always) var deadline: UInt64 {
+    min(messageReads.isEmpty ? .max : nextMessageRead, changeReads.isEmpty ? .max : nextChangeRead)
+  }
 
   /// Whether a read of messages may be executed now.
-  var admitsMessages: Bool { messageBytes < Self.turnBytes }
+  var admitsMessages: Bool { messageBytes < (isThrottled ? Self.turnBytes / Self.slowdown : Self.turnBytes) }
 
   mutating func charge(messages bytes: Int) { messageBytes += bytes }
 
@@ -57,12 +64,19 @@ struct ReadPacer: ~Copyable {
     if operation.pointee.kind == .readChanges { changeReads.append(read) } else { messageReads.append(read) }
   }
 
-  /// Brackets the execution of queued reads at the end of a turn, which have a budget of their own.
-  mutating func setDraining(_ isDraining: Bool) { (self.isDraining, messageBytes) = (isDraining, 0) }
+  /// Begins the execution of queued reads at the end of a turn, which have a budget of their own.
+  mutating func beginDraining(isThrottled: Bool) {
+    (isDraining, self.isThrottled, messageBytes) = (true, isThrottled, 0)
+  }
+
+  mutating func endDraining(now: UInt64) {
+    if isThrottled, messageBytes > 0 { nextMessageRead = now + UInt64(messageBytes * Self.slowdown) }
+    (isDraining, isThrottled, messageBytes) = (false, false, 0)
+  }
 
   /// The next queued read that fits into this turn. The caller frees its bytes.
   mutating func next(now: UInt64) -> Read? {
-    if admitsMessages, let read = Self.popFirst(&messageReads) { return read }
+    if admitsMessages, now >= nextMessageRead, let read = Self.popFirst(&messageReads) { return read }
     return now >= nextChangeRead ? Self.popFirst(&changeReads) : nil
   }
 

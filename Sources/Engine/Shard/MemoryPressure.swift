@@ -16,10 +16,13 @@ package struct MemoryPressure: Sendable {
   package let level: Level
   /// Bytes above the critical level; negative below it.
   let excess: Int
+  /// Whether memory has kept growing at the critical level, so that clients that are not stalled have to go too.
+  let isEmergency: Bool
 
   /// Both arguments are in bytes. The margin below the bound covers the growth between two samples.
   package init(resident: Int, memory: Int) {
     excess = resident - (memory + memory / 7 + 44 << 20)
+    isEmergency = excess > 6 << 20 + memory / 512
     level = excess > 0 ? .critical : -excess < 12 << 20 + memory / 64 ? .high : .normal
   }
 

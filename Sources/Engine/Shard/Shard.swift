@@ -25,8 +25,9 @@ package struct Shard: ~Copyable {
   /// The node is stopping: it accepts no connections, and nothing starts to wait.
   var isShuttingDown = false
   var journalState = JournalState()
-  /// Under critical `MemoryPressure`, the pending operations or connections beyond which long polls are refused.
+  /// Under critical `MemoryPressure`, the pending operations beyond which long polls are refused.
   var longPollLimit: Int = .max
+  var pressure: MemoryPressure.Level = .normal
 
   init(_ configuration: CoreConfiguration) {
     Metrics.checkInvariants()

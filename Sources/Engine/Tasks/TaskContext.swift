@@ -13,6 +13,8 @@ package protocol TaskContext: ~Copyable {
   var wall: UInt64 { get }
   var monotonic: UInt64 { get }
   var monotonicMilliseconds: UInt64 { get }
+  /// How close the process is to its memory bound.
+  var memoryPressure: MemoryPressure.Level { get }
 
   // MARK: The node
 
