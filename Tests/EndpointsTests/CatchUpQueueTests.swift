@@ -31,10 +31,20 @@ import Testing
     #expect(start(&queue, now: 1) == [capacity])
   }
 
-  @Test("readers of an unreachable owner hold up no others")
+  @Test("a pause delays the next reader by the size of the page")
+  func pause() {
+    var queue: CatchUpQueue = CatchUpQueue()
+    queue.append(readers[0])
+    queue.pause(afterBytes: 1_000, cores: 2, now: 5)
+    #expect(queue.deadline == 64_005)
+    #expect(start(&queue, now: 64_004).isEmpty)
+    #expect(start(&queue, now: 64_005) == [0])
+  }
+
+  @Test("readers of an unreachable owner hold up no others, and each is queued once")
   func timeout() {
     var queue: CatchUpQueue = CatchUpQueue()
-    for reader in readers { queue.append(reader) }
+    for reader in readers + readers { queue.append(reader) }
     _ = start(&queue, now: 0)
     let deadline: UInt64 = queue.deadline
     #expect(start(&queue, now: deadline - 1).isEmpty)

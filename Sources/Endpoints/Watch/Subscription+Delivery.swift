@@ -111,7 +111,8 @@ extension WatchState {
     for _ in 0..<(isThrottled ? 1 : readersPerTurn) {
       let now = context.monotonic
       guard let reader = context.state.watches.catchingUp.next(now: now) else { break }
-      if context.isRegistered(reader.id) { reader.askAll(&context) }
+      // Another source may have answered meanwhile. The reader is queued again when its client has taken that.
+      if context.isRegistered(reader.id), reader.client?.stream.isDrained(&context) != false { reader.askAll(&context) }
       context.turn.scratch.reset()
     }
     if context.state.watches.isUnfinished {

@@ -19,6 +19,8 @@ final class WatchReader: RequestTask {
   private var failingSince: UInt64?
   /// Whether its client has no event id to resume with yet.
   var needsStartID = false
+  /// Whether it waits in the `CatchUpQueue`.
+  var isQueued = false
   /// Nested calls of `receive`.
   private var depth = 0
 
@@ -227,6 +229,10 @@ final class WatchReader: RequestTask {
         needsStartID = false
         // A line of the first event, unless that is a mark.
         if first.offset != .max { stream.rest.append(EventText(Array("id: ".utf8) + watch.startID + [10])) }
+      }
+      if context.memoryPressure == .critical {
+        let (cores, now) = (context.coreCount, context.monotonic)
+        context.state.watches.catchingUp.pause(afterBytes: chunk.text.bytes.count, cores: cores, now: now)
       }
       stream.rest.append(chunk.text)
       stream.flush(&context)

@@ -14,16 +14,17 @@ struct ClientEviction {
 
   /// Examines all clients. `now` is in monotonic milliseconds.
   ///
-  /// - Parameter includesAllStreams: also those that wait for the node, although they go last.
+  /// - Parameter includesAllStreams: also those that wait for the node.
   init(_ connections: borrowing Connections, now: UInt64, includesAllStreams: Bool) {
     for index in 0..<connections.high {
       let connection: UnsafeMutablePointer<Connection> = connections.slots + index
       guard connection.pointee.state == .open, connection.pointee.peer?.pointee.isOfNode != true else { continue }
-      let isEvictable: Bool = Self.isEvictable(connection, now: now)
-      guard isEvictable || includesAllStreams && connection.pointee.stream != 0 else { continue }
+      guard includesAllStreams && connection.pointee.stream != 0 || Self.isEvictable(connection, now: now) else {
+        continue
+      }
       let bytes: Int = Self.footprint(of: connection)
       let stalled: Int = Int(now - min(now, connection.pointee.activity))
-      if bytes > 0 { candidates.append((connection.pointee.id, bytes, isEvictable ? bytes * (1 + stalled) : 0)) }
+      if bytes > 0 { candidates.append((connection.pointee.id, bytes, bytes * (1 + stalled))) }
     }
   }
 
