@@ -180,7 +180,7 @@ extension Core {
     return true
   }
 
-  @inline(always)
+  @inline(__always)
   private mutating func runPut(
     _ place: inout AnswerPlace, _ operation: UnsafeMutablePointer<Operation>,
     _ request: UnsafeMutablePointer<BatchEntry>, hint: UnsafeMutablePointer<Slot>?

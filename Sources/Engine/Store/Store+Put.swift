@@ -110,7 +110,7 @@ extension Store {
 
   /// Makes a record that is in the log its key's one: updates the table, the counts, the dead and the expiry heap.
   /// There is room in the heap. Answers whether the key had an unexpired value.
-  @inline(always)
+  @inline(__always)
   mutating func publish(
     _ p: UnsafeMutablePointer<Partition>, _ place: KeyTable.Probe, _ key: KeyRef, _ record: RecordView, room: Int,
     expiry: UInt64, time: UInt64
