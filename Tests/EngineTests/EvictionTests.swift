@@ -77,7 +77,7 @@ struct EvictionTests {
 
   @Test("a node that must evict all that it owns spares new keys, and those that are read every 20 ms")
   func replicatedStorm() throws {
-    var harness = StoreHarness(memory: 16 << 20, eviction: .lru, partitions: 0..<partitionCount)
+    var harness = StoreHarness(memory: 128 << 20, eviction: .lru, partitions: 0..<partitionCount)
     let (partitions, value) = ((0..<partitionCount).map { PartitionID(UInt16($0)) }, bytes(1_000))
     for id in partitions { harness.store.setReplicated(id, isPassive: false) }
     for number in 0..<2_000 { _ = try harness.put("old\(number)", value) }

@@ -269,7 +269,7 @@ package struct Store: ~Copyable {
     partitions.initialize(repeating: Partition(), count: owned.count)
     indexes = .allocate(capacity: owned.count)
     indexes.initialize(repeating: MapIndex(), count: owned.count)
-    hand = EvictionHand(partitions: owned.count)
+    hand = EvictionHand(partitions: owned.count, memory: settings.memory)
     mapCounts = MapCounts(partitions: owned.count)
     scanCursors = .allocate(capacity: owned.count)
     scanCursors.initialize(repeating: ScanCursors(), count: owned.count)

@@ -29,11 +29,14 @@ struct EvictionHand {
   var judgedSinceUpdate = 0
   /// `liveBytes` at the end of a lap that found nothing evictable.
   var barrenAt: Int?
-  var pace = LapPace()
+  var pace: LapPace
   /// The victims of one step; kept for its capacity.
   var victims: [RecordView] = []
 
-  init(partitions: Int) { histories = Array(repeating: AccessHistory(), count: partitions) }
+  init(partitions: Int, memory: Int) {
+    histories = Array(repeating: AccessHistory(), count: partitions)
+    pace = LapPace(memory: memory)
+  }
 }
 
 extension Store {
@@ -162,7 +165,7 @@ extension Store {
     // A new record gets a quarter of a lap for its first read. If its log is too short to tell, it gets a whole one.
     // A lap that evicts little is short, so the newest records get a second one.
     let protectedIdle = quarterLaps == 0 ? 1 : reads > 0 || hand.totalBytes < 64 * record.room ? 0 : -1
-    guard access.idle > protectedIdle, !isReplicated || time &- record.time >= LapPace.minimumAge else {
+    guard access.idle > protectedIdle, !isReplicated || time &- record.time >= hand.pace.minimumAge else {
       hand.threshold.countExempt(bytes: record.room)
       return false
     }
