@@ -98,13 +98,12 @@ let rest: [Target] = [
   .target(
     name: "Server",
     dependencies: foundation + [
-      "CDashboard", "CSodium", "CommandSupport", "ControlPlane", "Endpoints", "Engine", "KVClientCore", "Node",
-      "Reactor", "TLS", argumentParser,
-      .product(name: "Logging", package: "swift-log"),
+      "CDashboard", "CSodium", "CommandSupport", "ControlPlane", "Engine", "KVClientCore", "Node", "Reactor", "TLS",
+      argumentParser, .product(name: "Logging", package: "swift-log"),
     ],
     swiftSettings: settings),
   .executableTarget(
-    name: "kvd", dependencies: ["CommandSupport", "Commands", "Reactor", "Server", argumentParser],
+    name: "kvd", dependencies: ["CommandSupport", "Commands", "Endpoints", "Reactor", "Server", argumentParser],
     swiftSettings: settings),
   .executableTarget(
     name: "micro", dependencies: foundation + ["Endpoints", "Engine"], path: "Benchmarks/Micro", swiftSettings: settings

@@ -76,6 +76,8 @@ extension EndpointState: EndpointService {
     }
   }
 
+  func needsRestart(_ core: borrowing Core) -> Bool { core.report.needsRestart }
+
   func checkInvariants(_ core: borrowing Core) -> String? {
     for case let reader as WatchReader in core.registeredTasks {
       if let client = reader.client, !core.isRegistered(client.id) { return "a reader's client is gone" }
@@ -98,6 +100,9 @@ extension TaskContext where Self: ~Copyable {
     return (0..<coreCount).filter { !stalled.contains($0) }
   }
 }
+
+/// Creates the service with which one core serves the whole API.
+package func makeEndpointService() -> any EndpointService { EndpointState() }
 
 extension Core {
   /// Makes a core that serves the whole API; `wall` is the time of its first turn, as that of `beginTurn`.

@@ -1,6 +1,5 @@
 import Basics
 import ControlPlane
-import Endpoints
 import Engine
 import Glibc
 import Node
@@ -66,7 +65,7 @@ struct CoreDriver: ~Copyable {
       shared.log.write(.warning, "falling back to epoll", [("core", "\(configuration.index)"), ("reason", "\($0)")])
     }
     tls = TLSTransport(shared)
-    core = Core(configuration, wall: Clock.realtime() / 1_000_000)
+    core = Core(configuration, endpoints: shared.makeEndpoints(), wall: Clock.realtime() / 1_000_000)
   }
 
   /// Has this core get the process's signals.
@@ -202,7 +201,7 @@ struct CoreDriver: ~Copyable {
     // All cores stop together, so a stalled one would keep the process alive for ever.
     guard let stalled = monitor.faults.stalledCores.first else { return }
     // Core 0 takes the signals. If it is the one, the others obey them once the cluster can do without this node.
-    guard isStopping || stalled == 0 && StopRequest.isPending && !core.probes.isLive else { return }
+    guard isStopping || stalled == 0 && StopRequest.isPending && core.endpoints.needsRestart(core) else { return }
     writeError("kvd: core \(stalled) is not responding: exiting without it\n")
     _exit(1)
   }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Basics
 import CommandSupport
+import Engine
 import Glibc
 import Node
 import Reactor
@@ -44,7 +45,8 @@ struct Serve: ParsableCommand {
   /// What it ends with if it was told to before others had all that it held.
   static var gaveUpExitCode: Int32 { 4 }
 
-  func run() throws {
+  /// Runs the node. Each core calls `makeEndpoints` once.
+  func run(makeEndpoints: @escaping @Sendable () -> any EndpointService) throws {
     let settings: ServerSettings
     do {
       settings = try ServerSettings(flags: flags)
@@ -52,7 +54,7 @@ struct Serve: ParsableCommand {
       throw ValidationError(error.sentence)
     }
     do {
-      let (ending, http, peer) = try Server(settings).run()
+      let (ending, http, peer) = try Server(settings).run(makeEndpoints: makeEndpoints)
       switch ending {
       case .stopped: break
       case .failed(let reason): throw StorageError(reason)

@@ -1,6 +1,7 @@
 import Basics
 import CommandSupport
 import ControlPlane
+import Engine
 import Glibc
 import Logging
 import Node
@@ -16,7 +17,9 @@ struct Server {
   init(_ settings: ServerSettings) { self.settings = settings }
 
   /// Runs until a signal says stop; returns after what was in flight is finished.
-  func run() throws -> (ending: Node.Ending, http: SocketAddress, peer: SocketAddress) {
+  func run(
+    makeEndpoints: @escaping @Sendable () -> any EndpointService
+  ) throws -> (ending: Node.Ending, http: SocketAddress, peer: SocketAddress) {
     let log = LogSink(level: settings.logLevel, isJSON: settings.logsJSON)
     LoggingSystem.bootstrap { _ in LineLogHandler(sink: log) }
     let logger = Logger(label: "kvd")
@@ -35,7 +38,9 @@ struct Server {
     peers.listener.limitUnsent(to: CoreDriver.unsentOfLink)
     let address = listener.address
     let peerAddress = peers.listener.address
-    let shared = SharedState(settings: settings, log: log, backend: backend.backend, connectionLimit: connections)
+    let shared = SharedState(
+      settings: settings, log: log, backend: backend.backend, connectionLimit: connections, makeEndpoints: makeEndpoints
+    )
     try shared.prepare(plan, base: memory.base)
     let id = NodeID(high: shared.nodeID.0, low: shared.nodeID.1)
     let control = settings.controlPlane(id: id, http: address, peer: peerAddress)

@@ -13,6 +13,7 @@ import Wire
 /// What the cores of a node share: settings, wakers, the way down. Everything else belongs to one core.
 final class SharedState: @unchecked Sendable {
   let settings: ServerSettings
+  let makeEndpoints: @Sendable () -> any EndpointService
   let buffers: BufferPlan
   let memoryMonitor: MemoryMonitor
   let log: LogSink
@@ -54,8 +55,12 @@ final class SharedState: @unchecked Sendable {
   private var configurations: [CoreConfiguration] = []
   private var threads: [Handover<Thread>] = []
 
-  init(settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: Int) {
+  init(
+    settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: Int,
+    makeEndpoints: @escaping @Sendable () -> any EndpointService
+  ) {
     self.settings = settings
+    self.makeEndpoints = makeEndpoints
     buffers = BufferPlan(memory: settings.memory, settings.layout)
     memoryMonitor = MemoryMonitor(memory: settings.memory)
     self.log = log

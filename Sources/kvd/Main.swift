@@ -1,6 +1,7 @@
 import ArgumentParser
 import CommandSupport
 import Commands
+import Endpoints
 import Reactor
 import Server
 
@@ -22,6 +23,11 @@ import Server
     if let message = UsageCheck(subcommands: configuration.subcommands).mistake(in: arguments) {
       exit(withError: ValidationError(message))
     }
-    main(arguments)
+    do {
+      var command = try parseAsRoot(arguments)
+      try ServerCommands.run(&command, makeEndpoints: makeEndpointService)
+    } catch {
+      exit(withError: error)
+    }
   }
 }

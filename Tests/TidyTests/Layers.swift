@@ -42,12 +42,12 @@ let permittedImports: [String: Set<String>] = [
     "ServerWire", "CommandSupport", "KVClientCore", "Load", "Reactor", "TLS", "Wire", "ArgumentParser", "Glibc",
   ],
   "Server": [
-    "Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "CDashboard", "CSodium", "CommandSupport",
+    "Basics", "ControlPlane", "ServerWire", "Topology", "CDashboard", "CSodium", "CommandSupport",
     "Engine", "KVClientCore", "Node", "Reactor", "Journal",
     "Wire", "ArgumentParser", "Logging", "Glibc",
     "Synchronization", "TLS",
   ],
-  "kvd": ["CommandSupport", "Commands", "Reactor", "Server", "ArgumentParser"],
+  "kvd": ["CommandSupport", "Commands", "Endpoints", "Reactor", "Server", "ArgumentParser"],
 ]
 
 /// The folders of the engine, in their order, with the members of `Core` that hold their state. A file names only types

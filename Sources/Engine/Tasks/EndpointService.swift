@@ -37,6 +37,8 @@ package protocol EndpointService: AnyObject {
   func noteStalls(_ counts: StallCounts) -> Bool
   /// Updates the node's readiness, and logs its warnings; called periodically.
   func reviewHealth(_ core: inout Core)
+  /// Whether `/livez` would fail on this core.
+  func needsRestart(_ core: borrowing Core) -> Bool
 
   /// Describes a violated invariant; nil if there is none.
   func checkInvariants(_ core: borrowing Core) -> String?
