@@ -23,6 +23,7 @@ DESTDIR ?=
 DIST ?= .build/dist
 
 RELEASE := -c release --static-swift-stdlib
+SWIFT_TESTS := release/kvdPackageTests.xctest --testing-library swift-testing
 PYTEST := cd Tests && ../.build/venv/bin/python -m pytest
 export SWIFT FUZZ_SECONDS
 
@@ -62,7 +63,7 @@ run: build ## build, start one node on port 3000 and print three commands to try
 	@.ci/start $(ARGS)
 
 test: ## lint, Swift tests, and end-to-end, conformance and contract tests of the checked build
-	@.ci/install test
+	@.ci/install tools
 	@.ci/test quick
 
 test-all: ## make test, and then make test-rest
@@ -73,9 +74,10 @@ test-rest: ## what make test leaves out: the release build, time bounds, package
 	@.ci/install test-all
 	@.ci/test rest
 
-unit: ## the Swift tests alone
+unit: ## the Swift tests alone; one suite: make unit ARGS="--filter WireTests"
 	@.ci/install build
-	@OPTIMIZED_TESTS=1 $(SWIFT) test --disable-xctest
+	@.ci/checked --build-tests
+	@.build/checked/$(SWIFT_TESTS) $(ARGS)
 
 lint: ## check the formatting of Swift, and Python, shell scripts, JavaScript and TypeScript for mistakes
 	@.ci/install test
@@ -92,8 +94,8 @@ format: ## format the Swift sources in place
 
 sanitize: ## the Swift tests under AddressSanitizer, then those with threads under ThreadSanitizer
 	@.ci/install build
-	@KVD_SANITIZED=1 LSAN_OPTIONS=suppressions=$(CURDIR)/Tests/Support/lsan.supp \
-	  $(SWIFT) test --disable-xctest --sanitize=address --scratch-path .build-address
+	@.ci/checked --build-tests --sanitize=address --scratch-path .build-address
+	@KVD_SANITIZED=1 LSAN_OPTIONS=suppressions=$(CURDIR)/Tests/Support/lsan.supp .build-address/$(SWIFT_TESTS)
 	@KVD_THREADED_ONLY=1 KVD_SANITIZED=1 TSAN_OPTIONS=suppressions=$(CURDIR)/Tests/Support/tsan.supp \
 	  $(SWIFT) test --disable-xctest --sanitize=thread --scratch-path .build-thread
 

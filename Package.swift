@@ -1,26 +1,29 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-/// One settings array for every Swift target: the language's strictest mode, warnings are errors.
-let settings: [SwiftSetting] = [
-  .swiftLanguageMode(.v6),
-  .treatAllWarnings(as: .error),
-]
+/// Set by `.ci/checked`. The checked build uses the release configuration, because in the debug configuration
+/// ArgumentParser validates all commands at each launch, which takes up to half a second. The flags below restore the
+/// checks of a debug build for this package's own targets.
+let isChecked = Context.environment["KVD_CHECKED_BUILD"] != nil
 
-/// What the Swift tests run is optimised, with all its checks: ten times as fast, and simulated clusters are most of
-/// them. `make test` also runs the end-to-end tests against this checked build. Not for packages that depend on this
-/// one, which may not have such flags.
-let isTested = Context.environment["OPTIMIZED_TESTS"] != nil
+func checked(_ flags: String...) -> [SwiftSetting] { isChecked ? [.unsafeFlags(flags)] : [] }
+
+func released(_ flag: String) -> [SwiftSetting] {
+  isChecked ? [] : [.unsafeFlags([flag], .when(configuration: .release))]
+}
+
+/// The strictest language mode, with warnings as errors. The modules that simulated clusters run use this alone, so the
+/// checked build optimizes them, which runs ten times as fast.
 let tested: [SwiftSetting] =
-  !isTested
-  ? settings
-  : settings + [
-    .unsafeFlags(["-O", "-wmo", "-num-threads", "2", "-assert-config", "Debug"], .when(configuration: .debug))
-  ]
+  [.swiftLanguageMode(.v6), .treatAllWarnings(as: .error)]
+  + checked("-DDEBUG", "-enable-testing", "-assert-config", "Debug")
+
+/// For all other targets: the checked build does not optimize them, which compiles four times as fast.
+let settings = tested + checked("-Onone")
 
 /// For the small modules that the engine calls per request: other modules may inline and specialize all their code, as
 /// if it were their own. KVClient depends on none of them. Together with `-enable-testing` this does not link.
-let inlined = tested + [.unsafeFlags(["-enable-cmo-everything"], .when(configuration: .release))]
+let inlined = tested + released("-enable-cmo-everything")
 
 /// With that option, Swift 6.3 emits identical specializations of standard library functions as strong symbols in each
 /// module. Every product that links one of these modules also links ServerWire, which passes this on.
@@ -29,7 +32,7 @@ let inlinedLinking: [LinkerSetting] = [
 ]
 
 /// For modules that are not on the path of a request: optimizing for size compiles faster.
-let cold: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+let cold = released("-Osize")
 
 /// The part that has threads: what `make sanitize` builds alone under ThreadSanitizer, because of the rest, which has
 /// none, Swift 6.3 makes invalid code under it ("Invalid bitcast").

@@ -22,6 +22,16 @@ def lone(**more):
     return {"KVD_HTTP": "127.0.0.1:0", "KVD_PEER": "127.0.0.1:0", "KVD_CLUSTER": own_cluster(), **more}
 
 
+def test_no_command_has_two_options_of_one_name():
+    """ArgumentParser checks this only in the debug configuration, which no suite builds."""
+    commands = json.loads(run_kvd("--experimental-dump-help").stdout)["command"]["subcommands"]
+    assert {"serve", "get"} <= {command["commandName"] for command in commands}
+    for command in commands:
+        names = [(name["kind"], name["name"]) for option in command["arguments"] for name in option.get("names", [])]
+        assert len(names) == len(set(names)), command["commandName"]
+        commands.extend(command.get("subcommands", []))
+
+
 class TestLikeCat:
     def test_set_reads_on_where_its_input_stands(self, node, key, tmp_path):
         file = tmp_path / "file"
