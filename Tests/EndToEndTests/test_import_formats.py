@@ -46,8 +46,13 @@ def test_dumps_are_detected_and_decoded(load, node, space, dump, indent):
     ("u1\tDoe, John\n", ["--columns", "key,value"], "--delimiter"),
     ('key\tvalue\na\t"To be\nb\tplain\nc\t27"\n', [], "--format copy"),
     ("key,value \nk,  x\n", [], "ignoring blanks"),
+    ("id,name ,note\n1,  x,y\n", ["--key", "id"], "ignoring blanks"),
+    ("key;value\n# note\n#fff,white\n#000\n", [], "line 3: ignoring lines that start with #"),
+    ("key|value\na|C:\\\\tmp\n", [], "--format copy"),
+    ("key,value\na,\\N\n", [], "--format copy"),
+    (json.dumps([entry | {"namespace": "n"} for entry in consul(ENTRIES)]), [], '"namespace"'),
     ('id,a,b\n1,,""\n', ["--key", "id"], "NULL"),
-    (json.dumps(etcd([("a", b""), ("b", b"")])), [], "--keys-only")], ids=range(5))
+    (json.dumps(etcd([("a", b""), ("b", b"")])), [], "--keys-only")], ids=range(10))
 def test_a_guess_that_may_alter_a_value_is_reported_once(load, text, options, message):
     assert load(text, *options).count(message) == 1
 
@@ -69,7 +74,8 @@ def test_elements_may_span_reads(load, node, space):
     (json.dumps(consul(ENTRIES, flags=2**63)), 0, "flags"), (json.dumps(etcd(ENTRIES, lease=7)), 0, "leases"),
     (json.dumps(etcd(ENTRIES) | {"more": True}), 0, "--limit"), (json.dumps(consul(ENTRIES))[:-1], 1, "truncated"),
     (json.dumps(etcd(ENTRIES))[:-40], 1, "truncated"), ("[]}", 1, "invalid JSON"),
-    ('[{"key":"k","flags":0,"value":"*"}]', 1, "element 1: the value is not valid base64")], ids=range(7))
+    ('[{"key":"k","flags":0,"value":"*"}]', 1, "element 1: the value is not valid base64"),
+    (json.dumps(consul(ENTRIES) + [{"key": "k", "Value": "dg=="}]), 1, '"value" is missing')], ids=range(8))
 def test_what_a_dump_loses_is_reported_once(load, text, code, message):
     assert load(text, code=code).count(message) == 1
 
@@ -95,10 +101,13 @@ def test_apostrophes_are_data_in_files_that_are_not_exports(load, node, space):
 
 @pytest.mark.parametrize("text, options, value", [
     ('"ID";"a ""b""";ttl\n7;"x\ny";007\n', [], r'{"ID":"7","a \"b\"":"x\ny","ttl":"007"}'),
+    ('id,"a\r\nb"\r\n7,x\r\n', [], r'{"id":"7","a\r\nb":"x"}'),
+    ('"a\nb";id\nx;7\n', [], r'{"a\nb":"x","id":"7"}'),
+    ("id|a\n7|x\\|\\n\ty\n", ["--format", "copy", "--delimiter", "|"], r'{"id":"7","a":"x|\n\ty"}'),
     ("x,7,\n", ["--columns=-,id,note"], '{"id":"7","note":""}'),
     ("7\t\\N\n", ["--format", "copy", "--columns", "id,note"], '{"id":"7","note":null}'),
     ('{"id": 7, "price": 1.50}\n', [], '{"id": 7, "price": 1.50}'),
-    ('[{"id":"7",\n"map":[1]}]', [], '{"id":"7",\n"map":[1]}')], ids=range(5))
+    ('[{"id":"7",\n"map":[1]}]', [], '{"id":"7",\n"map":[1]}')], ids=range(8))
 def test_the_rows_of_a_table_are_stored_as_json(load, node, space, text, options, value):
     assert load(text, "--key", "id", *options) == ""
     assert contents(node, space) == {"7": (value.encode(), JSON)}
@@ -106,6 +115,7 @@ def test_the_rows_of_a_table_are_stored_as_json(load, node, space, text, options
 
 @pytest.mark.parametrize("text, message", [
     ("a,b\n1,2\n", 'the column "id"'), ("id,a,a\n1,2,3\n", "two columns"), ("id,a\n1\n", "expected 2 cells"),
+    ('"title\nid,a\n1\n', "line 3: expected"), ('id,"a\nb"\n1\n', "line 3: expected"),
     ("id,a\n,2\n", "key is missing"), ('{"a":1}', '"id" is missing')])
 def test_invalid_tables_are_explained(load, text, message):
     assert message in load(text, "--key", "id", code=1)

@@ -14,9 +14,9 @@ struct CSVParser: RowParser {
   private var removesApostrophes: Bool?
   /// The decoded cells of the current row.
   private var texts: [UnsafeRawBufferPointer?] = []
-  /// Whether the format was guessed, so that a file with tabs may be in the format of `CopyParser` instead.
+  /// Whether the format was guessed, so that the file may be in the format of `CopyParser` instead.
   var mayBeCopy = false
-  /// Whether the header's only blanks are at its end, where they may be a slip.
+  /// Whether the header's blanks may be accidental, because some delimiter has none after it.
   private var hasStrayBlank = false
   /// A file with both kinds of empty cell probably tells NULL from an empty string.
   private var hasQuotedEmptyCell = false
@@ -27,6 +27,8 @@ struct CSVParser: RowParser {
 
   /// Lines of titles or comments that may precede the header.
   private static var maximumSkippedLines: Int { 20 }
+  /// How far beyond its first line a quoted name may continue.
+  private static var maximumHeaderSize: Int { 64 << 10 }
 
   /// - Parameters:
   ///   - layout: of a file without a header.
@@ -42,8 +44,8 @@ struct CSVParser: RowParser {
   mutating func parse(_ input: UnsafeRawBufferPointer, isLast: Bool, into importer: Importer) throws -> Int {
     var position = 0
     while !hasLayout, position < input.count {
-      guard let (end, next) = input.lineEnd(from: position, isLast: isLast) else { return position }
-      if try readLayout(input.part(position..<end), importer) { (position, line) = (next, line + 1) }
+      guard let (end, next, lines) = headerEnd(input, from: position, isLast: isLast) else { return position }
+      if try readLayout(input.part(position..<end), lines: lines, importer) { (position, line) = (next, line + lines) }
     }
     if isLast, !hasLayout, skippedLines > 0 { throw TableLayout.missingHeader(keyColumn: keyColumn) }
     guard let layout else { return position }
@@ -59,8 +61,22 @@ struct CSVParser: RowParser {
     return position
   }
 
-  /// Examines a line before the first row. Returns false if it is that row.
-  private mutating func readLayout(_ text: UnsafeRawBufferPointer, _ importer: Importer) throws -> Bool {
+  /// Finds the end of a possible header, whose quoted names may contain line breaks. Nil if more input is needed.
+  private mutating func headerEnd(
+    _ input: UnsafeRawBufferPointer, from start: Int, isLast: Bool
+  ) -> (end: Int, next: Int, lines: Int)? {
+    guard let (end, next) = input.lineEnd(from: start, isLast: isLast) else { return nil }
+    let text = input.part(0..<min(input.count, next + Self.maximumHeaderSize))
+    for delimiter in delimiters {
+      scanner.delimiter = delimiter
+      guard let rowEnd = scanner.scan(text, from: start, isLast: isLast || text.count < input.count) else { return nil }
+      if scanner.innerLineBreaks > 0, scanner.error == nil { return (rowEnd, rowEnd, 1 + scanner.innerLineBreaks) }
+    }
+    return (end, next, 1)
+  }
+
+  /// Examines a title, the header or the first row. Returns false if it is that row.
+  private mutating func readLayout(_ text: UnsafeRawBufferPointer, lines: Int, _ importer: Importer) throws -> Bool {
     guard !text.allSatisfy({ $0.isBlank || delimiters.contains($0) }) else { return true }
     if text.count == 5, text.string.lowercased().hasPrefix("sep=") {
       delimiters = [text[4]]
@@ -85,10 +101,11 @@ struct CSVParser: RowParser {
       (layout, hasLayout) = (header, true)
       // A file whose header is padded was aligned by hand, and so are its rows.
       scanner.trimsCells = scanner.cells.contains { $0.isPadded }
-      hasStrayBlank = scanner.cells.count { $0.isPadded } == 1 && text.last?.isBlank == true
+      hasStrayBlank =
+        scanner.cells.count == 1 || zip(text, text.dropFirst()).contains { $0 == delimiter && !$1.isBlank }
       return true
     }
-    skippedLines += 1
+    skippedLines += lines
     guard skippedLines <= Self.maximumSkippedLines else { throw TableLayout.missingHeader(keyColumn: keyColumn) }
     return true
   }
@@ -112,7 +129,13 @@ struct CSVParser: RowParser {
     if let error = scanner.error { throw error }
     let (cells, columns) = (scanner.cells, layout.fields.count)
     guard let last = cells.lastIndex(where: { !input.part($0.range).trimmed.isEmpty }) else { return }
-    if cells.count == 1, columns > 1, input[cells[0].range.lowerBound] == UInt8(ascii: "#") { return }
+    if cells.count == 1, columns > 1, input[cells[0].range.lowerBound] == UInt8(ascii: "#") {
+      // Unlike `# note`, `#fff` may be the key of an incomplete row.
+      if input.part(cells[0].range).first(where: { $0 != UInt8(ascii: "#") })?.isBlank == false {
+        importer.warnOnce(line: line, "ignoring lines that start with # and have no delimiter.")
+      }
+      return
+    }
     guard last < columns else {
       throw RowError("expected \(columns) cells, found \(last + 1). Quote cells that contain \(delimiterName).")
     }
@@ -140,7 +163,10 @@ struct CSVParser: RowParser {
   ) {
     // Spreadsheets quote a cell only for a quote or a line break in it. With a tab as well, it may be several rows.
     let isOdd = isQuoted && (scanner.innerLineBreaks == 0 ? !cell.hasEscapes : text.offset(of: 9) != nil)
-    if mayBeCopy, scanner.delimiter == 9, isOdd || text.offset(of: UInt8(ascii: "\\")) != nil {
+    let isTabbed = scanner.delimiter == 9
+    // With commas and semicolons, a backslash is usually part of a Windows path.
+    let mayHaveEscapes = isTabbed || scanner.delimiter == UInt8(ascii: "|") || text.isEqual(to: "\\N")
+    if mayBeCopy, isTabbed && isOdd || mayHaveEscapes && text.offset(of: UInt8(ascii: "\\")) != nil {
       importer.warnOnce(
         line: line, "reading quotes and backslashes as in CSV. For PostgreSQL's text format, use --format copy.")
     }

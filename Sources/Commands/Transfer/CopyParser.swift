@@ -1,18 +1,22 @@
 import CommandSupport
 
-/// Reads the text format of PostgreSQL's COPY: cells separated by tabs, with backslash escapes and without quoting.
+/// Reads the text format of PostgreSQL's COPY: delimited cells with backslash escapes and without quoting.
 struct CopyParser: RowParser {
   private(set) var line = 1
   /// Nil until the header is read.
   private var layout: TableLayout?
   private let keyColumn: String?
+  private let delimiter: UInt8
   private let buffer = RowBuffer()
 
   /// The most columns that a PostgreSQL query can return.
   private static var maximumCells: Int { 1664 }
 
-  /// - Parameter layout: of a file without a header.
-  init(layout: TableLayout?, keyColumn: String?) {
+  /// - Parameters:
+  ///   - layout: of a file without a header.
+  ///   - delimiter: nil for a tab.
+  init(layout: TableLayout?, keyColumn: String?, delimiter: UInt8?) {
+    self.delimiter = delimiter ?? UInt8(ascii: "\t")
     self.layout = layout
     self.keyColumn = keyColumn
   }
@@ -56,7 +60,7 @@ struct CopyParser: RowParser {
     while position <= text.count {
       guard cells.count < Self.maximumCells else { throw RowError("too many cells.") }
       let (start, decoded) = (position, free)
-      while position < text.count, text[position] != 9 {
+      while position < text.count, text[position] != delimiter {
         let byte = text[position]
         position += 1
         free.pointee = byte == UInt8(ascii: "\\") ? try Self.unescape(text, &position) : byte

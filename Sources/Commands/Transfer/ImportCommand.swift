@@ -24,7 +24,9 @@ struct ImportCommand: ClientCommand {
   @Option(
     help: ArgumentHelp("Columns of a file without a header, such as key,value; - skips one.", valueName: "list"))
   var columns: String?
-  @Option(help: ArgumentHelp("CSV: the character between cells, or tab. (default: detected)", valueName: "character"))
+  @Option(
+    help: ArgumentHelp(
+      "CSV and COPY: the character between cells, or tab. (default: detected; tab for COPY)", valueName: "character"))
   var delimiter: String?
   @Flag(help: "CSV: keep the apostrophes that mark cells as text in spreadsheets.") var raw = false
   @Flag(help: "CSV: remove those apostrophes even if the file lacks columns of an export.") var spreadsheet = false
@@ -50,7 +52,9 @@ struct ImportCommand: ClientCommand {
 
   private func delimiterByte() throws -> UInt8? {
     guard let delimiter else { return nil }
-    guard format == nil || format == .csv else { throw ValidationError("--delimiter applies only to CSV.") }
+    guard [nil, .csv, .copy].contains(format) else {
+      throw ValidationError("--delimiter applies only to CSV and COPY.")
+    }
     if ["tab", "\\t"].contains(delimiter) { return UInt8(ascii: "\t") }
     guard delimiter.utf8.count == 1, !"\"\r\n".utf8.contains(delimiter.utf8.first!) else {
       throw ValidationError("--delimiter expects one ASCII character other than a quote, or the word tab.")
@@ -166,7 +170,7 @@ struct ImportCommand: ClientCommand {
         removesApostrophes: raw || spreadsheet ? spreadsheet : nil)
       parser.mayBeCopy = format == nil
       return parser
-    case .copy: return CopyParser(layout: try layout(), keyColumn: key)
+    case .copy: return CopyParser(layout: try layout(), keyColumn: key, delimiter: try delimiterByte())
     case .jsonl: rows = key.map(JSONRows.table) ?? (isEtcd && format == nil ? .etcd : nil)
     case .consul: rows = .consul
     case .etcd: rows = .etcd

@@ -77,11 +77,11 @@ final class Importer {
   }
 
   /// Warns that data may not be stored as intended. Each message is shown once, however many warnings precede it.
-  func warnOnce(line: Int, _ message: StaticString) {
+  func warnOnce(line: Int, _ message: StaticString, example: String? = nil) {
     guard !notices.contains(message.description) else { return }
     notices.append(message.description)
     progress.clear()
-    printNotice("\(name): warning: line \(line): \(message)")
+    printNotice("\(name): warning: line \(line): \(message)" + (example.map { " \($0)." } ?? ""))
   }
 
   private func entry(_ row: Row) throws(RowError) -> Entry {

@@ -9,6 +9,11 @@ enum JSONRows: Equatable {
   /// Any objects, each stored unchanged under the value of one member.
   case table(keyName: String)
 
+  private static let consulFields: [StaticString] = ["key", "value", "flags"]
+  private static let etcdFields: [StaticString] = [
+    "key", "value", "create_revision", "mod_revision", "version", "lease",
+  ]
+
   /// Recognizes an entry of Consul or etcd by its members.
   init?(detecting object: JSONValue) {
     guard object["key"] != nil else { return nil }
@@ -36,6 +41,7 @@ enum JSONRows: Equatable {
       guard !key.isEmpty else { throw RowError("the field \"\(name)\" is missing or empty.") }
       return try key.withUnsafeBytes { try importer.add(Row(key: $0, value: object.bytes, isJSON: true), line: line) }
     }
+    guard self == .etcd || object["value"] != nil else { throw RowError("the field \"value\" is missing.") }
     warnOfMetadata(object, line: line, importer)
     var key = try Self.string("key", object)
     if self == .etcd { key = try Self.decode(key, "key") }
@@ -58,6 +64,13 @@ enum JSONRows: Equatable {
       importer.warnOnce(line: line, "an entry has no value, so it is stored empty. Was the dump made with --keys-only?")
     }
     if self == .etcd, isSet("lease") { importer.warnOnce(line: line, "etcd's leases are not imported.") }
+    let known = self == .consul ? Self.consulFields : Self.etcdFields
+    var members = object.members()
+    while let name = members.next()?.name {
+      guard !known.contains(where: { name.isString($0) }) else { continue }
+      let quoted = name.bytes.part(1..<name.count - 1).quoted
+      return importer.warnOnce(line: line, "ignoring unknown fields, such as", example: quoted)
+    }
   }
 
   /// Empty if the member is missing or null: etcd omits empty values.
