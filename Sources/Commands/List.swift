@@ -32,7 +32,7 @@ struct List: ClientCommand {
       do { lines = try ClusterTable(asking: address).lines(isColoured: true) } catch { lines = ["kvd: \(error)"] }
       // Home, each line with what was behind it cleared, and everything below.
       let text = "\u{1B}[H" + lines.map { $0 + "\u{1B}[K\n" }.joined() + "\u{1B}[J"
-      do { try StandardOutput.write(text) } catch { throw ExitCode.failure }
+      try StandardOutput.write(text)
       sleep(1)
     }
   }

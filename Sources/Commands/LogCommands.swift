@@ -98,7 +98,7 @@ struct LogTail: ClientCommand {
       } else if page.first > next {
         writeError("kvd: the log has dropped messages \(next) to \(page.first - 1).\n")
       }
-      do { try StandardOutput.show(page.lines) } catch { throw ExitCode.failure }
+      try StandardOutput.show(page.lines)
       if once, page.next > page.last { return }
       (next, cursor, waits) = (page.next, page.cursor, !once)
     }

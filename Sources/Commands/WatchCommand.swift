@@ -42,7 +42,7 @@ struct Watch: ClientCommand {
           if !bytes.isEmpty { window = RetryWindow() }
           for event in events.read(bytes) {
             if let id = event.id { last = id }
-            try Watch.print(event)
+            try print(event)
           }
         }
         if response.status != 200 { report(response.failure(from: node.authority)) }
@@ -59,12 +59,13 @@ struct Watch: ClientCommand {
   }
 
   /// An event's data with its name in front: `{"event":"put","key":…}`.
-  private static func print(_ event: EventStream.Event) throws(ExitCode) {
+  private func print(_ event: EventStream.Event) throws(ExitCode) {
     let rest = event.data.dropFirst()
     let separator = rest.first == UInt8(ascii: "}") ? "" : ","
     do {
       try StandardOutput.show(Array("{\"event\":\"\(event.name)\"\(separator)".utf8) + rest + [UInt8(ascii: "\n")])
     } catch {
+      report(error)
       throw .failure
     }
   }

@@ -26,8 +26,20 @@ import Server
     do {
       var command = try parseAsRoot(arguments)
       try ServerCommands.run(&command, makeEndpoints: makeEndpointService)
+    } catch let request where exitCode(for: request).isSuccess {
+      printHelp(fullMessage(for: request))
     } catch {
       exit(withError: error)
+    }
+  }
+
+  /// Prints help, the version or a completion script. ArgumentParser itself would ignore a failed write.
+  private static func printHelp(_ text: String) {
+    do {
+      if !text.isEmpty { try StandardOutput.write(text + "\n") }
+    } catch {
+      printNotice("\(error)")
+      exit(withError: ExitCode.failure)
     }
   }
 }
