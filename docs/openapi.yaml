@@ -2300,8 +2300,8 @@ components:
       required: [requests, slow, failed, connections]
       properties:
         requests: {type: integer, description: Estimated operations on the maps and logs that the token covers.}
-        slow: {type: integer}
-        failed: {type: integer}
+        slow: {type: integer, description: "Slow requests for any map or log, as in the metrics."}
+        failed: {type: integer, description: "Failed requests for any map or log, as in the metrics."}
         connections: {type: integer}
     TopTarget:
       type: object
