@@ -169,8 +169,8 @@ def test_overload_of_equally_slow_links_causes_no_failover(client, roles):
                                            ("stuck-core-1-of-follower", "kvd_stalled_cores")])
 def test_a_metric_shows_the_fault_while_it_lasts(cluster, client, roles, fault, metric):
     def is_reported(node):
-        # A connection may reach the stuck core.
-        with suppress(Closed, OSError), client.inside(lambda: Connection(node.address, timeout=3)) as connection:
+        # Half of all connections reach the stuck core. The short timeout leaves time for dozens of attempts.
+        with suppress(Closed, OSError), client.inside(lambda: Connection(node.address, timeout=0.5)) as connection:
             return re.search(rf"^{metric} [1-9]", connection.call("GET", "/metrics").body.decode(), re.MULTILINE)
 
     def is_zero():
