@@ -361,6 +361,8 @@ final class TestNode {
       cores[core].dialed(link, client.id)
       dial(client, address)
     case .discard(let range):
+      // The store has poisoned these pages, which does not matter to the kernel.
+      sanitizerUnpoison(memory + range.lowerBound, count: range.count)
       TestNode.spoil(UnsafeMutableRawBufferPointer(start: memory + range.lowerBound, count: range.count))
     case .log(_, let bytes, let count):
       logs.append(String(decoding: UnsafeRawBufferPointer(start: bytes, count: count), as: UTF8.self))
