@@ -94,10 +94,7 @@ format: ## format the Swift sources in place
 
 sanitize: ## the Swift tests under AddressSanitizer, then those with threads under ThreadSanitizer
 	@.ci/install build
-	@.ci/checked --build-tests --sanitize=address --scratch-path .build-address
-	@KVD_SANITIZED=1 LSAN_OPTIONS=suppressions=$(CURDIR)/Tests/Support/lsan.supp .build-address/$(SWIFT_TESTS)
-	@KVD_THREADED_ONLY=1 KVD_SANITIZED=1 TSAN_OPTIONS=suppressions=$(CURDIR)/Tests/Support/tsan.supp \
-	  $(SWIFT) test --disable-xctest --sanitize=thread --scratch-path .build-thread
+	@.ci/test sanitize
 
 fuzz: ## libFuzzer on every decoder, FUZZ_SECONDS each
 	@.ci/install build
