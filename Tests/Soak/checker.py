@@ -129,22 +129,36 @@ def check_actors(fleet, actors, bounds=None):
                 for difference in actor.differences(client, *(bounds[actor] if bounds else (actor.done,) * 2))]
 
 
-def compare_digests(ring, digests):
-    """`digests` has the `data` of /v1/cluster by node name. All holders of a partition must report the same."""
+def compare_digests(ring, digests, matched):
+    """`digests` has the `data` of /v1/cluster by node name. All holders of a partition must report the same, now or in
+    an earlier call: `matched` collects the partitions for which they did."""
     reports = defaultdict(dict)
     for name, data in digests.items():
         for revision, digest in data.items():
             reports[int(revision.partition("-")[0])][name] = f"{revision} {digest}"
+    matched.update(number for number, found in reports.items()
+                   if set(found) == set(ring[number]["synced"]) and len(set(found.values())) == 1)
     return [f"copies of partition {number} differ: {found}, held by {ring[number]['synced']}"
-            for number, found in sorted(reports.items())
-            if set(found) != set(ring[number]["synced"]) or len(set(found.values())) > 1]
+            for number, found in sorted(reports.items()) if number not in matched]
 
 
-def check_digests(fleet):
-    views = {node.name: fleet.json(node, "/v1/cluster?data") for node in fleet.nodes}
-    if unknown := [name for name, view in views.items() if not view or view["checksum"] is None]:
-        return [f"{name} has no digest of its data" for name in unknown]
-    return compare_digests(fleet.ring(), {name: view["data"] for name, view in views.items()})
+def digest_check(fleet):
+    """Returns a check that passes once the copies of each partition have matched. They rarely all have a digest at the
+    same moment, because the results of idempotent writes keep expiring while the writers pause."""
+    matched = set()
+
+    def check():
+        views = {node.name: fleet.json(node, "/v1/cluster?data") for node in fleet.nodes}
+        if silent := [name for name, view in views.items() if not view]:
+            return [f"{name} does not report its data" for name in silent]
+        ring = fleet.ring()
+        differences = compare_digests(ring, {name: view["data"] for name, view in views.items()}, matched)
+        missing = {name: view["data_partitions"] - sum(name in ring[number]["synced"] for number in matched)
+                   for name, view in views.items()}
+        return differences or [f"{name} has no digest of {count} partitions"
+                               for name, count in missing.items() if count > 0]
+
+    return check
 
 
 def check_key_count(fleet, records, actors, append_times=(), interrupted_appends=0):

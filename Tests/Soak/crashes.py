@@ -106,7 +106,7 @@ def crash(run, name, count):
         fleet.pause(run.random.random())
     fleet.wait_balanced()
     run.note(f"{', '.join(node.label for node in victims)} were back after {time.monotonic() - crashed:.1f} s")
-    run.expect("digests of all copies", checker.eventually(fleet, lambda: checker.check_digests(fleet), run.patience))
+    run.expect("digests of all copies", checker.eventually(fleet, checker.digest_check(fleet), run.patience))
     with Client(fleet) as client:
         for each in sequences:
             required = each.required(crashed)

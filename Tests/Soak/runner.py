@@ -100,7 +100,7 @@ class Run:
         with paused(self.actors):
             for what, check in [
                 ("counters, accounts, keys, logs and mirrors", lambda: checker.check_actors(self.fleet, self.actors)),
-                ("digests of all copies", lambda: checker.check_digests(self.fleet)),
+                ("digests of all copies", checker.digest_check(self.fleet)),
             ]:
                 self.expect(what, checker.eventually(self.fleet, check, self.patience, self.note))
             for actor in self.actors:

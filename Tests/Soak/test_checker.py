@@ -1,6 +1,7 @@
 """The checker of the soak test finds faults that are planted in a real cluster."""
 
 from array import array
+from types import SimpleNamespace
 
 import pytest
 
@@ -39,7 +40,7 @@ def map_name(map_path):
 
 
 def settle(fleet):
-    assert checker.eventually(fleet, lambda: checker.check_digests(fleet), 30) == []
+    assert checker.eventually(fleet, checker.digest_check(fleet), 30) == []
 
 
 def loaded(fleet, name, ttl=0):
@@ -188,9 +189,19 @@ def test_a_key_in_an_unknown_map_is_found(fleet, client, map_name):
 
 def test_copies_that_differ_are_found():
     ring = [{"synced": ["a", "b"]}]
-    assert checker.compare_digests(ring, {"a": {"0-1-5": "f"}, "b": {"0-1-5": "f"}}) == []
+    assert checker.compare_digests(ring, {"a": {"0-1-5": "f"}, "b": {"0-1-5": "f"}}, set()) == []
     for other in ({"0-1-5": "e"}, {"0-1-4": "f"}, {}):
-        assert checker.compare_digests(ring, {"a": {"0-1-5": "f"}, "b": other})
+        assert checker.compare_digests(ring, {"a": {"0-1-5": "f"}, "b": other}, set())
+
+
+def test_partitions_may_match_at_different_times_but_all_must():
+    nodes = [SimpleNamespace(name=name) for name in "ab"]
+    view = {"data": {"0-1-5": "f"}, "data_partitions": 2}
+    ring = [{"synced": ["a", "b"]}] * 2
+    check = checker.digest_check(SimpleNamespace(nodes=nodes, json=lambda *_: view, ring=lambda: ring))
+    assert check() == check() == [f"{name} has no digest of 1 partitions" for name in "ab"]
+    view["data"] = {"1-1-9": "e"}
+    assert check() == []
 
 
 def test_the_model_knows_the_partition_of_a_key(client):
