@@ -343,6 +343,8 @@ struct CoreClusterTests {
     #expect(node.ask("GET", "/readyz?verbose").text.contains("[!]size"))
     #expect(node.ask("GET", "/metrics").text.contains("\nkvd_cluster_partitions_owned 24\n"))
     #expect(node.ask("GET", "/").text.contains("\"status\":\"duck\""))
+    // The next turn reports the send as complete, which frees the body.
+    node.turn(0)
   }
 
   @Test("a partition that waits for a node is named with the way out, and an operator may have it go on without")

@@ -47,6 +47,8 @@ import Testing
     node.settle()
     #expect(recent.flatMap { $0.takeAnswers() }.count { $0.status < 300 } == recent.count)
     #expect(idle.allSatisfy { $0.isOpen && $0.received.isEmpty })
+    for client in old where client.isOpen { client.reset() }
+    node.settle()
   }
 
   @Test("further long polls are refused while it lasts, and those that wait are served")

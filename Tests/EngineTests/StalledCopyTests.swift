@@ -99,7 +99,8 @@ struct StalledCopyTests {
   func heldUp() {
     let cluster = cluster()
     let node = cluster.nodes[2]
-    _ = fill(node.cores)
+    let staged = fill(node.cores)
+    defer { for value in staged { node.cores[0].shard.store.abandon(value) } }
     assign(node.key(on: 1), cluster, knownTo: [2])
     cluster.advance(11_500)
     #expect(reasons(cluster) == [[.memory], [.memory]])
