@@ -10,8 +10,9 @@ struct SurplusRecord {
   var since: UInt64 = 0
   var seenAt: UInt64?
 
-  /// How long a settled cluster may take to drop all surplus copies: several rounds of requests.
-  static var timeout: UInt64 { 5 * World.second }
+  /// How long a settled cluster may take to drop all surplus copies: several rounds of requests, after the 5 s for
+  /// which a returning node keeps them.
+  static var timeout: UInt64 { 10 * World.second }
 }
 
 extension Checker {

@@ -79,6 +79,23 @@ struct SurplusCopyTests {
     scene.cluster.checkAtRest()
   }
 
+  @Test("a node keeps its copies while it is down, and for five seconds after it returns")
+  func returningNode() {
+    let scene = Scene()
+    let node = scene.cluster.topology.members[2]!.id
+    scene.cluster.apply(.setState(node, .down))
+    scene.move(to: [0, 1, 3])
+    scene.cluster.advance(7_000)
+    #expect(scene.holdsData(2))
+
+    scene.cluster.apply(.setState(node, .active))
+    scene.cluster.publish()
+    scene.cluster.advance(4_900)
+    #expect(scene.holdsData(2))
+    scene.cluster.advance(1_500)
+    #expect(!scene.holdsData(2))
+  }
+
   @Test("a learner keeps records that arrive before its topology names it")
   func earlyRecords() {
     let scene = Scene()

@@ -42,6 +42,8 @@ struct SurplusCopies {
   private var released = PartitionSet()
   /// Copies that were dropped, and have not been in the synced set since.
   private(set) var dropped = PartitionSet()
+  /// No release is requested before this time (monotonic nanoseconds); `.max` while the node is down.
+  private var keepsUntil: UInt64 = 0
 
   /// Nanoseconds between two reviews.
   static var interval: UInt64 { 500_000_000 }
@@ -49,6 +51,21 @@ struct SurplusCopies {
   /// number of segments, so this keeps a tick near a millisecond.
   static var bytesPerTick: Int { 32 << 20 }
   static var partitionsPerTick: Int { 64 }
+  /// Nanoseconds for which a node that was down keeps all its copies, so that the leader can assign them to it again.
+  static var returnDelay: UInt64 { 5_000_000_000 }
+
+  /// Takes the node's state in a new topology.
+  mutating func note(isDown: Bool, now: UInt64) {
+    if isDown {
+      keepsUntil = .max
+    } else if keepsUntil == .max {
+      keepsUntil = now + SurplusCopies.returnDelay
+    }
+  }
+
+  /// Whether copies may be reviewed. After a long absence no entry names the node, but it will get most of its
+  /// partitions back, and writes may have to wait until it holds them.
+  func mayReview(now: UInt64) -> Bool { now >= keepsUntil }
 
   /// Reviews a copy that holds data. Returns the request to send to its owner, if any.
   ///

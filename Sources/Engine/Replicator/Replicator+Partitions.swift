@@ -26,6 +26,7 @@ extension Replicator {
     state.slot = slot
     state.copies = Int(topology.copies)
     let members = topology.members
+    state.surplus.note(isDown: slot.flatMap { members[Int($0)] }?.state == .down, now: shard.monotonic)
     let isActive = members.map { $0?.state == .active }
     let factor = UInt8(clamping: max(1, min(Int(topology.copies), isActive.count { $0 })))
     let (mayHandOver, minimumFactor) = (state.around.mayHandOver, state.around.minimumFactor)
@@ -313,7 +314,8 @@ extension Replicator {
         state.surplus.noteSynced(part)
         continue
       }
-      guard holdsData(of: part + shard.partitions.lowerBound, shard, results),
+      guard state.surplus.mayReview(now: shard.monotonic),
+        holdsData(of: part + shard.partitions.lowerBound, shard, results),
         let ticket = state.surplus.review(part, copy),
         let owner = copy.pointee.entry.owner, state.isConnected(owner)
       else { continue }
