@@ -143,15 +143,22 @@ def compare_digests(ring, digests, matched):
 
 
 def digest_check(fleet):
-    """Returns a check that passes once the copies of each partition have matched. They rarely all have a digest at the
-    same moment, because the results of idempotent writes keep expiring while the writers pause."""
-    matched = set()
+    """Returns a check that passes once the copies of each partition have matched. The results of idempotent appends
+    keep expiring while the writers pause, so a log's partition may never have a current digest. Its copies are compared
+    by `recent_data`, without the digests that the nodes had before this check."""
+    matched, earlier = set(), {}
 
     def check():
         views = {node.name: fleet.json(node, "/v1/cluster?data") for node in fleet.nodes}
         if silent := [name for name, view in views.items() if not view]:
             return [f"{name} does not report its data" for name in silent]
         ring = fleet.ring()
+        recent = {}
+        for name, view in views.items():
+            digests = view.get("recent_data", {})
+            known = earlier.setdefault(name, set(digests))
+            recent[name] = {revision: digest for revision, digest in digests.items() if revision not in known}
+        compare_digests(ring, recent, matched)
         differences = compare_digests(ring, {name: view["data"] for name, view in views.items()}, matched)
         missing = {name: view["data_partitions"] - sum(name in ring[number]["synced"] for number in matched)
                    for name, view in views.items()}

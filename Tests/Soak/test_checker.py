@@ -204,6 +204,19 @@ def test_partitions_may_match_at_different_times_but_all_must():
     assert check() == []
 
 
+def test_a_changing_partition_matches_by_new_and_equal_recent_digests():
+    nodes = [SimpleNamespace(name=name) for name in "ab"]
+    recent = {"a": {"0-1-5": "f"}, "b": {"0-1-5": "f"}}
+    check = checker.digest_check(SimpleNamespace(
+        nodes=nodes, ring=lambda: [{"synced": ["a", "b"]}],
+        json=lambda node, _: {"data": {}, "data_partitions": 1, "recent_data": recent[node.name]}))
+    assert check() and check()
+    recent.update(a={"0-1-6": "e"}, b={"0-1-6": "d"})
+    assert check()
+    recent.update(a={"0-1-7": "c"}, b={"0-1-7": "c"})
+    assert check() == []
+
+
 def test_the_model_knows_the_partition_of_a_key(client):
     client.expect("PUT", "/v1/maps/atomic", b'{"mode":"atomic"}')
     for name in ("default", "other", "atomic"):
