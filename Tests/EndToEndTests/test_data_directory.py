@@ -209,7 +209,8 @@ def test_after_a_crash_the_newest_snapshot_wins_although_its_node_is_late(site):
     late = max(range(3), key=lambda number: int(site.files(number)[-1].stem.split("-")[2]))
     time = int(site.files(late)[-1].stem.split("-")[2])
     early = site.start(*(number for number in range(3) if number != late), is_ready=False)
-    until(lambda: f"n{late}" in awaited(early[0]), "it names the missing keeper")
+    # Once they have heard each other, a node with an older snapshot only refers to the other one.
+    until(lambda: any(f"may be on n{late}:" in awaited(node) for node in early), "one names the missing keeper", 20)
     node, = site.start(late)
     assert get(node, "/k") == b"new" and restored(node) == {"time": time, "final": False, "complete": True}
     until(lambda: any("later writes are lost" in event["message"] for event in node.events), "the log says so")
