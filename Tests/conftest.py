@@ -125,7 +125,7 @@ def cluster(network, io):
     cluster = Cluster(network, io)
     yield cluster
     cluster.stop()
-    network.heal()
+    network.restore()
 
 
 _numbers = itertools.count(1)

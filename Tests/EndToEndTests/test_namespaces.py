@@ -170,6 +170,17 @@ class TestFaults:
         network.lose(0)
         assert heard(sockets, 0, network.broadcast) == {2}, "a cut outlives a loss"
 
+    def test_restoring_removes_all_rate_limits(self, network):
+        def limits():
+            return sum(subprocess.run(["tc", "-n", name, "qdisc"], capture_output=True, text=True, check=True)
+                       .stdout.count("tbf") for name in (network.switch, network.hosts[1].namespace))
+
+        network.slow(network.hosts[0], "1mbit")
+        network.throttle(network.hosts[1], "1mbit")
+        assert limits() == 2
+        network.restore()
+        assert limits() == 0
+
     def test_an_unplugged_cable_is_noticed(self, network):
         host = network.hosts[2]
 

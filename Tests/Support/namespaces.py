@@ -136,6 +136,7 @@ class Network:
         self.broadcast = f"{subnet}.255"
         self.hosts = []
         self._namespaces = []
+        self._shaped = set()
         try:
             self._build(count)
         except BaseException:
@@ -196,6 +197,12 @@ class Network:
             self._change("add", name, a, b, one_way)
             self._change("delete", name, a, b, one_way)
 
+    def restore(self):
+        """Undoes all cuts, losses and rate limits."""
+        self.heal()
+        for namespace, device in list(self._shaped):
+            self._shape(namespace, device)
+
     def split(self, *groups):
         """Cuts every link between hosts of different groups."""
         for one, other in itertools.combinations(groups, 2):
@@ -221,15 +228,20 @@ class Network:
 
     def slow(self, host, rate=None):
         """Lets what goes to a host pass at this rate only, as in "2mbit"; without one, at full speed again."""
-        place = ["dev", host.port, "root"]
-        shape = ["replace", *place, "tbf", "rate", rate, "burst", "16k", "limit", "64k"] if rate else ["del", *place]
-        _run(_tool("ip"), "netns", "exec", self.switch, _tool("tc"), "qdisc", *shape)
+        self._shape(self.switch, host.port, rate, "burst", "16k", "limit", "64k")
 
     def throttle(self, host, rate=None, burst="256k"):
         """Limits the rate at which a host sends, as in "100mbit"; without a rate, removes the limit."""
-        root = ["dev", "eth0", "root"]
-        shape = ["replace", *root, "tbf", "rate", rate, "burst", burst, "latency", "20ms"] if rate else ["del", *root]
-        _run(_tool("tc"), "-n", host.namespace, "qdisc", *shape)
+        self._shape(host.namespace, "eth0", rate, "burst", burst, "latency", "20ms")
+
+    def _shape(self, namespace, device, rate=None, *options):
+        command, place = [_tool("tc"), "-n", namespace, "qdisc"], ["dev", device, "root"]
+        if rate:
+            _run(*command, "replace", *place, "tbf", "rate", rate, *options)
+            self._shaped.add((namespace, device))
+        elif (namespace, device) in self._shaped:
+            _run(*command, "del", *place)
+            self._shaped.remove((namespace, device))
 
     def set_congestion_control(self, name):
         """Applies to new connections. Otherwise hosts inherit the algorithm of this machine."""
