@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from figures import mebibytes
 from fleet import Client, parallel, process_memory
 from http1 import request
+from runner import FULL_SIZE, phase_seconds
 
 MEMORY = 256 << 20
 MOST_RESIDENT = int(1.15 * MEMORY) + (64 << 20)
@@ -48,6 +49,8 @@ def full_cache(run):
         finally:
             done.set()
 
+    # This phase does the same work whatever the number of keys.
+    run.phase_seconds = phase_seconds(FULL_SIZE)
     fleet, done = run.fleet, threading.Event()
     fleet.kill(*fleet.nodes)
     fleet.erase_data()

@@ -26,6 +26,11 @@ def describe(error):
     return "".join(traceback.format_exception(error))
 
 
+def phase_seconds(keys):
+    """The time that a phase may take."""
+    return 120 + 180 * keys / FULL_SIZE
+
+
 class Run:
     """The state that phases share: the nodes, the model, the actors and the results."""
 
@@ -42,7 +47,7 @@ class Run:
         self.before_join, self.snapshot_bounds = {}, {}
         self.interrupted_appends = self.checked_appends = 0
         # Seconds for a phase, and for copies and followers to catch up.
-        self.phase_seconds = 120 + 180 * keys / FULL_SIZE
+        self.phase_seconds = phase_seconds(keys)
         self.patience = 20 + 40 * keys / FULL_SIZE
         self.actors, self.retired = [], []
         self.passed, self.failures = 0, []
