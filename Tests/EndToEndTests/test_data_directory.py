@@ -210,7 +210,7 @@ def test_after_a_crash_the_newest_snapshot_wins_although_its_node_is_late(site):
     time = int(site.files(late)[-1].stem.split("-")[2])
     early = site.start(*(number for number in range(3) if number != late), is_ready=False)
     # Once they have heard each other, a node with an older snapshot only refers to the other one.
-    until(lambda: any(f"may be on n{late}:" in awaited(node) for node in early), "one names the missing keeper", 20)
+    until(lambda: any(f"may be on n{late}:" in awaited(node) for node in early), "one names the missing keeper")
     node, = site.start(late)
     assert get(node, "/k") == b"new" and restored(node) == {"time": time, "final": False, "complete": True}
     until(lambda: any("later writes are lost" in event["message"] for event in node.events), "the log says so")
