@@ -98,8 +98,8 @@ package struct JournalQueue: Sendable {
   /// The result of the scan, and the files that were set aside, until the node takes them.
   package var contents: JournalContents?
   package var setAside: [String] = []
-  /// Whether shards may submit.
-  package private(set) var isOpen = false
+  /// The version of the topology that shards must have before they submit; nil until the journal is opened.
+  private var openVersion: UInt64?
   /// A version of the topology; see `isBarrierSynced`.
   package private(set) var barrier: UInt64?
   /// The version of the topology that shards must have before they load.
@@ -136,6 +136,9 @@ package struct JournalQueue: Sendable {
 
   // MARK: For shards
 
+  /// Whether a shard with a version of the topology may submit.
+  package func isOpen(at version: UInt64) -> Bool { openVersion.map { version >= $0 } ?? false }
+
   /// How many more bytes of images may be submitted.
   package var roomForImages: Int { imageLimit - unsyncedBytes }
 
@@ -165,8 +168,12 @@ package struct JournalQueue: Sendable {
 
   // MARK: For the node
 
-  /// Lets the shards begin.
-  package mutating func open() { (isOpen, shardsToWake) = (true, Array(lanes.indices)) }
+  /// Lets the shards begin, once they have a version of the topology. With an older one, from before a recovery began,
+  /// they would retire the copies that it needs.
+  package mutating func open(version: UInt64) { (openVersion, shardsToWake) = (version, Array(lanes.indices)) }
+
+  /// Whether the node has opened the journal.
+  package var isOpen: Bool { openVersion != nil }
 
   /// Queues a command.
   package mutating func send(_ command: Command) {

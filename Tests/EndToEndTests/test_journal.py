@@ -74,6 +74,19 @@ def test_data_and_revisions_survive_restarts(site, count, end):
     assert not site.files(0)
 
 
+def test_an_orderly_restart_with_large_journals_is_not_reported_as_a_loss(site):
+    """While the journals are scanned, the new cluster assigns its empty partitions. No copy is outdated by that."""
+    nodes = start(site, 0, 1, 2)
+    write(nodes[0], "v")
+    for number in range(40):
+        put(nodes[0], f"/large{number}", bytes(1 << 20))
+    for life in range(3):
+        stop(nodes)
+        nodes = start(site, 0, 1, 2)
+        assert restored(nodes[0])["final"], f"restart {life}"
+    assert values(nodes[0]) == {"v"}
+
+
 def test_a_crashed_majority_returns_at_other_addresses(site):
     nodes = start(site, *range(5), arguments=("--expect", "5"))
     write(nodes[0], "v")

@@ -88,7 +88,7 @@ struct ShardJournal: ~Copyable {
     var rewrites: [JournalQueue.Rewrite] = []
     let needsEntries = reader?.needsEntries != false
     channel!.update { queue in
-      (isOpen, free, room) = (queue.isOpen, queue.capacity - queue.unsyncedBytes, queue.roomForImages)
+      (isOpen, free, room) = (queue.isOpen(at: version), queue.capacity - queue.unsyncedBytes, queue.roomForImages)
       hasBarrier = queue.barrier != nil && queue.lanes[index].barrierBatch == nil
       swap(&rewrites, &queue.lanes[index].rewrites)
       isLoading = !queue.lanes[index].inbox.isEmpty && version >= queue.loadVersion

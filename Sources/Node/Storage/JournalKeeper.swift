@@ -102,7 +102,7 @@ struct JournalKeeper {
     isOpen = true
     channel.update { [hasInherited] queue in
       if !hasInherited { queue.send(.clear(suffix: suffix)) }
-      queue.open()
+      queue.open(version: topology.version)
     }
   }
 }
