@@ -1,6 +1,8 @@
 """Full clusters, most of them with more nodes than copies."""
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import count, islice
 
 from node import until
 from pipelines import fill, get_all, metric, put_all
@@ -12,6 +14,22 @@ def start_small(cluster, *arguments):
     nodes = cluster.start(None, *arguments, memory="32MiB")
     cluster.until_in_step(nodes)
     return nodes
+
+
+@contextmanager
+def last_node_absent(cluster, nodes):
+    """Cuts the last of three nodes off during the block, and then waits for it to catch up."""
+    *others, absent = nodes
+    for node in others:
+        cluster.network.cut(absent.host, node.host)
+    until(lambda: sum(member["replicas"] for member in cluster.view(nodes[0])["members"]) == 2 * 1024,
+          "the node has left all synced sets", 30)
+    yield
+    for node in others:
+        cluster.network.heal(absent.host, node.host)
+    until(lambda: sum(member["replicas"] for member in cluster.view(nodes[0])["members"]) == 3 * 1024,
+          "the node has caught up", 60)
+    assert metric(absent, "kvd_keys") == metric(nodes[0], "kvd_keys")
 
 
 def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
@@ -37,6 +55,31 @@ def test_a_node_rejoins_a_cluster_that_is_in_its_overdraft(cluster):
     cluster.kill(nodes[2])
     node, = cluster.start(hosts[2:], memory="32MiB", is_ready=False)
     until(lambda: cluster.status(node) and metric(node, "kvd_keys") == len(stored), "all keys are copied", 60)
+
+
+def test_a_node_in_its_overdraft_catches_up_with_overwrites_and_deletes(cluster):
+    nodes = cluster.start(cluster.network.hosts[:3], memory="32MiB")
+    cluster.until_in_step(nodes)
+    stored = fill(nodes[0], "/", bytes(400))
+    assert set(get_all(nodes[0], [path + "?touch=1h" for path in stored])) == {200}
+    with last_node_absent(cluster, nodes):
+        assert set(put_all(nodes[0], stored[:100], bytes(400))) == {200}
+        assert {nodes[0].call("DELETE", path).status for path in stored[-100:]} == {204}
+
+
+def test_a_full_node_catches_up_when_deletes_follow_new_data(cluster):
+    nodes = cluster.start(cluster.network.hosts[:3], "--cores", "1", memory="64MiB")
+    cluster.until_in_step(nodes)
+    # Partitions catch up in order, so the new data of all others arrives before these deletes.
+    large = list(islice((f"/large{number}" for number in count()
+                         if nodes[0].call("GET", f"/v1/ring?key=large{number}").json()["partition"] >= 1000), 4))
+    assert {nodes[0].call("PUT", path, bytes(8 << 20)).status for path in large} == {201}
+    with last_node_absent(cluster, nodes):
+        for path in large:
+            fill(nodes[0], path + "-before", bytes(2000))
+            assert nodes[0].call("DELETE", path).status == 204
+            until(lambda path=path: nodes[0].call("PUT", path + "-after", bytes(2000)).status == 201, "there is room")
+        fill(nodes[0], "/last", bytes(2000))
 
 
 def test_large_values_can_be_overwritten_in_a_full_cluster(cluster):

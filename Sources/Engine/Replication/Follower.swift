@@ -49,6 +49,10 @@ package struct Follower: Equatable, Sendable {
   /// is sent once more is still owed since it was sent first.
   package internal(set) var askedAt: UInt64 = 0
   package internal(set) var wasAskedAgain = false
+  /// Whether the previous stream timed out with unacknowledged records.
+  var hadUnacknowledged = false
+  /// Whether to reset its log when it next reports its position.
+  var discardsCopy = false
   /// What it must drop.
   package internal(set) var bound = LogEnd.empty
   /// The last round of reads that it was asked about, and that it has answered.
@@ -56,6 +60,8 @@ package struct Follower: Equatable, Sendable {
   package internal(set) var confirmed: UInt64 = 0
   /// The number of the first result that it may lack.
   var nextResult = 0
+  /// The end of the owner's log when the follower last started with an empty one on this connection.
+  var copyEnd = Offset.none
 
   init(_ slot: MemberSlot, now: UInt64) {
     self.slot = slot

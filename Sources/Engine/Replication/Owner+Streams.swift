@@ -9,6 +9,8 @@ extension Owner {
     guard let index = index(of: slot) else { return }
     reopen(index, now)
     noteProgress(index, now)
+    // A reset may have been lost with the previous connection.
+    followers[index].copyEnd = .none
   }
 
   /// The connection is gone; what was acknowledged stays.
@@ -25,6 +27,7 @@ extension Owner {
   }
 
   private mutating func reopen(_ index: Int, _ now: UInt64) {
+    followers[index].hadUnacknowledged = followers[index].phase == .streaming
     followers[index].phase = .opening
     followers[index].stream &+= 1
     followers[index].asked = followers[index].confirmed
@@ -54,6 +57,30 @@ extension Owner {
       }
     }
   }
+
+  /// Whether a position shows that a follower outside the synced set has stored none of the records it was sent.
+  func wasRefused(by slot: MemberSlot, stream: UInt32, at end: Offset) -> Bool {
+    guard !reliesOn(slot), let index = index(of: slot) else { return false }
+    let follower = followers[index]
+    return follower.stream == stream && follower.wasAskedAgain && follower.hadUnacknowledged && follower.acked == end
+  }
+
+  /// Restarts a follower with an empty log if its copy was complete and is now outdated. Returns whether it did.
+  /// An incomplete copy stays, or one that does not fit would be sent again and again.
+  mutating func discardOutdatedCopy(of slot: MemberSlot, last: Offset, now: UInt64) -> Bool {
+    guard !reliesOn(slot), let index = index(of: slot) else { return false }
+    let follower = followers[index]
+    guard follower.phase != .idle, !follower.discardsCopy, follower.acked > .none, follower.acked >= follower.copyEnd,
+      follower.acked < last
+    else { return false }
+    reopen(index, now)
+    followers[index].hadUnacknowledged = false
+    followers[index].discardsCopy = true
+    return true
+  }
+
+  /// Whether a member's log counts towards a majority, or is about to.
+  private func reliesOn(_ slot: MemberSlot) -> Bool { synced.contains(slot) || pending?.added == slot }
 
   // MARK: Sending
 
@@ -140,8 +167,11 @@ extension Owner {
     #if DEBUG
       if mutation == .comparesOffsets, end.offset <= last { relation = .beginning }
     #endif
+    let discards = followers[index].discardsCopy && !reliesOn(slot)
+    followers[index].discardsCopy = false
     switch relation {
-    case .beginning where end.offset == .none || end.offset.next >= keepsFrom:
+    case .beginning where end.offset == .none || end.offset.next >= keepsFrom && !discards:
+      if end.offset == .none { followers[index].copyEnd = last }
       followers[index].phase = .starting
       followers[index].resets = false
       followers[index].next = end.offset.next
@@ -151,13 +181,14 @@ extension Owner {
       followers[index].bound = bound
     case .beginning, .unknown:
       // Dropping a log that counts would lose what it holds. It has to leave the synced set first.
-      if synced.contains(slot) || pending?.added == slot {
+      if reliesOn(slot) {
         followers[index].phase = .stuck
       } else {
         followers[index].phase = .starting
         followers[index].resets = true
         followers[index].next = Offset.none.next
         followers[index].acked = .none
+        followers[index].copyEnd = last
       }
     }
     return false

@@ -39,6 +39,21 @@ extension Replicator {
     return !shard.store.makeRoom(PageAllocator.pages(bytes), for: .newCopy, time: shard.wall)
   }
 
+  /// If a member's position shows that it could not store records, resets its outdated copies of this core's
+  /// partitions. The deletes that would free its memory may come after new data, in any of them.
+  @inline(never)
+  mutating func discardOutdatedCopies(
+    ifRefused position: SectionView, by slot: MemberSlot, _ part: Int, _ shard: inout Shard
+  ) {
+    guard let owner = state[part].owner, owner.epoch == position.epoch,
+      owner.wasRefused(by: slot, stream: position.stream, at: position.markOffset)
+    else { return }
+    for part in 0..<shard.partitions.count where state[part].leads {
+      let last = state[part].replica.last
+      if state.owner(part).pointee.discardOutdatedCopy(of: slot, last: last, now: shard.monotonic) { state.touch(part) }
+    }
+  }
+
   /// Tells a cache about records that it receives for a partition that is being copied here.
   @inline(never)
   func noteCopied(_ part: Int, bytes: Int, _ shard: inout Shard) {

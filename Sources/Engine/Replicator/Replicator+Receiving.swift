@@ -181,6 +181,7 @@ extension Replicator {
         shard.store.forget(upTo: forgotten, of: section.partition)
       }
     case .position:
+      discardOutdatedCopies(ifRefused: section, by: slot, part, &shard)
       answered(.position(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)
     case .refuse: answered(.refuse(section.markEpoch), section, slot, part, &shard)
     case .result: remember(section, slot, part, &shard, &results)
@@ -219,7 +220,11 @@ extension Replicator {
     }
     shard.store.commit(section.partition, upTo: min(section.committed, section.end))
     do throws(StoreError) {
-      if shard.store.isShort, lacksRoomForNewCopy(part, bytes: 0, &shard) { throw .full }
+      if shard.store.isShort, lacksRoomForNewCopy(part, bytes: 0, &shard),
+        shard.store.addsData(section.record, to: section.partition)
+      {
+        throw .full
+      }
       if shard.store.isEvicting { noteCopied(part, bytes: staged.filled, &shard) }
       try shard.store.append(section.record, value: staged, to: section.partition, time: shard.wall)
       if shard.logsRequests { shard.logReplicated(section.record, in: section.partition, from: slot) }
@@ -303,7 +308,9 @@ extension Replicator {
   ) {
     let id = shard.partition(part)
     shard.store.commit(id, upTo: min(committed, end))
-    if shard.store.isShort, !payload.isEmpty, lacksRoomForNewCopy(part, bytes: payload.count, &shard) {
+    if shard.store.isShort, !payload.isEmpty, lacksRoomForNewCopy(part, bytes: payload.count, &shard),
+      shard.store.addsData(records: payload, to: id)
+    {
       return fallShort(of: RecordView(payload.baseAddress!).offset, part, .full, &shard)
     }
     if shard.store.isEvicting { noteCopied(part, bytes: payload.count, &shard) }

@@ -153,6 +153,29 @@ extension Store {
     }
   }
 
+  /// Whether a record adds data, rather than removing a value, overwriting it or changing its expiry.
+  func addsData(_ record: RecordView, to id: PartitionID) -> Bool {
+    guard record.isPut else { return record.isMessage }
+    let key = KeyRef(
+      map: record.map.baseAddress!, mapCount: record.mapCount, key: record.key.baseAddress!,
+      keyCount: record.keyCount, hash: record.hash)
+    guard let slot = find(partition(id), key) else { return true }
+    let old = self.record(of: slot.pointee)
+    return Store.claim(room: record.room, value: record.value.count, replacing: (old.room, old.value.count)) == .write
+  }
+
+  /// Whether any of these consecutive records adds data.
+  @inline(never)
+  func addsData(records: UnsafeRawBufferPointer, to id: PartitionID) -> Bool {
+    var start = 0
+    while start < records.count {
+      let record = RecordView(records.baseAddress! + start)
+      if addsData(record, to: id) { return true }
+      start += record.room
+    }
+    return false
+  }
+
   /// The slot of a key, expired or not.
   private func find(_ p: UnsafeMutablePointer<Partition>, _ key: KeyRef) -> UnsafeMutablePointer<Slot>? {
     let tag = TableLayout.tag(key.hash)
