@@ -15,10 +15,9 @@ import pytest
 import kvd
 from certificates import Authority
 from kvd._blocking import Emit
-from kvd._effects import Sleep
 from kvd._http import Parser
 from node import ROOT, Node, free_port, lasts, own_cluster, until
-from python_client import APIS, Proxy, address, background, clients, three_nodes
+from python_client import APIS, Proxy, address, background, clients, no_late_retries, three_nodes
 
 TOKEN = "0123456789abcdef0123"
 
@@ -112,14 +111,12 @@ def test_a_write_that_hangs_delays_only_those_of_its_key(connect, proxy, space):
     assert hanging.result(10) < waiting.result(10)
 
 
-def test_errors_tell_not_applied_from_unknown(connect, proxy, space, monkeypatch):
+def test_errors_tell_not_applied_from_unknown(connect, proxy, space):
     with pytest.raises(kvd.UnavailableError, match="127.0.0.1"):
         connect(f"127.0.0.1:{free_port()}", timeout=0.2).map(space).set("k", 1)
     values = connect(proxy.address).map(space)
     values.get("k")
-    with monkeypatch.context() as patch, pytest.raises(kvd.UnavailableError, match="write concern"):
-        # A retry that the deadline cuts off has an unknown outcome, so none may start late.
-        patch.setattr("kvd._core.backoff", lambda attempt: Sleep(60))
+    with no_late_retries(), pytest.raises(kvd.UnavailableError, match="write concern"):
         values.set("k", 1, concern=2, timeout=0.6)
     proxy.on_response = lambda data: b"" if b"ETag" in data else data
     with pytest.raises(kvd.UnknownOutcomeError):

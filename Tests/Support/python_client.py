@@ -6,8 +6,10 @@ import inspect
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import kvd
+from kvd._effects import Sleep
 from node import Node, own_cluster, until
 
 APIS = ("blocking", "asyncio")
@@ -15,6 +17,11 @@ APIS = ("blocking", "asyncio")
 
 def address(node):
     return "%s:%d" % node.address
+
+
+def no_late_retries():
+    """Allows only the immediate retry. A later one that the deadline cuts off would have an unknown outcome."""
+    return mock.patch("kvd._core.backoff", lambda attempt: Sleep(60))
 
 
 class Synchronous:
