@@ -399,6 +399,7 @@ extension ControlPlane {
     guard parts.hasTopology else { return }
     let members = parts.topology.members.compactMap { $0 }
     let updated = members.map { (id: $0.id, address: $0.peer) }.sorted { $0.id < $1.id }
+    defer { markUnreachable(members) }
     guard !updated.elementsEqual(parts.news.addresses, by: ==) else { return }
     parts.news.addresses = updated
     successors.keep { node in updated.contains { $0.id == node } }

@@ -23,6 +23,13 @@ import Testing
     #expect(report.operations > 100 && report.undecided == 0)
   }
 
+  @Test("partitions of a founder that died at once become available under leaders that joined later")
+  func deadFounderWithoutAddress() {
+    var options = SimulationOptions.wholeSwarm(7_400_059)
+    options.libraries = 3
+    #expect(World.run(options).violation == nil)
+  }
+
   @Test("without faults the library's operations have results at once")
   func calm() {
     var options = SimulationOptions.calmWhole(hosts: 3, seconds: 4)

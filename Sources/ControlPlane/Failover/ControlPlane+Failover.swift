@@ -145,6 +145,15 @@ extension ControlPlane {
     return true
   }
 
+  /// Marks the down members without a known address as unhealthy, such as a founder that died before others joined.
+  /// They cannot be pinged, so they would stay healthy and each leader in turn would resign for not hearing them.
+  func markUnreachable(_ members: [Member]) {
+    guard parts.hasMembership else { return }
+    for member in members where member.state == .down && (address(of: member.id) ?? .none) == .none {
+      parts.membership.markUnhealthy(member.id)
+    }
+  }
+
   /// The other voter with the fewest bad links. It is active, unless no member is.
   private func bestSuccessor(_ plan: FailoverPlan?, _ topology: Topology, _ now: UInt64) -> (id: NodeID, faults: Int)? {
     let state: MemberState = topology.members.contains { $0?.state == .active } ? .active : .leaving
