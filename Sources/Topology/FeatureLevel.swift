@@ -54,7 +54,7 @@ package enum Feature: CaseIterable, Sendable {
   case dataHistory
   /// Nodes journal their copies and recover from them: commands and fields of the topology, and rounds of CONFIRM.
   case journals
-  /// Full replicas take writes that add no data, and report when they cannot: a flag of ACKNOWLEDGE.
+  /// Full replicas take writes that add no data, and report when they cannot: flags of ACKNOWLEDGE and POSITION.
   case overdrafts
   /// Replicas tell owners which keys they have read: a section of its own.
   case readReports

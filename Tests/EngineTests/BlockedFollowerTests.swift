@@ -9,7 +9,11 @@ import Wire
 struct BlockedFollowerTests {
   /// Runs an owner for 20 seconds, and returns the seconds at which it reset the follower's log.
   /// - Parameter silentUntil: the follower answers nothing from the second round until this second.
-  private func resets(synced: SlotList = [0, 1], startsAt: Offset = Offset(1), silentUntil: Int = 0) -> [Int] {
+  /// - Parameter catchesUp: the missing records arrive just after the owner has decided to reset the log.
+  private func resets(
+    synced: SlotList = [0, 1], startsAt: Offset = Offset(1), silentUntil: Int = 0, lacksMemory: Bool = true,
+    catchesUp: Bool = false
+  ) -> [Int] {
     var entry = PartitionEntry()
     entry.epoch = Epoch(1)
     entry.version = 1
@@ -31,8 +35,8 @@ struct BlockedFollowerTests {
       for _ in 0..<4 {
         switch owner.instruction(0, last: last) {
         case .open(let stream) where second == 0 || second >= silentUntil:
-          if owner.wasRefused(by: 2, stream: stream, at: end) {
-            _ = owner.discardOutdatedCopy(of: 2, last: last, now: now)
+          if owner.wasRefused(by: 2, stream: stream, at: end, lacksMemory: lacksMemory) {
+            if owner.discardOutdatedCopy(of: 2, last: last, now: now), catchesUp { end = last }
           }
           _ = owner.receive(
             position: history.end(at: end), from: 2, stream: stream, history: history, last: last,
@@ -56,6 +60,21 @@ struct BlockedFollowerTests {
 
   @Test("a new copy that does not fit is not started again")
   func keepsIncompleteCopy() { #expect(resets(startsAt: .none).isEmpty) }
+
+  @Test("a follower that only lost records keeps its copy")
+  func keepsCopyAfterLoss() { #expect(resets(lacksMemory: false).isEmpty) }
+
+  @Test("a copy that has caught up in the meantime is kept")
+  func keepsCurrentCopy() { #expect(resets(catchesUp: true).isEmpty) }
+
+  @Test("a follower reports a lack of memory only while its log ends before the refused record")
+  func reportsLackOfMemory() {
+    var progress = CopyProgress()
+    progress.noteFailure(.memory, 0, last: Offset(1))
+    progress.noteFailure(.refused, 1, last: Offset(1))
+    #expect((0..<3).map { progress.lacksMemory($0, last: Offset(1)) } == [true, false, false])
+    #expect(!progress.lacksMemory(0, last: Offset(2)))
+  }
 
   @Test("silence is no refusal")
   func ignoresSilence() { #expect(resets(silentUntil: 10) == [11]) }

@@ -81,6 +81,11 @@ package struct CopyProgress {
     copies[part]!.failure = (reason, time)
   }
 
+  /// Whether the record after `last` was refused for lack of memory.
+  func lacksMemory(_ part: Int, last: Offset) -> Bool {
+    copies[part].map { $0.last == last && $0.failure?.reason == .memory } ?? false
+  }
+
   /// Reviews all partitions of a core, and counts the stalled copies.
   ///
   /// - Parameter isFull: whether any core of the node is known to be out of memory.

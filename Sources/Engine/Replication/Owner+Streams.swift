@@ -59,8 +59,9 @@ extension Owner {
   }
 
   /// Whether a position shows that a follower outside the synced set has stored none of the records it was sent.
-  func wasRefused(by slot: MemberSlot, stream: UInt32, at end: Offset) -> Bool {
-    guard !reliesOn(slot), let index = index(of: slot) else { return false }
+  /// - Parameter lacksMemory: the position's flag. Without it the records were dropped, and only need to be resent.
+  func wasRefused(by slot: MemberSlot, stream: UInt32, at end: Offset, lacksMemory: Bool) -> Bool {
+    guard lacksMemory, !reliesOn(slot), let index = index(of: slot) else { return false }
     let follower = followers[index]
     return follower.stream == stream && follower.wasAskedAgain && follower.hadUnacknowledged && follower.acked == end
   }
@@ -167,7 +168,7 @@ extension Owner {
     #if DEBUG
       if mutation == .comparesOffsets, end.offset <= last { relation = .beginning }
     #endif
-    let discards = followers[index].discardsCopy && !reliesOn(slot)
+    let discards = followers[index].discardsCopy && !reliesOn(slot) && end.offset < last
     followers[index].discardsCopy = false
     switch relation {
     case .beginning where end.offset == .none || end.offset.next >= keepsFrom && !discards:

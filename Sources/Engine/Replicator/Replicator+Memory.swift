@@ -39,14 +39,15 @@ extension Replicator {
     return !shard.store.makeRoom(PageAllocator.pages(bytes), for: .newCopy, time: shard.wall)
   }
 
-  /// If a member's position shows that it could not store records, resets its outdated copies of this core's
+  /// If a member's position shows that it had no memory for records, resets its outdated copies of this core's
   /// partitions. The deletes that would free its memory may come after new data, in any of them.
   @inline(never)
   mutating func discardOutdatedCopies(
     ifRefused position: SectionView, by slot: MemberSlot, _ part: Int, _ shard: inout Shard
   ) {
+    let lacksMemory = position.flags & SectionLayout.lacksMemory != 0
     guard let owner = state[part].owner, owner.epoch == position.epoch,
-      owner.wasRefused(by: slot, stream: position.stream, at: position.markOffset)
+      owner.wasRefused(by: slot, stream: position.stream, at: position.markOffset, lacksMemory: lacksMemory)
     else { return }
     for part in 0..<shard.partitions.count where state[part].leads {
       let last = state[part].replica.last

@@ -383,7 +383,10 @@ extension Replicator {
     switch reply {
     case .position(let end):
       peer.pointee.isAwaited = true
-      peer.pointee.writer.pointee.mark(.position, id, epoch, stream: stream, at: end.epoch, end.offset)
+      let lacksMemory = state.progress.lacksMemory(part, last: end.offset) && shard.cluster.permits(.overdrafts)
+      peer.pointee.writer.pointee.mark(
+        .position, id, epoch, stream: stream, at: end.epoch, end.offset,
+        flags: lacksMemory ? SectionLayout.lacksMemory : 0)
     case .acknowledge(let offset):
       peer.pointee.writer.pointee.acknowledge(
         id, epoch, stream: stream, offset, isShort: shard.store.isShort,

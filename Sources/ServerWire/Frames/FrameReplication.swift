@@ -83,6 +83,8 @@ public enum SectionLayout {
   package static var isShort: UInt8 { 0x01 }
   /// The flag of an ACKNOWLEDGE whose sender has no memory even for writes that add no data.
   package static var isExhausted: UInt8 { 0x02 }
+  /// The flag of a POSITION whose sender had no memory for the next record.
+  package static var lacksMemory: UInt8 { 0x01 }
 
   /// Writes a section's head.
   package static func write(
@@ -286,6 +288,7 @@ public enum SectionLayout {
     case .start: SectionLayout.resets | SectionLayout.tellsRemovals
     case .append: SectionLayout.isUnawaited
     case .acknowledge: SectionLayout.isShort | SectionLayout.isExhausted
+    case .position: SectionLayout.lacksMemory
     case .result: SectionLayout.recordMask
     default: 0
     }

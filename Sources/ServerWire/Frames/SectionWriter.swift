@@ -57,9 +57,10 @@ package struct SectionWriter: ~Copyable {
 
   /// A TRUNCATE or a POSITION.
   package mutating func mark(
-    _ kind: SectionKind, _ partition: PartitionID, _ epoch: Epoch, stream: UInt32, at other: Epoch, _ offset: Offset
+    _ kind: SectionKind, _ partition: PartitionID, _ epoch: Epoch, stream: UInt32, at other: Epoch, _ offset: Offset,
+    flags: UInt8 = 0
   ) {
-    let section = begin(kind, partition, epoch, stream, length: 32)
+    let section = begin(kind, partition, epoch, stream, flags: flags, length: 32)
     SectionLayout.store(UInt64(other.rawValue), at: 16, of: section)
     SectionLayout.store(offset.rawValue, at: 24, of: section)
   }
