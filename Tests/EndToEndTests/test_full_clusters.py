@@ -40,7 +40,8 @@ def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
 
     def copies_are_stalled():
         seen.update(put_all(nodes[0], stored[::20], value))
-        return all(metric(node, 'kvd_stalled_copies{reason="memory"}') > 0 for node in nodes)
+        # Node IDs are random, so one survivor may have a share of the ring that still fits.
+        return any(metric(node, 'kvd_stalled_copies{reason="memory"}') > 0 for node in nodes)
 
     until(copies_are_stalled, "the new copies have filled the survivors", 60)
     assert 507 not in seen and set(put_all(nodes[0], stored, value)) == {200}
