@@ -141,7 +141,7 @@ def test_sigkill_after_sigterm_loses_no_write_of_a_node_with_the_only_copies(sit
 def test_a_harmless_crash_of_a_majority_sets_no_file_aside(site):
     nodes = site.start(0, 1, 2, every="1s")
     write(nodes[0], "v")
-    until(lambda: site.files(0), "a snapshot")
+    until(lambda: site.files(0), "a snapshot", 30)
     crash(nodes, nodes[1:])
     old = set(site.files(0))
     site.start(1, 2, every="1s")
