@@ -251,11 +251,13 @@ def test_two_of_three_expected_nodes_return_and_need_each_other(site):
 def test_a_node_that_could_not_leave_counts_for_the_majority_of_a_restart(site):
     nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
     write(nodes[0], "v")
-    crash(nodes, nodes[2:])
+    site.until_keepers(0, 1, 2)
+    # If the third node were known to be dead, the second could leave.
+    nodes[2].send_signal(signal.SIGSTOP)
     until(lambda: "down" in member_states(nodes[0]), "the third node is down")
     nodes[1].send_signal(signal.SIGTERM)
     until(lambda: "leaving" in member_states(nodes[0]), "the second node tries to leave")
-    crash(nodes[:2])
+    crash(nodes[:2], nodes)
     nodes = start(site, 0, 1)
     assert values(nodes[0]) == {"v"} and sorted(member_states(nodes[0])) == ["active", "active", "down"]
 
