@@ -80,6 +80,9 @@ struct Checker {
         if now < views[number].heldUntil {
           violate(.oneFounding, "\(name(of: control.id)) founds a cluster beside one that it hears", now)
         }
+        if views[number].beacons < 3 {
+          violate(.oneFounding, "\(name(of: control.id)) founds a cluster without having looked for one", now)
+        }
         if options.namesAll, 2 * founders.count <= views.count {
           violate(.oneFounding, "\(founders.count) of \(views.count) listed nodes found a cluster", now)
         }

@@ -382,6 +382,7 @@ package struct World {
       case .broadcast(let datagram):
         // The network makes as many of it as there are hosts; the sender makes one.
         checker.sent(datagram, number)
+        checker.views[number].beacons += 1
         for to in hosts.indices where to != number { transmit(datagram, from: number, to: to) }
       case .event(let event):
         note(event, number)

@@ -34,6 +34,8 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case foundsBesideData
   /// A node founds a cluster although it hears few of the nodes that its operator listed.
   case foundsInMinority
+  /// The time in which a node did not run counts as time in which it heard no cluster.
+  case countsStalls
   /// What is lost is never sent again.
   case neverResends
   /// A node accepts datagrams that are meant for another.

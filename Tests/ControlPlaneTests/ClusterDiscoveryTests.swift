@@ -52,6 +52,29 @@ import Wire
     #expect(seeker.discovery.founded != nil)
   }
 
+  @Test(
+    "a slow start or a pause does not shorten the time for which it listens, and a long one restarts it",
+    arguments: [(0, 900, 600), (300, 900, 300), (0, 5_000, 600), (590, 5_000, 600)])
+  func stalled(after: Int, stall: UInt64, remaining: Int) {
+    var seeker = Seeker()
+    seeker.run(milliseconds: after, [])
+    seeker.now += stall * ClusterSettings.millisecond
+    seeker.run(milliseconds: remaining - 110, [])
+    #expect(seeker.discovery.founded == nil)
+    seeker.run(milliseconds: 200, [])
+    #expect(seeker.discovery.founded != nil)
+  }
+
+  @Test("it founds a cluster although it keeps stalling")
+  func starved() {
+    var seeker = Seeker()
+    for _ in 0..<10 {
+      seeker.now += 900 * ClusterSettings.millisecond
+      seeker.run(milliseconds: 10, [])
+    }
+    #expect(seeker.discovery.founded != nil)
+  }
+
   @Test("it goes on asking one that has data and no leader, but asks another one at once that is led")
   func leaderless() {
     var seeker = Seeker()

@@ -30,6 +30,18 @@ import Wire
     #expect(group.run { $0.nodes.allSatisfy { $0.topology?.memberCount == 2 } })
   }
 
+  @Test("a slow start does not shorten the wait for the other keepers of a final snapshot")
+  func slowStart() {
+    var group = ControlGroup()
+    let final = SnapshotRank(generation: 7, time: .max)
+    start(state(0, final, known: rank, keepers: [0, 1]), in: &group)
+    group.now += 5_000 * ClusterSettings.millisecond
+    group.run(milliseconds: 1_900)
+    #expect(group.nodes[0].waiting == .keepers(["n1"]))
+    group.run(milliseconds: 200)
+    #expect(group.nodes[0].hasCluster)
+  }
+
   private let rank = SnapshotRank(generation: 7, time: 9)
 
   @Test(

@@ -6,6 +6,7 @@ import pytest
 
 from names import NameServer
 from node import own_cluster, run_kvd, until
+from tracing import traced
 
 HOSTS = 5
 SERVICE = "kvd.default.svc"
@@ -153,6 +154,16 @@ class TestNeighbours:
         cluster.kill(other)
         right, = cluster.start(hosts[2:], "--cluster-key-file", str(files[0]), is_ready=False)
         cluster.until_one(two + [right], seconds=60)
+
+
+def test_a_node_that_starts_slowly_joins_the_existing_cluster(start, tmp_path):
+    options = ("--cluster", own_cluster(), "--cores", "1")
+    store(start(*options))
+    slow = start(*options, is_ready=False, binary=traced(tmp_path, "epoll_create1,io_uring_setup", "delay_enter=1s"))
+    until(lambda: has_founded(slow) or slow.events_named("joined a cluster"), "it has a cluster", 20)
+    assert not has_founded(slow)
+    until(slow.is_ready, "it is ready", 20)
+    assert slow.call("GET", "/k?read=linearizable").body == b"v"
 
 
 def test_ls_of_a_waiting_node_on_loopback(start):

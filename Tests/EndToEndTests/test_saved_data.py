@@ -8,7 +8,8 @@ from contextlib import ExitStack
 import pytest
 
 from data_directories import awaited, get, is_serving, kill, put, stop, until_saved
-from node import BINARY, run_kvd, until
+from node import run_kvd, until
+from tracing import traced
 
 
 def run_alone(site, number, key, **options):
@@ -29,14 +30,9 @@ def until_serving(nodes):
     until(lambda: all(map(is_serving, nodes)), "the nodes are ready", 40)
 
 
-def traced(folder, paths, injection):
-    """A binary whose mappings of these files are delayed."""
-    wrapper = folder / "traced"
-    options = " ".join(f"-P {path}" for path in paths)
-    wrapper.write_text(f"#!/bin/sh\nexec strace -D -f -qq --seccomp-bpf -o /dev/null {options} -e trace=mmap "
-                       f'-e inject=mmap:{injection} {BINARY} "$@"\n')
-    wrapper.chmod(0o700)
-    return wrapper
+def with_slow_files(site, number, seconds):
+    """A binary whose first mapping of a node's snapshots is delayed."""
+    return traced(site.folder, "mmap", f"delay_enter={seconds}s:when=1", site.files(number))
 
 
 def limit_file_size(size):
@@ -109,7 +105,7 @@ def test_a_copy_of_a_directory_gets_an_id_of_its_own(site):
 def test_an_empty_node_waits_for_one_that_verifies_its_snapshot(site):
     run_alone(site, 0, "/k")
     site.drop_journals(0)
-    slow, = site.start(0, is_ready=False, binary=traced(site.folder, site.files(0), "delay_enter=3000000:when=1"))
+    slow, = site.start(0, is_ready=False, binary=with_slow_files(site, 0, seconds=3))
     assert "verifying" in awaited(slow)
     empty, = site.start(1)
     assert get(empty, "/k") == b"v"
@@ -122,7 +118,7 @@ def test_a_hung_disk_blocks_no_other_node_and_is_reported(site):
     site.until_keepers(0, 1)
     stop(nodes)
     site.drop_journals(0, 1)
-    hung, = site.start(0, is_ready=False, binary=traced(site.folder, site.files(0), "delay_enter=25000000:when=1"))
+    hung, = site.start(0, is_ready=False, binary=with_slow_files(site, 0, seconds=25))
     sound, = site.start(1)
     assert get(sound, "/k") == b"v"
     until(lambda: is_serving(hung) and b"disk does not respond" in hung.call("GET", "/readyz?verbose").body,

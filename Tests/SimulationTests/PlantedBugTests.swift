@@ -128,6 +128,13 @@
           $0.seconds = 5
         }, catchers: [.oneFounding]),
       Plant(
+        mutation: .countsStalls,
+        options: options(1) {
+          $0.pauses = 200
+          $0.crashes = 1000
+          $0.seconds = 10
+        }, catchers: [.oneFounding]),
+      Plant(
         mutation: .neverResends,
         options: options(1) {
           $0.loss = 100

@@ -14,6 +14,7 @@
     "choosesEarly": 18,
     "commitsEarly": 4,
     "comparesOffsets": 206,
+    "countsStalls": 11,
     "evictsToOne, creeping isolation": 1,
     "evictsToOne, stop of all nodes": 1,
     "expiresEarly": 1,

@@ -26,14 +26,14 @@ extension ControlPlane {
   }
 
   /// What keeps this node from having a cluster, where that is for people to know.
-  package var waiting: Waiting? { hasCluster ? nil : discovery.reportedWaiting }
+  package var waiting: Waiting? { hasCluster ? nil : discovery.waiting.reported }
 
   /// Where a node of this cluster's name was heard lately that has another key, or only one of both has any.
   package var outsider: PeerAddress? { hasCluster ? discovery.outsiders.address : nil }
 
   /// Says what the node waits for, once it has for a while; once for each reason.
   func tellWaiting(_ now: UInt64) {
-    guard let waiting = discovery.takeNews(now) else { return }
+    guard let waiting = discovery.waiting.takeNews(now) else { return }
     parts.news.effects.append(.event(.waiting(waiting)))
   }
 

@@ -104,13 +104,7 @@ package struct Discovery: Sendable {
   private(set) var outdatedBy: (level: UInt8, heard: UInt64)?
   /// Milliseconds since 1970 when the clock of `now` began.
   var epoch: UInt64
-  /// What this node waits for; nil while it finds its cluster in the usual time.
-  private(set) var waiting: Waiting? { didSet { if waiting != oldValue { waitingSince = nil } } }
-  /// Since when, and what was told of it last.
-  private var waitingSince: UInt64?
-  private var told: Waiting?
-  /// Every node with a snapshot verifies it, so that is only worth reporting if it takes long.
-  var reportedWaiting: Waiting? { waiting == .verifyingSnapshot && told != waiting ? nil : waiting }
+  var waiting = WaitStatus()
 
   var output: [Message] = []
   /// A cluster was founded of which this node is a founder; the owner takes it and ends discovery.
@@ -148,6 +142,7 @@ package struct Discovery: Sendable {
 
   /// Sends the beacons and proposals that are due, and gives up what takes too long.
   mutating func tick(_ now: UInt64, join: Join, _ chance: inout Chance) {
+    if now > nextHello + settings.seekerHello, !settings.has(.countsStalls) { discount(stall: now - nextHello, now) }
     if now >= nextHello {
       // Many seekers, or one that has found a cluster, needn't speak so often.
       let interval = settings.seekerHello * (target == nil ? 1 + UInt64(seekers.count / 32) : 4)
@@ -159,7 +154,7 @@ package struct Discovery: Sendable {
     if let outdatedBy, outdatedBy.heard + settings.joinTimeout < now { self.outdatedBy = nil }
     if let promise, promise.until <= now { self.promise = nil }
     if let current = target {
-      waiting = neighbour.flatMap { wait(for: $0, current, now) }
+      waiting.reason = neighbour.flatMap { wait(for: $0, current, now) }
       if now >= current.since + settings.joinTimeout, !hasNeighbour(now) {
         // A node that was asleep for so long listens before it founds one.
         (stableSince, target, shunned) = (now, nil, (current.cluster, now + settings.joinTimeout))
@@ -174,25 +169,21 @@ package struct Discovery: Sendable {
     if hasNeighbour(now) { stableSince = now } else { pursueFounding(now, &chance) }
   }
 
+  /// Extends the waits for other nodes by the time in which this one did not run, such as a slow start. It sent no
+  /// beacons and read none, so the silence does not show that it is alone. After a long stall it listens from the
+  /// beginning, since a cluster may have formed meanwhile. Short stalls only pause it, so a busy node still finishes.
+  private mutating func discount(stall: UInt64, _ now: UInt64) {
+    if stableSince < now { stableSince = stall > settings.seekerSilence ? now : min(stableSince + stall, now) }
+    snapshots.discount(stall: stall, now)
+  }
+
   private func hello(_ now: UInt64) -> Hello {
-    let stand: Stand = hasNeighbour(now) ? .hasNeighbour : waiting == nil ? .free : .heldUp
+    let stand: Stand = hasNeighbour(now) ? .hasNeighbour : waiting.reason == nil ? .free : .heldUp
     return Hello(
       nameHash: nameHash, isMember: false, isWritten: false, expect: UInt8(clamping: settings.expect),
       size: stand.rawValue, index: LogIndex(0), leader: .none, leaderAddress: .none,
       seen: seekers.prefix(Founder.maximumCount).map(\.id),
       notes: HelloNotes(level: settings.level, offer: snapshots.offer(now)))
-  }
-
-  /// What the node waits for, if it has for a while and that wasn't told last.
-  mutating func takeNews(_ now: UInt64) -> Waiting? {
-    guard let waiting, waiting != told else { return nil }
-    guard let waitingSince else {
-      self.waitingSince = now
-      return nil
-    }
-    guard now >= waitingSince + ClusterLimits.waitingNews else { return nil }
-    told = waiting
-    return waiting
   }
 
   // MARK: Neighbours
@@ -268,14 +259,14 @@ package struct Discovery: Sendable {
     let mutual = mutual()
     if mutual != set { (set, stableSince) = (mutual, now) }
     if let proposal { return pursue(proposal, now, &chance) }
-    waiting = obstacle(now)
-    guard waiting == nil, promise == nil, now >= stableSince + patience(now) else { return }
+    waiting.reason = obstacle(now)
+    guard waiting.reason == nil, promise == nil, now >= stableSince + patience(now) else { return }
     // Nodes of lower ids go first, but for those that wait for something which this one needn't: they join later.
     let members = set.filter { $0 >= id }
     let isFirst = !seekers.contains { $0.id < id && $0.stand == .free && set.contains($0.id) }
     guard isFirst, members.count == set.count || hasMajority(members, now) else {
       if now >= stableSince + settings.joinTimeout {
-        waiting = seekers.first { $0.id == set[0] }.map { .turn($0.address) }
+        waiting.reason = seekers.first { $0.id == set[0] }.map { .turn($0.address) }
       }
       return
     }
@@ -460,7 +451,7 @@ package struct Discovery: Sendable {
     let objection = snapshots.objection(to: cluster, hello, from: address)
     if let objection = objection ?? snapshots.obstacle(toJoiningEmpty: hello, now) {
       if proposal != nil { abandon(now, &chance) }
-      (target, waiting) = (nil, objection)
+      (target, waiting.reason) = (nil, objection)
       return
     }
     let isLed = hello.leader != .none

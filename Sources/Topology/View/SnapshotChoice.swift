@@ -163,6 +163,9 @@ package struct SnapshotChoice: Sendable {
     if own?.file == newest.rank, currentObstacle(now) == nil { newest.isConfirmed = true }
   }
 
+  /// Extends the waits for other nodes by a time in which this node did not run.
+  package mutating func discount(stall: UInt64, _ now: UInt64) { started = min(started + stall, now) }
+
   /// An operator wants to go on with the files that are there.
   package mutating func force() { isForced = true }
 
