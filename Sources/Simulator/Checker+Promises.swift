@@ -58,7 +58,8 @@ extension World {
     let time = Trace.seconds(clients[client].call)
     let copies = describeCopies(of: key.partition, seenBy: host)
     checker.violate(
-      .failsOver, "\(key.name) (\(copies)) failed through ready \(name(host)), sent at \(time): \(word)", now)
+      options.onlyJoins ? .joinsFailNothing : .failsOver,
+      "\(key.name) (\(copies)) failed through ready \(name(host)), sent at \(time): \(word)", now)
   }
 
   /// The owner and the copies of a partition in a host's topology.

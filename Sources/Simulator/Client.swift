@@ -104,7 +104,7 @@ extension World {
     clients[number].askedWritten = isInWritten(number)
     let patience = [300_000_000, 2 * World.second, 8 * World.second][chance.below(3)]
     // One that follows a script wants to see what it is told.
-    clients[number].isPromised = mustServe(clients[number].host)
+    clients[number].isPromised = mustServe(clients[number].host) && (clients[number].askedWritten || !options.onlyJoins)
     let isScripted = clients[number].target != nil || clients[number].isPromised
     alarm(number, at: now + (isScripted ? 10 * World.second : patience + chance.below(patience)))
     checker.asked(request, clients[number].host)

@@ -66,6 +66,8 @@ package struct SimulationOptions: Sendable {
   package var losesZones = false
   /// The one fault of a run that checks failover: see `PartialFault`.
   package var partialFault: PartialFault.Kind?
+  /// Whether nothing happens but joins, so that every request to a ready node must succeed.
+  package var onlyJoins = false
 
   // Whole nodes.
   /// Cores of each node; 0 for nodes that are a control plane and nothing else.
@@ -305,6 +307,14 @@ package struct SimulationOptions: Sendable {
     return options
   }
 
+  /// Busy clients of a healthy cluster that two nodes join.
+  package static func joins(_ seed: UInt64) -> SimulationOptions {
+    var options = calmWhole(hosts: 1 + Int(seed % 3), seconds: 6, clients: 8, seed: seed)
+    (options.latecomers, options.onlyJoins) = (2, true)
+    (options.keys, options.think, options.delay) = (16, 1, 200...2000)
+    return options
+  }
+
   /// Whether datagrams may come that must be ignored.
   var isHostile: Bool { replay > 0 || corruption > 0 || forgery > 0 || duplication > 0 }
 
@@ -416,6 +426,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case survivesZoneLoss = "the loss of a zone loses no write and stops none for longer than a failover"
     case noLoneMajority = "silence never lets one node confirm writes alone"
     case failsOver = "ready nodes serve within five seconds of a partial fault, and slowness causes no failover"
+    case joinsFailNothing = "no request to a ready node fails because another node joins"
     case truthfulProbes = "probes tell whether a node can serve"
     case stops = "nodes that are told to stop do so, and leave the data with one that stays"
     case keepsSavedData = "a cluster with data directories stops, starts and keeps what it has saved"

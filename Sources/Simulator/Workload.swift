@@ -244,8 +244,9 @@ struct Workload {
   }
 
   private func concern(_ request: inout Request, _ chance: inout Chance) {
-    // Failover is promised for default options.
-    if options.partialFault != nil, !request.isWeak { return }
+    // Availability is promised for default options.
+    let usesDefaults = options.partialFault != nil || options.onlyJoins
+    if usesDefaults, !request.isWeak { return }
     var words: [String] = []
     if request.isWeak {
       words.append("w=1")
@@ -258,7 +259,7 @@ struct Workload {
       default: break
       }
     }
-    if chance.permille(400), options.partialFault == nil { words.append("timeout=\(50 + chance.below(2000))ms") }
+    if chance.permille(400), !usesDefaults { words.append("timeout=\(50 + chance.below(2000))ms") }
     request.query = words.joined(separator: "&")
   }
 

@@ -168,6 +168,7 @@ package struct World {
       queue.push(.start, at: now + start, host: number)
     }
     faultsEnd = now + options.seconds * World.second
+    if options.onlyJoins { partial.recoveredBy = 0 }
     scheduleFate()
     startClients()
     startWatchers()

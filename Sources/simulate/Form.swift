@@ -18,6 +18,8 @@ struct Form: Sendable {
   var isBulk = false
   /// Whether whole zones fail; see `--zone-outages`.
   var losesZones = false
+  /// Whether nodes join a healthy cluster; see `--joins`.
+  var onlyJoins = false
   /// Whether one partial fault lasts for long; see `--partial`.
   var isPartial = false
   /// Its kind, unless each seed draws one.
@@ -40,7 +42,7 @@ struct Form: Sendable {
     "", "--control", "--bulk", "--ambush 3", "--ambush 4", "--plain",
     "--zone-outages", "--zones", "--zones --control", "--partial", "--partial", "--restarts", "--restarts",
     "--shards", "--shards --harsh", "--shards --library 3", "--shards --partial", "--shards --restarts",
-    "--power", "--shards --power",
+    "--power", "--shards --power", "--joins",
   ].map { flags in
     var words = flags.split(separator: " ").map(String.init)
     return Form(&words)
@@ -56,6 +58,7 @@ struct Form: Sendable {
     if isBulk { options = .bulk(seed) }
     if let ambush { options = .ambushed(ambush, seed) }
     if losesZones { options = .zoneOutages(seed) }
+    if onlyJoins { options = .joins(seed) }
     if isPartial { options = .partialFaults(seed, kind: partialKind) }
     if restarts { options = .restarts(seed) }
     if power { options = .powerFailures(seed) }
@@ -71,6 +74,7 @@ struct Form: Sendable {
 
   private var modeFlags: String {
     if losesZones { return "--zone-outages " }
+    if onlyJoins { return "--joins " }
     if isPartial { return "--partial " + (partialKind.map { "\($0) " } ?? "") }
     if power { return "--power " }
     if restarts { return "--restarts " }
@@ -92,8 +96,8 @@ struct Form: Sendable {
       hasFewShards = true
       words.removeFirst()
     }
-    if words.first == "--zone-outages" {
-      losesZones = true
+    if words.first == "--zone-outages" || words.first == "--joins" {
+      (losesZones, onlyJoins) = (words.first == "--zone-outages", words.first == "--joins")
       words.removeFirst()
       return
     }

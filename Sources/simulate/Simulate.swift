@@ -22,6 +22,7 @@ import Topology
     simulate --control …        the same with control planes alone instead of whole nodes: faster, and larger clusters
     simulate --zones …          any of the above with hosts in random zones
     simulate --zone-outages …   whole zones fail while nodes join and leave
+    simulate --joins …          nodes join a healthy cluster, and no request may fail
     simulate --partial [KIND] … a link, a core or a node fails partly for longer than the default timeouts
     simulate --restarts …       clusters with data directories stop, crash and start again, under disk faults
     simulate --power …          the same with journals: power failures, torn writes, flipped bits and failed syncs

@@ -196,7 +196,7 @@ struct ReplicationHarness {
     let snapshot = history[nodes[index].adopted - 1]
     var lost: [UInt64] = []
     let change = nodes[index].replication.adopt(
-      snapshot.entry, slot: nodes[index].slot, around(snapshot), now: now, deposed: { lost.append($0) })
+      snapshot.entry, slot: nodes[index].slot, around(snapshot), now: now, deposed: { lost.append($0.token) })
     for token in lost { waiting[token] = nil }
     if change.resetsLog { nodes[index].log = [] }
     if change.becameOwner {
@@ -374,7 +374,7 @@ struct ReplicationHarness {
       var lost: [UInt64] = []
       let action = nodes[to].replication.receive(
         letter.message, letter.epoch, stream: letter.stream, from: MemberSlot(letter.from),
-        deposed: { lost.append($0) })
+        deposed: { lost.append($0.token) })
       for token in lost { waiting[token] = nil }
       switch action {
       case .nothing: break

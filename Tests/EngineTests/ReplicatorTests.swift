@@ -34,7 +34,7 @@ private final class Side {
         frames.append(Array(UnsafeRawBufferPointer(start: page, count: length)[FrameLayout.headCount...]))
         home.shard.pages.give(page)
       case .durable(let token): durable.append(token.rawValue)
-      case .deposed(let token): deposed.append(token.rawValue)
+      case .deposed(let token), .readInterrupted(let token): deposed.append(token.rawValue)
       case .committed(let partition): committed.append(partition)
       case .ownerChanged(let partition): changedOwners.append(partition)
       case .ownersChanged: break

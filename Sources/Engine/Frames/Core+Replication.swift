@@ -23,6 +23,7 @@ extension Core {
     case .longRecord(let slot, let long): send(long, to: slot)
     case .durable(let token): respondDurable(token)
     case .deposed(let token): concernFailed(token, .ownerDeposed)
+    case .readInterrupted(let token): repeatRead(token)
     case .committed(let partition): wakeReaders(partition)
     case .ownerChanged(let partition): operations.held.wake(partition)
     case .ownersChanged:

@@ -275,6 +275,7 @@ extension Core {
   /// Frees what an answer kept that doesn't wait any more.
   mutating func free(_ answer: PostponedOperation) {
     answer.pin.kind == .none ? answer.result.value.deallocate() : shard.unpin(answer.pin)
+    answer.request?.deallocate()
   }
 
   /// Gives a result to whoever asked: a connection of this core's, or the core that mailed the operation.

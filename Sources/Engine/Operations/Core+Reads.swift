@@ -103,7 +103,32 @@ extension Core {
     let token = operations.postponed.add(
       target, .read, operation.pointee.kind, partition, deadline: deadline(of: operation), now: monotonicMilliseconds,
       result: result, pin: pin)
+    if !operation.pointee.isRelayed { operations.postponed.keepRequest(token, operation) }
     replicator.notifyReader(token, shown(result, operation), in: partition, isLinearizable: isLinearizable, &shard)
+  }
+
+  /// Discards the unconfirmed result of a read whose owner has stepped down, and routes the read again.
+  @inline(never)
+  mutating func repeatRead(_ token: WaitToken) {
+    guard var read = operations.postponed.remove(token) else { return }
+    #if DEBUG
+      if shard.configuration.mutation == .refusesWaitingReads { return give(read, OperationResult(.ownerMovedRead)) }
+    #endif
+    // The node that relayed it does that.
+    guard let request = read.takeRequest() else { return give(read, shard.wrongOwner(read.partition)) }
+    let moved = OperationResult(.ownerMovedRead)
+    guard operations.held.count < limits.heldOperations else {
+      request.deallocate()
+      return give(read, moved)
+    }
+    free(read)
+    shard.metrics.count(.held)
+    let token = operations.postponed.add(
+      read.target, .owner, read.kind, read.partition, deadline: read.deadline, now: monotonicMilliseconds, result: moved
+    )
+    // It is due at once, and goes ahead of the operations that were held after it arrived.
+    let wait = HeldOperation.Wait.news(after: 0, known: 0, since: monotonicMilliseconds)
+    keep(HeldOperation(token: token, partition: read.partition, bytes: request, wait: wait))
   }
 
   // MARK: min-revision

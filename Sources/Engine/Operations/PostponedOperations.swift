@@ -53,6 +53,8 @@ package struct PostponedOperation {
   package var result: OperationResult
   /// What keeps the result's value, if that isn't a copy.
   var pin = Pin.none
+  /// A read from this node's own client in the form of a REQUEST, for `Core.repeatRead`. Freed with the entry.
+  fileprivate(set) var request: UnsafeMutableRawPointer?
   /// The member that may have given the answer by itself; `.max` for none. See `Core.grantAnswer`.
   fileprivate(set) var grantee = MemberSlot.max
   /// Of a plain put over HTTP: its result is a status and a revision, nothing else, and so is all of its answer.
@@ -64,6 +66,11 @@ package struct PostponedOperation {
   fileprivate var next: Int32
   fileprivate var previous: Int32
   fileprivate var isUsed: Bool
+
+  /// Removes the kept request, which the caller then has to free.
+  mutating func takeRequest() -> UnsafeMutableRawBufferPointer? {
+    request.take().map { UnsafeMutableRawBufferPointer(start: $0, count: FrameLayout.padded(OperationView($0).length)) }
+  }
 }
 
 /// All answers of a core that wait, and a hashed timing wheel (Varghese and Lauck, 1987, scheme 6) over their
@@ -90,8 +97,9 @@ struct PostponedOperations: ~Copyable {
   }
 
   deinit {
-    for index in 0..<used where entries[index].isUsed && entries[index].pin.kind == .none {
-      entries[index].result.value.deallocate()
+    for index in 0..<used where entries[index].isUsed {
+      if entries[index].pin.kind == .none { entries[index].result.value.deallocate() }
+      entries[index].request?.deallocate()
     }
     entries.deallocate()
     buckets.deallocate()
@@ -183,6 +191,11 @@ struct PostponedOperations: ~Copyable {
   /// Notes that a relayed operation may wait at its owner for a change or a worker.
   mutating func markRelayedPoll(_ token: WaitToken) {
     if find(token) != nil { entries[token.index].isRelayedPoll = true }
+  }
+
+  /// Keeps a copy of the operation with its entry.
+  mutating func keepRequest(_ token: WaitToken, _ operation: UnsafePointer<Operation>) {
+    entries[token.index].request = RequestForm(operation).copy().baseAddress
   }
 
   /// The tokens of all entries.

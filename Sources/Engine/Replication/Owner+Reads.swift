@@ -114,4 +114,15 @@ package struct Reader: Equatable, Sendable {
   package let round: UInt64
   /// What a majority must hold.
   package let offset: Offset
+  /// The end of the log when the value was looked up.
+  package var last = Offset.none
+}
+
+/// A request that was still waiting when its owner stepped down.
+package struct DeposedWait {
+  /// Identifies the request.
+  package let token: UInt64
+  /// Whether it is a read that the next owner may execute again. After a write to the partition it is not, because it
+  /// could then show a value that its own client sent later.
+  package var isRepeatableRead = false
 }

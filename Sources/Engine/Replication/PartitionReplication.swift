@@ -77,7 +77,8 @@ package struct PartitionReplication: Sendable {
 
   /// Takes the partition's entry from a topology that is later than the last one.
   package mutating func adopt(
-    _ new: PartitionEntry, slot own: MemberSlot?, _ around: Surroundings, now: UInt64, deposed: (UInt64) -> Void
+    _ new: PartitionEntry, slot own: MemberSlot?, _ around: Surroundings, now: UInt64,
+    deposed: (DeposedWait) -> Void
   ) -> Change {
     var change = Change()
     let old = entry
@@ -139,10 +140,12 @@ package struct PartitionReplication: Sendable {
     owner!.setFollowers(slots, now: now)
   }
 
-  private mutating func stepDown(_ change: inout Change, _ deposed: (UInt64) -> Void) {
+  private mutating func stepDown(_ change: inout Change, _ deposed: (DeposedWait) -> Void) {
     guard leads else { return }
-    owner!.waiters.takeAll(deposed)
-    for reader in owner!.readers { deposed(reader.token) }
+    owner!.waiters.takeAll { deposed(DeposedWait(token: $0)) }
+    for reader in owner!.readers {
+      deposed(DeposedWait(token: reader.token, isRepeatableRead: reader.last == replica.last))
+    }
     owner = nil
     replica.leads = false
     replica.stopListening()
@@ -165,7 +168,7 @@ package struct PartitionReplication: Sendable {
   /// Takes a message of an owner or a candidate. One of a later epoch deposes this node if it is the owner.
   package mutating func receive(
     _ message: ReplicationMessage, _ epoch: Epoch, stream: UInt32, from source: MemberSlot,
-    deposed: (UInt64) -> Void
+    deposed: (DeposedWait) -> Void
   ) -> Action {
     if leads, epoch > owner!.epoch {
       var change = Change()
@@ -190,7 +193,7 @@ package struct PartitionReplication: Sendable {
   }
 
   /// An owner asks whether an epoch later than its own was promised here. Whether it wasn't.
-  package mutating func confirms(_ epoch: Epoch, deposed: (UInt64) -> Void) -> Bool {
+  package mutating func confirms(_ epoch: Epoch, deposed: (DeposedWait) -> Void) -> Bool {
     if leads, epoch > owner!.epoch {
       var change = Change()
       stepDown(&change, deposed)

@@ -82,7 +82,7 @@ extension Replicator {
   ) {
     let part = partition - shard.partitions.lowerBound
     let id = PartitionID(UInt16(partition))
-    var deposed: [UInt64] = []
+    var deposed: [DeposedWait] = []
     state.around.turn(to: entry)
     let epoch = state[part].entry.epoch
     let wasOwner = state[part].isOwner
@@ -107,7 +107,7 @@ extension Replicator {
     if change.becameOwner { state.untold[part] = .max }
     if change.becameOwner { shard.store.setEpoch(max(shard.store.epoch(of: id), entry.epoch), of: id) }
     updatePassive(part, &shard)
-    for token in deposed { events.append(.deposed(WaitToken(rawValue: token))) }
+    for wait in deposed { events.append(Event(wait)) }
     if state[part].leads { state.connectFollowers(part, now: shard.monotonic) }
     state.touch(part)
     updatePartitionRequest(part, &shard)
@@ -240,7 +240,8 @@ extension Replicator {
   ) {
     let part = shard.part(partition)
     let round = isLinearizable ? state[part].owner!.beginRound() : 0
-    state[part].owner!.readers.append(Reader(token: token.rawValue, round: round, offset: offset))
+    let last = shard.store.nextOffset(of: partition).previous
+    state[part].owner!.readers.append(Reader(token: token.rawValue, round: round, offset: offset, last: last))
     state[part].owner!.expect(offset)
     state.touch(part)
   }

@@ -253,11 +253,11 @@ extension Replicator {
     _ shard: inout Shard
   ) -> PartitionReplication.Action {
     let id = shard.partition(part)
-    var deposed: [UInt64] = []
+    var deposed: [DeposedWait] = []
     noteOwnRecords(part, &shard)
     let wasStarted = state[part].replica.isStarted
     let action = state[part].receive(message, epoch, stream: stream, from: slot) { deposed.append($0) }
-    for token in deposed { events.append(.deposed(WaitToken(rawValue: token))) }
+    for wait in deposed { events.append(Event(wait)) }
     if !state[part].leads { shard.store.setReplicated(id, isPassive: true) }
     switch action {
     case .nothing, .append: break
@@ -357,10 +357,10 @@ extension Replicator {
   /// Handles an owner's request to confirm its ownership for pending reads.
   private mutating func confirm(_ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard) {
     if let ticket = SurplusCopies.Ticket(round: section.round) { return release(ticket, section, slot, &shard) }
-    var deposed: [UInt64] = []
+    var deposed: [DeposedWait] = []
     noteOwnRecords(part, &shard)
     let confirms = state[part].confirms(section.epoch) { deposed.append($0) }
-    for token in deposed { events.append(.deposed(WaitToken(rawValue: token))) }
+    for wait in deposed { events.append(Event(wait)) }
     if !state[part].leads { shard.store.setReplicated(section.partition, isPassive: true) }
     guard confirms, state.peers[Int(slot)]?.pointee.isConnected == true else { return }
     makeRoom(24, Int(slot), &shard)

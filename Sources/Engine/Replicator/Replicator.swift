@@ -15,6 +15,8 @@ struct Replicator: ~Copyable {
     case durable(WaitToken)
     /// The token's wait cannot complete here, because the partition has a new owner.
     case deposed(WaitToken)
+    /// The same for a read that the new owner may execute again.
+    case readInterrupted(WaitToken)
     /// The partition's commit offset advanced.
     case committed(PartitionID)
     /// The partition has a new owner or epoch. `ownersChanged` follows once, after all partitions.
@@ -26,6 +28,11 @@ struct Replicator: ~Copyable {
     case invalidated(hash: UInt64)
     /// A member asks this node to sync its journal up to a position, or reports how far its own is synced.
     case journal(PartitionID, LogEnd, from: MemberSlot, isRequest: Bool)
+
+    init(_ wait: DeposedWait) {
+      let token = WaitToken(rawValue: wait.token)
+      self = wait.isRepeatableRead ? .readInterrupted(token) : .deposed(token)
+    }
   }
 
   private let anchor = Anchor()
