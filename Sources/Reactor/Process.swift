@@ -85,7 +85,10 @@ package enum Heap {
 
 /// The resident memory of this process; 0 if it is unknown.
 package func residentBytesOfProcess() -> Int {
-  let text: String = String(decoding: readFile("/proc/self/statm", limit: 256) ?? [], as: UTF8.self)
-  let pages: Int = text.split(separator: " ").dropFirst().first.flatMap { Int($0) } ?? 0
+  // Busy cores call this up to 500 times a second, so it makes no string.
+  let text: [UInt8] = (readFile("/proc/self/statm", limit: 256) ?? []) + [0]
+  let pages: Int = text.withUnsafeBytes { bytes in
+    strchr(bytes.baseAddress!.assumingMemoryBound(to: CChar.self), 0x20).map { strtol($0, nil, 10) } ?? 0
+  }
   return pages * Int(getpagesize())
 }

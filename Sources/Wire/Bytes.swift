@@ -10,20 +10,11 @@ package func sanitizerPoison(_ start: UnsafeRawPointer, count: Int) { kvd_asan_p
 /// Reverts `sanitizerPoison`.
 package func sanitizerUnpoison(_ start: UnsafeRawPointer, count: Int) { kvd_asan_unpoison(start, count) }
 
-/// Whether two ranges of `count` bytes are equal. Up to 32 bytes, which covers most keys, it compares two or four
-/// overlapping words and calls no function.
+/// Whether two ranges of `count` bytes are equal. From 4 to 32 bytes, which covers most keys and names, it compares two
+/// overlapping pieces and calls no function.
 @inlinable @inline(__always)
 package func bytesEqual(_ a: UnsafeRawPointer, _ b: UnsafeRawPointer, _ count: Int) -> Bool {
-  if count >= 8 && count <= 16 {
-    let tail = count &- 8
-    return word(a, 0) == word(b, 0) && word(a, tail) == word(b, tail)
-  }
-  if count > 16 && count <= 32 {
-    let tail = count &- 16
-    return word(a, 0) == word(b, 0) && word(a, 8) == word(b, 8)
-      && word(a, tail) == word(b, tail) && word(a, tail &+ 8) == word(b, tail &+ 8)
-  }
-  return count == 0 || kvd_equal(a, b, count) != 0
+  kvd_equal_short(a, b, count) != 0
 }
 
 /// Whether two ranges of `count` bytes, at least 16, are equal.
@@ -35,22 +26,7 @@ package func longBytesEqual(_ a: UnsafePointer<UInt8>, _ b: UnsafePointer<UInt8>
 /// Copies `count` bytes between ranges that may overlap only if `count` is over 32. Short copies are overlapping words.
 @inlinable @inline(__always)
 package func copyBytes(_ target: UnsafeMutableRawPointer, _ source: UnsafeRawPointer, _ count: Int) {
-  if count >= 8 && count <= 16 {
-    let tail = count &- 8
-    let (first, last) = (word(source, 0), word(source, tail))
-    target.storeBytes(of: first, as: UInt64.self)
-    target.storeBytes(of: last, toByteOffset: tail, as: UInt64.self)
-  } else if count > 16 && count <= 32 {
-    let tail = count &- 16
-    let (first, second) = (word(source, 0), word(source, 8))
-    let (third, last) = (word(source, tail), word(source, tail &+ 8))
-    target.storeBytes(of: first, as: UInt64.self)
-    target.storeBytes(of: second, toByteOffset: 8, as: UInt64.self)
-    target.storeBytes(of: third, toByteOffset: tail, as: UInt64.self)
-    target.storeBytes(of: last, toByteOffset: tail &+ 8, as: UInt64.self)
-  } else if count > 0 {
-    target.copyMemory(from: source, byteCount: count)
-  }
+  kvd_copy_short(target, source, count)
 }
 
 /// Copies `count` bytes between ranges that don't overlap; up to 128 of them without a call.

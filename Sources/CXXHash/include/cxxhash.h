@@ -90,6 +90,41 @@ KVD_INLINE int kvd_equal_long(const uint8_t *_Nonnull a, const uint8_t *_Nonnull
   return (unlike[0] | unlike[1]) == 0;
 }
 
+/* Unaligned words that may alias anything. */
+typedef uint32_t kvd_u32u __attribute__((aligned(1), may_alias));
+typedef uint64_t kvd_u64u __attribute__((aligned(1), may_alias));
+
+/* Whether two runs of `count` bytes are equal; from 4 to 32 as two overlapping pieces, without a call. */
+KVD_INLINE int kvd_equal_short(const void *_Nonnull left, const void *_Nonnull right, ptrdiff_t count) {
+  const uint8_t *a = (const uint8_t *)left, *b = (const uint8_t *)right;
+  if (count >= 8 && count <= 16)
+    return *(const kvd_u64u *)a == *(const kvd_u64u *)b &&
+           *(const kvd_u64u *)(a + count - 8) == *(const kvd_u64u *)(b + count - 8);
+  if (count > 16 && count <= 32) return kvd_equal_long(a, b, count);
+  if (count >= 4 && count < 8)
+    return *(const kvd_u32u *)a == *(const kvd_u32u *)b &&
+           *(const kvd_u32u *)(a + count - 4) == *(const kvd_u32u *)(b + count - 4);
+  return count == 0 || kvd_equal(a, b, (size_t)count);
+}
+
+/* Copies bytes like memmove; from 4 to 32 as two overlapping pieces, without a call. */
+KVD_INLINE void kvd_copy_short(void *_Nonnull target, const void *_Nonnull source, ptrdiff_t count) {
+  uint8_t *to = (uint8_t *)target;
+  const uint8_t *from = (const uint8_t *)source;
+  if (count >= 8 && count <= 16) {
+    uint64_t first = *(const kvd_u64u *)from, last = *(const kvd_u64u *)(from + count - 8);
+    *(kvd_u64u *)to = first, *(kvd_u64u *)(to + count - 8) = last;
+  } else if (count > 16 && count <= 32) {
+    kvd_v16u first = *(const kvd_v16u *)from, last = *(const kvd_v16u *)(from + count - 16);
+    *(kvd_v16u *)to = first, *(kvd_v16u *)(to + count - 16) = last;
+  } else if (count >= 4 && count < 8) {
+    uint32_t first = *(const kvd_u32u *)from, last = *(const kvd_u32u *)(from + count - 4);
+    *(kvd_u32u *)to = first, *(kvd_u32u *)(to + count - 4) = last;
+  } else if (count > 0) {
+    memmove(to, from, (size_t)count);
+  }
+}
+
 /* Copies bytes between ranges that don't overlap: from 16 to 128 of them as overlapping pieces of sixteen, without a
  * call. */
 KVD_INLINE void kvd_copy(void *_Nonnull target, const void *_Nonnull source, ptrdiff_t count) {

@@ -313,17 +313,24 @@ extension Keyspace {
       if maps.requiresSync(operation) { return nil }
       expiry = self.expiry(of: operation, replacing: nil, shard)
     }
-    let none = UnsafeRawBufferPointer(start: nil, count: 0)
-    if expiry == 0 && operation.pointee.contentType.code == 0 && operation.pointee.key.mapCount == 0 {
-      // The same call with constant arguments, so that the compiler can specialize it for the common case.
-      return try shard.store.put(
-        operation.pointee.key, operation.pointee.body, none, contentType: RecordContentType(), expiry: 0, flags: 0,
-        time: shard.wall, hint: hint, valueHash: valueHash)
+    if expiry == 0, operation.pointee.contentType.code == 0, operation.pointee.key.mapCount == 0,
+      let stored = try shard.store.putIfPrepared(
+        operation.pointee.key, operation.pointee.body, time: shard.wall, hint: hint, valueHash: valueHash)
+    {
+      return stored
     }
-    return try shard.store.put(
-      operation.pointee.key, operation.pointee.body, none,
+    return try Self.put(operation, expiry: expiry, hint: hint, valueHash: valueHash, &shard)
+  }
+
+  /// Not inlined: in a caller with two copies of `Store.put`, the compiler stops inlining even small accessors.
+  @inline(never)
+  private static func put(
+    _ operation: UnsafePointer<Operation>, expiry: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64?,
+    _ shard: inout Shard
+  ) throws(StoreError) -> PutResult {
+    try shard.store.put(
+      operation.pointee.key, operation.pointee.body, UnsafeRawBufferPointer(start: nil, count: 0),
       contentType: operation.pointee.contentType, expiry: expiry, flags: 0, time: shard.wall, hint: hint,
-      valueHash: valueHash
-    )
+      valueHash: valueHash)
   }
 }

@@ -54,32 +54,64 @@ extension Store {
     expiry: UInt64, flags: UInt8, time: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
   ) throws(StoreError) -> PutResult {
     let p = partition(key.hash)
-    var head = RecordHead(
-      kind: .put, flags: flags | writeFlags, epoch: Epoch(p.pointee.epoch), offset: Offset(p.pointee.nextOffset),
-      time: time, expiry: expiry, contentType: contentType)
-    let prefixCount = head.prefixCount
-    let valueStart = prefixCount &+ key.mapCount &+ key.keyCount
-    let length = valueStart &+ a.count &+ b.count
-    let room = RecordLayout.padded(length)
+    var head = nextHead(p, contentType: contentType, expiry: expiry, flags: flags, time: time)
+    let room = RecordLayout.padded(head.prefixCount &+ key.mapCount &+ key.keyCount &+ a.count &+ b.count)
     var held = HeldSegments()
-    let isTooLong = key.keyCount | key.mapCount &<< 8 > Int(UInt16.max)
-    if remaining(p) < room || p.pointee.table.mayBeFull || isTooLong || checksWrites
-      || (expiry != 0 && p.pointee.heap.isFull)
-    {
+    defer { if !held.isEmpty { release(held) } }
+    if !isPrepared(p, key, room: room) || (expiry != 0 && p.pointee.heap.isFull) {
       let claim = try admit(key, room: room, value: a.count &+ b.count)
       held = try prepare(
         p, key, room: room, expires: expiry != 0, time: time,
         holding: (a.baseAddress, b.baseAddress, contentType.literal), for: claim)
       head.offset = Offset(p.pointee.nextOffset)
     }
+    return try write(head, key, a, b, to: p, hint: hint, valueHash: valueHash)
+  }
+
+  /// The same for a value without content type and expiry. Returns nil, and changes nothing, if room has to be made.
+  @inline(always)
+  mutating func putIfPrepared(
+    _ key: KeyRef, _ value: UnsafeRawBufferPointer, time: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64?
+  ) throws(StoreError) -> PutResult? {
+    let p = partition(key.hash)
+    let head = nextHead(p, contentType: RecordContentType(), expiry: 0, flags: 0, time: time)
+    let room = RecordLayout.padded(head.prefixCount &+ key.mapCount &+ key.keyCount &+ value.count)
+    guard isPrepared(p, key, room: room) else { return nil }
+    let none = UnsafeRawBufferPointer(start: nil, count: 0)
+    return try write(head, key, value, none, to: p, hint: hint, valueHash: valueHash)
+  }
+
+  @inline(always)
+  private func nextHead(
+    _ p: UnsafeMutablePointer<Partition>, contentType: RecordContentType, expiry: UInt64, flags: UInt8, time: UInt64
+  ) -> RecordHead {
+    RecordHead(
+      kind: .put, flags: flags | writeFlags, epoch: Epoch(p.pointee.epoch), offset: Offset(p.pointee.nextOffset),
+      time: time, expiry: expiry, contentType: contentType)
+  }
+
+  /// Whether a record of `room` bytes can be written without `admit` and `prepare`.
+  @inline(always)
+  private func isPrepared(_ p: UnsafeMutablePointer<Partition>, _ key: KeyRef, room: Int) -> Bool {
+    remaining(p) >= room && !p.pointee.table.mayBeFull && !checksWrites
+      && key.keyCount | key.mapCount &<< 8 <= Int(UInt16.max)
+  }
+
+  /// Appends and publishes a record for which the log, the table and the expiry heap have room.
+  @inline(always)
+  private mutating func write(
+    _ head: RecordHead, _ key: KeyRef, _ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer,
+    to p: UnsafeMutablePointer<Partition>, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64?
+  ) throws(StoreError) -> PutResult {
+    let prefixCount = head.prefixCount
+    let valueStart = prefixCount &+ key.mapCount &+ key.keyCount
+    let length = valueStart &+ a.count &+ b.count
+    let room = RecordLayout.padded(length)
     let place: KeyTable.Probe
     if let slot = slot(p, key, hint: hint) {
       place = KeyTable.Probe(slot: slot, gap: nil)
     } else {
-      do { place = try locate(p, key) } catch {
-        release(held)
-        throw error
-      }
+      place = try locate(p, key)
     }
     let target = p.pointee.cursor!
     head.write(to: target, length: length, mapCount: key.mapCount, keyCount: key.keyCount)
@@ -96,8 +128,7 @@ extension Store {
         valueCount: a.count &+ b.count)
     }
     p.pointee.cursor = target + room
-    let existed = publish(p, place, key, RecordView(target), room: room, expiry: expiry, time: time)
-    if !held.isEmpty { release(held) }
+    let existed = publish(p, place, key, RecordView(target), room: room, expiry: head.expiry, time: head.time)
     return PutResult(record: RecordView(target), epoch: head.epoch, offset: head.offset, existed: existed)
   }
 
@@ -110,7 +141,7 @@ extension Store {
 
   /// Makes a record that is in the log its key's one: updates the table, the counts, the dead and the expiry heap.
   /// There is room in the heap. Answers whether the key had an unexpired value.
-  @inline(__always)
+  @inline(always)
   mutating func publish(
     _ p: UnsafeMutablePointer<Partition>, _ place: KeyTable.Probe, _ key: KeyRef, _ record: RecordView, room: Int,
     expiry: UInt64, time: UInt64
