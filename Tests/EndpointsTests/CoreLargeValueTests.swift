@@ -45,7 +45,7 @@ struct CoreLargeValueTests {
   }
 
   private static func has(_ client: TestClient, _ bytes: [UInt8]) -> Bool {
-    client.received.firstRange(of: bytes) != nil
+    firstOffset(of: bytes, in: client.received) != nil
   }
 
   private static func held(_ node: TestNode) -> Int {

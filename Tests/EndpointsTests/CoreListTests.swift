@@ -270,14 +270,8 @@ struct CoreListTests {
 extension String {
   /// Where a text occurs first.
   fileprivate func range(of text: String) -> Range<String.Index>? {
-    let (bytes, wanted) = (Array(utf8), Array(text.utf8))
-    guard bytes.count >= wanted.count else { return nil }
-    for start in 0...bytes.count - wanted.count where bytes[start] == wanted[0] {
-      if bytes[start..<start + wanted.count].elementsEqual(wanted) {
-        return utf8.index(
-          utf8.startIndex, offsetBy: start)..<utf8.index(utf8.startIndex, offsetBy: start + wanted.count)
-      }
-    }
-    return nil
+    guard let offset = firstOffset(of: Array(text.utf8), in: Array(utf8)) else { return nil }
+    let start = utf8.index(startIndex, offsetBy: offset)
+    return start..<utf8.index(start, offsetBy: text.utf8.count)
   }
 }

@@ -219,14 +219,12 @@ struct CoreSortedListTests {
 extension String {
   /// What stands before the first occurrence of a text.
   fileprivate func components(upTo text: String) -> String {
-    var at = startIndex
-    while at < endIndex, !self[at...].hasPrefix(text) { at = index(after: at) }
-    return String(self[..<at])
+    String(decoding: Array(utf8).prefix(firstOffset(of: Array(text.utf8), in: Array(utf8)) ?? .max), as: UTF8.self)
   }
 
   /// What stands behind it.
   fileprivate func components(behind text: String) -> String {
-    String(dropFirst(components(upTo: text).count + text.count))
+    String(decoding: Array(utf8).dropFirst(components(upTo: text).utf8.count + text.utf8.count), as: UTF8.self)
   }
 
   /// All that stands between two texts, wherever they occur.

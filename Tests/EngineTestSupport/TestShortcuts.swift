@@ -53,3 +53,8 @@ extension String {
     return found
   }
 }
+
+/// Where `wanted` first occurs in `bytes`. The generic searches of the standard library are slow in unoptimized tests.
+func firstOffset(of wanted: [UInt8], in bytes: [UInt8]) -> Int? {
+  stride(from: 0, through: bytes.count - wanted.count, by: 1).first { bytes[$0...].starts(with: wanted) }
+}

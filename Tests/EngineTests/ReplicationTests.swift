@@ -55,14 +55,16 @@ import Wire
 
   /// Those of hand-overs need a leader that grants late what was asked for long ago, that of grants a member which is
   /// removed although it lives: `OwnerHandOverTests` plants them.
-  static let found = [ReplicationMutation]([
-    .keepsIdentity, .choosesEarly, .activatesEarly, .shrinksEarly, .forgetsNewFactor, .takesOldEpochs,
-  ])
+  /// Each comes with the seed that last found it, which is tried first.
+  static let found: [(ReplicationMutation, Int)] = [
+    (.keepsIdentity, 3), (.choosesEarly, 177), (.activatesEarly, 96), (.shrinksEarly, 1179), (.forgetsNewFactor, 183),
+    (.takesOldEpochs, 1036),
+  ]
 
   @Test("each rule taken out loses a write within a stated number of seeds", arguments: found)
-  func mutations(mutation: ReplicationMutation) {
+  func mutations(mutation: ReplicationMutation, knownSeed: Int) {
     let bound = 2000
-    for seed in 0..<bound {
+    for seed in [knownSeed] + Array(0..<bound) {
       var harness = ReplicationHarness(seed: UInt64(seed), members: 3, mutation: mutation)
       if harness.run(steps: 3000, maximumCrashes: 3) != nil {
         print("\(mutation) is found by seed \(seed): \(harness.violation!)")

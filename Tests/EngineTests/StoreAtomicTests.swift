@@ -9,6 +9,8 @@ import Wire
 @Suite("Records that a log has all together or not at all")
 struct StoreAtomicTests {
   private static let now: UInt64 = 1_000_000
+  private static let keys = (0..<100_000).map { "key \($0)" }
+    .filter { name in Array(name.utf8).withUnsafeBytes { KeyRef($0).partition } == PartitionID(7) }
 
   private func room(_ key: String, _ value: [UInt8]?, expires: Bool) -> Int {
     RecordLayout.padded(RecordLayout.headerCount + (expires ? 8 : 0) + key.utf8.count + (value?.count ?? 0))
@@ -21,8 +23,7 @@ struct StoreAtomicTests {
     var random = TestRandom(seed: UInt64(seed))
     let id = PartitionID(7)
     var harness = StoreHarness(memory: 4 << 20, partitions: 7..<8)
-    let names = (0..<100_000).map { "key \($0)" }
-    let keys = names.filter { name in Array(name.utf8).withUnsafeBytes { KeyRef($0).partition } == id }
+    let keys = Self.keys
     var state: [String: [UInt8]] = [:]
     if isReplicated { harness.store.setReplicated(id, isPassive: false) }
     var taken = 0

@@ -23,15 +23,22 @@ struct Dice: RandomNumberGenerator {
     return z ^ (z >> 31)
   }
 
-  mutating func bytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(truncatingIfNeeded: next()) } }
+  mutating func bytes(_ count: Int) -> [UInt8] { generate(count) { _ in UInt8(truncatingIfNeeded: next()) } }
+}
+
+/// Bytes from a function of their index. Without optimization, a `while` loop is many times faster than `map` or `for`.
+private func generate(_ count: Int, _ byte: (Int) -> UInt8) -> [UInt8] {
+  [UInt8](unsafeUninitializedCapacity: count) { buffer, used in
+    while used < count {
+      buffer[used] = byte(used)
+      used &+= 1
+    }
+  }
 }
 
 /// Repeatable bytes of any length: byte i of pattern `seed`.
 func pattern(_ count: Int, seed: UInt64) -> [UInt8] {
-  [UInt8](unsafeUninitializedCapacity: count) { buffer, used in
-    for index in 0..<count { buffer[index] = UInt8(truncatingIfNeeded: (index &* 31 &+ index >> 8) ^ Int(seed)) }
-    used = count
-  }
+  generate(count) { UInt8(truncatingIfNeeded: ($0 &* 31 &+ $0 >> 8) ^ Int(seed)) }
 }
 
 /// What is thrown when a condition doesn't come about; a bound against hanging, not a measure.

@@ -1,3 +1,5 @@
+import Glibc
+
 /// One violation of a house rule.
 struct Finding: Equatable, CustomStringConvertible {
   /// Where, relative to the repository's root.
@@ -99,6 +101,8 @@ func codeOnly(_ text: String) -> String {
 
 /// Whether `line` holds `word` with no letter, digit or underscore beside it.
 func holds(_ line: some StringProtocol, word: String) -> Bool {
+  // Nearly all lines end here, which is far faster than searching by character.
+  guard line.withCString({ strstr($0, word) != nil }) else { return false }
   var rest = Substring(line)
   var before: Character?
   while let found = rest.firstRange(of: word) {

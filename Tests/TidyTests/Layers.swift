@@ -158,7 +158,7 @@ func imports(in text: String) -> [(line: Int, module: String)] {
   let kinds: Set<Substring> = ["struct", "class", "enum", "protocol", "typealias", "func", "let", "var"]
   let levels: Set<Substring> = ["public", "package", "internal", "fileprivate", "private"]
   var found: [(line: Int, module: String)] = []
-  for (index, line) in codeOnly(text).textLines.enumerated() {
+  for (index, line) in codeOnly(text).textLines.enumerated() where holds(line, word: "import") {
     for statement in line.split(separator: ";") {
       var words = statement.split(separator: " ")[...]
       while let first = words.first, first.hasPrefix("@") || levels.contains(first) { words.removeFirst() }

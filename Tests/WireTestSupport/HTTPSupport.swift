@@ -8,7 +8,7 @@ func withExactBytes<R>(_ bytes: [UInt8], _ body: (UnsafePointer<UInt8>, Int) thr
   let copy = UnsafeMutablePointer<UInt8>.allocate(capacity: max(bytes.count, 1))
   defer { copy.deallocate() }
   copy.initialize(to: 0)
-  for (i, byte) in bytes.enumerated() { copy[i] = byte }
+  copy.update(from: bytes, count: bytes.count)
   return try body(copy, bytes.count)
 }
 

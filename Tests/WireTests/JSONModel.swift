@@ -29,7 +29,7 @@ enum JSONModel: Equatable {
     var byte: Character? { i < text.count ? Character(UnicodeScalar(text[i])) : nil }
 
     mutating func space() {
-      while let byte, [" ", "\n", "\r", "\t"].contains(byte) || byte == "\r\n" { i += 1 }
+      while i < text.count, text[i] == 0x20 || text[i] == 0x0A || text[i] == 0x0D || text[i] == 0x09 { i += 1 }
     }
 
     mutating func take(_ wanted: Character) -> Bool {
