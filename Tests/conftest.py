@@ -1,5 +1,6 @@
 """Fixtures for all tests of the real binary: a node for each backend, and a way to start more."""
 
+import gc
 import itertools
 import os
 import re
@@ -53,6 +54,12 @@ def pytest_collection_modifyitems(config, items):
     if is_selected := {"quick": is_quick, "rest": is_in_rest}.get(config.getoption("suite")):
         config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
         items[:] = filter(is_selected, items)
+
+
+def pytest_collection_finish():
+    # Otherwise the collector traverses all modules and tests again and again, which takes a tenth of Python's time.
+    gc.freeze()
+    gc.set_threshold(10_000)
 
 
 def pytest_report_header():
