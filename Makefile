@@ -37,7 +37,7 @@ help: ## show this list
 
 build: ## build the release binary, .build/release/kvd
 	@.ci/install build
-	@$(SWIFT) build $(RELEASE) --product kvd
+	@.ci/swift-build $(RELEASE) --product kvd
 	-@docker/licences .build/licences
 
 # Both take the binary that KVD_BINARY names, if any. With sudo, `install` takes what `make build` left: root may have no
@@ -85,7 +85,7 @@ lint: ## check the formatting of Swift, and Python, shell scripts, JavaScript an
 
 documentation: ## the tutorial and reference of the client library, on http://localhost:8000/tutorials/tutorials until Ctrl-C
 	@.ci/install build
-	@$(SWIFT) build --target KVClient
+	@.ci/swift-build --target KVClient
 	@.ci/documentation
 	@python3 -m http.server --bind 127.0.0.1 --directory .build/documentation/html 8000
 
@@ -114,7 +114,7 @@ contract: build ## the server's answers against the OpenAPI document, docs/opena
 
 simulate: ## clusters under simulated faults: fresh seeds until Ctrl-C; ARGS="7" replays seed 7, ARGS="1 --seeds 500"
 	@.ci/install build
-	@$(SWIFT) build -c release --product simulate
+	@.ci/swift-build -c release --product simulate
 	@.build/release/simulate $(ARGS)
 
 soak: build ## a long run of a real cluster under load and faults; options go into ARGS
@@ -123,7 +123,7 @@ soak: build ## a long run of a real cluster under load and faults; options go in
 
 histories: build ## histories of real clusters under faults, SECONDS=60 each, recorded and checked; SEED=7 repeats one
 	@.ci/install test
-	@$(SWIFT) build $(RELEASE) --product simulate
+	@.ci/swift-build $(RELEASE) --product simulate
 	@cd Tests && KVD_HISTORY_SECONDS=$(SECONDS) KVD_HISTORY_SEED=$(SEED) ../.build/venv/bin/python -m pytest \
 	  EndToEndTests/test_histories.py -k long -s $(ARGS)
 
@@ -146,12 +146,12 @@ null: ## build the C servers that benchmarks are compared with
 
 bench: build null ## compare with C servers, Valkey, memcached, etcd and NATS; CASE=get-p1 for one case, QUICK=1 for the headlines
 	@.ci/install bench
-	@for product in micro replica; do $(SWIFT) build $(RELEASE) --product $$product || exit; done
+	@for product in micro replica; do .ci/swift-build $(RELEASE) --product $$product || exit; done
 	@python3 Benchmarks/bench.py $(if $(CASE),--case $(CASE)) $(if $(QUICK),--quick) $(ARGS)
 
 micro: ## the hot leaves alone; fails if one costs more than 1.5 times its budget
 	@.ci/install build
-	@$(SWIFT) build $(RELEASE) --product micro
+	@.ci/swift-build $(RELEASE) --product micro
 	@.build/release/micro --check 1.5 $(ARGS)
 
 clean: ## remove everything that was built
