@@ -107,7 +107,7 @@ class Cluster:
             return False
         members = self.view(nodes[0])["members"]
         return len(members) == len(nodes) and sum(member["replicas"] for member in members) == 3 * 1024 and all(
-            member["partitions"] > 200 for member in members)
+            member["partitions"] > 600 // len(nodes) for member in members)
 
     def until_one(self, nodes=None, size=None, seconds=15.0):
         """Waits until they are one cluster; returns how long that took."""
