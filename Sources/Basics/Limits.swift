@@ -49,6 +49,8 @@ package struct Limits: Sendable, Equatable {
   /// Values above this size are shared by the streams that send them, and encoded as their sockets drain. It is what a
   /// stream may have unsent anyway.
   package static var largeValue: Int { 32 << 10 }
+  /// The largest read that is kept while it waits, to be repeated at a new owner. Ordinary keys fit many times.
+  package static var repeatableRead: Int { 2 << 10 }
   /// A stalled upload of this size is not worth a disconnection: one read of a throttled client takes as much.
   package static var smallBody: Int { 4 << 10 }
   /// Milliseconds for which a client that makes no progress may keep a buffer that others need.

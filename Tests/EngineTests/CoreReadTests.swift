@@ -105,20 +105,20 @@ struct CoreReadTests {
     #expect(client.takeAnswers().map(\.status) == [504])
   }
 
-  /// Sends requests for a key of node 0 that cannot be confirmed, then makes node 1 the owner. Returns the responses.
+  /// Sends requests for a key of node 0 that cannot be confirmed, then fails over. Node 3 has no copy.
   private func responsesAcrossFailover(via node: Int, _ requests: (String) -> [UInt8]) -> [Answer] {
-    let cluster = cluster()
+    let cluster = cluster(4)
     let key = cluster.key(of: 0)
     #expect(send(cluster, 0, "PUT", "/\(key)", "old").first?.status == 201)
     cluster.advance(100)
-    for other in 1...2 { cluster.hold(from: 0, to: other) }
+    for other in 1...2 { cluster.hold(0, other) }
     let client = cluster.nodes[node].connect()
     client.send(requests(key))
     cluster.settle()
     #expect(client.takeAnswers().isEmpty)
     cluster.apply(.setState(NodeID(high: 1, low: 7), .down))
     cluster.publish()
-    for other in 1...2 { cluster.hold(from: 0, to: other, false) }
+    for other in 1...2 { cluster.hold(0, other, false) }
     for _ in 0..<6 {
       cluster.govern()
       cluster.advance(100)
@@ -127,13 +127,13 @@ struct CoreReadTests {
     return client.takeAnswers()
   }
 
-  @Test("a read whose owner steps down before confirming it is answered by the next owner", arguments: 0..<3)
+  @Test("a read whose owner steps down before confirming it is answered by the next owner", arguments: [0, 3])
   func repeated(node: Int) {
     let responses = responsesAcrossFailover(via: node) { request("GET", "/\($0)?read=linearizable") }
     #expect(responses.map(\.status) == [200] && responses.map(\.text) == ["old"])
   }
 
-  @Test("such a read is refused if repeating it could show a later write of its connection", arguments: 0..<3)
+  @Test("such a read is refused if repeating it could show a later write of its connection", arguments: [0, 3])
   func notRepeated(node: Int) {
     let responses = responsesAcrossFailover(via: node) {
       request("GET", "/\($0)?read=linearizable") + request("PUT", "/\($0)", body: "new")

@@ -48,6 +48,7 @@ extension Core {
   /// Tries those that wait, when a moment has passed, and reads whenever something may have come; at the end of a turn,
   /// when the batch is empty.
   private mutating func retryHeld() {
+    if operations.held.barriers.lift(operations.postponed, now: monotonicMilliseconds) { operations.held.nextTry = 0 }
     for operation in operations.held.takeDue(now: monotonic) {
       connections.collectedBytes -= operation.valueCount
       if retry(operation) {

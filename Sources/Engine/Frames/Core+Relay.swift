@@ -97,7 +97,12 @@ extension Core {
   private mutating func write(
     _ operation: UnsafePointer<Operation>, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
   ) -> UnsafeMutablePointer<LinkFrame> {
-    if RelayedPoll.mayWait(operation) { operations.postponed.markRelayedPoll(token) }
+    if RelayedPoll.mayWait(operation) {
+      operations.postponed.markRelayedPoll(token)
+    } else if operations.held.barriers.wantsProbes(now: monotonicMilliseconds), operation.pointee.kind.isOrdered {
+      operations.held.barriers.probe(
+        operation.pointee.key.partition, with: token, deadline: monotonicMilliseconds + UInt64(limits.linkGrace))
+    }
     if operations.zoneReads.isEnabled, operation.pointee.kind.isWrite {
       operations.zoneReads.noteSentWrite(token, to: operation.pointee.key.partition, operations.postponed)
     }
@@ -337,9 +342,11 @@ extension Core {
   /// The partition has become this node's in the meantime.
   mutating func runHere(_ operation: UnsafeMutablePointer<Operation>, _ token: WaitToken, core: Int) {
     guard let answer = operations.postponed.remove(token) else { preconditionFailure("nobody waits for \(token)") }
+    let remaining = UInt32(clamping: answer.deadline - min(answer.deadline, monotonicMilliseconds))
     if operation.pointee.mayLongPoll {
-      operation.pointee.options.timeout = UInt32(
-        clamping: answer.deadline - min(answer.deadline, monotonicMilliseconds))
+      operation.pointee.options.timeout = remaining
+    } else if operation.pointee.hasOptions, !operation.pointee.kind.isWrite {
+      operation.pointee.options.timeout = max(remaining, 1)
     }
     free(answer)
     if core != index { return forward(operation, to: core, answer.target.reply) }

@@ -76,6 +76,8 @@ extension Core {
     if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
+    operations.held.barriers.adopt(
+      topology, changed: changed, shard.cluster.routes, links, operations.postponed, now: monotonicMilliseconds, limits)
     operations.zoneReads.adopt(
       topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()

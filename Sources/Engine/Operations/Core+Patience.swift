@@ -73,6 +73,8 @@ extension Core {
 
   /// Keeps an operation on, or again.
   mutating func keep(_ operation: HeldOperation) {
+    var operation = operation
+    operation.serial = operations.postponed.find(operation.token)?.pointee.serial ?? 0
     operations.held.append(operation)
     let interval = shard.cluster.hasLease ? HeldOperations.interval : HeldOperations.leaselessInterval
     operations.held.nextTry = min(operations.held.nextTry, monotonic + interval)

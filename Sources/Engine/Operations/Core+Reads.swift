@@ -103,8 +103,12 @@ extension Core {
     let token = operations.postponed.add(
       target, .read, operation.pointee.kind, partition, deadline: deadline(of: operation), now: monotonicMilliseconds,
       result: result, pin: pin)
-    if !operation.pointee.isRelayed { operations.postponed.keepRequest(token, operation) }
-    replicator.notifyReader(token, shown(result, operation), in: partition, isLinearizable: isLinearizable, &shard)
+    // A snapshot asks again by itself, and writes must not wait behind it.
+    let mayRepeat =
+      operation.pointee.kind != .readPartition
+      && (operation.pointee.isRelayed || operations.postponed.keepRequest(token, operation))
+    replicator.notifyReader(
+      token, shown(result, operation), in: partition, isLinearizable: isLinearizable, mayRepeat: mayRepeat, &shard)
   }
 
   /// Discards the unconfirmed result of a read whose owner has stepped down, and routes the read again.
@@ -126,9 +130,11 @@ extension Core {
     let token = operations.postponed.add(
       read.target, .owner, read.kind, read.partition, deadline: read.deadline, now: monotonicMilliseconds, result: moved
     )
+    operations.postponed.inheritSerial(token, from: read)
     // It is due at once, and goes ahead of the operations that were held after it arrived.
     let wait = HeldOperation.Wait.news(after: 0, known: 0, since: monotonicMilliseconds)
     keep(HeldOperation(token: token, partition: read.partition, bytes: request, wait: wait))
+    operations.held.nextTry = 0
   }
 
   // MARK: min-revision

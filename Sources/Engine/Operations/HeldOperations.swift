@@ -12,6 +12,8 @@ struct HeldOperation {
   let bytes: UnsafeMutableRawBufferPointer
   var value = Value.inBytes
   var wait = Wait.owner
+  /// See `PostponedOperation.serial`.
+  var serial: UInt64 = 0
 
   /// What it waits for.
   enum Wait {
@@ -62,7 +64,10 @@ struct HeldOperations {
   private(set) var hasWoken = false
   /// The partitions of which others wait; each operation that comes meanwhile asks for its own.
   private var partitions: Set<PartitionID> = []
-  /// The bytes of those.
+  private var returnedPartitions: Set<PartitionID> = []
+  /// Partitions whose operations wait for replies from a previous owner.
+  var barriers = RelayBarriers()
+  /// The bytes of those that wait for an owner.
   private(set) var bytes = 0
   /// When they are tried again even if no topology comes (monotonic nanoseconds).
   var nextTry = UInt64.max
@@ -74,7 +79,7 @@ struct HeldOperations {
 
   /// Of those that wait for an owner.
   var count: Int { returned.count + fresh.count }
-  var isEmpty: Bool { fresh.isEmpty && returned.isEmpty }
+  var isEmpty: Bool { fresh.isEmpty && returned.isEmpty && barriers.isEmpty }
   /// All of them, oldest first as far as one partition goes.
   var all: [HeldOperation] { returned + fresh + reads + readers.values.joined() }
 
@@ -109,8 +114,11 @@ struct HeldOperations {
     hasWoken = true
   }
 
-  /// Whether one of this partition waits for an owner.
-  func has(_ partition: PartitionID) -> Bool { partitions.contains(partition) }
+  /// Whether a new operation of this partition has to wait behind earlier ones.
+  func has(_ partition: PartitionID) -> Bool { partitions.contains(partition) || barriers.blocks(partition) }
+
+  /// Whether an operation of this partition has come back unexecuted, and waits.
+  func hasReturned(_ partition: PartitionID) -> Bool { returnedPartitions.contains(partition) }
 
   /// One more, the last of its partition, or of those that came back.
   mutating func append(_ operation: HeldOperation) {
@@ -118,7 +126,9 @@ struct HeldOperations {
     case .revision: return reads.append(operation)
     case .message: return readers[operation.partition, default: []].append(operation)
     case .owner: fresh.append(operation)
-    case .news: returned.append(operation)
+    case .news:
+      returned.append(operation)
+      returnedPartitions.insert(operation.partition)
     }
     partitions.insert(operation.partition)
     bytes += operation.bytes.count
@@ -135,8 +145,12 @@ struct HeldOperations {
 
   /// Those that are to be tried now, which wait no longer: all of them, or only reads.
   mutating func takeDue(now: UInt64) -> [HeldOperation] {
+    // They may have come back in any order.
+    if now >= nextTry { returned.sort { $0.serial < $1.serial } }
     let due = now >= nextTry ? returned + fresh + reads : reads
-    if now >= nextTry { (returned, fresh, partitions, bytes, nextTry) = ([], [], [], 0, .max) }
+    if now >= nextTry {
+      (returned, fresh, partitions, returnedPartitions, bytes, nextTry) = ([], [], [], [], 0, .max)
+    }
     reads = []
     hasWoken = false
     return due

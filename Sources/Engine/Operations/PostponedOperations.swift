@@ -49,6 +49,8 @@ package struct PostponedOperation {
   var deadline: UInt64
   /// When it began to wait, in monotonic milliseconds.
   var since: UInt64
+  /// Its position in the order in which operations began to wait on this core.
+  fileprivate(set) var serial: UInt64 = 0
   /// What is answered once the concern is met; its value is a copy of its own, freed with it.
   package var result: OperationResult
   /// What keeps the result's value, if that isn't a copy.
@@ -85,6 +87,7 @@ struct PostponedOperations: ~Copyable {
   private let buckets: UnsafeMutableBufferPointer<Int32>
   /// The last tick of the wheel that was looked at.
   private var tick: UInt64 = 0
+  private var lastSerial: UInt64 = 0
 
   /// Buckets, and milliseconds each stands for: a turn of the wheel takes two seconds.
   private static var bucketCount: Int { 256 }
@@ -114,9 +117,11 @@ struct PostponedOperations: ~Copyable {
     if count == 0 { tick = now / Self.tickMilliseconds }
     let index = freeIndex()
     let generation = entries[index].generation &+ 1
+    lastSerial &+= 1
     entries[index] = PostponedOperation(
       target: target, reason: reason, kind: operation, partition: partition, deadline: max(deadline, now + 1),
-      since: now, result: pin.kind == .none ? Self.copy(result) : result, pin: pin, isPlain: isPlain,
+      since: now, serial: lastSerial, result: pin.kind == .none ? Self.copy(result) : result, pin: pin,
+      isPlain: isPlain,
       generation: generation, next: -1,
       previous: -1, isUsed: true)
     link(index)
@@ -193,9 +198,17 @@ struct PostponedOperations: ~Copyable {
     if find(token) != nil { entries[token.index].isRelayedPoll = true }
   }
 
-  /// Keeps a copy of the operation with its entry.
-  mutating func keepRequest(_ token: WaitToken, _ operation: UnsafePointer<Operation>) {
-    entries[token.index].request = RequestForm(operation).copy().baseAddress
+  /// Gives an entry the position of the removed one that it continues.
+  mutating func inheritSerial(_ token: WaitToken, from earlier: PostponedOperation) {
+    entries[token.index].serial = earlier.serial
+  }
+
+  /// Keeps a copy of the operation with its entry. Returns false if it is too large for that.
+  mutating func keepRequest(_ token: WaitToken, _ operation: UnsafePointer<Operation>) -> Bool {
+    let form = RequestForm(operation)
+    guard form.room <= Limits.repeatableRead else { return false }
+    entries[token.index].request = form.copy().baseAddress
+    return true
   }
 
   /// The tokens of all entries.

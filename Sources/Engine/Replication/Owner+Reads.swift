@@ -114,8 +114,8 @@ package struct Reader: Equatable, Sendable {
   package let round: UInt64
   /// What a majority must hold.
   package let offset: Offset
-  /// The end of the log when the value was looked up.
-  package var last = Offset.none
+  /// The end of the log when the value was looked up; nil if the read must not be repeated.
+  package var last: Offset?
 }
 
 /// A request that was still waiting when its owner stepped down.

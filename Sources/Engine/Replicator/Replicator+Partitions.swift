@@ -236,11 +236,12 @@ extension Replicator {
   ///
   /// - Precondition: this node owns the partition.
   mutating func notifyReader(
-    _ token: WaitToken, _ offset: Offset, in partition: PartitionID, isLinearizable: Bool, _ shard: inout Shard
+    _ token: WaitToken, _ offset: Offset, in partition: PartitionID, isLinearizable: Bool, mayRepeat: Bool,
+    _ shard: inout Shard
   ) {
     let part = shard.part(partition)
     let round = isLinearizable ? state[part].owner!.beginRound() : 0
-    let last = shard.store.nextOffset(of: partition).previous
+    let last = mayRepeat ? shard.store.nextOffset(of: partition).previous : nil
     state[part].owner!.readers.append(Reader(token: token.rawValue, round: round, offset: offset, last: last))
     state[part].owner!.expect(offset)
     state.touch(part)

@@ -1,0 +1,96 @@
+import Basics
+import Topology
+import Wire
+
+/// Keeps the relayed operations of a partition in order when its owner changes.
+///
+/// A node returns the operations of a partition that it does not own. Later ones would overtake those, and an older
+/// value could replace a newer one. So a barrier holds later operations back
+///
+/// - until the previous owner has replied to all that were sent to it, and
+/// - until the new owner, which may not know of the change yet, has accepted the first one.
+struct RelayBarriers {
+  private struct Barrier {
+    /// The operations that may still come back.
+    var tokens: [WaitToken] = []
+    /// When waiting ends even without a reply, in monotonic milliseconds.
+    let deadline: UInt64
+    /// Whether it waits for the first operation that was sent to the new owner.
+    var isProbe: Bool = false
+  }
+
+  private var barriers: [PartitionID: Barrier] = [:]
+  /// The link to each partition's owner by the previous topology, as in `Routes`.
+  private var owners: [Int] = []
+  /// The partitions whose new owner has not accepted an operation yet, and when that is assumed instead.
+  private var unconfirmed: Set<PartitionID> = []
+  private var unconfirmedUntil: UInt64 = 0
+
+  @inline(__always) var isEmpty: Bool { barriers.isEmpty }
+
+  /// Whether new operations of the partition have to wait.
+  func blocks(_ partition: PartitionID) -> Bool { barriers[partition] != nil }
+
+  /// Notes which of the changed partitions have a new owner, and blocks those with operations pending at another node.
+  /// Members that are down are not waited for, because that would only delay the failover.
+  mutating func adopt(
+    _ topology: Topology, changed: [Int], _ routes: borrowing Routes, _ links: borrowing LinkTable,
+    _ postponed: borrowing PostponedOperations, now: UInt64, _ limits: Limits
+  ) {
+    if owners.isEmpty { owners = (0..<partitionCount).map { Int(routes.table[$0].owner) } }
+    var moved: Set<PartitionID> = []
+    for partition in changed where owners[partition] != Int(routes.table[partition].owner) {
+      owners[partition] = Int(routes.table[partition].owner)
+      moved.insert(PartitionID(UInt16(partition)))
+    }
+    guard !moved.isEmpty else { return }
+    unconfirmed = now < unconfirmedUntil ? unconfirmed.union(moved) : moved
+    unconfirmedUntil = now + UInt64(limits.linkRefresh)
+    for partition in moved { barriers[partition]?.isProbe = false }
+    for link in links.all where link.pointee.operations > 0 && topology.member(link.pointee.node)?.state != .down {
+      for token in link.pointee.pendingTokens {
+        guard let pending = postponed.find(token), pending.pointee.kind.isOrdered, !pending.pointee.isRelayedPoll,
+          moved.contains(pending.pointee.partition)
+        else { continue }
+        let barrier: Barrier = Barrier(deadline: now + UInt64(limits.linkGrace))
+        barriers[pending.pointee.partition, default: barrier].tokens.append(token)
+      }
+    }
+  }
+
+  /// Whether `probe` has to be told of relayed operations.
+  @inline(__always)
+  func wantsProbes(now: UInt64) -> Bool { now < unconfirmedUntil }
+
+  /// Blocks the partition behind an operation that is being relayed, unless its owner has accepted one before.
+  mutating func probe(_ partition: PartitionID, with token: WaitToken, deadline: UInt64) {
+    guard unconfirmed.contains(partition), !blocks(partition) else { return }
+    barriers[partition] = Barrier(tokens: [token], deadline: deadline, isProbe: true)
+  }
+
+  /// Removes the barriers whose operations have all been answered or returned, or whose time is over. Returns whether
+  /// there were any.
+  mutating func lift(_ postponed: borrowing PostponedOperations, now: UInt64) -> Bool {
+    let count: Int = barriers.count
+    for (partition, barrier) in barriers {
+      let isPending: Bool = barrier.tokens.reversed().contains { postponed.find($0)?.pointee.reason == .relay }
+      guard !isPending || now >= barrier.deadline else { continue }
+      barriers[partition] = nil
+      if barrier.isProbe, postponed.find(barrier.tokens[0])?.pointee.reason != .owner { unconfirmed.remove(partition) }
+    }
+    return barriers.count < count
+  }
+}
+
+extension Link {
+  /// The operations that are queued or sent, and have no reply yet.
+  fileprivate var pendingTokens: [WaitToken] {
+    var tokens: [WaitToken] = []
+    for frame in flight.compactMap({ $0 }) + queue {
+      for position in 0..<frame.pointee.count where !frame.pointee.entries[position].isDone {
+        tokens.append(frame.pointee.entries[position].token)
+      }
+    }
+    return tokens
+  }
+}
