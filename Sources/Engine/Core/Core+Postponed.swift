@@ -94,7 +94,9 @@ extension Core {
     operation.pointee.isRelayed = waiter.isRelayed
     let place = Destination(rawValue: destination(of: operation))
     if place.rawValue < 0 {
-      guard let refusal = refusal(place, operation) else {
+      // A long poll that was woken came before all that is held.
+      let keepsOrder = if case .message = waiter.wait { false } else { true }
+      guard let refusal = refusal(place, operation, keepsOrder: keepsOrder) else {
         relay(held: operation, waiter.token, over: place.link!)
         return false
       }

@@ -222,7 +222,7 @@ extension Core {
   /// executed only the second. Reading again changes nothing.
   private func isBehindHeld(_ entry: LinkFrame.Entry, _ frame: UnsafeMutablePointer<LinkFrame>) -> Bool {
     guard !operations.held.isEmpty, let answer = operations.postponed.find(entry.token), !answer.pointee.kind.isWrite,
-      operations.held.hasReturned(answer.pointee.partition)
+      operations.held.hasReturned(answer.pointee.partition, before: answer.pointee.serial)
     else { return false }
     let concern = OperationView(frame.pointee.base + Int(entry.offset)).concern
     return concern.map { $0.read != .local } ?? false

@@ -8,11 +8,18 @@ import Wire
 extension Core {
   /// Why an operation can't be relayed now, as its result; nil if it can. It is surely not executed then.
   package mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult? {
+    refusal(place, operation, keepsOrder: operation.pointee.kind.isWrite || !operation.pointee.kind.isListing)
+  }
+
+  /// The same. Unless `keepsOrder`, the operation may overtake those of its partition that are held.
+  mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>, keepsOrder: Bool)
+    -> OperationResult?
+  {
     if operation.pointee.isRelayed, !relaysOn { return shard.wrongOwner(operation.pointee.key.partition) }
     let isCutOff = operation.pointee.kind.isWrite && !shard.cluster.hasLease
     let isRead = !operation.pointee.kind.isWrite
     // Behind one of its partition that waits, since it came later.
-    let isLater = !operations.held.isEmpty && operations.held.has(operation.pointee.key.partition)
+    let isLater = keepsOrder && !operations.held.isEmpty && operations.held.has(operation.pointee.key.partition)
     guard let index = place.link, !isLater else {
       if shard.cluster.isStalled(operation.pointee.key.partition) {
         return OperationResult(isRead ? .stalledRead : isCutOff ? shard.noLease : .stalled)
@@ -99,9 +106,9 @@ extension Core {
   ) -> UnsafeMutablePointer<LinkFrame> {
     if RelayedPoll.mayWait(operation) {
       operations.postponed.markRelayedPoll(token)
-    } else if operations.held.barriers.wantsProbes(now: monotonicMilliseconds), operation.pointee.kind.isOrdered {
+    } else if operations.held.barriers.wantsProbes(now: monotonicMilliseconds) {
       operations.held.barriers.probe(
-        operation.pointee.key.partition, with: token, deadline: monotonicMilliseconds + UInt64(limits.linkGrace))
+        with: operation, token, deadline: monotonicMilliseconds + UInt64(limits.linkGrace))
     }
     if operations.zoneReads.isEnabled, operation.pointee.kind.isWrite {
       operations.zoneReads.noteSentWrite(token, to: operation.pointee.key.partition, operations.postponed)

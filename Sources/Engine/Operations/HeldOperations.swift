@@ -64,7 +64,8 @@ struct HeldOperations {
   private(set) var hasWoken = false
   /// The partitions of which others wait; each operation that comes meanwhile asks for its own.
   private var partitions: Set<PartitionID> = []
-  private var returnedPartitions: Set<PartitionID> = []
+  /// The lowest serial in `returned`, by partition.
+  private var firstReturned: [PartitionID: UInt64] = [:]
   /// Partitions whose operations wait for replies from a previous owner.
   var barriers = RelayBarriers()
   /// The bytes of those that wait for an owner.
@@ -117,8 +118,10 @@ struct HeldOperations {
   /// Whether a new operation of this partition has to wait behind earlier ones.
   func has(_ partition: PartitionID) -> Bool { partitions.contains(partition) || barriers.blocks(partition) }
 
-  /// Whether an operation of this partition has come back unexecuted, and waits.
-  func hasReturned(_ partition: PartitionID) -> Bool { returnedPartitions.contains(partition) }
+  /// Whether an earlier operation of this partition has come back unexecuted, and waits.
+  func hasReturned(_ partition: PartitionID, before serial: UInt64) -> Bool {
+    firstReturned[partition] ?? .max < serial
+  }
 
   /// One more, the last of its partition, or of those that came back.
   mutating func append(_ operation: HeldOperation) {
@@ -128,7 +131,7 @@ struct HeldOperations {
     case .owner: fresh.append(operation)
     case .news:
       returned.append(operation)
-      returnedPartitions.insert(operation.partition)
+      firstReturned[operation.partition] = min(firstReturned[operation.partition] ?? .max, operation.serial)
     }
     partitions.insert(operation.partition)
     bytes += operation.bytes.count
@@ -149,7 +152,7 @@ struct HeldOperations {
     if now >= nextTry { returned.sort { $0.serial < $1.serial } }
     let due = now >= nextTry ? returned + fresh + reads : reads
     if now >= nextTry {
-      (returned, fresh, partitions, returnedPartitions, bytes, nextTry) = ([], [], [], [], 0, .max)
+      (returned, fresh, partitions, firstReturned, bytes, nextTry) = ([], [], [], [:], 0, .max)
     }
     reads = []
     hasWoken = false

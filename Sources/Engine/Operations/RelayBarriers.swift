@@ -25,6 +25,7 @@ struct RelayBarriers {
   /// The partitions whose new owner has not accepted an operation yet, and when that is assumed instead.
   private var unconfirmed: Set<PartitionID> = []
   private var unconfirmedUntil: UInt64 = 0
+  private var isEnabled: Bool = true
 
   @inline(__always) var isEmpty: Bool { barriers.isEmpty }
 
@@ -43,7 +44,7 @@ struct RelayBarriers {
       owners[partition] = Int(routes.table[partition].owner)
       moved.insert(PartitionID(UInt16(partition)))
     }
-    guard !moved.isEmpty else { return }
+    guard isEnabled, !moved.isEmpty else { return }
     unconfirmed = now < unconfirmedUntil ? unconfirmed.union(moved) : moved
     unconfirmedUntil = now + UInt64(limits.linkRefresh)
     for partition in moved { barriers[partition]?.isProbe = false }
@@ -63,10 +64,18 @@ struct RelayBarriers {
   func wantsProbes(now: UInt64) -> Bool { now < unconfirmedUntil }
 
   /// Blocks the partition behind an operation that is being relayed, unless its owner has accepted one before.
-  mutating func probe(_ partition: PartitionID, with token: WaitToken, deadline: UInt64) {
-    guard unconfirmed.contains(partition), !blocks(partition) else { return }
+  mutating func probe(with operation: UnsafePointer<Operation>, _ token: WaitToken, deadline: UInt64) {
+    let partition: PartitionID = operation.pointee.key.partition
+    guard unconfirmed.contains(partition), !blocks(partition), operation.pointee.kind.isOrdered else { return }
+    // Any copy answers a local read. A new owner keeps a cache's writes waiting until older leases have ended.
+    let needsOwner: Bool =
+      operation.pointee.kind.isWrite || operation.pointee.hasOptions && operation.pointee.options.readLevel != .local
+    guard needsOwner, !operation.pointee.key.isCached else { return }
     barriers[partition] = Barrier(tokens: [token], deadline: deadline, isProbe: true)
   }
+
+  /// Lifts all barriers for good. A node that shuts down holds no operations, so it would have to refuse them.
+  mutating func disable() { (barriers, unconfirmedUntil, isEnabled) = ([:], 0, false) }
 
   /// Removes the barriers whose operations have all been answered or returned, or whose time is over. Returns whether
   /// there were any.

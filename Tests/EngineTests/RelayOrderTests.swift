@@ -1,0 +1,95 @@
+import Testing
+
+@testable import Basics
+@testable import Engine
+@testable import EngineTestSupport
+@testable import Wire
+
+@Suite("The order of relayed operations when a partition moves")
+struct RelayOrderTests {
+  /// Node 0 relays a write to node 1 over a link that stalls. Then it learns of the new owner, and gets a second write.
+  private func writesAcrossMove(to owner: Int) -> (TestCluster, TestClient, key: String) {
+    let cluster = TestCluster(3)
+    cluster.settle()
+    let key = cluster.key(of: 1)
+    cluster.own(cluster.nodes[0].partition(of: key), owner)
+    cluster.publish(to: [1, 2])
+    cluster.hold(0, 1)
+    let client = cluster.nodes[0].connect()
+    client.send(request("PUT", "/" + key, body: "first"))
+    cluster.settle()
+    cluster.publish(to: [0])
+    client.send(request("PUT", "/" + key, body: "second"))
+    cluster.settle()
+    return (cluster, client, key)
+  }
+
+  @Test("a pipelined write does not overtake one that the previous owner returns", arguments: [0, 2])
+  func keepsOrder(owner: Int) {
+    let (cluster, client, key) = writesAcrossMove(to: owner)
+    cluster.hold(0, 1, false)
+    cluster.advance(50)
+    #expect(client.takeAnswers().map(\.status) == [201, 200])
+    #expect(cluster.nodes[owner].ask("GET", "/" + key).text == "second")
+    cluster.checkAtRest()
+  }
+
+  @Test("a new owner gets one operation at a time until it accepts one, so none overtakes one that it returns")
+  func keepsOrderAtNewOwner() {
+    let cluster = TestCluster(3)
+    cluster.settle()
+    let key = cluster.key(of: 1)
+    cluster.own(cluster.nodes[0].partition(of: key), 2)
+    cluster.publish(to: [0, 1])
+    let client = cluster.nodes[0].connect()
+    client.send(request("PUT", "/" + key, body: "first") + request("PUT", "/" + key, body: "second"))
+    cluster.settle()
+    #expect(cluster.nodes[2].cores[0].shard.metrics.value(.wrongOwner) == 1)
+    cluster.publish(to: [2])
+    cluster.advance(50)
+    #expect(client.takeAnswers().map(\.status) == [201, 200])
+    #expect(cluster.nodes[2].ask("GET", "/" + key).text == "second")
+    cluster.checkAtRest()
+  }
+
+  @Test("writes that two nodes return one after the other keep their order")
+  func keepsOrderOfReturned() {
+    let cluster = TestCluster(3)
+    cluster.settle()
+    let key = cluster.key(of: 1)
+    cluster.own(cluster.nodes[0].partition(of: key), 2)
+    cluster.publish(to: [1])
+    let client = cluster.nodes[0].connect()
+    for body in ["first", "second", "third"] { client.send(request("PUT", "/" + key, body: body)) }
+    cluster.settle()
+    cluster.publish(to: [0])
+    cluster.settle()
+    cluster.publish(to: [2])
+    cluster.advance(100)
+    #expect(client.takeAnswers().map(\.status) == [201, 200, 200])
+    #expect(cluster.nodes[2].ask("GET", "/" + key).text == "third")
+  }
+
+  @Test("a previous owner that stays silent holds up later writes only briefly", arguments: [0, 2])
+  func silentPreviousOwner(owner: Int) {
+    let (cluster, _, _) = writesAcrossMove(to: owner)
+    #expect(cluster.nodes[owner].keys == 0)
+    cluster.advance(cluster.nodes[0].limits.linkGrace + 20)
+    #expect(cluster.nodes[owner].keys == 1)
+  }
+
+  @Test("a read that is sent to the new owner first is answered once, and does not stall the writes behind it")
+  func readFirst() {
+    let cluster = TestCluster(3)
+    cluster.settle()
+    let key = cluster.key(of: 1)
+    cluster.own(cluster.nodes[0].partition(of: key), 2)
+    cluster.publish(to: [1, 2])
+    let client = cluster.nodes[0].connect()
+    client.send(request("GET", "/\(key)?read=linearizable") + request("PUT", "/" + key, body: "later"))
+    cluster.settle()
+    cluster.publish(to: [0])
+    cluster.advance(100)
+    #expect(client.takeAnswers().map(\.status) == [404, 201])
+  }
+}
