@@ -76,8 +76,13 @@ extension Core {
     if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
-    operations.held.barriers.adopt(
-      topology, changed: changed, shard.cluster.routes, links, operations.postponed, now: monotonicMilliseconds, limits)
+    let now = monotonicMilliseconds
+    let moved = operations.held.barriers.adopt(shard.cluster.routes, changed: changed, now: now, limits)
+    if !moved.isEmpty {
+      operations.held.barriers.block(
+        moved, behind: links.pendingTokens(in: topology), operations.postponed, deadline: now + UInt64(limits.linkGrace)
+      )
+    }
     operations.zoneReads.adopt(
       topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()

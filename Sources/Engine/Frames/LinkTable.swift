@@ -1,3 +1,4 @@
+import Basics
 import Topology
 import Wire
 
@@ -14,6 +15,20 @@ package struct LinkTable: ~Copyable {
   var hasChanged = false
   /// When to look at them, in monotonic milliseconds.
   var nextTick = UInt64.max
+
+  /// The operations that are queued or sent and have no reply yet. Those for members that are down are left out,
+  /// because waiting for them would only delay a failover.
+  func pendingTokens(in topology: Topology) -> [WaitToken] {
+    var tokens: [WaitToken] = []
+    for link in all where link.pointee.operations > 0 && topology.member(link.pointee.node)?.state != .down {
+      for frame in link.pointee.flight.compactMap({ $0 }) + link.pointee.queue {
+        for position in 0..<frame.pointee.count where !frame.pointee.entries[position].isDone {
+          tokens.append(frame.pointee.entries[position].token)
+        }
+      }
+    }
+    return tokens
+  }
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {

@@ -32,30 +32,30 @@ struct RelayBarriers {
   /// Whether new operations of the partition have to wait.
   func blocks(_ partition: PartitionID) -> Bool { barriers[partition] != nil }
 
-  /// Notes which of the changed partitions have a new owner, and blocks those with operations pending at another node.
-  /// Members that are down are not waited for, because that would only delay the failover.
-  mutating func adopt(
-    _ topology: Topology, changed: [Int], _ routes: borrowing Routes, _ links: borrowing LinkTable,
-    _ postponed: borrowing PostponedOperations, now: UInt64, _ limits: Limits
-  ) {
+  /// Notes which of the changed partitions have a new owner, and returns them.
+  mutating func adopt(_ routes: borrowing Routes, changed: [Int], now: UInt64, _ limits: Limits) -> Set<PartitionID> {
     if owners.isEmpty { owners = (0..<partitionCount).map { Int(routes.table[$0].owner) } }
     var moved: Set<PartitionID> = []
     for partition in changed where owners[partition] != Int(routes.table[partition].owner) {
       owners[partition] = Int(routes.table[partition].owner)
       moved.insert(PartitionID(UInt16(partition)))
     }
-    guard isEnabled, !moved.isEmpty else { return }
+    guard isEnabled, !moved.isEmpty else { return [] }
     unconfirmed = now < unconfirmedUntil ? unconfirmed.union(moved) : moved
     unconfirmedUntil = now + UInt64(limits.linkRefresh)
     for partition in moved { barriers[partition]?.isProbe = false }
-    for link in links.all where link.pointee.operations > 0 && topology.member(link.pointee.node)?.state != .down {
-      for token in link.pointee.pendingTokens {
-        guard let pending = postponed.find(token), pending.pointee.kind.isOrdered, !pending.pointee.isRelayedPoll,
-          moved.contains(pending.pointee.partition)
-        else { continue }
-        let barrier: Barrier = Barrier(deadline: now + UInt64(limits.linkGrace))
-        barriers[pending.pointee.partition, default: barrier].tokens.append(token)
-      }
+    return moved
+  }
+
+  /// Blocks each of the moved partitions behind its operations among the `relayed` ones.
+  mutating func block(
+    _ moved: Set<PartitionID>, behind relayed: [WaitToken], _ postponed: borrowing PostponedOperations, deadline: UInt64
+  ) {
+    for token in relayed {
+      guard let pending = postponed.find(token), pending.pointee.kind.isOrdered, !pending.pointee.isRelayedPoll,
+        moved.contains(pending.pointee.partition)
+      else { continue }
+      barriers[pending.pointee.partition, default: Barrier(deadline: deadline)].tokens.append(token)
     }
   }
 
@@ -88,18 +88,5 @@ struct RelayBarriers {
       if barrier.isProbe, postponed.find(barrier.tokens[0])?.pointee.reason != .owner { unconfirmed.remove(partition) }
     }
     return barriers.count < count
-  }
-}
-
-extension Link {
-  /// The operations that are queued or sent, and have no reply yet.
-  fileprivate var pendingTokens: [WaitToken] {
-    var tokens: [WaitToken] = []
-    for frame in flight.compactMap({ $0 }) + queue {
-      for position in 0..<frame.pointee.count where !frame.pointee.entries[position].isDone {
-        tokens.append(frame.pointee.entries[position].token)
-      }
-    }
-    return tokens
   }
 }
