@@ -307,11 +307,13 @@ package struct SimulationOptions: Sendable {
     return options
   }
 
-  /// Busy clients of a healthy cluster that two nodes join.
+  /// Busy clients of a cluster, slow at times but without failures, that two nodes join.
   package static func joins(_ seed: UInt64) -> SimulationOptions {
-    var options = calmWhole(hosts: 1 + Int(seed % 3), seconds: 6, clients: 8, seed: seed)
+    var options = calmWhole(hosts: 1 + Int(seed % 3), seconds: 6, clients: 16, seed: seed)
     (options.latecomers, options.onlyJoins) = (2, true)
     (options.keys, options.think, options.delay) = (16, 1, 200...2000)
+    // So that some requests are still pending when their partition has moved.
+    (options.tail, options.slowness) = (100_000, 1000)
     return options
   }
 

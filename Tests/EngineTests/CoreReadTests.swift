@@ -117,7 +117,8 @@ struct CoreReadTests {
     cluster.settle()
     #expect(client.takeAnswers().isEmpty)
     cluster.apply(.setState(NodeID(high: 1, low: 7), .down))
-    cluster.publish()
+    cluster.publish(to: [1, 2, 3])
+    cluster.govern(rounds: 1)
     for other in 1...2 { cluster.hold(0, other, false) }
     for _ in 0..<6 {
       cluster.govern()
