@@ -227,7 +227,9 @@ struct CoreDriver: ~Copyable {
     case .sent: core.sent(id)
     case .accepted:
       listenerDrain.noteAccepted()
-      let (isPeer, isExcess) = (event.pointee.tag == Self.peerTag, isBeyondLimit())
+      let count: Int = shared.connections.add(1, ordering: .relaxed).newValue
+      guard count <= shared.connectionLimit.open else { return loop.close(socket) }
+      let (isPeer, isExcess) = (event.pointee.tag == Self.peerTag, count > shared.connectionLimit.served)
       let address = loop.clientAddress(socket)
       if tls.isEnabled, tls.accept(socket, isPeerPort: isPeer, isBeyondLimit: isExcess, from: address) { return }
       core.opened(id, isPeer: isPeer, isBeyondLimit: isExcess, from: address)
@@ -260,11 +262,6 @@ struct CoreDriver: ~Copyable {
       shared.connections.add(1, ordering: .relaxed)
       core.opened(ConnectionID(index: UInt32(socket.index), generation: socket.generation), isInternal: true)
     }
-  }
-
-  /// Counts a connection of the node; whether there are too many.
-  private func isBeyondLimit() -> Bool {
-    shared.connections.add(1, ordering: .relaxed).newValue > shared.connectionLimit
   }
 
   /// Whether this core's own last turn left something for all cores to hear of.

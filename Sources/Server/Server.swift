@@ -132,14 +132,13 @@ extension Server {
   }
 
   /// Connections of the node: the limit, as far as descriptors go.
-  private func connectionLimit(_ descriptors: DescriptorLimit, _ logger: Logger) -> Int {
-    let wanted = settings.limits.connections
-    let possible = max(16, descriptors.count - 32 - 8 * settings.cores)
-    if possible < wanted {
+  private func connectionLimit(_ descriptors: DescriptorLimit, _ logger: Logger) -> ConnectionLimit {
+    let limit = ConnectionLimit(wanted: settings.limits.connections, files: descriptors.count, cores: settings.cores)
+    if limit.served < settings.limits.connections {
       logger.notice(
         "connections are capped below limits.connections by the limit on open files (ulimit -n)",
-        metadata: ["connections": "\(possible)", "files": "\(descriptors.count)"])
+        metadata: ["connections": "\(limit.served)", "files": "\(descriptors.count)"])
     }
-    return min(wanted, possible)
+    return limit
   }
 }

@@ -19,7 +19,7 @@ final class SharedState: @unchecked Sendable {
   let log: LogSink
   let backend: Backend
   /// Connections of the node at most, and now.
-  let connectionLimit: Int
+  let connectionLimit: ConnectionLimit
   let populator = Populator()
   let tls: TLSState
   let connections = Atomic<Int>(0)
@@ -56,7 +56,7 @@ final class SharedState: @unchecked Sendable {
   private var threads: [Handover<Thread>] = []
 
   init(
-    settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: Int,
+    settings: ServerSettings, log: LogSink, backend: Backend, connectionLimit: ConnectionLimit,
     makeEndpoints: @escaping @Sendable () -> any EndpointService
   ) {
     self.settings = settings
@@ -94,7 +94,7 @@ final class SharedState: @unchecked Sendable {
     }
     self.posts = posts
     var limits = settings.limits
-    limits.connections = connectionLimit
+    limits.connections = connectionLimit.served
     let page = BrowserPage.dashboard()
     let keys = KeyRing(settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) })
     let budget = AtomicMemoryBudget(bytes: settings.memory)
@@ -244,7 +244,7 @@ final class SharedState: @unchecked Sendable {
   private func makeDriver(_ core: Int) throws -> CoreDriver {
     var options = LoopOptions(backend: backend)
     options.allowsFallback = settings.io == .auto
-    options.connections = connectionLimit
+    options.connections = connectionLimit.served
     options.fullSizedBuffers = max(4, buffers.receiveBytes / options.receiveBytes)
     return try CoreDriver(
       shared: self, post: posts[core], configuration: configurations[core], options: options, waker: wakers[core])
