@@ -21,6 +21,9 @@ package struct SignalSource: ~Copyable, Sendable {
 
   /// A write to a closed pipe or socket then fails with EPIPE instead of killing the process.
   package static func ignoreBrokenPipes() { kvd_ignore_signal(SIGPIPE) }
+
+  /// A write beyond `ulimit -f` then fails with EFBIG instead of killing the process.
+  package static func ignoreFileSizeLimit() { kvd_ignore_signal(SIGXFSZ) }
 }
 
 /// What signals ask of a node. The first one asks it to leave its cluster and end, which takes time. A second one asks

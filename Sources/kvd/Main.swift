@@ -15,6 +15,7 @@ import Server
     defaultSubcommand: ServerCommands.serve)
 
   static func main() {
+    SignalSource.ignoreFileSizeLimit()
     let arguments = Array(ProgramArguments.all.dropFirst())
     if let index = ProgramArguments.firstInvalid {
       let advice = "Convert it with iconv, or pass a binary value on standard input."
