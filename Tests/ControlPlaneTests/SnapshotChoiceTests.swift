@@ -42,6 +42,19 @@ import Wire
     #expect(group.nodes[0].hasCluster)
   }
 
+  @Test("a journal of this cluster's name is used although the directory was last opened under another one")
+  func renamedBack() {
+    var group = ControlGroup()
+    var unverified = state(0, .none, known: rank, keepers: [0])
+    (unverified.unusable, unverified.isVerifying, unverified.isForeign) = (rank, true, true)
+    start(unverified, in: &group)
+    var verified = state(0, rank, known: rank, keepers: [0, 1])
+    verified.isJournal = true
+    group.nodes[0].offer(verified, now: group.now)
+    group.run(milliseconds: 5_000)
+    #expect(group.nodes[0].waiting == .keepers(["n1"]))
+  }
+
   private let rank = SnapshotRank(generation: 7, time: 9)
 
   @Test(
@@ -49,16 +62,19 @@ import Wire
     arguments: [
       ([9, 7, 0], [], true), ([9, 8, 7], [], true), ([9, 0], [1], false), ([9, 5, 0], [1], false),
       ([9], [1], true), ([9, 8], [1], true), ([9], [], false), ([9, 8], [], false),
+      (Array((8...18).reversed()), [1], true), (Array((8...19).reversed()), [1], false),
     ] as [([UInt32], [Int], Bool)])
   func lineage(newest: [UInt32], keepersOfOlder: [Int], wins: Bool) {
     var group = ControlGroup()
-    let newer = SnapshotRank(generation: 9, time: .max)
+    let newer = SnapshotRank(generation: newest[0], time: .max)
     var states = [state(0, rank, known: rank, keepers: keepersOfOlder), state(1, newer, known: newer, keepers: [1])]
     (states[0].history, states[1].history) = (history([7, 5, 0]), history(newest))
     for state in states { start(state, in: &group) }
     group.run(milliseconds: 10_000)
     #expect(group.nodes.allSatisfy { $0.hasCluster == wins })
-    if !wins { #expect(group.nodes[0].waiting?.sentence.contains("different history") == true) }
+    // Only the holder of the newest snapshot knows its whole history.
+    let judge = group.nodes[newest.count > SnapshotOffer.maximumLineage ? 1 : 0]
+    if !wins { #expect(judge.waiting?.sentence.contains("different history") == true) }
   }
 
   private func history(_ generations: [UInt32], id: UInt32 = 1, end: UInt64 = .max) -> DataHistory {

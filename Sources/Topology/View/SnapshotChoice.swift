@@ -100,6 +100,8 @@ package struct SnapshotChoice: Sendable {
   package mutating func update(_ saved: SavedState, now: UInt64) {
     if own == nil { started = now }
     var own = saved
+    // The journal's manifest may have another cluster name than the directory's lineage.
+    if !saved.isForeign { foreign = nil }
     if saved.isForeign, offersForeign != true {
       (foreign, own) = (saved, SavedState())
       (own.directory, own.isForeign) = (saved.directory, true)
@@ -314,8 +316,9 @@ extension SnapshotOffer {
 }
 
 extension DataHistory {
-  /// Whether the data is known not to descend from a seeker's newest snapshot.
+  /// Whether the data is known not to descend from a seeker's newest snapshot, or has forgotten too many runs to tell.
   fileprivate func excludes(_ offer: SnapshotOffer) -> Bool {
-    offer.latest.flatMap { contains($0, run: offer.run) } == false
+    guard let latest = offer.latest else { return false }
+    return !(contains(latest, run: offer.run) ?? (runs.count < Self.maximumRuns))
   }
 }
