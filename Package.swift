@@ -33,8 +33,9 @@ let tested: [SwiftSetting] =
   [.swiftLanguageMode(.v6), .treatAllWarnings(as: .error)]
   + checked("-DDEBUG", "-enable-testing", "-assert-config", "Debug") + (isChecked ? fewerPasses : [])
 
-/// For all other targets: the checked build does not optimize them, which compiles four times as fast.
-let settings = tested + checked("-Onone")
+/// For all other targets: the checked build does not optimize them, which compiles four times as fast. A separate job
+/// for the module file would parse and expand everything twice.
+let settings = tested + checked("-Onone", "-no-emit-module-separately-wmo")
 
 /// For the small modules that the engine calls per request: other modules may inline and specialize all their code, as
 /// if it were their own. KVClient depends on none of them. Together with `-enable-testing` this does not link.

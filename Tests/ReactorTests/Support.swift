@@ -38,8 +38,14 @@ private func generate(_ count: Int, _ byte: (Int) -> UInt8) -> [UInt8] {
 
 /// Repeatable bytes of any length: byte i of pattern `seed`.
 func pattern(_ count: Int, seed: UInt64) -> [UInt8] {
-  generate(count) { UInt8(truncatingIfNeeded: ($0 &* 31 &+ $0 >> 8) ^ Int(seed)) }
+  // It repeats after 64 KiB.
+  var bytes = generate(min(count, 1 << 16)) { UInt8(truncatingIfNeeded: ($0 &* 31 &+ $0 >> 8) ^ Int(seed)) }
+  while bytes.count < count { bytes += bytes.prefix(count - bytes.count) }
+  return bytes
 }
+
+/// Without optimization, the generic operator takes a second for a few megabytes.
+func == (left: [UInt8], right: [UInt8]) -> Bool { left.count == right.count && memcmp(left, right, left.count) == 0 }
 
 /// What is thrown when a condition doesn't come about; a bound against hanging, not a measure.
 struct NeverHappened: Error, CustomStringConvertible {
