@@ -24,11 +24,13 @@ struct CopyIndex {
   /// The payload of the newest manifest, and the time of the newest change.
   private(set) var manifest: [UInt8] = []
   private(set) var time: UInt64 = 0
+  /// The time up to which the journal has all changes; 0 if no sync point has one.
+  private(set) var stamp: UInt64 = 0
   private(set) var highestEpoch = Epoch(0)
 
   /// - Parameter payload: nil if it is damaged.
   mutating func apply(_ header: EntryHeader, _ payload: UnsafeRawBufferPointer?, at position: JournalPosition) {
-    time = max(time, header.time)
+    if header.kind != .syncPoint { time = max(time, header.time) }
     highestEpoch = max(highestEpoch, header.end.epoch)
     switch header.kind {
     case .records, .results, .history:
@@ -43,7 +45,7 @@ struct CopyIndex {
       drafts[header.partition] = nil
     case .manifest: if let payload { (manifest, time) = (Array(payload), header.time) }
     case .inventory: if let payload { restrict(to: payload) }
-    case .syncPoint: break
+    case .syncPoint: if header.time > 0 { stamp = header.time }
     }
   }
 

@@ -24,8 +24,8 @@ final class JournalFiles {
   private var nextNumber: UInt32
   /// The segments before this one were written by earlier processes.
   private let firstOwn: UInt32
-  /// Whether those may have data that the cluster has lost.
-  var keepsInherited = false
+  /// Whether the list must be stored before the next entry.
+  private var isListUrgent = false
   /// Files that were renamed instead of deleted.
   var setAside: [String] = []
   private var openFile: (any RandomAccessFile)?
@@ -84,7 +84,8 @@ final class JournalFiles {
     if let manifest { list.rank = SnapshotRank(generation: manifest.topology.generation, time: index.time) }
     let lostList = hasLostList && manifest != nil ? "\(directory)/\(SegmentList.name)" : nil
     return JournalContents(
-      manifest: manifest, rank: list.rank, isSealed: list.isSealed,
+      manifest: manifest, rank: list.rank, savedUntil: index.stamp > 0 ? index.stamp : index.time,
+      isSealed: list.isSealed,
       damagedFile: list.segments.first(where: \.isDamaged).map(path) ?? lostList, hasLostID: lostList != nil)
   }
 
@@ -95,6 +96,7 @@ final class JournalFiles {
   /// - Parameter keepsTimes: false while the newest manifest is that of an earlier cluster, whose rank must not grow.
   func commit(_ buffers: inout [[UInt8]], keepsTimes: Bool) throws(StorageError) {
     let file = if let openFile { openFile } else { try openSegment() }
+    if isListUrgent { try storeList() }
     try commit(&buffers, to: file, keepsTimes: keepsTimes)
   }
 
@@ -154,6 +156,14 @@ final class JournalFiles {
     return bytes
   }
 
+  /// A sync point with a time; nothing for the time 0.
+  static func stampEntry(time: UInt64) -> [UInt8] {
+    var (bytes, header) = ([UInt8](), EntryHeader(.syncPoint))
+    header.time = time
+    if time > 0 { header.append(to: &bytes) }
+    return bytes
+  }
+
   /// The size of the last segment's first entries, while it has no others.
   private var preambleLength: Int?
 
@@ -166,6 +176,7 @@ final class JournalFiles {
     list.segments.append(segment)
     var preamble = [Self.manifestEntries(index.manifest, time: index.time)]
     EntryHeader(.inventory).append(index.inventory, to: &preamble[0])
+    preamble[0] += Self.stampEntry(time: index.stamp)
     do { try commit(&preamble, to: file, keepsTimes: true) } catch {
       files.remove(path(list.segments.removeLast()))
       throw error
@@ -199,28 +210,31 @@ final class JournalFiles {
     if bytes != storedList { try files.replace("\(directory)/\(SegmentList.name)", with: bytes) }
     for segment in exchange(&list.obsolete, with: []) { files.remove(path(segment)) }
     for segment in exchange(&strays, with: []) { remove(segment, suffix: ".ignored") }
-    storedList = list.bytes
+    (storedList, isListUrgent) = (list.bytes, false)
   }
 
   // MARK: Deleting
 
+  /// The segments of earlier processes may have data that the cluster has lost. The list must say so before the next
+  /// manifest is written, since that one no longer shows the loss.
+  func keepInherited() { (list.keptBelow, isListUrgent) = (firstOwn, true) }
+
   /// Deletes the segments that no copy needs. The last one has the manifest.
   func collect() throws(StorageError) {
-    for segment in list.segments.dropLast() where !index.needs(segment.number) {
-      remove(segment, suffix: keepsInherited && segment.number < firstOwn ? ".before-loss" : nil)
-    }
+    for segment in list.segments.dropLast() where !index.needs(segment.number) { remove(segment, suffix: nil) }
     try storeList()
   }
 
   /// Starts with an empty journal. With a suffix, the old segments are renamed instead of deleted.
   func clear(suffix: String?) {
     for segment in list.segments { remove(segment, suffix: suffix) }
-    (index, list.rank, list.isSealed) = (CopyIndex(), .none, false)
+    (index, list.rank, list.isSealed, list.keptBelow) = (CopyIndex(), .none, false, 0)
   }
 
   private func remove(_ segment: JournalSegment, suffix: String?) {
     list.segments.removeAll { $0 == segment }
-    guard let suffix = suffix ?? (segment.isDamaged ? ".damaged" : nil) else { return list.obsolete.append(segment) }
+    let own: String? = segment.number < list.keptBelow ? ".before-loss" : segment.isDamaged ? ".damaged" : nil
+    guard let suffix = suffix ?? own else { return list.obsolete.append(segment) }
     if (try? files.rename(path(segment), to: path(segment) + suffix)) != nil { setAside.append(path(segment) + suffix) }
   }
 }

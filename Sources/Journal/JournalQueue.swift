@@ -108,6 +108,7 @@ package struct JournalQueue: Sendable {
   var batches: [Batch] = []
   var commands: [Command] = []
   var manifest: (manifest: Manifest, time: UInt64)?
+  var stamp: UInt64?
   var spareBuffers: [[UInt8]] = []
   /// When the oldest of `batches` was submitted, and the oldest one that the worker is writing.
   var queuedSince: UInt64?
@@ -192,6 +193,12 @@ package struct JournalQueue: Sendable {
   package mutating func record(_ new: Manifest, time: UInt64, now: UInt64) {
     (manifest, queuedSince, wakesWorker) = ((new, time), queuedSince ?? now, true)
     if !status.hasManifest || new.topology.isClosing { isUrgent = true }
+  }
+
+  /// Has the journal record up to when it has all changes: the cluster's `time`, unless a shard is behind.
+  package mutating func stamp(time: UInt64, now: UInt64) {
+    let behind: UInt64 = (now - lanes.reduce(now) { min($0, $1.behindSince ?? now) }) / 1_000_000
+    (stamp, queuedSince, wakesWorker) = (time - min(time, behind), queuedSince ?? now, true)
   }
 
   /// Sets the `barrier`.

@@ -92,7 +92,7 @@ package final class JournalWorker {
   private func handle(_ command: JournalQueue.Command) {
     switch command {
     case .clear(let suffix): files.clear(suffix: suffix)
-    case .keepInherited: files.keepsInherited = true
+    case .keepInherited: files.keepInherited()
     case .setID(let id): files.list.id = id
     case .load(let partitions): loader = CopyLoader(partitions, files)
     case .close: (isProcessEnding, loader, retryAt) = (true, nil, 0)
@@ -135,8 +135,10 @@ package final class JournalWorker {
     var commit = Commit()
     var batches: [JournalQueue.Batch] = []
     var manifest: (manifest: Manifest, time: UInt64)?
+    var stamp: UInt64?
     channel.update { queue in
       (batches, manifest) = (exchange(&queue.batches, with: []), queue.manifest.take())
+      stamp = queue.stamp.take()
       (commit.batches, commit.submittedBytes) = (queue.lanes.map(\.submitted), queue.unsyncedBytes)
       (queue.writingSince, queue.isUrgent) = (queue.queuedSince.take(), false)
     }
@@ -148,6 +150,7 @@ package final class JournalWorker {
       commit.buffers.append(batch.bytes)
       for (partition, bytes) in batch.sizes { policy.sizes[partition] = bytes }
     }
+    if let stamp { commit.buffers.append(JournalFiles.stampEntry(time: stamp)) }
     return commit
   }
 

@@ -35,6 +35,8 @@ package struct JournalContents: Sendable {
   package var manifest: Manifest?
   /// The generation of its cluster, and the time of its newest change.
   package var rank = SnapshotRank.none
+  /// The time up to which it has all changes.
+  package var savedUntil: UInt64 = 0
   /// Whether its node stopped in an orderly way, after it had saved everything.
   package var isSealed = false
   /// The first file that is damaged or missing.

@@ -46,6 +46,8 @@ struct SegmentList: Equatable {
   /// A lower bound of `JournalContents.rank`.
   var rank = SnapshotRank.none
   var isSealed = false
+  /// The segments below this number may have data that the cluster has lost.
+  var keptBelow: UInt32 = 0
   var segments: [JournalSegment] = []
   /// Segments that are no longer needed, and whose files may still exist.
   var obsolete: [JournalSegment] = []
@@ -56,7 +58,8 @@ struct SegmentList: Equatable {
     writer.id(id)
     writer.u32(rank.generation)
     writer.u64(rank.time)
-    writer.u8(isSealed ? 1 : 0)
+    writer.u8((isSealed ? 1 : 0) | (keptBelow > 0 ? 2 : 0))
+    if keptBelow > 0 { writer.u32(keptBelow) }
     for (index, segment) in (segments + obsolete).enumerated() {
       writer.u32(segment.number)
       writer.u64(segment.salt)
@@ -73,7 +76,9 @@ extension SegmentList {
     let list = try? decode(bytes.dropFirst(8).dropLast(8).map { $0 }) { (reader) throws(BeaconError) in
       var list = SegmentList(id: try reader.id())
       list.rank = SnapshotRank(generation: try reader.u32(), time: try reader.u64())
-      list.isSealed = try reader.flag()
+      let flags: UInt8 = try reader.u8()
+      list.isSealed = flags & 1 != 0
+      if flags & 2 != 0 { list.keptBelow = try reader.u32() }
       while reader.remaining > 0 {
         var segment = JournalSegment(number: try reader.u32(), salt: try reader.u64())
         let length = try reader.u32()

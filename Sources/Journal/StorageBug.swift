@@ -28,6 +28,10 @@ package enum StorageBug: CaseIterable, Sendable {
   case ignoresPredecessor
   /// A majority of the journals waits for a survivor that cannot hear it.
   case waitsForPredecessor
+  /// Rotation deletes snapshots that are ahead of the journals from which the cluster has recovered.
+  case ignoresRollback
+  /// A journal does not record how far it reaches, so a harmless crash sets snapshots aside.
+  case skipsStamps
 }
 
 extension StorageBug? {

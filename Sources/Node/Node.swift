@@ -48,6 +48,7 @@ package final class Node {
   private var random: Chance
   private var output = NodeOutput()
   private var publisher: ViewPublisher
+  private var opening: DirectoryOpening?
   private var storage: Storage?
   private var shutdown: Shutdown?
   /// Why the node leaves without having been told to.
@@ -60,7 +61,11 @@ package final class Node {
     self.control = control
     self.settings = settings
     random = Chance(seed: seed)
-    storage = disk.map { Storage($0, control, settings: settings, now: now) }
+    if disk?.isOpening == true {
+      opening = DirectoryOpening(control, timeout: settings.diskTimeout, now: now)
+    } else {
+      storage = disk.map { Storage($0, control, settings: settings, now: now) }
+    }
     publisher = ViewPublisher(control)
   }
 
@@ -75,7 +80,7 @@ package final class Node {
 
   /// When `tick` is due even without input.
   package var deadline: UInt64 {
-    guard ending == nil else { return .max }
+    guard ending == nil, opening?.isSilent != true else { return .max }
     let isolation = isolatedSince.flatMap { since in settings.exitWhenIsolated.map { since + $0 } }
     return min(control.deadline, storage?.deadline ?? .max, shutdown?.deadline ?? .max, isolation ?? .max)
   }
@@ -87,7 +92,7 @@ package final class Node {
 
   /// Takes a datagram.
   package func receive(_ datagram: UnsafeRawBufferPointer, from address: PeerAddress, now: UInt64) {
-    if ending == nil { control.receive(datagram, from: address, now, &random) }
+    if ending == nil, opening == nil { control.receive(datagram, from: address, now, &random) }
   }
 
   /// Takes a report of the cores.
@@ -100,6 +105,7 @@ package final class Node {
     case .departure(let departure):
       shutdown?.note(departure, now: now)
       return
+    case .command where opening != nil: return
     case .firstWrite: control.markWritten()
     case .command(.setMap(let entry)): control.setMap(entry, now: now)
     case .command(.removeMember(let node)): control.giveUp(node, now: now)
@@ -113,9 +119,18 @@ package final class Node {
 
   /// Takes an event of the `DiskWorker`.
   package func handle(_ event: DiskEvent, now: UInt64) {
-    guard ending == nil, let fatal = storage?.handle(event, control, &output, now: now) else { return }
-    failure = fatal
-    leave(now: now)
+    guard ending == nil else { return }
+    switch event {
+    case .log(let line): output.lines.append(line)
+    case .opened(let inventory):
+      (opening, storage) = (nil, Storage(inventory, control, settings: settings, now: now))
+      control.restartListening(now: now)
+    case .failed(let reason) where opening != nil: phase = .stopped(.failed(reason))
+    default:
+      guard let fatal = storage?.handle(event, control, &output, now: now) else { return }
+      failure = fatal
+      leave(now: now)
+    }
   }
 
   /// The first signal: the node stops as soon as its data is safe, or at once if nothing could keep it.
@@ -146,7 +161,8 @@ package final class Node {
   ///
   /// - Parameter wall: the machine's time, in milliseconds since 1970.
   package func tick(now: UInt64, wall: UInt64) {
-    guard ending == nil else { return }
+    opening?.tick(&output, now: now)
+    guard ending == nil, opening?.isSilent != true else { return }
     control.setWall(wall, now: now)
     if now >= control.deadline { control.tick(now, &random) }
     publisher.update(control, departure: shutdown?.departure, isStopping: shutdown != nil, &output, now: now)

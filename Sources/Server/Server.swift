@@ -71,8 +71,9 @@ struct Server {
     try TokenWatch.start(shared)
     try CertificateWatch.start(shared)
     let disk = try DiskThread(shared, node: id)
+    let inventory: DiskInventory? = try disk?.inventory()
     let node = Node(
-      control, settings: settings.node, disk: disk?.inventory, seed: .random(in: 0 ... .max), now: Clock.monotonic())
+      control, settings: settings.node, disk: inventory, seed: .random(in: 0 ... .max), now: Clock.monotonic())
     try ServiceNotifier.start(shared)
     logger.info("listening", metadata: ["http": "\(address)", "peer": "\(peerAddress)"])
     try shared.runFirst(http: listeners[0], peers: peers, node, disk: disk, signals)

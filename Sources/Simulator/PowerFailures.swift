@@ -1,4 +1,5 @@
 import Basics
+import ControlPlane
 import Journal
 import Topology
 import Wire
@@ -9,7 +10,7 @@ extension SimulationOptions {
     var options = restarts(seed)
     var chance = Chance(seed: seed ^ 0x90E4)
     (options.hasJournals, options.node.snapshotInterval) = (true, nil)
-    if chance.permille(150) { options.settings.copies = 1 }
+    options.settings.copies = chance.permille(150) ? 1 : ClusterSettings().copies
     options.limits.catchUpRate = 4 << 20
     // A node then serves for a while after its signal, as it does during a long handover.
     if chance.permille(500) { options.node.leaveDelay = 2000 }

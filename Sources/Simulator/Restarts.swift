@@ -40,6 +40,8 @@ extension SimulationOptions {
     options.cores = chance.permille(200) ? 2 : 1
     options.loss = [0, 0, 20][chance.below(3)]
     options.node.snapshotInterval = [1000, 2500][chance.below(2)]
+    options.hasJournals = chance.permille(200)
+    if options.hasJournals, chance.permille(500) { options.settings.copies = 1 }
     return options
   }
 }
@@ -57,7 +59,13 @@ extension World {
     }
     defer { if isRunning { report.convergence = 0 } }
     guard options.node.snapshotInterval != nil else { return runPowerFailures() }
-    if members.count >= 3, chance.permille(300) { runBranches() } else { runRounds() }
+    if options.hasJournals {
+      runRollback()
+    } else if members.count >= 3, chance.permille(300) {
+      runBranches()
+    } else {
+      runRounds()
+    }
     writeKeys(milliseconds: 2500 * min(members.count, 3))
     checkFiles()
   }

@@ -103,6 +103,8 @@ final class SimulatedDisk: FileSystem {
   /// After so many more operations the power fails: no later one has any effect.
   var operationsLeft = Int.max
 
+  /// Half of the slow disks are slow to open too.
+  var openTime: UInt64 { readTime.isMultiple(of: 2) ? 0 : readTime / 2 }
   var hasLostPower: Bool { operationsLeft == 0 }
 
   func takeElapsed() -> UInt64 { exchange(&elapsed, with: 0) }

@@ -52,6 +52,15 @@ final class DiskDriver {
     }
   }
 
+  /// For `Node.init`. Opening a slow disk takes time, and its inventory follows as an event.
+  func open(_ disk: SimulatedDisk, now: UInt64) -> DiskInventory {
+    guard disk.openTime > 0 else { return worker.inventory }
+    events.queue.append(.opened(worker.inventory))
+    busyUntil = now + disk.openTime
+    journal?.busyUntil = busyUntil
+    return .opening
+  }
+
   var hasEvents: Bool { !events.queue.isEmpty }
 
   func takeEvents() -> [DiskEvent] { Swift.exchange(&events.queue, with: []) }

@@ -293,11 +293,13 @@ package struct World {
     if options.namesAll { hideNames(number) }
     if options.cores > 0 {
       let disk = hosts[number].disk.map { DiskDriver($0, identity, options) }
+      let inventory: DiskInventory? = disk?.open(hosts[number].disk!, now: now)
       let node = Node(
-        hosts[number].control!, settings: options.node, disk: disk?.worker.inventory, seed: chances[number].next(),
+        hosts[number].control!, settings: options.node, disk: inventory, seed: chances[number].next(),
         now: hosts[number].clock(now))
       hosts[number].machine = Machine(node, disk: disk, options, key: key, wall: wall(number), pool: pool)
       for core in 0..<options.cores { wake(number, core, at: now + 1_000) }
+      if disk?.hasEvents == true { wakeDisk(number, at: now) }
     }
     checker.started(number, identity.id)
     trace.add(now, name(number), "starts as \(identity.id.short)")

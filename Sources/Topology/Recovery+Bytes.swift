@@ -2,13 +2,15 @@ import ServerWire
 import Wire
 
 //   set       16 words of 8 bytes, with a bit for each partition
-//   offer     node 16, condition 1, loaded set, current set, epoch 4, generation 4, time 8
+//   rank      generation 4, time 8
+//   offer     node 16, condition 1, loaded set, current set, epoch 4, rank, saved until 8
 //   step      1 claim: id 16, source, history, base 4; 2 begin: set; 3 mergeMaps: count 1, each map;
-//             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, four sets;
+//             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, four sets, rollbacks;
 //             7 keepAbsent: member, details, zone text, directory 8; 8 supersede: clusters
 //   clusters  count 1, each id 16, generation 4
+//   rollbacks count 1, each two ranks
 //   recovery  round 4 and, unless 0: set, count 2, each offer, cold start 1, obstacle text, forced 1, base 4,
-//             interruptions 2 + n, superseded clusters
+//             interruptions 2 + n, superseded clusters, rollbacks
 
 extension BeaconWriter {
   private mutating func offer(_ offer: Recovery.Offer) {
@@ -17,8 +19,21 @@ extension BeaconWriter {
     partitions(offer.loaded)
     partitions(offer.current)
     u32(offer.epoch.rawValue)
-    u32(offer.rank.generation)
-    u64(offer.rank.time)
+    point(offer.rank)
+    u64(offer.savedUntil)
+  }
+
+  private mutating func point(_ rank: SnapshotRank) {
+    u32(rank.generation)
+    u64(rank.time)
+  }
+
+  private mutating func rollbacks(_ rollbacks: [Rollback]) {
+    u8(UInt8(rollbacks.count))
+    for rollback in rollbacks {
+      point(rollback.start)
+      point(rollback.end)
+    }
   }
 
   private mutating func clusters(_ clusters: [Recovery.Predecessor]) {
@@ -57,6 +72,7 @@ extension BeaconWriter {
       for set in [resolution.partitions, resolution.interrupted, resolution.uncertain, resolution.redundant] {
         partitions(set)
       }
+      rollbacks(resolution.rollbacks)
     case .keepAbsent(let absent):
       u8(7)
       member(absent)
@@ -81,6 +97,7 @@ extension BeaconWriter {
     u32(recovery.base)
     block(recovery.interruptions)
     clusters(recovery.superseded)
+    rollbacks(recovery.rollbacks)
   }
 }
 
@@ -90,8 +107,20 @@ extension BeaconReader {
     guard let condition = Recovery.Offer.Condition(rawValue: try u8()) else { throw .malformed }
     var offer = Recovery.Offer(node, condition)
     (offer.loaded, offer.current, offer.epoch) = (try partitions(), try partitions(), Epoch(try u32()))
-    offer.rank = SnapshotRank(generation: try u32(), time: try u64())
+    (offer.rank, offer.savedUntil) = (try point(), try u64())
     return offer
+  }
+
+  private mutating func point() throws(BeaconError) -> SnapshotRank {
+    SnapshotRank(generation: try u32(), time: try u64())
+  }
+
+  private mutating func rollbacks() throws(BeaconError) -> [Rollback] {
+    var rollbacks: [Rollback] = []
+    for _ in 0..<(try count8(atMost: Rollback.maximumCount)) {
+      rollbacks.append(Rollback(start: try point(), end: try point()))
+    }
+    return rollbacks
   }
 
   private mutating func clusters() throws(BeaconError) -> [Recovery.Predecessor] {
@@ -117,6 +146,7 @@ extension BeaconReader {
       let round = try u32()
       (resolution.partitions, resolution.interrupted) = (try partitions(), try partitions())
       (resolution.uncertain, resolution.redundant) = (try partitions(), try partitions())
+      resolution.rollbacks = try rollbacks()
       return .resolve(round: round, resolution)
     case 7:
       var absent: Member = try member()
@@ -137,6 +167,7 @@ extension BeaconReader {
     (recovery.base, recovery.interruptions) = (try u32(), try block())
     guard [0, partitionCount].contains(recovery.interruptions.count) else { throw .malformed }
     recovery.superseded = try clusters()
+    recovery.rollbacks = try rollbacks()
     return recovery
   }
 }

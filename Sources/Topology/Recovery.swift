@@ -20,6 +20,8 @@ package struct Recovery: Equatable, Sendable {
     /// The highest epoch that the journal knows of, and the rank of its data.
     package var epoch = Epoch(0)
     package var rank = SnapshotRank.none
+    /// The time up to which the journal has all changes.
+    package var savedUntil: UInt64 = 0
 
     package init(_ node: NodeID, _ condition: Condition) { (self.node, self.condition) = (node, condition) }
   }
@@ -33,6 +35,8 @@ package struct Recovery: Equatable, Sendable {
     package var uncertain = PartitionSet()
     /// Those that would lose no more without any one of their holders.
     package var redundant = PartitionSet()
+    /// Replaces `Recovery.rollbacks`.
+    package var rollbacks: [Rollback] = []
 
     package init() {}
   }
@@ -78,6 +82,8 @@ package struct Recovery: Equatable, Sendable {
   package var base: UInt32 = 0
   /// By partition, how often it may have lost its last writes; empty if none has.
   package var interruptions: [UInt8] = []
+  /// Those of this cluster and its predecessors, the newest last.
+  package var rollbacks: [Rollback] = []
   /// Earlier clusters that this one has continued without all of their members, which may still be running.
   package var superseded: [Predecessor] = []
 
@@ -206,6 +212,7 @@ extension Topology {
     guard let offers = completeOffers, !active.isEmpty else { return }
     let epoch = offers.reduce(cluster.firstEpoch.rawValue) { max($0, $1.epoch.rawValue &+ Recovery.epochMargin) }
     let slots = offers.map { slot(of: $0.node)! }
+    if !resolution.partitions.all(sharedWith: recovery.partitions).isEmpty { recovery.rollbacks = resolution.rollbacks }
     for partition in resolution.partitions.all(sharedWith: recovery.partitions) {
       recovery.partitions.remove(partition)
       let offered = offers.indices.filter { offers[$0].loaded.contains(partition) }
@@ -223,6 +230,12 @@ extension Topology {
     guard recovery.isColdStart, var source = restoration?.source else { return }
     (recovery.isColdStart, recovery.obstacle) = (false, "")
     source.isLossless = source.isLossless && resolution.interrupted.isEmpty
+    // The data is as old as its oldest partition.
+    if let saved = resolution.rollbacks.last?.start, saved.generation == source.rank.generation, !source.rank.isFinal,
+      saved.time + Recovery.timeMargin < source.rank.time
+    {
+      source.time -= min(source.time, source.rank.time - saved.time)
+    }
     restoration?.source = source
     let end = offers.map(\.rank).filter { $0.generation == source.rank.generation }.reduce(source.rank, max).time
     let margin = offers.count > 1 ? min(Recovery.timeMargin, .max - end) : 0

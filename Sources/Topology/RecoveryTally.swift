@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// Counts what has become of the members of a partition's synced set.
@@ -21,6 +22,8 @@ package struct RecoveryTally {
   package private(set) var absent = 0
   /// Members whose copy is gone or could not be loaded.
   package private(set) var lost = 0
+  /// How far the two furthest journals of the witnesses reach.
+  private var (furthest, second): (SnapshotRank, SnapshotRank) = (.none, .none)
   private let partition: Int
   private let needed: Int
 
@@ -33,6 +36,8 @@ package struct RecoveryTally {
       case .offered(let offer) where offer.current.contains(partition):
         witnesses += 1
         if offer.condition == .sealed { complete += 1 }
+        let saved = SnapshotRank(generation: offer.rank.generation, time: offer.savedUntil)
+        (furthest, second) = (max(furthest, saved), max(second, min(furthest, saved)))
       case .offered(let offer):
         if offer.condition == .damaged { lost += 1 }
         if offer.condition == .outOfMemory { absent += 1 }
@@ -49,9 +54,20 @@ package struct RecoveryTally {
   package func add(to resolution: inout Recovery.Resolution) {
     resolution.partitions.insert(partition)
     if complete < needed { resolution.interrupted.insert(partition) }
-    if witnesses < needed, lost + absent > 0 { resolution.uncertain.insert(partition) }
-    if (complete < needed ? witnesses : complete) > needed { resolution.redundant.insert(partition) }
+    if isUncertain { resolution.uncertain.insert(partition) }
+    // The fence must wait for a holder whose journal is far ahead of all others.
+    let isOneAhead: Bool = complete == 0 && furthest.time > second.time + Self.tolerance
+    if (complete < needed ? witnesses : complete) > needed, !isOneAhead { resolution.redundant.insert(partition) }
   }
+
+  /// The point to which the partition returns, if only the journals of crashed nodes have it. An uncertain partition
+  /// has none: it counts as a loss, which keeps all earlier files.
+  package var rollbackStart: SnapshotRank? { complete == 0 && !isUncertain ? furthest : nil }
+
+  private var isUncertain: Bool { witnesses < needed && lost + absent > 0 }
+
+  /// Milliseconds by which the journals on healthy disks differ.
+  private static var tolerance: UInt64 { 2000 }
 }
 
 extension Topology {

@@ -2,7 +2,7 @@
 
 import resource
 import shutil
-import signal
+import socket
 from contextlib import ExitStack
 
 import pytest
@@ -36,11 +36,7 @@ def with_slow_files(site, number, seconds):
 
 
 def limit_file_size(size):
-    def confine():
-        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
-        resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
-
-    return confine
+    return lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
 
 
 @pytest.mark.parametrize("origin", ["unrelated", "copied"])
@@ -112,6 +108,30 @@ def test_an_empty_node_waits_for_one_that_verifies_its_snapshot(site):
 
 
 @pytest.mark.extended
+def test_an_empty_node_waits_for_one_that_opens_its_directory(site):
+    run_alone(site, 0, "/k")
+    binary = traced(site.folder, "flock", "delay_enter=3s:when=1")
+    slow, = site.start(0, is_ready=False, binary=binary)
+    assert "verifying" in awaited(slow)
+    empty, = site.start(1)
+    assert get(empty, "/k") == b"v"
+
+
+def test_a_snapshot_that_is_ahead_of_the_journal_is_set_aside(site):
+    node, = site.start(0, every="1s")
+    put(node, "/early?sync=true", b"v")
+    journal = {path: path.read_bytes() for path in site.files(0, "journal*")}
+    put(node, "/late", b"v")
+    until_saved(node)
+    kill([node])
+    for path, contents in journal.items():
+        path.write_bytes(contents)
+    node, = site.start(0)
+    assert (get(node, "/early"), get(node, "/late")) == (b"v", 404)
+    until(lambda: any(b"late" in path.read_bytes() for path in site.files(0, "*.kvd.before-loss")), "it is set aside")
+
+
+@pytest.mark.extended
 def test_a_hung_disk_blocks_no_other_node_and_is_reported(site):
     nodes = site.start(0, 1)
     put(nodes[0], "/k", b"v")
@@ -152,6 +172,18 @@ def test_a_node_saves_at_its_connection_limit(site):
         assert writer.call("PUT", "/last", b"v").status == 201
         stop([node])
     assert get(site.start(0)[0], "/last") == b"v"
+
+
+@pytest.mark.both_backends
+def test_refused_connections_leave_descriptors_for_saving(site):
+    node, = site.start(0, every="1s", limits={"lingerTimeout": 60_000},
+                       confine=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256)))
+    with node.connect() as writer, ExitStack() as stack:
+        assert writer.call("PUT", "/k", b"v").status == 201
+        for _ in range(400):
+            stack.enter_context(socket.create_connection(node.address))
+        until_saved(node)
+        assert writer.call("PUT", "/last?sync=true", b"v").status == 201
 
 
 @pytest.mark.extended

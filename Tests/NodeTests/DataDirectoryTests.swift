@@ -115,6 +115,30 @@ import Wire
     #expect(snapshots == ["snapshot-3-1.kvd.ignored", "snapshot-6-20.kvd", "snapshot-6-30.kvd"])
   }
 
+  @Test("so is one that is older than the history")
+  func movedInLater() throws {
+    for generation in 5...20 as ClosedRange<UInt32> {
+      try run(generation, from: (generation - 1, 20), saves: [10, 20])
+    }
+    files.contents["d/snapshot-3-1.kvd"] = []
+    try run(21, from: (20, 20), saves: [30])
+    #expect(snapshots == ["snapshot-20-20.kvd", "snapshot-21-30.kvd", "snapshot-3-1.kvd.ignored"])
+  }
+
+  @Test("after a start from the journal, only snapshots that are unrelated or ahead of it are set aside")
+  func afterJournal() throws {
+    try run(5, saves: [10, 20])
+    files.contents["d/snapshot-3-1.kvd"] = []
+    let history = DataHistory([
+      .init(generation: 6, id: 1), .init(generation: 5, id: 1, end: 5), .init(generation: 0, id: 0, end: 0),
+    ])
+    var record = RunRecord(history: history, keepers: [], losses: 0, directory: 7, revokesFinal: true)
+    record.journalGeneration = 5
+    record.rollbacks = [.init(start: .init(generation: 5, time: 10), end: .init(generation: 6, time: 0))]
+    try open().follow(record, time: 30)
+    #expect(snapshots == ["snapshot-3-1.kvd.ignored", "snapshot-5-10.kvd", "snapshot-5-20.kvd.before-loss"])
+  }
+
   @Test("a snapshot is foreign only if it is known to have another cluster's name")
   func foreign() throws {
     try run(5, saves: [10])

@@ -55,6 +55,19 @@ import Wire
     #expect(node.phase == .seeking && node.view.saving?.failure == "the disk does not respond")
   }
 
+  @Test("it founds none before its directory is open, and stops announcing itself if the disk hangs")
+  mutating func opening() {
+    let node = node(disk: .opening)
+    run(node, seconds: 9)
+    node.handle(.command(.restore(.abandon)), now: now)
+    #expect(node.view.waiting == .verifyingSnapshot && node.deadline < .max)
+    run(node, seconds: 2)
+    #expect(node.phase == .seeking && node.deadline == .max && node.takeOutput().lines.count == 1)
+    node.handle(.opened(unverified), now: now)
+    run(node, seconds: 1)
+    #expect(node.takeOutput().disk == [.start(.verify)] && node.view.waiting == .verifyingSnapshot)
+  }
+
   @Test("it ends if the file to restore is invalid")
   mutating func invalidFile() {
     let node = node(disk: unverified)

@@ -59,6 +59,20 @@ import Wire
       ])
   }
 
+  @Test("segments from before a loss are set aside even if the node restarts first")
+  func keptSegments() throws {
+    try commit(0, to: scan().files)
+    let recovered = scan().files
+    let inherited = recovered.list.segments[0].name
+    try commit(0, to: recovered)
+    recovered.keepInherited()
+    try commit(1, to: recovered)
+    let restarted = scan().files
+    try commit(0, to: restarted)
+    try restarted.collect()
+    #expect(restarted.setAside == ["\(SimulatedDisk.directory)/\(inherited).before-loss"])
+  }
+
   @Test("flipped bits are never loaded, and a shortened copy is not current", arguments: 1...200 as ClosedRange<UInt64>)
   func flippedBits(seed: UInt64) throws {
     var chance = Chance(seed: seed)

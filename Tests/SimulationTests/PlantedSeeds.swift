@@ -34,9 +34,10 @@
     "ignoresFaults, cut between two nodes": 1,
     "ignoresFaults, cut between two nodes without replicas": 1,
     "ignoresFaults, stuck core": 1,
-    "ignoresForks": 8,
+    "ignoresForks": 4,
     "ignoresLineage": 3,
-    "ignoresPredecessor": 5,
+    "ignoresPredecessor": 10,
+    "ignoresRollback": 20,
     "ignoresSlowProgress, slow links": 1,
     "keepsCopies": 1,
     "keepsCutOffOwners, cut between two groups": 2,
@@ -71,6 +72,7 @@
     "skipsJournalSync": 1,
     "skipsLinkProbe, MTU black hole": 1,
     "skipsProbation, flapping node": 1,
+    "skipsStamps": 46,
     "skipsSync": 1,
     "skipsSyncWhileLeaving": 24,
     "splitsBatches": 5,
@@ -85,7 +87,7 @@
     "waitsForDownMembers, stop of all nodes": 3,
     "waitsForFullDisk": 2,
     "waitsForHungDisk": 5,
-    "waitsForPredecessor": 8,
+    "waitsForPredecessor": 16,
   ]
 
   /// Expects one of these invariants to catch a planted bug: with its remembered seed, or else with one of `seeds`.

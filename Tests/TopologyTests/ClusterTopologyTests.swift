@@ -31,6 +31,19 @@ import Wire
     #expect(topology.recovery.partitions.isEmpty && topology.partitions[5].replicas == [2, 1])
   }
 
+  @Test("rollbacks leave out the time between two recoveries, until the oldest have to be merged")
+  func rollbacks() throws {
+    func rank(_ time: UInt64) -> SnapshotRank { SnapshotRank(generation: 1, time: time) }
+    var resolution = Recovery.Resolution()
+    for start in stride(from: 10 as UInt64, through: 50, by: 10) {
+      resolution.rollbacks = resolution.rollbacks.adding(starts: [rank(start + 1), rank(start)], end: rank(start + 2))
+    }
+    let covered = (0..<60).filter { time in resolution.rollbacks.contains { $0.contains(rank(time)) } }
+    #expect(covered == Array(11...22) + [31, 32, 41, 42, 51, 52])
+    let command = TopologyCommand.recover(.resolve(round: 1, resolution))
+    #expect(try TopologyCommand(decoding: command.encoded()) == command)
+  }
+
   @Test("an absent member and superseded clusters are recorded during a cold start only, and survive encoding")
   func coldStartWithoutMember() throws {
     var topology = three()

@@ -13,6 +13,9 @@ extension ControlPlane {
   /// Tells what this node has on its disk, before the first `tick`, and again when that is verified.
   package func offer(_ saved: SavedState, now: UInt64) { discovery.snapshots.update(saved, now: now) }
 
+  /// The node has taken no datagrams so far, so it listens for other nodes from the beginning.
+  package func restartListening(now: UInt64) { discovery.restartListening(now) }
+
   /// Has a cluster that this node founds continue the time of an earlier one, which was so many milliseconds behind the
   /// machine's clock. The expiries in its journals depend on that.
   package func resumeTime(error: Int64) { discovery.epoch &-= UInt64(bitPattern: error) }

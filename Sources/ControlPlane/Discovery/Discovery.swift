@@ -177,6 +177,11 @@ package struct Discovery: Sendable {
     snapshots.discount(stall: stall, now)
   }
 
+  mutating func restartListening(_ now: UInt64) {
+    (stableSince, nextHello) = (now, now)
+    snapshots.discount(stall: now, now)
+  }
+
   private func hello(_ now: UInt64) -> Hello {
     let stand: Stand = hasNeighbour(now) ? .hasNeighbour : waiting.reason == nil ? .free : .heldUp
     return Hello(

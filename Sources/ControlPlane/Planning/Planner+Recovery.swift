@@ -1,3 +1,4 @@
+import ServerWire
 import Topology
 import Wire
 
@@ -26,13 +27,17 @@ extension ControlPlane {
     }
     let isRestarting = holders.indices.contains { holders[$0] == .absent && view.isDead[$0] }
     guard !isRestarting || now >= planner.recoverySince!.time + Self.restartGrace else { return nil }
-    var resolution = Recovery.Resolution()
+    var (resolution, starts): (Recovery.Resolution, [SnapshotRank]) = (Recovery.Resolution(), [])
     for partition in recovery.partitions.elements {
       let entry = topology.partitions[partition]
       if let owner = entry.owner.map(Int.init), view.isDown[owner], view.mayHoldLease[owner] { continue }
       let tally = RecoveryTally(partition, entry, holders)
-      if tally.isSettled { tally.add(to: &resolution) }
+      guard tally.isSettled else { continue }
+      tally.add(to: &resolution)
+      if let start = tally.rollbackStart { starts.append(start) }
     }
+    let end = SnapshotRank(generation: topology.generation, time: clock.time(now))
+    resolution.rollbacks = recovery.rollbacks.adding(starts: starts, end: end)
     return resolution.partitions.isEmpty ? nil : .resolve(round: recovery.round, resolution)
   }
 

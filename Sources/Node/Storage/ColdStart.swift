@@ -1,4 +1,5 @@
 import Journal
+import ServerWire
 import Topology
 import Wire
 
@@ -18,14 +19,18 @@ struct ColdStart {
     if !bug.is(.forgetsAbsentMembers) { preparation = Self.keepAbsent(previous, topology, holders) }
     if !bug.is(.ignoresPredecessor), preparation == nil { preparation = Self.supersede(previous, topology, holders) }
     var (unsettled, unsaved) = (0, 0)
+    var starts: [SnapshotRank] = []
     for (partition, entry) in previous.partitions.enumerated() {
       let tally = RecoveryTally(partition, entry, holders)
       tally.add(to: &resolution)
+      if let start = tally.rollbackStart { starts.append(start) }
       if !tally.isSettled { unsettled += 1 }
       guard tally.witnesses == 0 else { continue }
       hasEverybody = false
       if tally.lost > 0 || !offers.contains(where: { $0.loaded.contains(partition) }) { unsaved += 1 }
     }
+    let end = SnapshotRank(generation: topology.generation, time: 0)
+    resolution.rollbacks = previous.recovery.rollbacks.adding(starts: starts, end: end)
     let absent = holders.indices.filter { holders[$0] == .absent && previous.holdsPartitions(MemberSlot($0)) }
       .map { previous.members[$0]! }
     if !absent.isEmpty { hasEverybody = false }

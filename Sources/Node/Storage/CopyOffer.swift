@@ -34,7 +34,7 @@ struct CopyOffer {
     offer.current = PartitionSet(offer.loaded.all(sharedWith: journal.status.current))
     if journal.hasInherited {
       offer.epoch = (previous?.partitions ?? []).reduce(journal.status.highestEpoch) { max($0, $1.epoch) }
-      offer.rank = contents.rank
+      (offer.rank, offer.savedUntil) = (contents.rank, contents.savedUntil)
     }
     return .offer(round: topology.recovery.round, offer)
   }

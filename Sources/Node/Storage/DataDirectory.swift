@@ -17,6 +17,7 @@ final class DataDirectory {
     var isFinal: Bool
 
     var rank: SnapshotRank { SnapshotRank(generation: generation, time: isFinal ? .max : time) }
+    var began: SnapshotRank { SnapshotRank(generation: generation, time: time) }
     var name: String { "snapshot-\(generation)-\(time)\(isFinal ? "-final" : "").kvd" }
   }
 
@@ -35,6 +36,8 @@ final class DataDirectory {
   private var damaged: [Entry] = []
   /// The highest rank that should be there and cannot be read.
   private var lost = SnapshotRank.none
+
+  private static var lossWarning: String { "this snapshot may have data that the cluster has lost, and is set aside" }
 
   /// Opens the directory, or creates it, and locks it until the process ends.
   ///
@@ -114,14 +117,15 @@ final class DataDirectory {
       damaged.removeLast()
     }
     let history = record.history.extended(by: lineage.history)
-    while let entry = entries.first(where: { $0.generation > record.journalGeneration && !isContained($0, in: history) }
-    ) {
-      // First, so that the state never names a missing file.
-      try store(&state) { $0.newest = entries.first { $0 != entry }?.rank ?? .none }
-      try files.rename(path(of: entry), to: path(of: entry) + ".ignored")
-      entries.removeAll { $0 == entry }
-      warn(
-        "the cluster was not founded with this node's snapshot, which is set aside", file: path(of: entry) + ".ignored")
+    let known: [Entry] = entries.prefix(2).filter { $0.rank <= state.newest }
+    for entry in entries {
+      let rank = SnapshotRank(
+        generation: entry.generation, time: entry.generation > record.journalGeneration ? entry.rank.time : 0)
+      if !isContained(rank, in: history, isKnown: known.contains(entry)) {
+        try setAside(entry, ".ignored", "the cluster was not founded with this node's snapshot, which is set aside")
+      } else if record.rollbacks.contains(where: { $0.contains(entry.began) }), !bug.is(.ignoresRollback) {
+        try setAside(entry, ".before-loss", Self.lossWarning)
+      }
     }
     let now = SnapshotRank(generation: record.run.generation, time: time)
     try store(&lineage) {
@@ -136,14 +140,24 @@ final class DataDirectory {
     hasStoredID = true
   }
 
+  private func setAside(_ entry: Entry, _ suffix: String, _ warning: String) throws(StorageError) {
+    // First, so that the state never names a missing file.
+    try store(&state) { $0.newest = entries.first { $0 != entry }?.rank ?? .none }
+    try files.rename(path(of: entry), to: path(of: entry) + suffix)
+    entries.removeAll { $0 == entry }
+    warn(warning, file: path(of: entry) + suffix)
+  }
+
   /// Whether the cluster's data includes or supersedes that of a snapshot.
-  private func isContained(_ entry: Entry, in history: DataHistory) -> Bool {
+  ///
+  /// - Parameter isKnown: false if the state does not account for the file, so that someone has put it here.
+  private func isContained(_ rank: SnapshotRank, in history: DataHistory, isKnown: Bool) -> Bool {
     func contains(_ rank: SnapshotRank) -> Bool? {
       history.contains(rank, run: lineage.history.ancestry(of: rank.generation).runs[0].id)
     }
     // A snapshot that is older than the history was checked when the node entered one of these runs.
     let entered = lineage.history.runs.map(\.generation) + [state.known.generation]
-    return contains(entry.rank) ?? entered.contains { contains(SnapshotRank(generation: $0, time: 0)) == true }
+    return contains(rank) ?? (isKnown && entered.contains { contains(SnapshotRank(generation: $0, time: 0)) == true })
   }
 
   /// A cluster that was closing has got a new member and continues, so its final snapshot is an ordinary one. With
@@ -174,9 +188,7 @@ final class DataDirectory {
 
   /// Deletes the oldest snapshot whose data the cluster is known to have.
   func dropOldest(keepsNewest: Bool) throws(StorageError) {
-    let contained = entries.dropFirst(keepsNewest ? 1 : 0).last {
-      SnapshotRank(generation: $0.generation, time: $0.time) > lineage.history.lastLoss
-    }
+    let contained = entries.dropFirst(keepsNewest ? 1 : 0).last { $0.began > lineage.history.lastLoss }
     guard let contained else { return }
     files.remove(path(of: contained))
     entries.removeAll { $0 == contained }
@@ -192,17 +204,11 @@ final class DataDirectory {
     entries.insert(entry, at: 0)
     try store(&state) { $0.newest = entry.rank }
     while entries.count > 2, let oldest = entries.last {
-      if SnapshotRank(generation: oldest.generation, time: oldest.time) > lineage.history.lastLoss
-        || bug.is(.rotatesAfterLoss)
-      {
-        files.remove(path(of: oldest))
+      if oldest.began > lineage.history.lastLoss || bug.is(.rotatesAfterLoss) {
+        files.remove(path(of: entries.removeLast()))
       } else {
-        try files.rename(path(of: oldest), to: path(of: oldest) + ".before-loss")
-        warn(
-          "this snapshot may have data that the cluster has lost, and is set aside",
-          file: path(of: oldest) + ".before-loss")
+        try setAside(oldest, ".before-loss", Self.lossWarning)
       }
-      entries.removeLast()
     }
   }
 }

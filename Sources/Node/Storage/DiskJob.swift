@@ -14,6 +14,10 @@ package struct DiskInventory: Sendable {
   var hasStoredID = false
   /// See `JournalWorker`.
   var journal: (id: NodeID, generation: UInt32, channel: any JournalChannel)?
+  var isOpening = false
+
+  /// The directory is not open yet. `DiskEvent.opened` or `.failed` follows.
+  package static var opening: DiskInventory { DiskInventory(isOpening: true) }
 }
 
 /// What a data directory records about the cluster that its node is in.
@@ -26,8 +30,10 @@ package struct RunRecord: Equatable, Sendable {
   var directory: UInt64
   /// Whether the cluster may have accepted writes after a final snapshot of this run.
   var revokesFinal: Bool
-  /// The cluster descends from the directory's journal of this generation, and so from all snapshots up to it.
+  /// The cluster descends from the directory's journal of this generation. Such a run ends with its last change, so
+  /// `rollbacks` tell whether a later snapshot has more.
   var journalGeneration: UInt32 = 0
+  var rollbacks: [Rollback] = []
 
   var run: DataHistory.Run { history.runs[0] }
 }
@@ -60,6 +66,8 @@ package enum DiskEvent: Sendable {
   /// The worker is not blocked on the disk. A restore has come this far. Only the latest such event matters.
   case progress(percent: Int)
   case log(LogLine)
+  /// See `DiskInventory.opening`.
+  case opened(DiskInventory)
   /// The snapshot that the node offers, if any, whether it is from the data directory, and whether the directory's id
   /// is on the disk.
   case verified(SavedState, SnapshotInfo?, isOwn: Bool, hasStoredID: Bool)

@@ -27,6 +27,11 @@ struct JournalKeeper {
   private var recordedVersion: UInt64?
   private var (progressAt, polledAt): (UInt64, UInt64)
   private let timeout: UInt64
+  /// What was the case at the last stamp.
+  private var stamped: (period: UInt64, snapshot: UInt64?, batches: UInt64, now: UInt64) = (0, nil, 0, 0)
+
+  /// Milliseconds into a period of `--snapshot-every` by which its snapshot has begun.
+  private static var stampDelay: UInt64 { 500 }
 
   init(_ channel: any JournalChannel, timeout: UInt64, now: UInt64) {
     (self.channel, self.timeout, progressAt, polledAt) = (channel, timeout, now, now)
@@ -85,6 +90,20 @@ struct JournalKeeper {
     let view = context.view
     let manifest = Manifest(topology, clusterName: view.identity.clusterName, clockError: view.clockError * 1000)
     channel.update { $0.record(manifest, time: context.time, now: context.now) }
+  }
+
+  /// Has the journal record how far it reaches (see `Rollback`): once a second while there are changes, and after each
+  /// snapshot, since an idle journal could otherwise not be told from one that has fallen behind.
+  mutating func stamp(interval: UInt64, newestSnapshot: UInt64?, _ context: StorageContext) {
+    guard recordedVersion != nil, context.view.topology?.isClosing != true else { return }
+    let period: UInt64 = (context.time - min(context.time, Self.stampDelay)) / interval
+    channel.update { queue in
+      let batches: UInt64 = queue.lanes.reduce(0) { $0 + $1.submitted }
+      let hasChanges: Bool = batches != stamped.batches && context.now >= stamped.now + 1_000_000_000
+      guard hasChanges || period != stamped.period || newestSnapshot != stamped.snapshot else { return }
+      stamped = (period, newestSnapshot, batches, context.now)
+      queue.stamp(time: context.time, now: context.now)
+    }
   }
 
   private mutating func open(_ contents: JournalContents, _ topology: Topology) {

@@ -69,7 +69,10 @@ struct JournalRestore {
         guard let former, former.state != .down else { return true }
         return topology.members.contains { $0?.journal == former.journal && $0!.memory >= former.memory }
       }
-      let isIntact = contents.isSealed && contents.damagedFile == nil
+      let isSaved: Bool = previous.partitions.allSatisfy { entry in
+        entry.synced.contains { previous.members[Int($0)]?.storage.finalSnapshot != .failed }
+      }
+      let isIntact = isSaved && contents.isSealed && contents.damagedFile == nil
       if !isOpen || !isIntact || !hasAll {
         guard !isOpen || !isIntact || isGraceOver else { return .waiting }
         hasTriedSnapshot = true

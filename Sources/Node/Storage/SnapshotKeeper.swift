@@ -68,8 +68,13 @@ struct SnapshotKeeper {
       context.disk.cancel()
       fail("some nodes cannot be reached", isFinal: true, &context.output)
     }
-    if topology.isClosing, finalSnapshot != .saved, interval == nil || finalSnapshot == .failed {
-      if isSealed { finalSnapshot = .saved } else if context.journal?.health.failure != nil { finalSnapshot = .failed }
+    // A node that is no keeper reports a failing journal too, so that the next start prefers the final snapshot.
+    let isFailing: Bool = context.journal?.health.failure != nil
+    if topology.isClosing, finalSnapshot != .saved,
+      interval == nil || finalSnapshot == .failed
+        || isFailing && !topology.keepers.contains(where: { [context] in $0.id == context.node })
+    {
+      if isSealed { finalSnapshot = .saved } else if isFailing { finalSnapshot = .failed }
     }
     let storage = MemberStorage(
       directory: storedID, finalSnapshot: finalSnapshot, isJournaled: context.journal?.hasCaughtUp == true)
@@ -170,7 +175,8 @@ struct SnapshotKeeper {
       keepers: topology.recentKeepers.map { SavedState.Keeper(directory: $0.storage.directory, name: $0.name) },
       losses: UInt64(topology.lossCount) + remnants + (isIncomplete ? 1 : 0), directory: directory,
       revokesFinal: mustRevokeFinal || !topology.isClosing,
-      journalGeneration: context.journal?.isAncestor == true ? context.journal!.contents!.rank.generation : 0)
+      journalGeneration: context.journal?.isAncestor == true ? context.journal!.contents!.rank.generation : 0,
+      rollbacks: topology.recovery.rollbacks)
   }
 
   /// Gives the directory a new id if it is a copy of another member's. Otherwise one could stand in for the other at

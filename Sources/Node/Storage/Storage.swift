@@ -16,6 +16,8 @@ struct Storage {
   private let inventory: DiskInventory
   private var isVerified = false
   private let bug: StorageBug?
+  /// See `JournalKeeper.stamp`. Other nodes may take snapshots even if this one does not.
+  private let stampInterval: UInt64
   /// The version of the topology at the last step.
   private var version: UInt64?
   /// When `step` is due.
@@ -27,6 +29,7 @@ struct Storage {
 
   init(_ inventory: DiskInventory, _ control: ControlPlane, settings: NodeSettings, now: UInt64) {
     (bug, self.inventory) = (settings.bug, inventory)
+    stampInterval = settings.snapshotInterval ?? NodeSettings().snapshotInterval!
     let timeout = bug.is(.waitsForHungDisk) ? .max / 2 : settings.diskTimeout
     disk = DiskQueue(timeout: timeout)
     journal = inventory.journal.map { JournalKeeper($0.channel, timeout: timeout, now: now) }
@@ -82,6 +85,7 @@ struct Storage {
     // A node that joins replays the cluster's log, so its topology may be an old one.
     guard journal != nil, topology.member(context.node)?.state ?? .joining != .joining else { return }
     journal!.step(topology, &context)
+    if !bug.is(.skipsStamps) { journal!.stamp(interval: stampInterval, newestSnapshot: keeper?.status.newest, context) }
     context.journal = journal
     if restore == nil || topology.isFoundedFromJournals {
       switch journalRestore?.step(topology, journal!, keeper: &keeper, &context) {
@@ -115,14 +119,9 @@ struct Storage {
   mutating func handle(_ event: DiskEvent, _ control: ControlPlane, _ output: inout NodeOutput, now: UInt64) -> String?
   {
     disk.noteProgress(now: now)
-    switch event {
-    case .progress(let percent):
+    if case .progress(let percent) = event {
       if disk.job == .restore { restore?.percent = percent }
       return nil
-    case .log(let line):
-      output.lines.append(line)
-      return nil
-    default: break
     }
     guard let (job, wasCancelled) = disk.finish() else { preconditionFailure("a result without a job") }
     deadline = now

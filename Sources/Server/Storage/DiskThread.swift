@@ -14,9 +14,7 @@ final class DiskThread: @unchecked Sendable {
     let isBackground = Atomic<Bool>(false)
   }
 
-  let inventory: DiskInventory
   private let shared: SharedState
-  private let worker: DiskWorker
   private let events = Events()
   private let commands = Mutex<[DiskCommand]>([])
   /// A byte written to the second descriptor wakes the thread.
@@ -24,10 +22,10 @@ final class DiskThread: @unchecked Sendable {
 
   /// Milliseconds between two heartbeats while the thread waits for a response.
   private static var heartbeat: Int32 { 500 }
+  /// Nanoseconds after which the node starts although its directory is not open yet.
+  private static var openingTime: UInt64 { 100_000_000 }
 
-  /// Opens the data directory and starts the thread.
-  ///
-  /// - Throws: `StorageError` if the directory cannot be used.
+  /// Starts the thread, which opens the data directory.
   init?(_ shared: SharedState, node: NodeID) throws {
     let settings = shared.settings
     guard settings.restore != nil || settings.dataDirectory != nil else { return nil }
@@ -38,25 +36,31 @@ final class DiskThread: @unchecked Sendable {
     if let directory = settings.dataDirectory, let journal = shared.journal {
       options.journal = (.init(directory: directory, node: node, seed: .random(in: 0 ... .max)), journal)
     }
-    worker = try DiskWorker(options, files: SystemFiles()) { [events, waker = shared.wakers[0]] event in
-      guard case .progress = event else {
-        events.queue.withLock { $0.append(event) }
-        return waker.wake()
-      }
-      events.queue.withLock { queue in
-        if case .progress = queue.last { queue.removeLast() }
-        queue.append(event)
-      }
-      if events.isBackground.load(ordering: .relaxed) { sched_yield() }
-    }
-    inventory = worker.inventory
     self.shared = shared
     guard let pair = socketPair(flags: Int32(SOCK_NONBLOCK.rawValue)) else {
       throw StorageError("cannot create a socket: \(String(cString: strerror(errno)))")
     }
     wakeUp = pair
-    if let journal = worker.journal { try shared.journal?.start(journal) }
-    try Thread.start(name: "kvd-data") { self.run() }.detach()
+    try Thread.start(name: "kvd-data") { [options] in if let worker = self.open(options) { self.run(worker) } }.detach()
+  }
+
+  /// Waits briefly for the directory, so that its errors usually come before the node listens.
+  ///
+  /// - Throws: `StorageError` if it cannot be used.
+  func inventory() throws(StorageError) -> DiskInventory {
+    let deadline: UInt64 = Clock.monotonic() + Self.openingTime
+    while Clock.monotonic() < deadline {
+      let result: DiskEvent? = events.queue.withLock { queue in
+        if case .log = queue.last { return nil }
+        return queue.popLast()
+      }
+      switch result {
+      case .opened(let inventory): return inventory
+      case .failed(let reason): throw StorageError(reason)
+      default: usleep(200)
+      }
+    }
+    return .opening
   }
 
   // MARK: For core 0
@@ -72,7 +76,31 @@ final class DiskThread: @unchecked Sendable {
 
   private var wall: UInt64 { Clock.realtime() / 1_000_000 }
 
-  private func run() {
+  private func report(_ event: DiskEvent) {
+    guard case .progress = event else {
+      events.queue.withLock { $0.append(event) }
+      return shared.wakers[0].wake()
+    }
+    events.queue.withLock { queue in
+      if case .progress = queue.last { queue.removeLast() }
+      queue.append(event)
+    }
+    if events.isBackground.load(ordering: .relaxed) { sched_yield() }
+  }
+
+  private func open(_ options: DiskWorker.Options) -> DiskWorker? {
+    do {
+      let worker = try DiskWorker(options, files: SystemFiles(), report: report)
+      if let journal = worker.journal { try shared.journal?.start(journal) }
+      report(.opened(worker.inventory))
+      return worker
+    } catch {
+      report(.failed("\(error)"))
+      return nil
+    }
+  }
+
+  private func run(_ worker: DiskWorker) {
     var step = DiskWorker.Step.idle
     var connection: InternalConnection?
     while true {
