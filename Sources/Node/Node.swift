@@ -78,6 +78,9 @@ package final class Node {
     return ending
   }
 
+  /// False while it drops datagrams; see `DirectoryOpening`.
+  package var isListening: Bool { opening == nil }
+
   /// When `tick` is due even without input.
   package var deadline: UInt64 {
     guard ending == nil, opening?.isSilent != true else { return .max }
@@ -92,7 +95,7 @@ package final class Node {
 
   /// Takes a datagram.
   package func receive(_ datagram: UnsafeRawBufferPointer, from address: PeerAddress, now: UInt64) {
-    if ending == nil, opening == nil { control.receive(datagram, from: address, now, &random) }
+    if ending == nil, isListening { control.receive(datagram, from: address, now, &random) }
   }
 
   /// Takes a report of the cores.

@@ -28,10 +28,10 @@ extension World {
       failPower()
     case 1:
       failPower()
-      restarts.promised = []
+      (restarts.unsaved, restarts.promised) = ([], [])
     default:
       for number in full { cutPower(number) }
-      restarts.promised = []
+      (restarts.unsaved, restarts.promised) = ([], [])
     }
     restart()
     writeKeys(milliseconds: 4 * interval)

@@ -351,9 +351,10 @@ package struct World {
     guard hosts[number].isUp, hosts[number].machine?.isStopping != true else { return }
     let clock = World.clock(hosts[number].offset, hosts[number].drift, now)
     let control = hosts[number].control!
-    let isHostile = options.isHostile || hosts[number].incarnation > 1
+    let isListening: Bool = hosts[number].machine?.node.isListening ?? true
+    let isHostile = isListening && (options.isHostile || hosts[number].incarnation > 1)
     let before = isHostile ? control.ignored : IgnoredDatagrams()
-    if !control.hasCluster { checker.heard(datagram, number, key, now) }
+    if isListening, !control.hasCluster { checker.heard(datagram, number, key, now) }
     if let node = hosts[number].machine?.node {
       datagram.withUnsafeBytes { node.receive($0, from: World.address(from), now: clock) }
     } else {
