@@ -33,7 +33,7 @@ LOADS = {
 }
 
 
-@pytest.mark.parametrize("cores", [1, 8])
+@pytest.mark.parametrize("cores", [pytest.param(1, marks=pytest.mark.extended), 8])
 @pytest.mark.parametrize("load", LOADS)
 def test_stalled_clients_stay_within_the_headroom(start, load, cores):
     node, (clients, requests) = full_node(start, cores), LOADS[load]

@@ -4,6 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import count, islice
 
+import pytest
+
 from node import until
 from pipelines import fill, get_all, metric, put_all
 
@@ -32,6 +34,7 @@ def last_node_absent(cluster, nodes):
     assert metric(absent, "kvd_keys") == metric(nodes[0], "kvd_keys")
 
 
+@pytest.mark.extended
 def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
     nodes, value = start_small(cluster), bytes(3000)
     stored = fill(nodes[0], "/", value)

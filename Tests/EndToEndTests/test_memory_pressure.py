@@ -37,7 +37,7 @@ def peak_with_stalled_clients(node, count, data):
     pytest.param(8, 4000, request("GET", "/k", None, {"Padding": "p" * 30_000})[:-100], id="incomplete heads"),
     pytest.param(8, 6000, request("GET", f"/{'k' * 8000}?wait=30s"), id="long polls"),
     pytest.param(8, 3000, request("GET", f"/{'k' * 8000}?wait=30s") * 10, id="pipelined long polls"),
-    pytest.param(8, 2000, request("GET", "/v1/watch"), id="watchers")])
+    pytest.param(8, 2000, request("GET", "/v1/watch"), id="watchers", marks=pytest.mark.extended)])
 def test_many_stalled_clients_stay_within_the_bound(start, cores, count, data):
     assert peak_with_stalled_clients(full_node(start, cores), count, data) < BOUND
 
