@@ -34,6 +34,8 @@ package final class JournalWorker {
   package let id: NodeID
   /// The generation of the cluster that wrote the journal, as far as that is known before the scan.
   package let generation: UInt32
+  /// Whether its node had stopped in an orderly way, which is known before the scan too.
+  package let wasSealed: Bool
   private let files: JournalFiles
   private let channel: any JournalChannel
   private var status = JournalQueue.Status()
@@ -59,6 +61,7 @@ package final class JournalWorker {
     files = JournalFiles(options, system, names: names)
     (id, self.channel, policy) = (files.list.id, channel, CheckpointPolicy(slack: options.slack))
     generation = max(files.list.rank.generation, files.list.segments.isEmpty ? 0 : 1)
+    wasSealed = files.list.isSealed
   }
 
   /// Does a bounded amount of work. Returns when the next step is due unless the worker is woken earlier.

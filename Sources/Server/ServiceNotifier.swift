@@ -105,7 +105,8 @@ private struct ServiceState {
 
   private mutating func starting(_ view: ClusterView?, isReady: Bool, now: UInt64) -> [String] {
     // A node that waits for others must not hold up whoever is about to start them.
-    hasSentReady = isReady || now >= startDeadline || ![nil, .verifyingSnapshot].contains(view?.waiting)
+    hasSentReady =
+      isReady || now >= startDeadline || ![nil, .verifyingSnapshot, .openingDirectory].contains(view?.waiting)
     if hasSentReady { return ["READY=1"] }
     guard now >= nextExtension else { return [] }
     nextExtension = now + 5_000_000_000

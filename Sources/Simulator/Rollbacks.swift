@@ -13,6 +13,7 @@ extension World {
     advance(1000)
     guard isRunning else { return }
     guard members.count > 1, chance.permille(750) else { return crashWhileIdle(interval: interval) }
+    if members.count > Topology.maximumKeepers, chance.permille(400) { return stopWithHungDisks() }
     let keeper: NodeID = hosts[0].machine!.view.topology!.keepers[0].id
     let full: [Int] = members.filter { hosts[$0].machine!.view.identity.id != keeper }
     for number in full { hosts[number].disk!.isFull = true }
@@ -35,6 +36,21 @@ extension World {
     }
     restart()
     writeKeys(milliseconds: 4 * interval)
+  }
+
+  /// The cluster stops before the other nodes have noticed that their disks hang. The final snapshot has their data.
+  private mutating func stopWithHungDisks() {
+    let keepers: [NodeID] = hosts[0].machine!.view.topology!.keepers.map(\.id)
+    for number in members where !keepers.contains(hosts[number].machine!.view.identity.id) {
+      hosts[number].disk!.hung = now..<now + 60 * World.second
+    }
+    report.faults.diskFaults += 1
+    writeKeys(milliseconds: 3000)
+    for number in members { signal(number) }
+    advance(8000)
+    restarts.noteSnapshot(began: .max)
+    failPower()
+    restart()
   }
 
   /// A crash long after the last write loses nothing, so no file may be left to the operator.

@@ -11,9 +11,13 @@ package struct MemberStorage: Equatable, Sendable {
   package var finalSnapshot: FinalSnapshot
   /// Whether its journal has caught up with its data once. Only from `Feature.journals` on.
   package var isJournaled: Bool
+  /// Whether its journal was sealed when the process started. Only from `Feature.journals` on.
+  package var wasSealed: Bool
 
-  package init(directory: UInt64 = 0, finalSnapshot: FinalSnapshot = .none, isJournaled: Bool = false) {
-    self.isJournaled = isJournaled
+  package init(
+    directory: UInt64 = 0, finalSnapshot: FinalSnapshot = .none, isJournaled: Bool = false, wasSealed: Bool = false
+  ) {
+    (self.isJournaled, self.wasSealed) = (isJournaled, wasSealed)
     self.directory = directory
     self.finalSnapshot = finalSnapshot
   }
@@ -58,14 +62,15 @@ extension Topology {
 extension BeaconWriter {
   mutating func storage(_ storage: MemberStorage) {
     u64(storage.directory)
-    u8(storage.finalSnapshot.rawValue | (storage.isJournaled ? 0x80 : 0))
+    u8(storage.finalSnapshot.rawValue | (storage.isJournaled ? 0x80 : 0) | (storage.wasSealed ? 0x40 : 0))
   }
 }
 
 extension BeaconReader {
   mutating func storage() throws(BeaconError) -> MemberStorage {
     let (directory, state) = (try u64(), try u8())
-    guard let finalSnapshot = MemberStorage.FinalSnapshot(rawValue: state & 0x7F) else { throw .malformed }
-    return MemberStorage(directory: directory, finalSnapshot: finalSnapshot, isJournaled: state >= 0x80)
+    guard let finalSnapshot = MemberStorage.FinalSnapshot(rawValue: state & 0x3F) else { throw .malformed }
+    return MemberStorage(
+      directory: directory, finalSnapshot: finalSnapshot, isJournaled: state >= 0x80, wasSealed: state & 0x40 != 0)
   }
 }

@@ -112,7 +112,7 @@ def test_an_empty_node_waits_for_one_that_opens_its_directory(site):
     run_alone(site, 0, "/k")
     binary = traced(site.folder, "flock", "delay_enter=3s:when=1")
     slow, = site.start(0, is_ready=False, binary=binary)
-    assert "verifying" in awaited(slow)
+    until(lambda: b"opening its --data-dir" in slow.call("GET", "/readyz?verbose").body, "it says what it waits for")
     empty, = site.start(1)
     assert get(empty, "/k") == b"v"
 

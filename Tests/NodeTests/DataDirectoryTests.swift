@@ -139,6 +139,17 @@ import Wire
     #expect(snapshots == ["snapshot-3-1.kvd.ignored", "snapshot-5-10.kvd", "snapshot-5-20.kvd.before-loss"])
   }
 
+  @Test("a rollback of a run that the directory has outlived sets nothing aside")
+  func oldRollback() throws {
+    try run(5, saves: [10])
+    try run(7, from: (5, 10), saves: [])
+    let history = DataHistory([.init(generation: 7, id: 1), .init(generation: 5, id: 1)])
+    var record = RunRecord(history: history, keepers: [], losses: 0, directory: 7, revokesFinal: true)
+    record.rollbacks = [.init(start: .init(generation: 4, time: 0), end: .init(generation: 6, time: 0))]
+    try open().follow(record, time: 30)
+    #expect(snapshots == ["snapshot-5-10.kvd"])
+  }
+
   @Test("a snapshot is foreign only if it is known to have another cluster's name")
   func foreign() throws {
     try run(5, saves: [10])

@@ -60,7 +60,7 @@ import Wire
     let node = node(disk: .opening)
     run(node, seconds: 9)
     node.handle(.command(.restore(.abandon)), now: now)
-    #expect(node.view.waiting == .verifyingSnapshot && node.deadline < .max)
+    #expect(node.view.waiting == .openingDirectory && node.deadline < .max)
     run(node, seconds: 2)
     #expect(node.phase == .seeking && node.deadline == .max && node.takeOutput().lines.count == 1)
     node.handle(.opened(unverified), now: now)

@@ -118,12 +118,14 @@ final class DataDirectory {
     }
     let history = record.history.extended(by: lineage.history)
     let known: [Entry] = entries.prefix(2).filter { $0.rank <= state.newest }
+    // The others were applied in an earlier run, and may have grown by merging since.
+    let rollbacks: [Rollback] = record.rollbacks.filter { $0.end.generation >= state.known.generation }
     for entry in entries {
       let rank = SnapshotRank(
         generation: entry.generation, time: entry.generation > record.journalGeneration ? entry.rank.time : 0)
       if !isContained(rank, in: history, isKnown: known.contains(entry)) {
         try setAside(entry, ".ignored", "the cluster was not founded with this node's snapshot, which is set aside")
-      } else if record.rollbacks.contains(where: { $0.contains(entry.began) }), !bug.is(.ignoresRollback) {
+      } else if rollbacks.contains(where: { $0.contains(entry.began) }), !bug.is(.ignoresRollback) {
         try setAside(entry, ".before-loss", Self.lossWarning)
       }
     }

@@ -1,5 +1,4 @@
 import ControlPlane
-import ServerWire
 import Topology
 
 /// The time before a slow data directory is open. The node cannot know yet which cluster it belongs to, so it takes no
@@ -11,7 +10,7 @@ struct DirectoryOpening {
   init(_ control: ControlPlane, timeout: UInt64, now: UInt64) {
     silentAt = now + timeout
     var saved = SavedState()
-    (saved.unusable, saved.isVerifying) = (SnapshotRank(generation: .max, time: .max), true)
+    saved.isOpening = true
     control.offer(saved, now: now)
   }
 

@@ -13,7 +13,7 @@ package struct DiskInventory: Sendable {
   var newestTime: UInt64?
   var hasStoredID = false
   /// See `JournalWorker`.
-  var journal: (id: NodeID, generation: UInt32, channel: any JournalChannel)?
+  var journal: (id: NodeID, generation: UInt32, wasSealed: Bool, channel: any JournalChannel)?
   var isOpening = false
 
   /// The directory is not open yet. `DiskEvent.opened` or `.failed` follows.

@@ -91,7 +91,7 @@ package final class DiskWorker {
     return DiskInventory(
       saved: saved, newestSnapshot: newest?.rank ?? .none, newestTime: newest?.time,
       hasStoredID: directory?.hasStoredID == true,
-      journal: journal.map { ($0.id, $0.generation, options.journal!.channel) })
+      journal: journal.map { ($0.id, $0.generation, $0.wasSealed, options.journal!.channel) })
   }
 
   // MARK: Inputs

@@ -65,14 +65,13 @@ struct JournalRestore {
     let previous = manifest.topology
     let isOpen = topology.restoration?.source == nil && topology.permits(.journals)
     if rank.isFinal, !hasTriedSnapshot {
-      let hasAll = previous.members.allSatisfy { former in
-        guard let former, former.state != .down else { return true }
-        return topology.members.contains { $0?.journal == former.journal && $0!.memory >= former.memory }
-      }
-      let isSaved: Bool = previous.partitions.allSatisfy { entry in
-        entry.synced.contains { previous.members[Int($0)]?.storage.finalSnapshot != .failed }
-      }
-      let isIntact = isSaved && contents.isSealed && contents.damagedFile == nil
+      let hasAll: Bool =
+        hasSealedCopies(topology)
+        && previous.members.allSatisfy { former in
+          guard let former, former.state != .down else { return true }
+          return topology.members.contains { $0?.journal == former.journal && $0!.memory >= former.memory }
+        }
+      let isIntact = contents.isSealed && contents.damagedFile == nil
       if !isOpen || !isIntact || !hasAll {
         guard !isOpen || !isIntact || isGraceOver else { return .waiting }
         hasTriedSnapshot = true
@@ -85,6 +84,15 @@ struct JournalRestore {
     context.commands.append(
       .recover(.claim(context.node, source, history: previous.history, base: previous.journalBase)))
     return .waiting
+  }
+
+  /// Whether each partition is in the journal of a member that saved everything when the previous cluster stopped.
+  private func hasSealedCopies(_ topology: Topology) -> Bool {
+    let isSealed: [Bool] = manifest.topology.members.map { former in
+      guard let former, former.storage.finalSnapshot != .failed else { return false }
+      return topology.members.contains { $0?.journal == former.journal && $0?.storage.wasSealed == true }
+    }
+    return manifest.topology.partitions.allSatisfy { $0.synced.contains { isSealed[Int($0)] } }
   }
 
   private mutating func decide(_ topology: Topology, percent: Int, isGraceOver: Bool, _ context: inout StorageContext) {

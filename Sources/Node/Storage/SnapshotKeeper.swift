@@ -10,6 +10,8 @@ import Wire
 struct SnapshotKeeper {
   private(set) var status = SavingStatus()
   private(set) var directory: UInt64
+  /// See `MemberStorage`.
+  var wasSealed = false
   /// The id that is on the disk, and so survives a restart; 0 if none is. The others would wait in vain for any other.
   private var storedID: UInt64 = 0
   private let interval: UInt64?
@@ -76,10 +78,7 @@ struct SnapshotKeeper {
     {
       if isSealed { finalSnapshot = .saved } else if isFailing { finalSnapshot = .failed }
     }
-    let storage = MemberStorage(
-      directory: storedID, finalSnapshot: finalSnapshot, isJournaled: context.journal?.hasCaughtUp == true)
-    let isAnnounced = topology.member(context.node)?.storage == storage
-    if !isAnnounced { context.commands.append(.setStorage(context.node, storage)) }
+    let isAnnounced: Bool = announce(topology, &context)
     yieldSpace(topology, &context)
     guard context.disk.isIdle, topology.isWritten, !topology.isRestoring else { return }
     guard isAnnounced, let turn = topology.keepers.firstIndex(where: { $0.id == context.node }),
@@ -98,6 +97,16 @@ struct SnapshotKeeper {
     startedAt = context.now
     let job = DiskJob.save(runRecord(topology, context), time: context.time, isFinal: topology.isClosing)
     context.disk.start(job, now: context.now)
+  }
+
+  /// Tells the cluster about the directory. Returns whether the topology is up to date.
+  @discardableResult func announce(_ topology: Topology, _ context: inout StorageContext) -> Bool {
+    let storage = MemberStorage(
+      directory: storedID, finalSnapshot: finalSnapshot, isJournaled: context.journal?.hasCaughtUp == true,
+      wasSealed: wasSealed)
+    if topology.member(context.node)?.storage == storage { return true }
+    context.commands.append(.setStorage(context.node, storage))
+    return false
   }
 
   /// Whether a link that the final snapshot needs is still broken after a failover would have ended.

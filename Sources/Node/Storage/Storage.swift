@@ -157,9 +157,15 @@ struct Storage {
     var context = StorageContext(view: view, time: control.clock.time(now), now: now, disk: disk, output: output)
     if context.disk.isHung(now: now) { keeper?.noteHungDisk(&context) }
     if let topology = view.topology { stepJournal(topology, control, &context) }
-    if let topology = view.topology, !view.isForming, isVerified {
-      if restore?.step(topology, keeper: &keeper, &context) == .done { restore = nil }
-      keeper?.step(topology, &context)
+    if let topology = view.topology, !view.isForming {
+      keeper?.wasSealed = inventory.journal?.wasSealed == true && topology.permits(.journals)
+      if isVerified {
+        if restore?.step(topology, keeper: &keeper, &context) == .done { restore = nil }
+        keeper?.step(topology, &context)
+      } else if keeper?.wasSealed == true {
+        // The choice between the journals and the final snapshot does not wait for the scan.
+        keeper?.announce(topology, &context)
+      }
     }
     (disk, output) = (context.disk, context.output)
     output.disk += disk.takeCommands()

@@ -22,6 +22,8 @@ package struct SavedState: Equatable, Sendable {
   package var file = SnapshotRank.none
   package var unusable = SnapshotRank.none
   package var isVerifying = false
+  /// Whether nothing is known yet, because the directory is not open.
+  package var isOpening = false
   /// The history of the directory's newest snapshot, verified or not; empty if there is none.
   package var history = DataHistory()
   /// See `SnapshotOffer`.
@@ -203,6 +205,7 @@ package struct SnapshotChoice: Sendable {
 
   private func ownObstacle(_ now: UInt64) -> Waiting? {
     guard let own, !isForced else { return nil }
+    if own.isOpening { return .openingDirectory }
     if foreign != nil, offersForeign == nil { return .verifyingSnapshot }
     if own.unusable > best { return own.isVerifying ? .verifyingSnapshot : .damagedSnapshot }
     if let lineageObstacle { return lineageObstacle }

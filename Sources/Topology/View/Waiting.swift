@@ -24,6 +24,8 @@ package enum Waiting: Equatable, Sendable {
   case damagedSnapshot
   /// This node is still reading a snapshot that may be the newest.
   case verifyingSnapshot
+  /// Its data directory is not open yet.
+  case openingDirectory
   /// The newest snapshot does not descend from an older one. These nodes have them; nil stands for this one.
   case otherData(newest: PeerAddress?, older: PeerAddress?)
   /// The cluster of the member there was restored from a snapshot that does not descend from this node's.
@@ -84,6 +86,7 @@ package enum Waiting: Equatable, Sendable {
       The journal, the newest snapshot or the file "state" in --data-dir is damaged or missing: start the nodes that \
       have another copy, or run kvd recover to continue with the newest intact snapshot.
       """
+    case .openingDirectory: "This node is opening its --data-dir. If that persists, check the disk."
     case .verifyingSnapshot:
       "This node is verifying its files. If its disk does not respond, run kvd recover to continue with older data."
     case .otherData(let newest, let older):
