@@ -32,6 +32,8 @@ package enum StorageBug: CaseIterable, Sendable {
   case ignoresRollback
   /// A journal does not record how far it reaches, so a harmless crash sets snapshots aside.
   case skipsStamps
+  /// A start uses journals that were not sealed, although there is a final snapshot.
+  case trustsUnsealedJournals
 }
 
 extension StorageBug? {

@@ -33,7 +33,7 @@ import Wire
 //   history     see `BeaconWriter.history`
 //   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
-//   storage     directory 8, final snapshot 1 (with 0x80 if it is journaled; level 3)
+//   storage     directory 8, final snapshot 1 (with 0x80 if it is journaled, 0x40 if it was sealed; level 3)
 //   restoration phase 1 and, unless 0: restorer 16, percent 1, complete 1, present 1 and, if 1, source
 //   details     memory 4, replicas 1, version 1 + n; if bit 30 of memory is set (level 3): journal 16
 //   map         name 1 + n, replicas 2, mode 1, time to live 8, history 8, version 8

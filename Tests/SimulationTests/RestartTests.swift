@@ -35,6 +35,9 @@ import Testing
           .ignoresPredecessor, .waitsForPredecessor,
         ]
         var options: SimulationOptions = journalBugs.contains(bug) ? .powerFailures(seed) : .restarts(seed)
+        if bug == .trustsUnsealedJournals {
+          (options.hosts, options.hasJournals, options.settings.copies) = (6, true, 1)
+        }
         options.node.bug = bug
         return options
       }

@@ -88,6 +88,7 @@ struct JournalRestore {
 
   /// Whether each partition is in the journal of a member that saved everything when the previous cluster stopped.
   private func hasSealedCopies(_ topology: Topology) -> Bool {
+    guard !bug.is(.trustsUnsealedJournals) else { return true }
     let isSealed: [Bool] = manifest.topology.members.map { former in
       guard let former, former.storage.finalSnapshot != .failed else { return false }
       return topology.members.contains { $0?.journal == former.journal && $0?.storage.wasSealed == true }
