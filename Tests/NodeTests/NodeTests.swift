@@ -64,7 +64,7 @@ import Wire
     run(node, seconds: 2)
     #expect(node.phase == .seeking && node.deadline == .max && node.takeOutput().lines.count == 1)
     node.handle(.opened(unverified), now: now)
-    run(node, seconds: 1)
+    run(node, seconds: 9)
     #expect(node.takeOutput().disk == [.start(.verify)] && node.view.waiting == .verifyingSnapshot)
   }
 

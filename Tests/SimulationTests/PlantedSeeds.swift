@@ -81,6 +81,7 @@
     "takesReplays": 1,
     "toleratesLossyLinks, lossy node": 4,
     "toleratesSlowLinks, slow node": 1,
+    "trustsUnsealedJournals": 1,
     "votesForStaleLogs": 5,
     "votesTwice": 2,
     "waitsForCoveredHolders": 300_223,
