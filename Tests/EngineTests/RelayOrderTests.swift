@@ -7,13 +7,19 @@ import Testing
 
 @Suite("The order of relayed operations when a partition moves")
 struct RelayOrderTests {
-  /// Node 0 relays a write to node 1 over a link that stalls. Then it learns of the new owner, and gets a second write.
-  private func writesAcrossMove(to owner: Int) -> (TestCluster, TestClient, key: String) {
+  /// Three nodes, and a key whose partition moves away from node 1. Only some nodes know that.
+  private func move(to owner: Int, knownTo informed: [Int]) -> (TestCluster, key: String) {
     let cluster = TestCluster(3)
     cluster.settle()
     let key = cluster.key(of: 1)
     cluster.own(cluster.nodes[0].partition(of: key), owner)
-    cluster.publish(to: [1, 2])
+    cluster.publish(to: informed)
+    return (cluster, key)
+  }
+
+  /// Node 0 relays a write to node 1 over a link that stalls. Then it learns of the new owner, and gets a second write.
+  private func writesAcrossMove(to owner: Int) -> (TestCluster, TestClient, key: String) {
+    let (cluster, key) = move(to: owner, knownTo: [1, 2])
     cluster.hold(0, 1)
     let client = cluster.nodes[0].connect()
     client.send(request("PUT", "/" + key, body: "first"))
@@ -36,11 +42,7 @@ struct RelayOrderTests {
 
   @Test("a new owner gets one operation at a time until it accepts one, so none overtakes one that it returns")
   func keepsOrderAtNewOwner() {
-    let cluster = TestCluster(3)
-    cluster.settle()
-    let key = cluster.key(of: 1)
-    cluster.own(cluster.nodes[0].partition(of: key), 2)
-    cluster.publish(to: [0, 1])
+    let (cluster, key) = move(to: 2, knownTo: [0, 1])
     let client = cluster.nodes[0].connect()
     client.send(request("PUT", "/" + key, body: "first") + request("PUT", "/" + key, body: "second"))
     cluster.settle()
@@ -54,11 +56,7 @@ struct RelayOrderTests {
 
   @Test("writes that two nodes return one after the other keep their order")
   func keepsOrderOfReturned() {
-    let cluster = TestCluster(3)
-    cluster.settle()
-    let key = cluster.key(of: 1)
-    cluster.own(cluster.nodes[0].partition(of: key), 2)
-    cluster.publish(to: [1])
+    let (cluster, key) = move(to: 2, knownTo: [1])
     let client = cluster.nodes[0].connect()
     for body in ["first", "second", "third"] { client.send(request("PUT", "/" + key, body: body)) }
     cluster.settle()
@@ -80,11 +78,7 @@ struct RelayOrderTests {
 
   @Test("a read that is sent to the new owner first is answered once, and does not stall the writes behind it")
   func readFirst() {
-    let cluster = TestCluster(3)
-    cluster.settle()
-    let key = cluster.key(of: 1)
-    cluster.own(cluster.nodes[0].partition(of: key), 2)
-    cluster.publish(to: [1, 2])
+    let (cluster, key) = move(to: 2, knownTo: [1, 2])
     let client = cluster.nodes[0].connect()
     client.send(request("GET", "/\(key)?read=linearizable") + request("PUT", "/" + key, body: "later"))
     cluster.settle()
