@@ -228,6 +228,9 @@ struct DriverLoop: ~Copyable {
     let later = Driver.now()
     // From the last one on, since they may end.
     for place in sockets.indices.reversed() where polls[place + 1].revents != 0 { serve(place, later) }
+    core.sampleSendQueues(now: later) { [sockets] link in
+      sockets.first { $0.link == link }.map { Platform.unacknowledgedBytes($0.descriptor) } ?? 0
+    }
     return later
   }
 

@@ -21,6 +21,12 @@ enum Platform {
       var one: Int32 = 1
       _ = setsockopt(descriptor, SOL_SOCKET, SO_NOSIGPIPE, &one, socklen_t(MemoryLayout<Int32>.size))
     }
+
+    /// The bytes in a TCP socket's send queue, whether sent or not; 0 on failure.
+    static func unacknowledgedBytes(_ descriptor: Int32) -> Int {
+      var (count, size) = (Int32(0), socklen_t(MemoryLayout<Int32>.size))
+      return getsockopt(descriptor, SOL_SOCKET, SO_NWRITE, &count, &size) == 0 ? Int(count) : 0
+    }
   #else
     static var stream: Int32 { Int32(SOCK_STREAM.rawValue) }
     static var datagram: Int32 { Int32(SOCK_DGRAM.rawValue) }
@@ -28,6 +34,11 @@ enum Platform {
     static var sendFlags: Int32 { Int32(MSG_NOSIGNAL) }
 
     static func configure(_ descriptor: Int32) {}
+
+    static func unacknowledgedBytes(_ descriptor: Int32) -> Int {
+      var count: Int32 = 0
+      return ioctl(descriptor, UInt(TIOCOUTQ), &count) == 0 ? Int(count) : 0
+    }
   #endif
 
   /// The offset of the address family in a `sockaddr`. On Darwin a length comes first.

@@ -23,6 +23,9 @@ struct ClientLink: Sendable {
   /// When a large transfer last advanced; nil if none has. `didTransfer` until `advance` has noted the time.
   var transferredAt: UInt64?
   var didTransfer = false
+  /// Whether the socket has accepted part of a large upload since the last `advance`.
+  var didUpload = false
+  var sendQueue = SendQueueMonitor()
 
   /// Whether it takes another operation.
   var hasRoom: Bool {
@@ -95,8 +98,18 @@ extension ClientCore {
       links[link].hasProgress = true
       if before >= ClientConnection.batchBytes { links[link].didTransfer = true }
     }
+    if before >= ClientConnection.batchBytes, left < before { links[link].didUpload = true }
     links[link].isFull = left > 0
     return !hadRoom && links[link].hasRoom && !waiting.isEmpty
+  }
+
+  /// Samples the send queues that are due. `queued` returns the bytes that a connection's peer has not acknowledged.
+  package mutating func sampleSendQueues(now: UInt64, _ queued: (_ link: Int) -> Int) {
+    for link in links.indices where links[link].sendQueue.due <= now {
+      let count = queued(links[link].number)
+      guard links[link].sendQueue.record(queued: count, now: now) else { continue }
+      (links[link].hasProgress, links[link].transferredAt) = (true, now)
+    }
   }
 
   /// Whether bytes wait to be sent on a connection.
@@ -368,8 +381,10 @@ extension ClientCore {
 
   /// Notes the time of the transfers that `send` has seen.
   mutating func noteTransfers(_ now: UInt64) {
-    for link in links.indices where links[link].didTransfer {
-      (links[link].transferredAt, links[link].didTransfer) = (now, false)
+    for link in links.indices where links[link].didUpload {
+      if links[link].didTransfer { links[link].transferredAt = now }
+      links[link].sendQueue.start(now: now)
+      (links[link].didUpload, links[link].didTransfer) = (false, false)
     }
   }
 
@@ -403,7 +418,7 @@ extension ClientCore {
     for link in links.indices {
       if links[link].connection.isOpen {
         isOpen = true
-        time = min(time, answerEnd(link))
+        time = min(time, answerEnd(link), links[link].sendQueue.due)
       } else {
         time = min(time, links[link].greetingDue)
       }

@@ -86,6 +86,7 @@ extension World {
   /// - Parameter host: whose answer the core has just received, if any.
   mutating func advance(_ library: LibraryClient, _ number: Int, answeredBy host: Int? = nil) {
     let time = now / 1_000_000
+    library.core.sampleSendQueues(now: time) { _ in 0 }
     var due = library.core.advance(now: time)
     while !library.core.effects.isEmpty {
       let effects = library.core.effects

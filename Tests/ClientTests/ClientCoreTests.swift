@@ -136,6 +136,26 @@ import Wire
     #expect((breaks ? 4000...5100 : 10_000...12_000).contains(network.now - start))
   }
 
+  @Test("a shrinking send queue keeps a connection and its operation alive", arguments: [false, true])
+  func slowSendQueue(stalls: Bool) throws {
+    var network = TestNetwork()
+    let value = [UInt8](repeating: 7, count: 200_000)
+    network.core.submit(nil, 2, deadline: network.now + 1000, now: network.now)
+    network.run()
+    network.core.submit(
+      try ClientOperation(.put, map: [], key: [1], value: value), 1, deadline: network.now + 1000, now: network.now)
+    let start = network.now
+    network.sendQueue = value.count
+    while network.results[1] == nil, network.now < start + 60_000 {
+      if !stalls || network.now < start + 3000 { network.sendQueue = max(0, network.sendQueue - 2000) }
+      _ = network.step()
+      network.exchange(isAnswering: false)
+      network.now += 100
+    }
+    // No reply ever arrives, so the operation fails one timeout after the last progress.
+    #expect((stalls ? 3800...4200 : 10_800...11_200).contains(network.now - start))
+  }
+
   @Test("a name may take long to look up, and keeps the client from no other node", arguments: [false, true])
   func slowNames(hasAddress: Bool) {
     let names = ["a", "b", "c", "d", "e"]

@@ -32,6 +32,8 @@ struct TestNetwork: ~Copyable {
   var damagesLength = false
   /// Bytes that a connection takes in one exchange.
   var bandwidth = Int.max
+  /// Bytes that each connection's socket reports as unacknowledged.
+  var sendQueue = 0
   /// Addresses that are names, and the connections that wait until the test has looked them up.
   var names: Set<String> = []
   var lookups: [Int: String] = [:]
@@ -56,6 +58,7 @@ struct TestNetwork: ~Copyable {
 
   /// Lets the client do what is due. Returns when it wants to be called again.
   mutating func step() -> UInt64 {
+    core.sampleSendQueues(now: now) { [sendQueue] _ in sendQueue }
     var due = core.advance(now: now)
     while !core.effects.isEmpty {
       let effects = core.effects

@@ -60,6 +60,15 @@ def test_a_transfer_outlasts_the_timeout_of_the_client_library(cluster, slow_hos
     assert result.stdout == f"{MIB}\n", result
 
 
+def test_the_client_library_waits_while_its_socket_buffer_drains(cluster, slow_host, programs):
+    """The kernel accepts most of the value at once, and needs 4 s to deliver it. The timeout is 2 s."""
+    cluster.network.slow(slow_host, "400kbit")
+    cluster.start([slow_host])
+    result = cluster.network.hosts[0].run(
+        [programs / "client-checks", f"{slow_host.address}:3100", "long-with-timeout", "200000"], seconds=60)
+    assert result.stdout == "200000\n", result.stderr[:500]
+
+
 @pytest.mark.extended
 def test_bench_waits_for_a_slow_transfer(cluster, slow_host):
     """The value takes 17 s."""
