@@ -60,6 +60,17 @@ struct BatchRequest {
     if !common.idempotencyKey.isEmpty { try nameWrites(&context) }
   }
 
+  /// One of the keys, if all valid operations are in the same map.
+  var keyInCommonMap: KeyRef? {
+    guard let first = items.firstIndex(where: { $0.problem == nil }) else { return nil }
+    let key = items[first].operation.key
+    for index in first..<items.count where items[index].problem == nil {
+      let other = items[index].operation.key
+      guard other.mapCount == key.mapCount, bytesEqual(other.map, key.map, key.mapCount) else { return nil }
+    }
+    return key
+  }
+
   private mutating func readHead(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     let head = request.head
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {

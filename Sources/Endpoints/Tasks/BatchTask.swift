@@ -13,6 +13,8 @@ final class BatchTask: HTTPTask, RequestTask {
   private let map: RequestTarget
   /// Whether its results can be much larger than its body.
   private let readsValues: Bool
+  /// `Limits.batchAnswer` and `Limits.collectedBytes`. Reading one from the context copies all limits.
+  private var byteLimits = (response: 0, core: 0)
   /// Bytes of results that its reservation covers.
   private var capacity: Int {
     get { results.reservedBytes }
@@ -27,7 +29,7 @@ final class BatchTask: HTTPTask, RequestTask {
   init(_ entry: BatchEntry, _ request: BatchRequest, bodyBytes: Int) {
     self.bodyBytes = bodyBytes
     readsValues = request.items.contains { !$0.operation.kind.isWrite || $0.operation.kind == .touch }
-    map = RequestTarget(mapOf: request.items.lazy.filter { $0.problem == nil }.map { $0.operation.key })
+    map = RequestTarget(mapOf: request.keyInCommonMap)
     self.request = request
     isAtomic = request.atomic != nil
     results = BatchResults(count: isAtomic ? 0 : request.items.count)
@@ -36,6 +38,7 @@ final class BatchTask: HTTPTask, RequestTask {
 
   func start(_ context: inout some TaskHost) {
     guard var request = request.take() else { preconditionFailure("a batch starts once") }
+    byteLimits = (context.limits.batchAnswer, context.limits.collectedBytes)
     if let atomic = request.atomic {
       for item in request.items where context.cluster.routes.isRouted && item.operation.kind.isWrite {
         entry.connection.pointee.noteRelayed(item.operation.key.hash)
@@ -118,7 +121,7 @@ final class BatchTask: HTTPTask, RequestTask {
     if result.status.isServerError {
       context.recordFailure(result, on: map, inBatchOf: connection, since: entry.started)
     }
-    switch results.collect(result, at: index, &context) {
+    switch results.collect(result, at: index, limits: byteLimits, &context) {
     case .added: break
     case .complete: respond(results.finish(context.configuration), &context)
     case .needsMemory:
@@ -176,14 +179,14 @@ extension BatchResults {
   fileprivate enum Progress { case added, complete, needsMemory }
 
   /// Adds a result within the limits on memory, unless it needs a larger reservation.
-  fileprivate mutating func collect(_ result: OperationResult, at index: Int, _ context: inout some TaskHost)
-    -> Progress
-  {
+  fileprivate mutating func collect(
+    _ result: OperationResult, at index: Int, limits: (response: Int, core: Int), _ context: inout some TaskHost
+  ) -> Progress {
     // A value is omitted if it would make this response, or all that are being built, too large. The sum of a
     // counter, at most 20 bytes, always fits.
     let before = byteCount
-    let inResponse = context.limits.batchAnswer - before
-    let onCore = context.limits.collectedBytes - context.collectedBytes
+    let inResponse = limits.response - before
+    let onCore = limits.core - context.collectedBytes
     let capacity = result.status.isError || result.value.count <= 20 ? Int.max : min(inResponse, onCore)
     if before &+ result.value.count > reservedBytes, capacity != .max, result.value.count <= capacity {
       return .needsMemory

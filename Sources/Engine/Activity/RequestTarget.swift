@@ -30,17 +30,15 @@ extension RequestTarget {
 
   init(log: UnsafeRawBufferPointer) { self.init(name: Array(log.prefix(255)), isLog: true) }
 
-  /// The map that all these keys are in; unknown if there is none.
-  @inline(__always)
-  package init(mapOf keys: some Collection<KeyRef>) {
-    func map(_ key: KeyRef) -> UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: key.map, count: key.mapCount) }
-    guard let first = keys.first.map(map), first.first != RecordLayout.logMark,
-      keys.allSatisfy({ $0.mapCount == first.count && (first.isEmpty || map($0).elementsEqual(first)) })
+  /// The map of a key; unknown for nil.
+  package init(mapOf key: KeyRef?) {
+    guard let map = key.map({ UnsafeRawBufferPointer(start: $0.map, count: $0.mapCount) }),
+      map.first != RecordLayout.logMark
     else {
       self.init()
       return
     }
-    self.init(map: first, key: UnsafeRawBufferPointer(start: nil, count: 0))
+    self.init(map: map, key: UnsafeRawBufferPointer(start: nil, count: 0))
   }
 
   init(_ key: KeyRef) {
