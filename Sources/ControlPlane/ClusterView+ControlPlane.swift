@@ -35,7 +35,7 @@ extension ClusterView {
   package func mayBeOutdated(by control: borrowing ControlPlane) -> Bool {
     let (standing, version, id) = (control.standing, control.topologyVersion, control.cluster)
     let isLeaving = control.isLeaving
-    return topology == nil || cluster != id || topology?.version != version || term != standing.term
+    return topologyVersion == nil || cluster != id || topologyVersion != version || term != standing.term
       || role != standing.role || leader != standing.leader || self.isLeaving != isLeaving
   }
 }

@@ -61,7 +61,9 @@ package struct SlotList: Equatable, Sendable {
 
   /// Whether the slot is in it.
   package func contains(_ slot: MemberSlot) -> Bool {
-    for index in 0..<Int(used) where slots[index] == slot { return true }
+    // The subscript of an `InlineArray` would copy all of it for each element.
+    let all = slots.span
+    for index in 0..<Int(used) where all[unchecked: index] == slot { return true }
     return false
   }
 
@@ -83,7 +85,7 @@ extension SlotList: RandomAccessCollection, ExpressibleByArrayLiteral, CustomStr
   /// The slot at this place.
   package subscript(index: Int) -> MemberSlot {
     precondition(index < Int(used), "slot \(index) of \(used)")
-    return slots[index]
+    return slots.span[index]
   }
 
   package init(arrayLiteral elements: MemberSlot...) { self.init(elements) }

@@ -29,6 +29,8 @@ package final class ClusterView: Sendable {
   package let cluster: ClusterID
   /// As far as this node has applied the control plane's log; nil until it has the log or a snapshot.
   package let topology: Topology?
+  /// The version of `topology`. Reading it from there would copy the whole value.
+  package let topologyVersion: UInt64?
   /// Whether all members support TLS on links, even if `topology` does not show it yet.
   package let permitsEncryptedLinks: Bool
   package let term: Term
@@ -82,6 +84,7 @@ package final class ClusterView: Sendable {
     self.identity = identity
     self.cluster = cluster
     self.topology = topology
+    topologyVersion = topology?.version
     self.permitsEncryptedLinks = permitsEncryptedLinks
     self.term = term
     self.role = role
@@ -102,7 +105,7 @@ package final class ClusterView: Sendable {
     self.departure = departure
     isAlone = (topology?.memberCount ?? 1) < 2
     if let earlier, let topology, earlier.identity.id == identity.id, earlier.cluster == cluster,
-      earlier.topology?.version == topology.version
+      earlier.topologyVersion == topology.version
     {
       isForming = earlier.isForming
     } else if let topology, let own = topology.member(identity.id) {
@@ -114,10 +117,9 @@ package final class ClusterView: Sendable {
 
   /// Whether something changed since `earlier` that decides what a node may do; the rest is news that can wait.
   package func isDecisive(since earlier: ClusterView) -> Bool {
-    cluster != earlier.cluster || topology?.version != earlier.topology?.version || term != earlier.term
+    cluster != earlier.cluster || topologyVersion != earlier.topologyVersion || term != earlier.term
       || role != earlier.role || leader != earlier.leader || isLeaving != earlier.isLeaving
       || isOutdated != earlier.isOutdated
-      || (topology == nil) != (earlier.topology == nil)
   }
 
   /// Whether anything changed since `earlier`.
