@@ -8,14 +8,15 @@ package struct RequestForm {
   let key: UnsafeRawBufferPointer
   /// Without what is staged.
   let value: UnsafeRawBufferPointer
-  let terms: OperationTerms
+  private let operation: UnsafePointer<Operation>
 
+  @inline(__always)
   package init(_ operation: UnsafePointer<Operation>) {
     kind = operation.pointee.kind.frameOperation
     let names = operation.pointee.key
     map = UnsafeRawBufferPointer(start: names.map, count: kind.concernsLog ? 0 : names.mapCount)
     key = UnsafeRawBufferPointer(start: names.key, count: names.keyCount)
-    terms = OperationTerms(operation)
+    self.operation = operation
     if operation.pointee.kind != .increment {
       value = operation.pointee.body
     } else if operation.pointee.hasOptions {
@@ -25,11 +26,41 @@ package struct RequestForm {
     }
   }
 
+  var terms: OperationTerms { OperationTerms(operation) }
+
+  /// The head of its record if it has no conditions, as most operations. Building `terms` costs more than writing one.
+  @inline(__always) private var unconditionalHead: RecordHead? {
+    guard operation.pointee.hasOptions else {
+      return RequestWriter.head(kind, timeToLive: 0, contentType: operation.pointee.contentType)
+    }
+    // The node may have added the parts of a concern since it parsed the operation.
+    guard operation.pointee.options.isExpiringPut, operation.pointee.options.timeout == 0,
+      operation.pointee.options.concern == .majority, operation.pointee.options.sync == .inherited
+    else { return nil }
+    return RequestWriter.head(
+      kind, timeToLive: operation.pointee.options.timeToLive, contentType: operation.pointee.contentType)
+  }
+
   /// Bytes that it takes.
-  package var room: Int { RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms) }
+  @inline(__always) package var room: Int {
+    guard let head = unconditionalHead else { return conditionalRoom }
+    return RequestWriter.room(head, map: map.count, key: key.count, value: value.count)
+  }
+
+  @inline(never) private var conditionalRoom: Int {
+    RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms)
+  }
 
   /// Writes as many bytes as `room` says.
+  @inline(__always)
   package func write(to target: UnsafeMutableRawPointer) {
+    guard let head = unconditionalHead else { return writeConditional(to: target) }
+    assert(room == conditionalRoom, "an operation with conditions was taken for an expiring put")
+    RequestWriter.write(kind, .reply, head, map: map, key: key, value: value, to: target)
+  }
+
+  @inline(never)
+  private func writeConditional(to target: UnsafeMutableRawPointer) {
     RequestWriter.write(kind, .reply, map: map, key: key, value: value, terms: terms, to: target)
   }
 

@@ -102,7 +102,7 @@ package struct OperationTerms {
 /// while request.append(.put, .ack, key: key, value: value) { … }
 /// let bytes = request.seal(id: next, binding)
 /// ```
-package struct RequestWriter: ~Copyable {
+public struct RequestWriter: ~Copyable {
   private let base: UnsafeMutableRawPointer
   private let capacity: Int
   private var end = FrameLayout.headCount
@@ -185,23 +185,47 @@ package struct RequestWriter: ~Copyable {
     _ operation: FrameOperation, _ answer: AnswerLevel, key: UnsafeRawBufferPointer,
     value: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
   ) -> Bool {
-    let valueStart = OperationLayout.headCount &+ RecordLayout.headerCount &+ key.count
-    let length = valueStart &+ value.count
-    let room = FrameLayout.padded(length)
+    let head = RequestWriter.head(operation, timeToLive: 0, contentType: RecordContentType())
+    let room = RequestWriter.room(head, map: 0, key: key.count, value: value.count)
     guard end &+ room <= capacity, count < Int(UInt16.max) else { return false }
-    let at = base + end
-    at.storeBytes(of: 0, toByteOffset: room &- 8, as: UInt64.self)
-    RequestWriter.writeHead(operation, answer, conditions: 0, length: length, to: at)
-    let kind = operation.hasValue ? RecordKind.put : .remove
-    let record = RecordHead(kind: kind, epoch: Epoch(0), offset: Offset(0), time: 0)
-    let target = at + OperationLayout.headCount
-    record.write(to: target, length: length &- OperationLayout.headCount, mapCount: 0, keyCount: key.count)
-    target.storeBytes(of: 0, toByteOffset: 4, as: UInt32.self)
-    copyBytes(target + RecordLayout.headerCount, key.baseAddress.unsafelyUnwrapped, key.count)
-    if value.count > 0 { copyBytes(at + valueStart, value.baseAddress.unsafelyUnwrapped, value.count) }
+    let map = UnsafeRawBufferPointer(start: nil, count: 0)
+    RequestWriter.write(operation, answer, head, map: map, key: key, value: value, to: base + end)
     end &+= room
     count &+= 1
     return true
+  }
+
+  /// The head of an operation's record.
+  @inlinable @inline(__always)
+  package static func head(_ operation: FrameOperation, timeToLive: UInt64, contentType: RecordContentType)
+    -> RecordHead
+  {
+    RecordHead(
+      kind: operation.hasValue ? .put : .remove, epoch: Epoch(0), offset: Offset(0), time: 0, expiry: timeToLive,
+      contentType: contentType)
+  }
+
+  /// Bytes that an operation without conditions takes in a frame, padding included.
+  @inlinable @inline(__always)
+  package static func room(_ head: RecordHead, map: Int, key: Int, value: Int) -> Int {
+    FrameLayout.padded(OperationLayout.headCount &+ head.prefixCount &+ map &+ key &+ value)
+  }
+
+  /// Writes an operation without conditions, with its padding.
+  @inlinable @inline(__always)
+  package static func write(
+    _ operation: FrameOperation, _ answer: AnswerLevel, _ head: RecordHead, map: UnsafeRawBufferPointer,
+    key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, to at: UnsafeMutableRawPointer
+  ) {
+    let (record, names) = (at + OperationLayout.headCount, at + (OperationLayout.headCount &+ head.prefixCount))
+    let length = names - at &+ map.count &+ key.count &+ value.count
+    at.storeBytes(of: 0, toByteOffset: FrameLayout.padded(length) &- 8, as: UInt64.self)
+    writeHead(operation, answer, conditions: 0, length: length, to: at)
+    head.write(to: record, length: length &- OperationLayout.headCount, mapCount: map.count, keyCount: key.count)
+    record.storeBytes(of: 0, toByteOffset: 4, as: UInt32.self)
+    if let bytes = map.baseAddress { copyBytes(names, bytes, map.count) }
+    if let bytes = key.baseAddress { copyBytes(names + map.count, bytes, key.count) }
+    if let bytes = value.baseAddress { copyValue(names + map.count + key.count, bytes, value.count) }
   }
 
   /// Completes the frame and returns its bytes.
@@ -231,9 +255,7 @@ package struct RequestWriter: ~Copyable {
   }
 
   private static func head(_ operation: FrameOperation, _ terms: OperationTerms) -> RecordHead {
-    RecordHead(
-      kind: operation.hasValue ? .put : .remove, epoch: Epoch(0), offset: Offset(0), time: 0, expiry: terms.timeToLive,
-      contentType: terms.contentType)
+    head(operation, timeToLive: terms.timeToLive, contentType: terms.contentType)
   }
 
   /// Writes what an operation begins with.
