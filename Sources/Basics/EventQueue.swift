@@ -25,6 +25,11 @@ package struct EventQueue<Event>: ~Copyable {
     end &+= 1
   }
 
+  /// Visits the queued events, oldest first.
+  @inline(__always) package func visit(_ body: (Event) -> Void) {
+    for index in next..<end { body(events[index]) }
+  }
+
   /// Removes and returns the oldest event.
   @inline(__always) package mutating func pop() -> Event? {
     guard end != 0 else { return nil }

@@ -1,3 +1,5 @@
+import CXXHash
+
 /// Why bytes from outside are not a record.
 public enum RecordError: Error, Equatable, Sendable {
   /// Fewer bytes than the record's own length says, or than any record has.
@@ -99,11 +101,11 @@ public enum RecordError: Error, Equatable, Sendable {
   }
 
   /// The map name; the key's bytes follow it immediately.
-  @inlinable public var map: UnsafeRawBufferPointer {
+  @inlinable @inline(__always) public var map: UnsafeRawBufferPointer {
     UnsafeRawBufferPointer(start: base + prefixCount, count: mapCount)
   }
   /// The key's bytes, without the map's name.
-  @inlinable public var key: UnsafeRawBufferPointer {
+  @inlinable @inline(__always) public var key: UnsafeRawBufferPointer {
     UnsafeRawBufferPointer(start: base + prefixCount + mapCount, count: keyCount)
   }
   /// Bytes of the record before its value.
@@ -123,7 +125,7 @@ public enum RecordError: Error, Equatable, Sendable {
   /// The result of an append to an ordered log: under a map's name that no client writes, one byte.
   @inlinable package var isAppendResult: Bool { mapCount == 1 && map[0] == RecordLayout.appendMark }
   /// Whether it may be in a partition's log. Messages and what is kept beside them are where their log's name belongs.
-  @inlinable package func mayBelong(to partition: PartitionID) -> Bool {
+  @inlinable @inline(__always) package func mayBelong(to partition: PartitionID) -> Bool {
     isMessage || isAppendResult || PartitionID(hash: hash) == partition
   }
 
@@ -159,6 +161,21 @@ extension RecordView {
     guard length >= RecordLayout.headerCount, length <= buffer.count else { throw .truncated }
     let start = try checkedValueStart(length)
     guard hasValue ? start <= length : start == length else { throw .malformed }
+  }
+
+  /// As `init(checking:)`, for a record that is followed by its padding. Most records are puts without a
+  /// content type, which are checked inline.
+  @inlinable @inline(__always)
+  package init?(checkingPadded buffer: UnsafeRawBufferPointer) {
+    guard let base = buffer.baseAddress, buffer.count >= RecordLayout.headerCount else { return nil }
+    self.init(base)
+    guard room <= buffer.count else { return nil }
+    if isPut, kindAndFlags & RecordLayout.hasContentType == 0 {
+      guard valueStart <= length else { return nil }
+    } else if (try? RecordView(checkingLayout: buffer)) == nil {
+      return nil
+    }
+    guard isIntact else { return nil }
   }
 
   /// The message at the start of `buffer`, with its padding, or nil if there is no whole one; no look at the checksum.
@@ -202,9 +219,8 @@ extension RecordView {
   }
 
   /// Whether the checksum is right. The lengths must have been checked before.
-  public var isIntact: Bool {
+  @inlinable @inline(__always) public var isIntact: Bool {
     let start = valueStart
-    let valueHash = xxh3(base + start, count: length - start, seed: 0)
-    return checksum == RecordLayout.checksum(base, valueStart: start, valueHash: valueHash)
+    return checksum == UInt32(truncatingIfNeeded: kvd_xxh3_pair(base + 8, start &- 8, base + start, length &- start))
   }
 }

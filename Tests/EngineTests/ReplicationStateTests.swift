@@ -7,13 +7,13 @@ struct ReplicationStateTests {
   /// Partitions that are looked at in the next tick.
   private func looks(_ state: inout ReplicationState) -> [Int] {
     var list: [Int] = []
-    state.takeAwake(&list)
+    state.schedule.takeDue(into: &list)
     return list
   }
 
   /// The partitions of each of the next ticks, as many as calm ones wait for.
   private func round(_ state: inout ReplicationState) -> [[Int]] {
-    (0..<ReplicationState.calmTicks).map { _ in looks(&state) }
+    (0..<TickSchedule.calmTicks).map { _ in looks(&state) }
   }
 
   /// Twelve partitions that have been looked at once.
@@ -21,7 +21,7 @@ struct ReplicationStateTests {
     var state = ReplicationState()
     state.begin(12)
     #expect(looks(&state) == Array(0..<12))
-    for part in 0..<12 { state.looked(at: part, isSettled: isSettled, isCalm: isCalm) }
+    for part in 0..<12 { state.schedule.noteCheck(of: part, isSettled: isSettled, isCalm: isCalm) }
     return state
   }
 
@@ -45,16 +45,36 @@ struct ReplicationStateTests {
     let ticks = round(&state)
     // Each once, a few at a time.
     #expect(ticks.joined().sorted() == written.sorted() && ticks.allSatisfy { $0.count <= 2 })
-    for part in written { state.looked(at: part, isSettled: part != 3, isCalm: true) }
+    for part in written { state.schedule.noteCheck(of: part, isSettled: part != 3, isCalm: true) }
     // A follower owes something still: nobody else may ever touch it.
     #expect(round(&state).joined().sorted() == [3])
-    state.looked(at: 3, isSettled: false, isCalm: true)
+    state.schedule.noteCheck(of: 3, isSettled: false, isCalm: true)
     state.touch(3)
     #expect(looks(&state) == [3])
-    state.looked(at: 3, isSettled: false, isCalm: true)
-    state.wake(3)
+    state.schedule.noteCheck(of: 3, isSettled: false, isCalm: true)
+    state.schedule.wake(3)
     #expect(looks(&state) == [3])
-    state.looked(at: 3, isSettled: false, isCalm: false)
+    state.schedule.noteCheck(of: 3, isSettled: false, isCalm: false)
     #expect(looks(&state) == [3])
+  }
+
+  @Test("each written partition is checked once per round and reported once as changed", arguments: [1, 64, 65, 1024])
+  func manyPartitions(count: Int) {
+    var schedule = TickSchedule(count: count)
+    var (due, changed): ([Int], [Int]) = ([], [])
+    schedule.takeDue(into: &due)
+    schedule.takeChanged(into: &changed)
+    #expect(due == Array(0..<count) && changed == due)
+    for part in due { schedule.noteCheck(of: part, isSettled: true, isCalm: true) }
+    let written = (0..<count).filter { $0 % 7 != 3 }
+    for part in written { schedule.noteWrite(part) }
+    (due, changed) = ([], [])
+    for _ in 0..<TickSchedule.calmTicks {
+      let before = due.count
+      schedule.takeDue(into: &due)
+      schedule.takeChanged(into: &changed)
+      #expect(due.count - before <= count / 4 + 1)
+    }
+    #expect(due.sorted() == written && changed == written)
   }
 }

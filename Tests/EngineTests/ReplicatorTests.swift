@@ -79,7 +79,9 @@ private final class Side {
       try frame.withUnsafeBytes { payload in
         var cursor = try SectionCursor(payload)
         while case let sections = replicator.takeSections(&cursor, from: from, &home.shard), !sections.isEmpty {
-          for section in sections { replicator.apply(section, from: from, &home.shard, &results) }
+          for entry in sections {
+            replicator.apply(entry.section, from: from, prefetched: entry.prefetched, &home.shard, &results)
+          }
         }
       }
       drain()

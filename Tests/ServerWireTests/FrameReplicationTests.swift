@@ -111,6 +111,53 @@ import Testing
     }
   }
 
+  @Test("a run of records is written like single ones, without the log's padding", arguments: 0..<8)
+  func run(extra: Int) {
+    var log: [UInt8] = []
+    var single = SectionWriter(capacity: 4096)
+    var together = SectionWriter(capacity: 4096)
+    for offset in 41...43 as ClosedRange<UInt64> {
+      let bytes = record(offset, String(repeating: "v", count: 1 + extra + Int(offset))).bytes
+      bytes.withUnsafeBytes {
+        let record = RecordView($0.baseAddress!)
+        single.append(record, from: Offset(offset), five, Epoch(3), stream: 1, committed: Offset(40))
+        log += Array(record.bytes) + [UInt8](repeating: 0xEE, count: record.room - record.length)
+      }
+    }
+    log.withUnsafeBytes {
+      together.append(
+        records: $0, from: Offset(41), to: Offset(43), five, Epoch(3), stream: 1, committed: Offset(40), isAwaited: true
+      )
+    }
+    let expected = Array(UnsafeRawBufferPointer(start: single.base, count: single.count)[FrameLayout.headCount...])
+    let actual = Array(UnsafeRawBufferPointer(start: together.base, count: together.count)[FrameLayout.headCount...])
+    #expect(actual == expected)
+  }
+
+  @Test("the inline check of a record accepts exactly what the general one does")
+  func inlineCheck() {
+    let whole = record(41, "value").bytes
+    var accepted = 0
+    for place in whole.indices {
+      for value in UInt8.min...UInt8.max {
+        var changed = whole
+        changed[place] = value
+        changed.withUnsafeMutableBytes { bytes in
+          // With a matching checksum, only the layout decides.
+          if let record = try? RecordView(checkingLayout: .init(bytes)), !(4..<8).contains(place) {
+            let value = record.value
+            RecordLayout.seal(
+              bytes.baseAddress!, valueStart: record.valueStart, value: value.baseAddress, valueCount: value.count)
+          }
+          let isValid = (try? RecordView(checking: .init(bytes))) != nil
+          #expect((RecordView(checkingPadded: .init(bytes)) != nil) == isValid, "byte \(place) is \(value)")
+          if isValid { accepted += 1 }
+        }
+      }
+    }
+    #expect((1000..<whole.count * 256 - 1000).contains(accepted))
+  }
+
   @Test("a payload that is cut or changed is refused or another payload, never a crash")
   func damage() {
     let whole = payload()

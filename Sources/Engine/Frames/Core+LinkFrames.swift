@@ -100,12 +100,13 @@ extension Core {
   private mutating func receiveReply(
     _ frame: FrameView, _ connection: UnsafeMutablePointer<Connection>, _ link: UnsafeMutablePointer<Link>
   ) {
-    guard let request = link.pointee.frame(frame.id) else { return refuse(connection, .malformed) }
+    guard let request = link.frame(frame.id) else { return refuse(connection, .malformed) }
     var cursor = ResultCursor(frame)
     while let reply = cursor.next() {
       guard reply.index < request.pointee.count, !request.pointee.entries[reply.index].isDone else {
         return refuse(connection, .malformed)
       }
+      operations.postponed.prefetch(after: reply.index, in: request)
       if frame.isLong {
         guard reply.length - reply.record.valueStart <= limits.value + Core.pageMargin else {
           return refuse(connection, .tooLong)

@@ -285,7 +285,16 @@ extension Core {
   }
 
   /// Gives an answer that waits for another node, if anybody still waits for it.
+  @inline(__always)
   package mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin = .none) {
+    guard let target = operations.postponed.removeIfBare(token, newerThan: latestDelayed) else {
+      return removeAndGive(token, result, pin: pin)
+    }
+    deliver(target, result, pin: pin)
+  }
+
+  @inline(never)
+  private mutating func removeAndGive(_ token: WaitToken, _ result: OperationResult, pin: Pin) {
     guard let answer = operations.postponed.remove(token) else {
       return connections.release(pin, of: result.value, &shard)
     }

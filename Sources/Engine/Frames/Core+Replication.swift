@@ -182,10 +182,13 @@ extension Core {
     while slot != .max {
       let sections = replicator.takeSections(&cursor, from: slot, &shard)
       if sections.isEmpty { break }
-      for section in sections {
-        replicator.apply(section, from: slot, &shard, &keyspace.results)
-        drainReplicator()
+      for entry in sections {
+        replicator.apply(entry.section, from: slot, prefetched: entry.prefetched, &shard, &keyspace.results)
+        // Acknowledgements only complete waits, so their events are handled together.
+        if !entry.section.isAcknowledgement { drainReplicator() }
       }
+      replicator.events.visit { if case .durable(let token) = $0 { operations.postponed.prefetch(token) } }
+      drainReplicator()
     }
     while let grant = replicator.nextGrant() { receiveGrant(grant, from: slot) }
     return true
@@ -204,9 +207,10 @@ extension Core {
   private mutating func receiveGrant(_ section: SectionView, from slot: MemberSlot) {
     guard let node = replicator.node(at: Int(slot)),
       let link = links.all.first(where: { $0.pointee.session == section.session && $0.pointee.state == .up }),
-      link.pointee.node == node, let request = link.pointee.frame(section.request),
+      link.pointee.node == node, let request = link.frame(section.request),
       section.index < request.pointee.count, !request.pointee.entries[section.index].isDone
     else { return }
+    operations.postponed.prefetch(after: section.index, in: request)
     let token = request.pointee.entries[section.index].token
     guard let pending = operations.postponed.find(token), pending.pointee.kind.isWrite,
       pending.pointee.partition == section.partition

@@ -106,12 +106,6 @@ package struct Link {
     interleaved.contains(partition) || queue.prefix(count).contains { $0.pointee.partition == partition }
   }
 
-  /// The frame of this id that still waits for results.
-  func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {
-    guard id >= flightStart, id - flightStart < UInt64(flight.count) else { return nil }
-    return flight[Int(id - flightStart)]
-  }
-
   /// Frees its frames and what is received, when the core ends with operations under way.
   mutating func freeFrames() {
     for case let frame? in queue + flight {
@@ -138,6 +132,12 @@ extension UnsafeMutablePointer where Pointee == Link {
   /// each operation that is passed on would copy the link to ask it of that.
   var isUsable: Bool {
     pointee.isWanted && (pointee.state == .up || (pointee.failures == 0 && pointee.address != .none))
+  }
+
+  /// The frame of this id that still waits for results.
+  func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {
+    guard id >= pointee.flightStart, id - pointee.flightStart < UInt64(pointee.flight.count) else { return nil }
+    return pointee.flight[Int(id - pointee.flightStart)]
   }
 }
 

@@ -4,6 +4,7 @@ import Wire
 
 /// The settings of the maps that have any. Every core has the same, from the topology.
 package struct MapTable: ~Copyable {
+  private let anchor = Anchor()
   /// The maps that have settings.
   package private(set) var entries: [MapEntry] = []
   /// Positions in `entries` by the hash of their names, with linear probing. At least half of the slots are free (-1).
@@ -58,8 +59,9 @@ package struct MapTable: ~Copyable {
 
   /// Whether the writes of a key are replicated as in a map without settings.
   @inline(__always)
-  func replicatesByDefault(_ key: KeyRef) -> Bool {
-    guard !isEmpty else { return true }
+  func replicatesByDefault(_ key: KeyRef) -> Bool { isEmpty || hasDefaultReplication(key) }
+
+  private func hasDefaultReplication(_ key: KeyRef) -> Bool {
     let settings = settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
     return settings.mode == .replicated && settings.replicas == 0
   }

@@ -135,7 +135,7 @@ extension Core {
   mutating func advanceFeed() {
     if !shard.isReplicated {
       var touched: [Int] = []
-      shard.store.takeTouched(&touched)
+      shard.store.takeTouched { touched.append($0) }
       for part in touched where operations.held.hasReaders {
         operations.held.wake(shard.partition(part))
       }

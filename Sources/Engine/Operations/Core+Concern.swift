@@ -18,8 +18,8 @@ extension Core {
       respondReplicated(token)
       return true
     }
-    guard let answer = operations.postponed.remove(token) else { return false }
-    give(answer, answer.result)
+    guard let result = operations.postponed.find(token)?.pointee.result else { return false }
+    complete(token, result)
     return true
   }
 
@@ -262,9 +262,14 @@ extension Core {
     }
   }
 
+  /// An answer that has waited since this time or longer is reported as delayed (monotonic milliseconds).
+  @inline(__always) var latestDelayed: UInt64 {
+    (monotonic &- min(monotonic, shard.activity.threshold / 2)) / 1_000_000
+  }
+
   /// Gives an answer that waited, and frees what it kept.
   mutating func give(_ answer: PostponedOperation, _ result: OperationResult, pin: Pin = .none) {
-    if monotonic &- answer.since &* 1_000_000 >= shard.activity.threshold / 2 {
+    if answer.since <= latestDelayed {
       deliver(answer.target, result.delayed(by: answer.reason), pin: pin)
     } else {
       deliver(answer.target, result, pin: pin)

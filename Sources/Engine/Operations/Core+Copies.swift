@@ -64,7 +64,11 @@ extension Core {
       all.removeAll(keepingCapacity: true)
       swap(&all, &operations.spareCopyRequests)
     }
-    for request in all {
+    for position in all.indices {
+      let request = all[position]
+      if position + 4 < all.count, Int(all[position + 4].sender) == index {
+        operations.postponed.prefetch(all[position + 4].token)
+      }
       // Where there is no copy any more, nobody reads here what is older than the write.
       let isNeedless =
         isShuttingDown || !shard.cluster.routes.table[Int(request.revision.partition.rawValue)].isReadable
@@ -82,9 +86,9 @@ extension Core {
   }
 
   private mutating func finishCopy(_ token: WaitToken) {
-    guard let answer = operations.postponed.remove(token) else { return }
-    if answer.reason == .granted { shard.metrics.count(.granted) }
-    give(answer, answer.result)
+    guard let answer = operations.postponed.find(token) else { return }
+    if answer.pointee.reason == .granted { shard.metrics.count(.granted) }
+    complete(token, answer.pointee.result)
   }
 }
 

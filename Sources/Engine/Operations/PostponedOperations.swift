@@ -150,11 +150,21 @@ struct PostponedOperations: ~Copyable {
     return answer.pointee.isUsed && answer.pointee.generation == token.generation ? answer : nil
   }
 
+  /// Prefetches the entry of a token, which need not be valid.
+  @inline(__always)
+  func prefetch(_ token: WaitToken) { prefetchEntry(token.index) }
+
   @inline(__always)
   private func prefetchEntry(_ index: Int) {
-    for offset in stride(from: 0, through: MemoryLayout<PostponedOperation>.size, by: 64) {
-      prefetch(UnsafeRawPointer(entries + index) + offset)
+    for line in 0..<MemoryLayout<PostponedOperation>.size / 64 + 1 {
+      Wire.prefetch(UnsafeRawPointer(entries + index) + line &* 64)
     }
+  }
+
+  /// Prefetches the entry of an operation some way behind the one at `index`. Results mostly arrive in order.
+  @inline(__always)
+  func prefetch(after index: Int, in frame: UnsafeMutablePointer<LinkFrame>) {
+    if index &+ 6 < frame.pointee.count { prefetch(frame.pointee.entries[index &+ 6].token) }
   }
 
   /// Makes it wait for something else.
@@ -226,6 +236,17 @@ struct PostponedOperations: ~Copyable {
     return answer
   }
 
+  /// Ends the waiting and returns the requester, if the entry keeps no memory and began after `time` (monotonic
+  /// milliseconds). This avoids the copy that `remove` makes.
+  @inline(__always)
+  mutating func removeIfBare(_ token: WaitToken, newerThan time: UInt64) -> Requester? {
+    guard let answer = find(token), answer.pointee.since > time, answer.pointee.pin.kind == .none,
+      answer.pointee.result.value.baseAddress == nil, answer.pointee.request == nil
+    else { return nil }
+    end(token.index)
+    return answer.pointee.target
+  }
+
   @inline(__always)
   private mutating func end(_ index: Int) {
     unlink(index)
@@ -291,13 +312,17 @@ struct PostponedOperations: ~Copyable {
     return kept
   }
 
+  @inline(__always)
   private mutating func freeIndex() -> Int {
-    if free >= 0 {
-      let index = Int(free)
-      free = entries[index].next
-      if free >= 0 { prefetchEntry(Int(free)) }
-      return index
-    }
+    guard free >= 0 else { return newIndex() }
+    let index = Int(free)
+    free = entries[index].next
+    if free >= 0 { prefetchEntry(Int(free)) }
+    return index
+  }
+
+  @inline(never)
+  private mutating func newIndex() -> Int {
     if used == capacity {
       let larger = UnsafeMutablePointer<PostponedOperation>.allocate(capacity: capacity * 2)
       larger.moveInitialize(from: entries, count: used)

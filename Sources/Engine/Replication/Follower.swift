@@ -67,6 +67,33 @@ package struct Follower: Equatable, Sendable {
     self.slot = slot
     progressAt = now
   }
+
+  mutating func noteProgress(_ now: UInt64) { (progressAt, wasAskedAgain) = (now, false) }
+
+  @inline(__always)
+  mutating func didSend(upTo offset: Offset, now: UInt64) {
+    // The timeout starts when a follower that had everything is sent more.
+    if acked.next == next, !wasAskedAgain { progressAt = now }
+    next = offset.next
+  }
+
+  /// Returns whether the follower holds more of the log, which ends at `last`, than was known.
+  @inline(__always)
+  mutating func acknowledge(upTo offset: Offset, last: Offset, now: UInt64) -> Bool {
+    guard offset <= last, offset > acked else { return false }
+    acked = offset
+    noteProgress(now)
+    return true
+  }
+
+  /// The same for an ACKNOWLEDGE of the current stream.
+  @inline(__always)
+  mutating func receive(acknowledgement offset: Offset, isShort: Bool, isExhausted: Bool, last: Offset, now: UInt64)
+    -> Bool
+  {
+    (self.isShort, self.isExhausted) = (isShort, isExhausted)
+    return phase == .streaming && acknowledge(upTo: offset, last: last, now: now)
+  }
 }
 
 /// What an owner has to say to a follower now.

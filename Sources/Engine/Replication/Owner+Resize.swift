@@ -113,13 +113,21 @@ extension Owner {
     return followers[index].stream > 0 && (followers[index].phase == .streaming || followers[index].phase == .starting)
   }
 
+  /// Whether `change` would return nil and change nothing.
+  @inline(__always)
+  mutating func needsNoChange(_ around: borrowing Surroundings, now: UInt64) -> Bool {
+    isActive && pending == nil && successor == nil && !awaitsHandOver && isInPlace(around, now: now)
+  }
+
   /// The usual case, in which `plan` finds nothing to do: the right members have the partition and make progress.
-  private mutating func isInPlace(_ around: Surroundings, now: UInt64) -> Bool {
-    guard around.replicas.first == slot, around.replicas.count == synced.count,
-      replicationFactor == around.replicationFactor, synced.count == Int(replicationFactor)
+  @inline(__always)
+  private mutating func isInPlace(_ around: borrowing Surroundings, now: UInt64) -> Bool {
+    guard around.replicas.count == synced.count, replicationFactor == around.replicationFactor,
+      synced.count == Int(replicationFactor), synced.count > 0, around.replicas[0] == slot
     else { return false }
-    for member in around.replicas where !(synced.contains(member) && around.isActive(member) && around.isUp(member)) {
-      return false
+    for index in 0..<synced.count {
+      let member = around.replicas[index]
+      guard synced.contains(member), around.isActive(member), around.isUp(member) else { return false }
     }
     return followers.allSatisfy { $0.phase != .stuck && now < $0.progressAt + Owner.stuckAfter }
   }

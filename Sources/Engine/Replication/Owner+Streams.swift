@@ -36,10 +36,7 @@ extension Owner {
   }
 
   /// The follower got on, or has nothing to get on with.
-  mutating func noteProgress(_ index: Int, _ now: UInt64) {
-    followers[index].progressAt = now
-    followers[index].wasAskedAgain = false
-  }
+  mutating func noteProgress(_ index: Int, _ now: UInt64) { followers[index].noteProgress(now) }
 
   /// Gives a follower more time: its link is busy with earlier data, so its silence says nothing.
   mutating func excuse(_ index: Int, now: UInt64) { followers[index].progressAt = now }
@@ -122,23 +119,29 @@ extension Owner {
     }
   }
 
-  /// Records up to here were sent to the follower at `index`.
-  package mutating func didSend(_ index: Int, upTo offset: Offset, now: UInt64) {
-    // Whoever had everything gets its time from now on.
-    if followers[index].acked.next == followers[index].next, !followers[index].wasAskedAgain {
-      followers[index].progressAt = now
+  /// The next offset of all followers, if they are the synced set and need nothing but the records from there on.
+  @inline(__always) var steadyOffset: Offset? {
+    mutating get {
+      guard followers.count > 0, followers.count &+ 1 == synced.count else { return nil }
+      assert(followers.allSatisfy { synced.contains($0.slot) }, "a member of the synced set is no follower")
+      let (next, mayAsk) = (followers[0].next, !readers.isEmpty || awaited > committed)
+      for index in followers.indices {
+        guard followers[index].phase == .streaming, followers[index].next == next, followers[index].isKeptUp,
+          !followers[index].lacksResults, !followers[index].isShort,
+          round == 0 || !mayAsk || followers[index].asked >= round
+        else { return nil }
+      }
+      return next
     }
-    followers[index].next = offset.next
+  }
+
+  /// Records up to here were sent to the follower at `index`.
+  @inline(__always)
+  package mutating func didSend(_ index: Int, upTo offset: Offset, now: UInt64) {
+    followers[index].didSend(upTo: offset, now: now)
   }
 
   // MARK: Answers
-
-  /// A follower says whether it is short of memory.
-  mutating func note(isShort: Bool, isExhausted: Bool = false, _ slot: MemberSlot, _ epoch: Epoch, stream: UInt32) {
-    guard epoch == self.epoch, let index = index(of: slot), followers[index].stream == stream else { return }
-    followers[index].isShort = isShort
-    followers[index].isExhausted = isExhausted
-  }
 
   /// Whether a member of S is short of memory.
   var hasShortCopy: Bool {
@@ -195,13 +198,15 @@ extension Owner {
     return false
   }
 
-  /// A follower holds records up to here. Returns whether something may be answered by that.
+  /// A follower holds records up to here, and says whether it is short of memory. Returns whether something may be
+  /// answered by that.
+  @inline(__always)
   package mutating func receive(
-    acknowledgement offset: Offset, from slot: MemberSlot, stream: UInt32, last: Offset, now: UInt64
+    acknowledgement offset: Offset, from slot: MemberSlot, stream: UInt32, isShort: Bool = false,
+    isExhausted: Bool = false, last: Offset, now: UInt64
   ) -> Bool {
-    guard let index = index(of: slot), followers[index].stream == stream, followers[index].phase == .streaming else {
-      return false
-    }
-    return acknowledge(slot, upTo: offset, last: last, now: now)
+    guard let index = index(of: slot), followers[index].stream == stream else { return false }
+    return followers[index].receive(
+      acknowledgement: offset, isShort: isShort, isExhausted: isExhausted, last: last, now: now)
   }
 }

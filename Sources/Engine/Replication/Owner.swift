@@ -271,10 +271,7 @@ package struct Owner: Sendable {
 
   /// A member holds this log up to here. Returns whether something may be answered by that.
   package mutating func acknowledge(_ slot: MemberSlot, upTo offset: Offset, last: Offset, now: UInt64) -> Bool {
-    guard let index = index(of: slot), offset <= last, offset > followers[index].acked else { return false }
-    followers[index].acked = offset
-    noteProgress(index, now)
-    return true
+    index(of: slot).map { followers[$0].acknowledge(upTo: offset, last: last, now: now) } ?? false
   }
 
   /// Those who waited for what is held now are to be answered.

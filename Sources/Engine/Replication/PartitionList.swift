@@ -1,19 +1,18 @@
 /// Partitions of a core by their index, each once, in the order in which they came.
 ///
-/// Every replicated write adds to several of these lists, so they avoid the uniqueness checks of arrays.
+/// Every replicated write adds to one of these lists, so they avoid the uniqueness checks of arrays.
 struct PartitionList: ~Copyable {
   private let parts: UnsafeMutablePointer<Int>
   private let isIn: UnsafeMutablePointer<Bool>
   private let capacity: Int
   private(set) var count = 0
 
-  /// A list for partitions below `capacity`; with all of them in it if `isFull`.
-  init(below capacity: Int = 0, isFull: Bool = false) {
+  /// An empty list for partitions below `capacity`.
+  init(below capacity: Int = 0) {
     self.capacity = capacity
     parts = .allocate(capacity: capacity)
     isIn = .allocate(capacity: capacity)
     isIn.initialize(repeating: false, count: capacity)
-    for part in 0..<capacity where isFull { insert(part) }
   }
 
   deinit {
@@ -51,31 +50,5 @@ struct PartitionList: ~Copyable {
     let all = UnsafeBufferPointer(start: parts, count: exchange(&count, with: 0))
     for part in all { isIn[part] = false }
     list.append(contentsOf: all)
-  }
-
-  /// The same in ascending order.
-  mutating func takeSorted(into list: inout [Int]) {
-    var (part, position) = (0, 0)
-    while position < count {
-      parts[position] = part
-      position &+= isIn[part] ? 1 : 0
-      part &+= 1
-    }
-    take(into: &list)
-  }
-
-  /// Moves those of one of `classes` classes, to which every `classes`th partition belongs, to another list.
-  @inline(__always)
-  mutating func move(to other: inout PartitionList, class number: Int, of classes: Int) {
-    for position in 0..<exchange(&count, with: 0) {
-      let part = parts[position]
-      if part % classes == number {
-        isIn[part] = false
-        other.insert(part)
-      } else {
-        parts[count] = part
-        count &+= 1
-      }
-    }
   }
 }

@@ -54,9 +54,11 @@ extension ReplicationState {
 
   /// Tells owners which of their followers can be reached.
   mutating func connectFollowers(_ part: Int, now: UInt64) {
-    for follower in parts![part].owner!.followers where follower.phase == .idle {
-      guard isConnected(follower.slot) else { continue }
-      parts![part].owner!.connected(follower.slot, now: now)
+    let owner = owner(part)
+    for index in owner.pointee.followers.indices where owner.pointee.followers[index].phase == .idle {
+      let slot = owner.pointee.followers[index].slot
+      guard isConnected(slot) else { continue }
+      owner.pointee.connected(slot, now: now)
       touch(part)
     }
   }
@@ -88,17 +90,19 @@ extension ReplicationState {
     let owner = owner(part)
     guard owner.pointee.needsOne else { return -1 }
     var best = -1
-    var bestTime: UInt64 = 0
+    var bestRank: UInt64 = 0
     for place in owner.pointee.followers.indices where owner.pointee.isReady(place) {
       let slot = Int(owner.pointee.followers[place].slot)
       guard slot < peers.count, let peer = peers[slot], peer.pointee.isConnected else {
         continue
       }
-      let time = peer.pointee.isAwaited ? .max : peer.pointee.committedAt + 1
-      guard time > bestTime else { continue }
-      best = place
-      bestTime = time
+      if peer.rank > bestRank { (best, bestRank) = (place, peer.rank) }
     }
     return best
   }
+}
+
+extension UnsafeMutablePointer where Pointee == ReplicationPeer {
+  /// The preference for sending new records to this member first; at least 1.
+  @inline(__always) var rank: UInt64 { pointee.isAwaited ? .max : pointee.committedAt &+ 1 }
 }

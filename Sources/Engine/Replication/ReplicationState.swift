@@ -97,31 +97,13 @@ struct ReplicationState: ~Copyable {
   /// By partition: whether more happened than writes and their acknowledgements since it said something. Then those who
   /// wait may have something to hear that no acknowledgement brings.
   var hasNews: [Bool] = []
-  /// Memory of lists that every turn has, empty between their uses: of partitions, of those that are to be answered,
-  /// and of the sections that are taken together.
+  /// Memory of lists that every turn has, empty between their uses: of partitions, and of those to be answered.
   var spareParts: [Int] = []
   var spareTokens: [UInt64] = []
-  private(set) var sections: UnsafeMutablePointer<SectionView>?
+  var incoming = SectionGroup()
   /// The grants of the frame that is being applied.
   var grants = EventQueue<SectionView>()
-  /// The hashes of the first records of those.
-  private(set) var hashes: UnsafeMutablePointer<UInt64>?
-  /// The positions of what those seem to replace; 0 for nothing.
-  private(set) var replaced: UnsafeMutablePointer<UInt64>?
-  /// Partitions that time alone may change. At the last tick nothing was asked for of any other, and every follower of
-  /// those had everything; whatever happens to one touches it.
-  private var awake = PartitionList()
-  /// Partitions that were calm when they were looked at: `Owner.isCalm`, or no owner here and nothing asked for.
-  /// Writes and their acknowledgements change nothing of that.
-  private(set) var isCalm: [Bool] = []
-  /// Calm ones that were written to since they were looked at. Time may change these too, but only once a follower has
-  /// owed an acknowledgement for `patience`: so they are looked at less often, for each look fetches all that is known
-  /// of a partition, and hundreds are written to between two ticks. One tick looks at one class of them, so that none
-  /// takes long.
-  private var written = PartitionList()
-  private var calmClass = 0
-  /// Partitions that were touched since removals that nobody lacks any more were let go.
-  private var changed = PartitionList()
+  var schedule = TickSchedule()
   /// Partitions that have more for a follower than one turn may send, and those whose follower's link is full.
   var backlog: [Int] = []
   var stalled: [Int] = []
@@ -164,13 +146,9 @@ struct ReplicationState: ~Copyable {
   var syncNews: [SyncNews] = []
   var syncSince: UInt64 = 0
 
-  /// Sections whose partitions are fetched together.
-  static var sectionsTogether: Int { 32 }
   static var tick: UInt64 { 50_000_000 }
   /// How long answers go before either.
   static var leave: UInt64 { 1_000_000 }
-  /// In how many ticks calm partitions are looked at once.
-  static var calmTicks: Int { 5 }
   static var patience: UInt64 { 1_000_000_000 }
   static var floorInterval: UInt64 { 1_000_000_000 }
   static var syncInterval: UInt64 { 5_000_000_000 }
@@ -197,16 +175,10 @@ struct ReplicationState: ~Copyable {
       MemoryLayout<PartitionReplication>.offset(of: \.owner) == PartitionReplication.line, "owners lie elsewhere")
     dirty = PartitionList(below: count)
     hasNews = [Bool](repeating: false, count: count)
-    awake = PartitionList(below: count, isFull: true)
-    changed = PartitionList(below: count, isFull: true)
-    isCalm = [Bool](repeating: false, count: count)
-    written = PartitionList(below: count)
+    schedule = TickSchedule(count: count)
     untold = [Int](repeating: .max, count: count)
     handOvers = HandOvers(below: count)
     catchingUp = PartitionList(below: count)
-    sections = .allocate(capacity: ReplicationState.sectionsTogether)
-    hashes = .allocate(capacity: ReplicationState.sectionsTogether)
-    replaced = .allocate(capacity: ReplicationState.sectionsTogether)
   }
 
   deinit {
@@ -214,18 +186,13 @@ struct ReplicationState: ~Copyable {
       parts.deinitialize(count: count)
       parts.deallocate()
     }
-    sections?.deallocate()
-    hashes?.deallocate()
-    replaced?.deallocate()
     for case let peer? in peers { ReplicationPeer.deallocate(peer) }
   }
 
   /// What is wrong with it; nil if nothing is. `ends` is where the partitions' logs end.
   func checkInvariants(_ ends: (Int) -> Offset) -> String? {
     guard let parts else { return nil }
-    guard dirty.isSound, awake.isSound, written.isSound, changed.isSound, catchingUp.isSound else {
-      return "a list of partitions is inconsistent"
-    }
+    guard dirty.isSound, catchingUp.isSound else { return "a list of partitions is inconsistent" }
     if !spareParts.isEmpty || !spareTokens.isEmpty { return "a list that is used again isn't empty" }
     if let slot, Int(slot) < peers.count, peers[Int(slot)] != nil { return "the node is a peer of itself" }
     for part in 0..<count {
@@ -275,11 +242,9 @@ struct ReplicationState: ~Copyable {
   /// Something happened to the partition: it may have something to say when the turn ends, and something to ask for.
   @inline(__always)
   mutating func touch(_ part: Int) {
-    dirty.insert(part)
-    changed.insert(part)
-    isCalm[part] = false
+    touchWritten(part)
     hasNews[part] = true
-    awake.insert(part)
+    schedule.wake(part)
   }
 
   /// Whether there was news of the partition since this was asked last.
@@ -294,40 +259,8 @@ struct ReplicationState: ~Copyable {
   @inline(__always)
   mutating func touchWritten(_ part: Int) {
     dirty.insert(part)
-    touchAcknowledged(part)
+    schedule.noteWrite(part)
   }
-
-  /// The same, but all that happened is that a follower has more: those who waited for that are answered at once, and
-  /// nothing is left to say when the turn ends.
-  @inline(__always)
-  mutating func touchAcknowledged(_ part: Int) {
-    changed.insert(part)
-    if isCalm[part] { written.insert(part) } else { awake.insert(part) }
-  }
-
-  /// The partition was calm, and isn't any more: a follower has been sent all there is.
-  mutating func wake(_ part: Int) {
-    isCalm[part] = false
-    awake.insert(part)
-  }
-
-  /// The partitions that time may change, in their order, in `list`, which is empty; none of them is noted any more.
-  /// Of calm ones those whose turn it is.
-  mutating func takeAwake(_ list: inout [Int]) {
-    calmClass = (calmClass + 1) % ReplicationState.calmTicks
-    written.move(to: &awake, class: calmClass, of: ReplicationState.calmTicks)
-    awake.takeSorted(into: &list)
-  }
-
-  /// The partition was looked at. Time may change it still if not all of it is settled.
-  mutating func looked(at part: Int, isSettled: Bool, isCalm: Bool) {
-    self.isCalm[part] = isCalm
-    if isSettled { return }
-    if isCalm { written.insert(part) } else { awake.insert(part) }
-  }
-
-  /// The same of those that were touched since this was asked last.
-  mutating func takeChanged(_ list: inout [Int]) { changed.takeSorted(into: &list) }
 
   /// Notes that the next record of a partition could not be stored.
   mutating func noteFailure(_ reason: StallReason, _ part: Int) {

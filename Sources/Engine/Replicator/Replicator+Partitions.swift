@@ -267,11 +267,11 @@ extension Replicator {
     swap(&parts, &state.spareParts)
     if shard.monotonic >= state.nextFloor {
       state.nextFloor = shard.monotonic + ReplicationState.floorInterval
-      state.takeChanged(&parts)
+      state.schedule.takeChanged(into: &parts)
       for part in parts { shard.updateTombstoneFloor(of: shard.partition(part)) }
       parts.removeAll(keepingCapacity: true)
     }
-    state.takeAwake(&parts)
+    state.schedule.takeDue(into: &parts)
     for position in parts.indices {
       // Prefetch: the per-partition state is large and mostly not in the CPU cache.
       if position + 4 < parts.count { state.fetchOwner(parts[position + 4]) }
@@ -289,10 +289,12 @@ extension Replicator {
         state.touchWritten(part)
       }
       // A follower's request changes only with its entry or its stream, and then it is not calm.
-      if leads || !state.isCalm[part] || !state.partitionRequests.isEmpty { updatePartitionRequest(part, &shard) }
+      if leads || !state.schedule.isCalm(part) || !state.partitionRequests.isEmpty {
+        updatePartitionRequest(part, &shard)
+      }
       let partitionRequests = state.partitionRequests[part] != nil
       let isCalm = leads ? state.owner(part).pointee.isCalm(last: last) : !partitionRequests
-      state.looked(at: part, isSettled: isSettled && !partitionRequests, isCalm: isCalm)
+      state.schedule.noteCheck(of: part, isSettled: isSettled && !partitionRequests, isCalm: isCalm)
     }
     parts.removeAll(keepingCapacity: true)
     swap(&parts, &state.spareParts)
@@ -383,6 +385,9 @@ extension Replicator {
     state.around.turn(to: state[part].entry)
     state.around.mayHandOver = state.handOvers.hasRoom
     let owner = state[part].leads ? state.owner(part) : nil
+    if state.partitionRequests.isEmpty, owner?.pointee.needsNoChange(state.around, now: shard.monotonic) == true {
+      return state.handOvers.note(part, isUnderWay: false, waits: false)
+    }
     let wasHandingOver = owner?.pointee.successor != nil
     let change = state[part].change(state.around, now: shard.monotonic).map {
       PartitionRequest(

@@ -5,14 +5,17 @@ import Wire
 
 // Handles sections from other members, for this core's partitions or another core's.
 extension Replicator {
+  /// See `SectionGroup.Entry.prefetched`.
+  typealias Prefetched = UnsafeBufferPointer<RecordFetch>
+
   /// Reads the next sections of a REPLICATE frame. Those for other cores are forwarded, and grants are set aside.
   /// Returns the rest, prefetched, for `apply`: valid until the next call, and empty at the end of the frame.
   mutating func takeSections(_ cursor: inout SectionCursor, from slot: MemberSlot, _ shard: inout Shard)
-    -> UnsafeBufferPointer<SectionView>
+    -> UnsafeBufferPointer<SectionGroup.Entry>
   {
-    guard let sections = state.sections else { preconditionFailure("sections arrived before replication began") }
-    var count = 0
-    while count < ReplicationState.sectionsTogether, let section = cursor.take() {
+    precondition(state.parts != nil, "sections arrived before replication began")
+    state.incoming.removeAll()
+    while !state.incoming.isFull, let section = cursor.take() {
       let isGrant = section.isGrant
       let core = isGrant ? Int(section.session % UInt64(shard.coreCount)) : shard.core(of: section.partition)
       if core != shard.index {
@@ -23,12 +26,13 @@ extension Replicator {
       } else if isGrant {
         state.grants.append(section)
       } else {
-        (sections + count).initialize(to: section)
-        count += 1
+        state.incoming.append(section, shard.store)
+        let part = shard.part(section.partition)
+        if section.isAppend { state.fetchReplica(part) } else { state.fetchOwner(part) }
       }
     }
-    fetch(sections, count, shard)
-    return UnsafeBufferPointer(start: sections, count: count)
+    state.incoming.prefetch(shard.store) { state.fetchFollowers(shard.part($0)) }
+    return state.incoming.entries
   }
 
   /// The grants that `takeSections` has set aside. After the frame's records, they can be answered at once.
@@ -49,39 +53,6 @@ extension Replicator {
     return !(section.kind == .append || section.kind == .result) || !state.deaf.contains(partition)
   }
 
-  /// Prefetches for the sections in stages, so that their independent chains of loads overlap.
-  private func fetch(_ sections: UnsafeMutablePointer<SectionView>, _ count: Int, _ shard: borrowing Shard) {
-    guard count > 1 else { return }
-    for index in 0..<count {
-      let id = sections[index].partition
-      if sections[index].isAppend { state.fetchReplica(shard.part(id)) } else { state.fetchOwner(shard.part(id)) }
-      shard.store.prefetchReplicated(id)
-    }
-    for index in 0..<count {
-      let section = sections[index]
-      if section.isAppend {
-        state.hashes![index] = shard.store.prefetchAppend(section.partition, section.payload)
-      } else {
-        state.fetchFollowers(shard.part(section.partition))
-      }
-      shard.store.prefetchFirstVictim(section.partition)
-    }
-    for index in 0..<count {
-      let section = sections[index]
-      let replaces = section.isAppend && section.hasRecords
-      state.replaced![index] =
-        replaces ? shard.store.prefetchReplaced(section.partition, state.hashes![index]) : 0
-      if replaces {
-        shard.store.forLaterHashes(in: section.payload) { _ = shard.store.prefetchReplaced(section.partition, $0) }
-      }
-      shard.store.prefetchVictimPage(section.partition)
-    }
-    for index in 0..<count {
-      shard.store.prefetchSegment(state.replaced![index])
-      shard.store.prefetchVictimSegment(sections[index].partition)
-    }
-  }
-
   /// Prefetches the replication state that operations on this core's partitions will need.
   func fetchParts(
     _ operations: UnsafePointer<Operation>, _ fetches: UnsafePointer<Fetch>, _ count: Int, _ shard: borrowing Shard
@@ -97,13 +68,18 @@ extension Replicator {
 
   /// Applies a section of one of this core's partitions.
   @inline(__always)
-  mutating func apply(_ section: SectionView, from slot: MemberSlot, _ shard: inout Shard, _ results: inout Dedup) {
-    if section.isAppend { return applyAppend(section, from: slot, &shard) }
+  mutating func apply(
+    _ section: SectionView, from slot: MemberSlot, prefetched: Prefetched = Prefetched(start: nil, count: 0),
+    _ shard: inout Shard, _ results: inout Dedup
+  ) {
+    if section.isAppend { return applyAppend(section, from: slot, prefetched, &shard) }
     if section.isAcknowledgement { return applyAcknowledgement(section, from: slot, &shard) }
     applyOther(section, from: slot, &shard, &results)
   }
 
-  private mutating func applyAppend(_ section: SectionView, from slot: MemberSlot, _ shard: inout Shard) {
+  private mutating func applyAppend(
+    _ section: SectionView, from slot: MemberSlot, _ prefetched: Prefetched, _ shard: inout Shard
+  ) {
     let (part, end, committed) = (shard.part(section.partition), section.end, section.committed)
     state.touchWritten(part)
     if section.flags & SectionLayout.isUnawaited == 0 { state.expectFrame(to: Int(slot)) }
@@ -113,12 +89,12 @@ extension Replicator {
     }
     let verdict = state[part].replica.accept(
       section.epoch, stream: section.stream, first: section.offset, end: end, committed: committed)
-    if verdict == .take { append(section, from: slot, part, &shard) }
+    if verdict == .take { append(section, from: slot, prefetched, part, &shard) }
   }
 
   private mutating func applyAcknowledgement(_ section: SectionView, from slot: MemberSlot, _ shard: inout Shard) {
     let (part, offset) = (shard.part(section.partition), section.offset)
-    state.touchAcknowledged(part)
+    state.schedule.noteWrite(part)
     let isShort = section.flags & SectionLayout.isShort != 0
     if let peer = state.peers[Int(slot)] {
       peer.pointee.isShort = isShort
@@ -129,13 +105,11 @@ extension Replicator {
     guard state[part].leads else { return }
     let (owner, last) = (state.owner(part), shard.store.nextOffset(of: section.partition).previous)
     state[part].appended(upTo: last)
-    owner.pointee.note(
-      isShort: isShort, isExhausted: section.flags & SectionLayout.isExhausted != 0, slot, section.epoch,
-      stream: section.stream)
     let moves =
       owner.pointee.epoch == section.epoch
       && owner.pointee.receive(
-        acknowledgement: offset, from: slot, stream: section.stream, last: last, now: shard.monotonic)
+        acknowledgement: offset, from: slot, stream: section.stream, isShort: isShort,
+        isExhausted: section.flags & SectionLayout.isExhausted != 0, last: last, now: shard.monotonic)
     // A second acknowledgement changes nothing if the first was sufficient.
     if moves, offset > state[part].replica.committed || state.hasNews[part] || !owner.pointee.awaitsOthers {
       settle(part, after: slot, &shard)
@@ -234,16 +208,19 @@ extension Replicator {
     }
   }
 
+  @inline(never)
   private mutating func handle(
     _ message: ReplicationMessage, _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard
   ) {
     let action = receive(message, section.epoch, section.stream, slot, part, &shard)
-    if action == .append { append(section, from: slot, part, &shard) }
+    if action == .append { append(section, from: slot, Prefetched(start: nil, count: 0), part, &shard) }
   }
 
   @inline(__always)
-  private mutating func append(_ section: SectionView, from slot: MemberSlot, _ part: Int, _ shard: inout Shard) {
-    append(section.payload, upTo: section.end, committed: section.committed, part, &shard)
+  private mutating func append(
+    _ section: SectionView, from slot: MemberSlot, _ prefetched: Prefetched, _ part: Int, _ shard: inout Shard
+  ) {
+    append(section, prefetched, part, &shard)
     if shard.logsRequests { shard.logReplicated(section.payload, in: section.partition, from: slot) }
   }
 
@@ -303,31 +280,32 @@ extension Replicator {
   static var unsafelyAnswered: UInt8 { 0x08 }
 
   /// Appends accepted records, stopping at the first one that there is no memory for.
-  private mutating func append(
-    _ payload: UnsafeRawBufferPointer, upTo end: Offset, committed: Offset, _ part: Int, _ shard: inout Shard
-  ) {
-    let id = shard.partition(part)
-    shard.store.commit(id, upTo: min(committed, end))
+  @inline(__always)
+  private mutating func append(_ section: SectionView, _ prefetched: Prefetched, _ part: Int, _ shard: inout Shard) {
+    let (id, payload, end) = (section.partition, section.payload, section.end)
+    shard.store.commit(id, upTo: min(section.committed, end))
     if shard.store.isShort, !payload.isEmpty, lacksRoomForNewCopy(part, bytes: payload.count, &shard),
       shard.store.addsData(records: payload, to: id)
     {
       return fallShort(of: RecordView(payload.baseAddress!).offset, part, .full, &shard)
     }
     if shard.store.isEvicting { noteCopied(part, bytes: payload.count, &shard) }
-    var rest = payload
-    while rest.count > 0 {
-      let record = RecordView(rest.baseAddress!)
+    var (record, index) = (section.record, 0)
+    let sectionEnd = section.base + section.length
+    while record.base < sectionEnd {
       if record.isContinued {
+        let rest = UnsafeRawBufferPointer(start: record.base, count: sectionEnd - record.base)
         guard let taken = appendTogether(rest, part, &shard) else { return }
-        rest = UnsafeRawBufferPointer(rebasing: rest[taken...])
+        (record, index) = (RecordView(record.base + taken), prefetched.count)
         continue
       }
       do {
-        try shard.store.append(record, to: id, time: shard.wall)
+        let fetch = index < prefetched.count ? prefetched.baseAddress.unsafelyUnwrapped + index : nil
+        try shard.store.append(record, to: id, time: shard.wall, prefetched: fetch)
       } catch {
         return fallShort(of: record.offset, part, error, &shard)
       }
-      rest = UnsafeRawBufferPointer(rebasing: rest[record.room...])
+      (record, index) = (RecordView(record.base + record.room), index &+ 1)
     }
     shard.store.cover(id, upTo: end)
   }

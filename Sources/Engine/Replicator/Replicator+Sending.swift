@@ -22,13 +22,9 @@ extension Replicator {
     if shard.monotonic >= state.nextTick, !mayWait(since: state.nextTick, shard) { tick(&shard, &results) }
     if shard.store.updateShortage(time: shard.wall) { announceShortage(&shard) }
     if shard.store.evicts { reportReads(&shard) }
+    shard.store.takeTouched { state.touchWritten($0) }
     var parts: [Int] = []
     swap(&parts, &state.spareParts)
-    shard.store.takeTouched(&parts)
-    if !parts.isEmpty {
-      for part in parts { state.touchWritten(part) }
-      parts.removeAll(keepingCapacity: true)
-    }
     if !state.backlog.isEmpty || !state.stalled.isEmpty { state.touchUnfinished() }
     state.takeDirty(&parts)
     for part in parts { announce(part: part, &shard, &results) }
@@ -171,6 +167,7 @@ extension Replicator {
 
   // MARK: Partition messages
 
+  @inline(__always)
   private mutating func announce(part: Int, _ shard: inout Shard, _ results: inout Dedup) {
     let id = shard.partition(part)
     let hasNews = state.takeNews(part)
@@ -183,7 +180,17 @@ extension Replicator {
       if owner.pointee.owesCommit { sendCommitSoon(part, &shard) }
     } else {
       assert(state.isSettled(part), "somebody waits who could be answered")
+      if streamNewRecords(part, id, last: last, &shard) { return }
     }
+    instructFollowers(part, id, last: last, &shard, &results)
+  }
+
+  /// Sends each follower whatever its stream needs next.
+  @inline(never)
+  private mutating func instructFollowers(
+    _ part: Int, _ id: PartitionID, last: Offset, _ shard: inout Shard, _ results: inout Dedup
+  ) {
+    let owner = state.owner(part)
     let epoch = owner.pointee.epoch
     // Results go first, so that any follower with a record also has its result.
     if state.untold[part] != .max { sendResults(part, id, epoch, &shard, &results) }
@@ -297,7 +304,7 @@ extension Replicator {
     owner.pointee.didSend(follower, upTo: end, now: shard.monotonic)
     if next == nil && !owner.pointee.followers[follower].isKeptUp {
       owner.pointee.followers[follower].isKeptUp = true
-      state.wake(part)
+      state.schedule.wake(part)
     }
     return next != nil
   }
@@ -373,13 +380,14 @@ extension Replicator {
   }
 
   /// Sends a replica's reply to its owner.
+  @inline(__always)
   private mutating func sendReply(_ part: Int, _ id: PartitionID, _ shard: inout Shard) {
     guard let source = state[part].replica.source, Int(source) < state.peers.count,
       let peer = state.peers[Int(source)], peer.pointee.isConnected
     else { return }
     let (epoch, stream) = (state[part].replica.streamEpoch, state[part].replica.stream)
     guard let reply = state[part].replica.takeReply() else { return }
-    makeRoom(32, Int(source), isAwaited: peer.pointee.isAwaited, &shard)
+    makeRoom(32, Int(source), isAwaited: false, &shard)
     switch reply {
     case .position(let end):
       peer.pointee.isAwaited = true
@@ -427,6 +435,7 @@ extension Replicator {
   // MARK: Frames
 
   /// Whether a member's link has capacity for more.
+  @inline(__always)
   func mayTake(_ slot: Int) -> Bool { state.peers[slot]?.pointee.unsent ?? .max < Replicator.congestion }
 
   /// The same for records of a partition, which must not overtake one that is being interleaved.
@@ -435,6 +444,7 @@ extension Replicator {
   }
 
   /// Finishes the member's current frame, unless it is empty, and hands over its page.
+  @inline(never)
   mutating func sendFrame(to slot: Int, _ shard: inout Shard) {
     guard let peer = state.peers[slot], !peer.pointee.writer.pointee.isEmpty else { return }
     let writer = peer.pointee.writer
@@ -465,9 +475,11 @@ extension Replicator {
 
   /// Ensures that the current frame has space for a section of `count` bytes. If the section is awaited, the frame is
   /// sent in this turn.
+  @inline(__always)
   mutating func makeRoom(_ count: Int, _ slot: Int, isAwaited: Bool = true, _ shard: inout Shard) {
-    if state.peers[slot]!.pointee.writer.pointee.room < count { sendFrame(to: slot, &shard) }
-    if isAwaited { state.peers[slot]!.pointee.isAwaited = true }
-    state.activate(slot)
+    let peer = state.peers[slot]!
+    if peer.pointee.writer.pointee.room < count { sendFrame(to: slot, &shard) }
+    if isAwaited { peer.pointee.isAwaited = true }
+    if !peer.pointee.isActive { state.activate(slot) }
   }
 }

@@ -53,6 +53,7 @@ package struct KeyRef {
   }
 
   /// The key of a record, pointing into it.
+  @inline(__always)
   init(_ record: RecordView, hash: UInt64) {
     let start = record.base + record.prefixCount
     self.init(

@@ -28,6 +28,12 @@ struct Fetch {
   static func deallocate(_ fetches: UnsafeMutablePointer<Fetch>) { (fetches - distance).deallocate() }
 }
 
+/// The same for a record from another node.
+struct RecordFetch {
+  var hash: UInt64
+  var fetch: Fetch
+}
+
 // Looking up a batch in stages. A key's record is behind three dependent loads: partition, slot, record; and a write
 // follows its old record through two more: the page's segment number, the segment. Each stage fetches for the next one,
 // some requests ahead, so that the misses of independent requests overlap (Chen, Ailamaki, Gibbons and Mowry 2004,
@@ -117,82 +123,48 @@ extension Store {
     return record.matches(map: key.map, mapCount: key.mapCount, key: key.key, keyCount: key.keyCount) ? hint : nil
   }
 
-  /// What records from other nodes, or their acknowledgements, need of their partition: all but the line that only
-  /// records with an expiry need.
+  /// Returns a partition, and fetches what records from other nodes or their acknowledgements need of it: all but the
+  /// line that only records with an expiry need.
   @inline(__always)
-  func prefetchReplicated(_ id: PartitionID) {
-    let p = UnsafeRawPointer(partition(id))
+  func prefetchReplicated(_ id: PartitionID) -> UnsafeMutablePointer<Partition> {
+    let p = partition(id)
     prefetch(p)
-    prefetch(p + 64)
-    prefetch(p + 192)
+    prefetch(UnsafeRawPointer(p) + 64)
+    prefetch(UnsafeRawPointer(p) + 192)
+    return p
   }
 
-  /// Visits the hashes of the few records that follow the first one of a range.
+  /// The second stage for a record from another node.
   @inline(__always)
-  func forLaterHashes(in records: UnsafeRawBufferPointer, _ body: (UInt64) -> Void) {
-    guard let start = records.baseAddress, records.count > 0 else { return }
-    var (offset, left) = (RecordView(start).room, 4)
-    while offset < records.count && left > 0 {
-      let record = RecordView(start + offset)
-      body(record.hash)
-      (offset, left) = (offset &+ record.room, left &- 1)
-    }
+  func beginPrefetch(
+    of record: RecordView, in p: UnsafeMutablePointer<Partition>, _ state: UnsafeMutablePointer<RecordFetch>
+  ) {
+    let hash = record.hash
+    var fetch = Fetch(
+      partition: p, slot: nil, position: 0, tag: UInt32(truncatingIfNeeded: TableLayout.tag(hash)), isWrite: true)
+    fetchSlot(&fetch)
+    state.initialize(to: RecordFetch(hash: hash, fetch: fetch))
   }
 
-  /// Fetches the slots of the first records of a range that came, and what they get on their way. Returns the hash of
-  /// the first one.
-  func prefetchAppend(_ id: PartitionID, _ records: UnsafeRawBufferPointer) -> UInt64 {
-    let p = partition(id)
-    guard records.count > 0 else { return 0 }
-    func prefetchSlot(_ hash: UInt64) {
-      let slot = p.pointee.table.home(of: TableLayout.tag(hash))
-      prefetch(slot)
-      prefetch(slot + 8)
-    }
-    let hash = RecordView(records.baseAddress!).hash
-    prefetchSlot(hash)
-    forLaterHashes(in: records, prefetchSlot)
-    if p.pointee.committed != .max {
-      p.pointee.victims.prefetch(RecordView(records.baseAddress!).offset.rawValue)
-    }
-    return hash
-  }
-
-  /// Then what the record of this hash replaces, and where it goes. Returns the position of what it seems to replace; 0
-  /// for nothing.
-  func prefetchReplaced(_ id: PartitionID, _ hash: UInt64) -> UInt64 {
-    let p = partition(id)
-    var fetch = Fetch.none
-    fetch.partition = p
-    fetch.tag = UInt32(truncatingIfNeeded: TableLayout.tag(hash))
-    fetch.isWrite = true
-    withUnsafeMutablePointer(to: &fetch) { fetchRecord($0) }
-    return fetch.position
-  }
-
-  /// Fetches what the next record that will be committed replaced: where that is noted,
-  func prefetchFirstVictim(_ id: PartitionID) {
-    let p = partition(id)
-    if p.pointee.committed != .max { p.pointee.victims.prefetch(p.pointee.committed &+ 1) }
-  }
-
-  /// then the number of its segment,
-  func prefetchVictimPage(_ id: PartitionID) {
-    guard let position = firstVictim(id) else { return }
-    prefetch(segmentOfPage + Int(position &>> (PageAllocator.pageShift &- 3)))
-  }
-
-  /// and its segment.
-  func prefetchVictimSegment(_ id: PartitionID) {
-    if let position = firstVictim(id) { prefetchSegment(position) }
-  }
-
+  /// The third stage.
   @inline(__always)
-  private func firstVictim(_ id: PartitionID) -> UInt64? {
-    let p = partition(id)
-    guard p.pointee.committed < p.pointee.nextOffset &- 1, p.pointee.victims.places != nil else { return nil }
-    let victim = p.pointee.victims[p.pointee.committed &+ 1]
-    return victim == .none ? nil : victim.position
+  func continuePrefetch(_ state: UnsafeMutablePointer<RecordFetch>) { fetchRecord(&state.pointee.fetch) }
+
+  /// Fetches the segment numbers of what a commit up to `offset` frees, for the first `limit` records. Writes their
+  /// positions to `positions`, and returns the end of those.
+  @inline(__always)
+  func prefetchVictims(
+    of p: UnsafeMutablePointer<Partition>, upTo offset: Offset, limit: Int, _ positions: UnsafeMutablePointer<UInt64>
+  ) -> UnsafeMutablePointer<UInt64> {
+    var (end, next) = (positions, p.pointee.committed)
+    let last = min(offset.rawValue, p.pointee.nextOffset &- 1)
+    while next < last, end < positions + limit {
+      next &+= 1
+      end.initialize(to: p.pointee.victims[next].position)
+      prefetch(segmentOfPage + Int(end.pointee &>> (PageAllocator.pageShift &- 3)))
+      end += 1
+    }
+    return end
   }
 
   /// Fetches the start of the record that a slot points to. The slot may be empty.

@@ -59,7 +59,8 @@ extension Store {
   mutating func replace(_ p: UnsafeMutablePointer<Partition>, _ old: RecordView?, by offset: UInt64) {
     if !p.pointee.isTouched {
       p.pointee.isTouched = true
-      touched.append(p - partitions)
+      touched[touchedCount] = p
+      touchedCount &+= 1
     }
     guard offset > p.pointee.committed else {
       if let old { kill(p, old) }
@@ -95,31 +96,37 @@ extension Store {
 
   /// Appends a record as another node wrote it: the same bytes, offset and epoch. Its offset is at least the next one;
   /// the ones between were cleaned away before. Nothing changes if it throws.
-  package mutating func append(_ record: RecordView, to id: PartitionID, time: UInt64) throws(StoreError) {
+  ///
+  /// - Parameter prefetched: what `beginPrefetch` and `continuePrefetch` have found for this record.
+  @inline(__always)
+  mutating func append(
+    _ record: RecordView, to id: PartitionID, time: UInt64, prefetched: UnsafePointer<RecordFetch>? = nil
+  ) throws(StoreError) {
     let p = partition(id)
     let offset = record.offset.rawValue
     precondition(offset >= p.pointee.nextOffset, "offset \(offset) after \(p.pointee.nextOffset)")
-    let key = KeyRef(
-      map: record.map.baseAddress!, mapCount: record.mapCount, key: record.key.baseAddress!,
-      keyCount: record.keyCount, hash: record.hash)
-    if record.isMessage {
-      try append(message: record, p, time)
-    } else if record.isPut {
-      try append(put: record, key, p, time)
-    } else {
-      try append(removal: record, key, p)
-    }
+    if record.isMessage { return try append(message: record, p, time) }
+    let hash = prefetched?.pointee.hash ?? record.hash
+    guard record.isPut else { return try append(removal: record, KeyRef(record, hash: hash), p) }
+    try append(put: record, hash: hash, p, time, hint: prefetched?.pointee.fetch.slot)
   }
 
   private mutating func append(
-    put record: RecordView, _ key: KeyRef, _ p: UnsafeMutablePointer<Partition>, _ time: UInt64
+    put record: RecordView, hash: UInt64, _ p: UnsafeMutablePointer<Partition>, _ time: UInt64,
+    hint: UnsafeMutablePointer<Slot>?
   ) throws(StoreError) {
+    let key = KeyRef(record, hash: hash)
     let room = record.room
     let expiry = record.expiry
     if remaining(p) < room || p.pointee.table.mayBeFull || (expiry != 0 && p.pointee.heap.isFull) {
       release(try prepare(p, key, room: room, expires: expiry != 0, time: time, for: .copy))
     }
-    let place = try locate(p, key, isAccepted: true)
+    let place: KeyTable.Probe
+    if let slot = slot(p, key, hint: hint) {
+      place = KeyTable.Probe(slot: slot, gap: nil)
+    } else {
+      place = try locate(p, key, isAccepted: true)
+    }
     skip(p, to: record.offset.rawValue)
     let target = p.pointee.cursor!
     copy(record, to: target, room)
@@ -156,9 +163,7 @@ extension Store {
   /// Whether a record adds data, rather than removing a value, overwriting it or changing its expiry.
   func addsData(_ record: RecordView, to id: PartitionID) -> Bool {
     guard record.isPut else { return record.isMessage }
-    let key = KeyRef(
-      map: record.map.baseAddress!, mapCount: record.mapCount, key: record.key.baseAddress!,
-      keyCount: record.keyCount, hash: record.hash)
+    let key = KeyRef(record, hash: record.hash)
     guard let slot = find(partition(id), key) else { return true }
     let old = self.record(of: slot.pointee)
     return Store.claim(room: record.room, value: record.value.count, replacing: (old.room, old.value.count)) == .write
@@ -190,8 +195,13 @@ extension Store {
 
   /// The log goes on at this offset: the ones before were cleaned away at their owner. A segment without records begins
   /// there too.
+  @inline(__always)
   mutating func skip(_ p: UnsafeMutablePointer<Partition>, to offset: UInt64) {
-    guard offset > p.pointee.nextOffset else { return }
+    if offset > p.pointee.nextOffset { skipGap(p, to: offset) }
+  }
+
+  @inline(never)
+  private mutating func skipGap(_ p: UnsafeMutablePointer<Partition>, to offset: UInt64) {
     // A removal may have been among them: whoever ends before it wouldn't hear of it from here.
     if p.pointee.isCopy { p.pointee.forgotten = max(p.pointee.forgotten, offset - 1) }
     var next = max(p.pointee.nextOffset, p.pointee.committed == .max ? offset : p.pointee.committed + 1)
@@ -300,9 +310,7 @@ extension Store {
 
   /// Makes a record that is in the log its key's one again.
   private mutating func insert(_ p: UnsafeMutablePointer<Partition>, _ record: RecordView) -> Bool {
-    let key = KeyRef(
-      map: record.map.baseAddress!, mapCount: record.mapCount, key: record.key.baseAddress!,
-      keyCount: record.keyCount, hash: record.hash)
+    let key = KeyRef(record, hash: record.hash)
     guard let place = try? locate(p, key, isAccepted: true), let gap = place.gap else { return false }
     insertSlot(p, key, record, at: place.slot, gap: gap)
     return true
@@ -369,12 +377,32 @@ extension Store {
 
   // MARK: Reading for others
 
-  /// Gives the partitions, counted from this core's first, that got records since it was asked last to the list, which
-  /// is empty, and takes over the memory that it has.
-  package mutating func takeTouched(_ list: inout [Int]) {
-    guard !touched.isEmpty else { return }
-    for index in touched { partitions[index].isTouched = false }
-    swap(&touched, &list)
+  /// Visits the partitions, counted from this core's first, that got records since the last call.
+  @inline(__always)
+  package mutating func takeTouched(_ body: (Int) -> Void) {
+    for position in 0..<exchange(&touchedCount, with: 0) {
+      touched[position].pointee.isTouched = false
+      body(touched[position] - partitions)
+    }
+  }
+
+  /// The end of the log from `offset` on, if it was written since `noteScanned`, is in one piece, and `isNeeded` holds
+  /// for all of it.
+  @inline(__always)
+  func newRecords(of id: PartitionID, from offset: Offset, maximumBytes: Int) -> UnsafeRawBufferPointer? {
+    let p = partition(id)
+    guard p.pointee.hintOffset == offset.rawValue, offset.rawValue > p.pointee.committed, let cursor = p.pointee.cursor
+    else { return nil }
+    assert(p.pointee.hintPlace >= segments[Int(p.pointee.open)].start, "the hint is not in the open segment")
+    let (start, end) = (record(p.pointee.hintPlace).base, UnsafeRawPointer(cursor))
+    guard start < end, end - start <= min(maximumBytes, largestShared) else { return nil }
+    var (record, next) = (RecordView(start), offset.rawValue)
+    while record.base < end {
+      guard record.offset.rawValue == next, !record.isMessage, record.mapCount == 0 || !KeyRef.isCache(record.map)
+      else { return nil }
+      (record, next) = (RecordView(record.base + record.room), next &+ 1)
+    }
+    return next == p.pointee.nextOffset ? UnsafeRawBufferPointer(start: start, count: end - start) : nil
   }
 
   /// As `scan`; but what was written since `noteScanned` is found without a search, as long as it is in the segment
@@ -403,8 +431,11 @@ extension Store {
   }
 
   /// All that the log has was scanned: the next scan begins behind it.
-  package mutating func noteScanned(_ id: PartitionID) {
-    let p = partition(id)
+  @inline(__always)
+  package mutating func noteScanned(_ id: PartitionID) { noteScanned(partition(id)) }
+
+  @inline(__always)
+  func noteScanned(_ p: UnsafeMutablePointer<Partition>) {
     guard p.pointee.open != 0, let cursor = p.pointee.cursor else { return }
     p.pointee.hintOffset = p.pointee.nextOffset
     p.pointee.hintPlace = position(RecordView(cursor))

@@ -68,12 +68,14 @@ extension Store {
     }
     if claim != .write && !fits(0) { isOverdrawn = true }
     idle.writtenPages &+= run.count
+    let isScanned = p.pointee.hintOffset == p.pointee.nextOffset
     sealOpen(p)
     link(
       p, id, page: run.lowerBound, pages: run.count, lead: lead(p, room: room, pages: run.count),
       flags: isLarge ? [.busy, .large] : .busy, before: 0)
     segments[Int(id)].firstOffset = p.pointee.nextOffset
     startAppending(p, to: id, at: 0)
+    if isScanned { noteScanned(p) }
     return true
   }
 

@@ -208,7 +208,8 @@ package struct Store: ~Copyable {
   /// Flags of every record that is written, beside its own: see `Replicator.unsafelyAnswered`.
   var writeFlags: UInt8 = 0
   /// Partitions that got records since `takeTouched`, by index.
-  var touched: [Int] = []
+  let touched: UnsafeMutablePointer<UnsafeMutablePointer<Partition>>
+  var touchedCount = 0
   /// Bytes of records that are some key's, and of records in the log that are nobody's any more.
   package var liveBytes = 0
   package var deadBytes = 0
@@ -271,6 +272,7 @@ package struct Store: ~Copyable {
     indexes.initialize(repeating: MapIndex(), count: owned.count)
     hand = EvictionHand(partitions: owned.count, memory: settings.memory)
     mapCounts = MapCounts(partitions: owned.count)
+    touched = .allocate(capacity: owned.count)
     scanCursors = .allocate(capacity: owned.count)
     scanCursors.initialize(repeating: ScanCursors(), count: owned.count)
     dueLeaves = 1 << PageAllocator.order(owned.count)
@@ -289,6 +291,7 @@ package struct Store: ~Copyable {
     partitions.deallocate()
     indexes.deinitialize(count: partitionTotal)
     indexes.deallocate()
+    touched.deallocate()
     scanCursors.deallocate()
     segments.deallocate()
     segmentOfPage.deallocate()

@@ -34,9 +34,14 @@ struct VictimRing {
   }
 
   /// Makes room for the offsets above `committed` up to `last`; those below `last` are in use.
+  @inline(__always)
   mutating func reserve(_ committed: UInt64, _ last: UInt64) {
+    if last - committed > UInt64(truncatingIfNeeded: capacity) { grow(committed, last) }
+  }
+
+  @inline(never)
+  private mutating func grow(_ committed: UInt64, _ last: UInt64) {
     let needed = Int(last - committed)
-    guard needed > capacity else { return }
     var size = max(capacity, 32)
     while size < needed { size *= 2 }
     let larger = UnsafeMutablePointer<Victim>.allocate(capacity: size)

@@ -244,8 +244,16 @@ public enum SectionLayout {
       guard end - at >= SectionLayout.headCount else { throw .malformed }
       let section = SectionView(at)
       guard section.length >= SectionLayout.headCount, section.length & 7 == 0, section.length <= end - at,
-        SectionCursor.isSound(section)
+        Int(section.partition.rawValue) < partitionCount
       else { throw .malformed }
+      // With a constant kind, the checks of the frequent sections are inlined without a switch.
+      let isSound =
+        section.isAppend
+        ? Self.isSound(section, .append)
+        : section.isAcknowledgement
+          ? Self.isSound(section, .acknowledge)
+          : SectionKind(rawValue: section.rawKind).map { Self.isSound(section, $0) } ?? false
+      guard isSound else { throw .malformed }
       at += section.length
     }
   }
@@ -258,10 +266,8 @@ public enum SectionLayout {
     return section
   }
 
-  private static func isSound(_ section: SectionView) -> Bool {
-    guard let kind = SectionKind(rawValue: section.rawKind), Int(section.partition.rawValue) < partitionCount else {
-      return false
-    }
+  @inline(always)
+  private static func isSound(_ section: SectionView, _ kind: SectionKind) -> Bool {
     let length = section.length
     guard section.flags & ~flags(of: kind) == 0 else { return false }
     switch kind {
@@ -283,6 +289,7 @@ public enum SectionLayout {
   }
 
   /// The flags that a section of this kind may have.
+  @inline(always)
   private static func flags(of kind: SectionKind) -> UInt8 {
     switch kind {
     case .start: SectionLayout.resets | SectionLayout.tellsRemovals
@@ -300,16 +307,16 @@ public enum SectionLayout {
   }
 
   /// Whether the records of an APPEND are whole, intact, and in order within its range.
+  @inline(__always)
   private static func areSound(_ section: SectionView) -> Bool {
-    var rest = section.payload
-    var least = section.offset
-    while rest.count > 0 {
-      guard let record = try? RecordView(checking: rest), record.room <= rest.count else { return false }
+    var (start, least) = (section.record.base, section.offset)
+    let end = section.base + section.length
+    while start < end {
+      guard let record = RecordView(checkingPadded: .init(start: start, count: end - start)) else { return false }
       guard record.offset >= least, record.offset <= section.end, record.keyCount > 0,
         record.mayBelong(to: section.partition)
       else { return false }
-      least = Offset(record.offset.rawValue + 1)
-      rest = UnsafeRawBufferPointer(rebasing: rest[record.room...])
+      (start, least) = (start + record.room, Offset(record.offset.rawValue &+ 1))
     }
     return true
   }

@@ -23,7 +23,7 @@ package struct SectionWriter: ~Copyable {
   /// Nothing was written.
   package var isEmpty: Bool { sections == 0 }
   /// Bytes left.
-  package var room: Int { capacity - count }
+  package var room: Int { capacity &- count }
 
   /// Begins anew in another buffer of the same capacity; the caller frees the one that it was until now.
   package mutating func move(to buffer: UnsafeMutableRawPointer) {
@@ -38,14 +38,15 @@ package struct SectionWriter: ~Copyable {
     open = 0
   }
 
+  @inline(__always)
   mutating func begin(
     _ kind: SectionKind, _ partition: PartitionID, _ epoch: Epoch, _ stream: UInt32, flags: UInt8 = 0, length: Int
   ) -> UnsafeMutableRawPointer {
     precondition(length <= room, "a section of \(length) bytes in \(room)")
     let section = base + count
     SectionLayout.write(kind, partition, epoch, stream: stream, flags: flags, length: length, to: section)
-    count += length
-    sections += 1
+    count &+= length
+    sections &+= 1
     open = 0
     return section
   }
@@ -134,6 +135,26 @@ package struct SectionWriter: ~Copyable {
     }
   }
 
+  /// The same for whole records that lie one after the other, as in a log, and cover the offsets up to `end`.
+  @inline(__always)
+  package mutating func append(
+    records: UnsafeRawBufferPointer, from first: Offset, to end: Offset, _ partition: PartitionID, _ epoch: Epoch,
+    stream: UInt32, committed: Offset, isAwaited: Bool
+  ) {
+    guard let source = records.baseAddress else { preconditionFailure("there are no records") }
+    let target = extend(from: first, to: end, by: records.count, partition, epoch, stream, committed, isAwaited)
+    target.copyMemory(from: source, byteCount: records.count)
+    var start = 0
+    while start < records.count {
+      let record = RecordView(source + start)
+      start &+= record.room
+      // A log's padding is uninitialized.
+      let last = UInt64(littleEndian: word(source, start &- 8))
+      let padding = UInt64(truncatingIfNeeded: record.room &- record.length)
+      SectionLayout.store(last & (.max &>> (8 &* padding)), at: start &- 8, of: target)
+    }
+  }
+
   /// Extends the range of the current APPEND to `end`, or starts a new one without records.
   package mutating func cover(
     from first: Offset, to end: Offset, _ partition: PartitionID, _ epoch: Epoch, stream: UInt32, committed: Offset,
@@ -142,6 +163,7 @@ package struct SectionWriter: ~Copyable {
     _ = extend(from: first, to: end, by: 0, partition, epoch, stream, committed, isAwaited)
   }
 
+  @inline(__always)
   private mutating func extend(
     from first: Offset, to end: Offset, by room: Int, _ partition: PartitionID, _ epoch: Epoch, _ stream: UInt32,
     _ committed: Offset, _ isAwaited: Bool
