@@ -92,8 +92,8 @@ documentation: ## the tutorial and reference of the client library, on http://lo
 format: ## format the Swift sources in place
 	@$(SWIFT) format --in-place --parallel --recursive Package.swift Sources Tests Examples Benchmarks
 
-sanitize: ## the Swift tests under AddressSanitizer, then those with threads under ThreadSanitizer
-	@.ci/install build
+sanitize: ## the Swift tests under AddressSanitizer, and the event loops and a server with moving cores under ThreadSanitizer
+	@.ci/install test
 	@.ci/test sanitize
 
 fuzz: ## libFuzzer on every decoder, FUZZ_SECONDS each

@@ -53,12 +53,18 @@ let engine = tested + withoutMandatoryLoadElimination
 /// For modules that are not on the path of a request: optimizing for size compiles faster.
 let cold = released("-Osize")
 
-/// The part that has threads: what `make sanitize` builds alone under ThreadSanitizer, because of the rest, which has
-/// none, Swift 6.3 makes invalid code under it ("Invalid bitcast").
+/// For the server that `make sanitize` runs under ThreadSanitizer. Only the modules with threads are instrumented:
+/// Swift 6.3 generates invalid code for the others ("Invalid bitcast").
+let isThreadSanitized = Context.environment["KVD_SANITIZE_THREADS"] != nil
+let threadSettings =
+  settings + (isThreadSanitized ? [.unsafeFlags(["-sanitize=thread"]), .define("THREAD_SANITIZER")] : [])
+let threadLinking: [LinkerSetting] = isThreadSanitized ? [.unsafeFlags(["-sanitize=thread"])] : []
+
+/// What `make sanitize` builds alone, to run its unit tests under ThreadSanitizer.
 let threaded: [Target] = [
   // Statically, as libsodium below: the runtime image needs no package for it.
   .target(name: "CIOUring", linkerSettings: [.linkedLibrary(":liburing.a")]),
-  .target(name: "Reactor", dependencies: ["CIOUring"], swiftSettings: settings),
+  .target(name: "Reactor", dependencies: ["CIOUring"], swiftSettings: threadSettings, linkerSettings: threadLinking),
   .testTarget(name: "ReactorTests", dependencies: ["Reactor"], swiftSettings: settings),
 ]
 
@@ -123,7 +129,7 @@ let rest: [Target] = [
       "CDashboard", "CSodium", "CommandSupport", "ControlPlane", "Engine", "KVClientCore", "Node", "Reactor", "TLS",
       argumentParser, .product(name: "Logging", package: "swift-log"),
     ],
-    swiftSettings: settings),
+    swiftSettings: threadSettings),
   .executableTarget(
     name: "kvd", dependencies: ["CommandSupport", "Commands", "Endpoints", "Reactor", "Server", argumentParser],
     swiftSettings: settings),

@@ -1,0 +1,5 @@
+#if THREAD_SANITIZER
+  import Reactor
+
+  typealias Mutex = SanitizedMutex
+#endif
