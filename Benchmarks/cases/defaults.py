@@ -3,6 +3,7 @@
 All servers share core 0, and the load has core 1. `KVD_BASELINE` may name another binary for the peak cost.
 """
 
+import itertools
 import os
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -16,7 +17,7 @@ from harness.load import MILLION, Load, fill, measure
 from harness.results import Result, Samples, at_least, at_most, format_number
 
 EIGHT, ALL, ONE = "kvd, 8 cores", "kvd, 8 cores, --threads all", "kvd, 1 core"
-VALKEY, NULL = "Valkey", "null"
+HALF, VALKEY, NULL = "kvd, half of the cores are shards", "Valkey", "null"
 ALL_THREADS = ("--threads", "all")
 GET = Load(warmup="0s")
 PUT = GET.but(workload="put")
@@ -28,7 +29,11 @@ class Comparison:
     def __init__(self, result: Result, options: Any, stack: ExitStack, starts: dict[str, Callable[[], Any]]) -> None:
         self.result, self.options = result, options
         self.keys: int = options.keys(MILLION)
+        # A shared machine changes its speed within seconds, so turns are short and many.
+        self.rounds: int = options.pick(21, 11, 1)
+        self.seconds: float = options.pick(1.0, 0.5, options.seconds)
         self.servers = {name: stack.enter_context(start()) for name, start in starts.items() if options.has(name)}
+        self._seeds = itertools.count(2)
         self._title = ""
         self._costs: dict[str, list[Cost]] = {}
 
@@ -37,7 +42,7 @@ class Comparison:
             fill(self.servers[name], PUT.but(keys=self.keys))
 
     def report(self, name: str, load: Load) -> Any:
-        return measure(self.servers[name], load.but(keys=self.keys), self.options.seconds)
+        return measure(self.servers[name], load.but(keys=self.keys, seed=next(self._seeds)), self.seconds)
 
     def load(self, title: str, load: Load) -> None:
         self.run(title, lambda name: int(self.report(name, load)["requests"]))
@@ -45,9 +50,9 @@ class Comparison:
     def run(self, title: str, send: Callable[[str], int]) -> None:
         """Adds a row for each server. Later bars refer to this run."""
         self._title, self._costs = title, {name: [] for name in self.servers}
-        for _ in range(self.options.pick(5, 3, 1)):
-            for name, server in self.servers.items():
-                self._costs[name].append(cost(server, partial(send, name)))
+        for number in range(self.rounds):
+            for name in list(self.servers)[::-1 if number % 2 else 1]:
+                self._costs[name].append(cost(self.servers[name], partial(send, name)))
         for name in self.servers:
             cpu, *others = (self.samples(name, field) for field in ("cpu", "busiest_thread", "switches", "segments"))
             self.result.rows.append([
@@ -89,7 +94,7 @@ def three_nodes(comparison: Comparison) -> None:
     comparison.require(EIGHT, ONE, 0.8)
     comparison.require(EIGHT, VALKEY, 0.75)
     medians = {EIGHT: Samples(), ONE: Samples()}
-    for _ in range(comparison.options.rounds):
+    for _ in range(comparison.rounds):
         for name, samples in medians.items():
             samples.values.append(comparison.report(name, PUT.but(connections=1))["latency"]["p50"])
     comparison.result.bars.append(
@@ -113,7 +118,7 @@ def one_node(comparison: Comparison) -> None:
 def replayed(title: str, make: Callable[[bool, int, bool], replay.Replay], ratio: float,
              comparison: Comparison) -> None:
     def send(name: str) -> int:
-        return loads[name].run(comparison.servers[name], comparison.options.seconds)
+        return loads[name].run(comparison.servers[name], comparison.seconds)
 
     scripted.send(comparison.servers[ONE].port, [scripted.MAP_SETTINGS])
     for method in ("PUT", "GET"):
@@ -128,11 +133,13 @@ def peak(comparison: Comparison) -> None:
     comparison.fill()
     for title, load in (("PUT", PUT), ("PUT, 16 pipelined", PUT.but(pipeline=16)), ("GET", GET)):
         comparison.load(f"{title}, busiest thread", load.but(connections=comparison.options.pick(400, 400, 20)))
-        comparison.require("kvd", "baseline", 1.0, "busiest_thread")
+        for name in ("kvd", HALF):
+            comparison.require(name, "baseline", 1.0, "busiest_thread")
 
 
 def peak_case(cores: int) -> Case:
     starts: dict[str, Callable[[], Any]] = {"kvd": partial(clusters.kvd_nodes, threads=cores, options=ALL_THREADS)}
+    starts[HALF] = partial(clusters.kvd_nodes, threads=cores, options=(*ALL_THREADS, "--shards", cores // 2))
     if baseline := os.environ.get("KVD_BASELINE"):
         starts["baseline"] = partial(clusters.kvd_nodes, threads=cores, binary=baseline)
     return Case(f"peak-{cores}", f"Three nodes with {cores} active threads each, 400 connections", starts, peak)
@@ -141,7 +148,7 @@ def peak_case(cores: int) -> Case:
 PAIR: dict[str, Callable[[], Any]] = {ONE: servers.kvd, VALKEY: servers.valkey}
 HEADLINE = [
     Case("three-nodes", "Three nodes", {
-        EIGHT: partial(clusters.kvd_nodes, threads=8), ONE: clusters.kvd_nodes, VALKEY: clusters.valkey_with_replicas,
+        ONE: clusters.kvd_nodes, EIGHT: partial(clusters.kvd_nodes, threads=8), VALKEY: clusters.valkey_with_replicas,
         ALL: partial(clusters.kvd_nodes, threads=8, options=ALL_THREADS)}, three_nodes),
     Case("one-node", "One node", {
         EIGHT: partial(servers.kvd, "kvd 8", cores=8), NULL: partial(clusters.null_threads, 8, 100, "0"), **PAIR},
