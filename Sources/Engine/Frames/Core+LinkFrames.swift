@@ -231,7 +231,7 @@ extension Core {
 
   /// What an HTTP answer says of a record beside its value.
   private func show(_ record: RecordView, _ result: inout OperationResult) {
-    result.contentType = record.contentType
+    (result.contentType, result.isStoredValue) = (record.contentType, true)
     if record.expiry != 0 { result.timeToLive = max(1, record.expiry &- min(record.expiry, wall)) }
   }
 

@@ -126,13 +126,12 @@ extension ResponseWriter {
       head.contentLength = 0
     } else if result.status != .noContent && result.status != .notModified {
       head.contentLength = result.value.count
-      let hasValue = result.isInLog || result.value.count > 0
       if result.contentType.code != 0 {
         head.contentType = result.contentType.code
         head.isSandboxed = ContentType.isActive(code: head.contentType)
         head.contentTypeBytes = result.contentType.literal?.assumingMemoryBound(to: UInt8.self)
         head.contentTypeCount = Int(result.contentType.literalCount)
-      } else if hasValue {
+      } else if result.hasValue {
         head.contentType = ContentType.octetStream
       }
     }

@@ -56,7 +56,7 @@ package struct BatchResults {
   }
 
   private mutating func append(_ result: OperationResult) {
-    let hasString = result.status.isError || result.isInLog || !result.value.isEmpty
+    let hasString = result.status.isError || result.hasValue
     let value = result.status.isError ? result.message : result.value
     let isComplete = withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 128 + Self.shortValue) { buffer in
       let start = buffer.baseAddress!

@@ -26,7 +26,7 @@ extension Keyspace {
   func found(_ record: RecordView, _ partition: PartitionID, _ shard: borrowing Shard) -> OperationResult {
     var result = OperationResult(status: .ok)
     result.hasRevision = true
-    result.isInLog = true
+    (result.isInLog, result.isStoredValue) = (true, true)
     result.revision = record.tag(in: partition)
     if record.isTouched { result.form = .touchedValue }
     result.contentType = record.contentType

@@ -93,8 +93,7 @@ extension OperationResult {
   @inline(never)
   mutating func unwrapRecord(now: UInt64) {
     let record = RecordView(value.baseAddress.unsafelyUnwrapped)
-    contentType = record.contentType
-    value = record.value
+    (contentType, value, isStoredValue) = (record.contentType, record.value, true)
     guard form == .currentRecord else { return }
     revision = record.revision(in: revision.partition)
     timeToLive = max(1, record.expiry &- min(record.expiry, now))

@@ -243,6 +243,8 @@ package struct OperationResult {
   package var hasRevision = false
   /// Whether the value is a slice of the log, which may be pinned and sent without a copy.
   package var isInLog = false
+  /// Whether it is a key's value, even if that is empty.
+  var isStoredValue = false
   /// Of a write that another node sent on: that may answer as soon as it holds the record; see `Core.grantAnswer`.
   var isGrant = false
   /// Of a write with an idempotency key: whether an earlier attempt had this result.
@@ -307,6 +309,9 @@ package struct OperationResult {
 
   /// Why it failed. Empty if another node gave no reason.
   package var message: UnsafeRawBufferPointer { problem.message.isEmpty ? value : problem.message }
+
+  /// Whether the response has a value, be that empty.
+  @inline(__always) var hasValue: Bool { !value.isEmpty || (isStoredValue || isInLog) && status != .notModified }
 
   /// Whether it says that a value was stored, with its revision, and nothing else.
   @inline(__always) var isPlainlyStored: Bool {
