@@ -68,12 +68,42 @@ struct RelayOrderTests {
     #expect(cluster.nodes[2].ask("GET", "/" + key).text == "third")
   }
 
-  @Test("a previous owner that stays silent holds up later writes only briefly", arguments: [0, 2])
+  @Test("a previous owner that stays silent holds up writes of other keys only briefly", arguments: [0, 2])
   func silentPreviousOwner(owner: Int) {
-    let (cluster, _, _) = writesAcrossMove(to: owner)
+    let (cluster, key) = move(to: owner, knownTo: [1, 2])
+    let node = cluster.nodes[0]
+    let other = (0...).lazy.map { "other\($0)" }.first { node.partition(of: $0) == node.partition(of: key) }!
+    cluster.hold(0, 1)
+    node.connect().send(request("PUT", "/" + key, body: "first"))
+    cluster.settle()
+    cluster.publish(to: [0])
+    node.connect().send(request("PUT", "/" + other, body: "second"))
+    cluster.settle()
     #expect(cluster.nodes[owner].keys == 0)
-    cluster.advance(cluster.nodes[0].limits.linkGrace + 20)
+    cluster.advance(node.limits.linkGrace + 20)
     #expect(cluster.nodes[owner].keys == 1)
+  }
+
+  @Test("a write and a read wait for a write of their key that a paused owner returns late", arguments: [0, 2])
+  func pausedPreviousOwner(owner: Int) {
+    let (cluster, client, key) = writesAcrossMove(to: owner)
+    client.send(request("GET", "/" + key))
+    cluster.advance(3 * cluster.nodes[0].limits.linkGrace)
+    cluster.hold(0, 1, false)
+    cluster.advance(50)
+    let answers = client.takeAnswers()
+    #expect(answers.map(\.status) == [201, 200, 200] && answers.last?.text == "second")
+    #expect(cluster.nodes[owner].ask("GET", "/" + key).text == "second")
+    cluster.checkAtRest()
+  }
+
+  @Test("they go on when the link to that owner is given up", arguments: [0, 2])
+  func lostPreviousOwner(owner: Int) {
+    let (cluster, client, key) = writesAcrossMove(to: owner)
+    let limits = cluster.nodes[0].limits
+    cluster.advance(limits.linkSilence + limits.linkGrace + 20)
+    #expect(client.takeAnswers().map(\.status) == [504, 201])
+    #expect(cluster.nodes[owner].ask("GET", "/" + key).text == "second")
   }
 
   @Test("a read that is sent to the new owner first is answered once, and does not stall the writes behind it")

@@ -19,7 +19,7 @@ extension Core {
     let isCutOff = operation.pointee.kind.isWrite && !shard.cluster.hasLease
     let isRead = !operation.pointee.kind.isWrite
     // Behind one of its partition that waits, since it came later.
-    let isLater = keepsOrder && !operations.held.isEmpty && operations.held.has(operation.pointee.key.partition)
+    let isLater = keepsOrder && !operations.held.isEmpty && operations.held.has(operation.pointee.key)
     guard let index = place.link, !isLater else {
       if shard.cluster.isStalled(operation.pointee.key.partition) {
         return OperationResult(isRead ? .stalledRead : isCutOff ? shard.noLease : .stalled)

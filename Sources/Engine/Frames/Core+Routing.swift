@@ -82,6 +82,9 @@ extension Core {
       operations.held.barriers.block(
         moved, behind: links.pendingTokens(in: topology), operations.postponed, deadline: now + UInt64(limits.linkGrace)
       )
+      operations.held.barriers.blockKeys(
+        of: moved, in: links.all.flatMap(\.pendingFrames), operations.postponed,
+        deadline: now + UInt64(limits.linkSilence + limits.linkGrace))
     }
     operations.zoneReads.adopt(
       topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)

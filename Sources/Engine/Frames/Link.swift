@@ -134,6 +134,9 @@ extension UnsafeMutablePointer where Pointee == Link {
     pointee.isWanted && (pointee.state == .up || (pointee.failures == 0 && pointee.address != .none))
   }
 
+  /// The frames that are sent or queued, and wait for results.
+  var pendingFrames: [UnsafeMutablePointer<LinkFrame>] { pointee.flight.compactMap { $0 } + pointee.queue }
+
   /// The frame of this id that still waits for results.
   func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {
     guard id >= pointee.flightStart, id - pointee.flightStart < UInt64(pointee.flight.count) else { return nil }

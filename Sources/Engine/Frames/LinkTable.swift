@@ -21,7 +21,7 @@ package struct LinkTable: ~Copyable {
   func pendingTokens(in topology: Topology) -> [WaitToken] {
     var tokens: [WaitToken] = []
     for link in all where link.pointee.operations > 0 && topology.member(link.pointee.node)?.state != .down {
-      for frame in link.pointee.flight.compactMap({ $0 }) + link.pointee.queue {
+      for frame in link.pendingFrames {
         for position in 0..<frame.pointee.count where !frame.pointee.entries[position].isDone {
           tokens.append(frame.pointee.entries[position].token)
         }

@@ -91,7 +91,7 @@ extension Core {
     if operation.pointee.kind.isWrite {
       if shard.cluster.isClosing { return .closing }
       // Behind one of its partition that waits, since it came later.
-      if !operations.held.isEmpty, operations.held.has(partition) { return .fenced }
+      if !operations.held.isEmpty, operations.held.has(operation.pointee.key) { return .fenced }
       // The node that sent it on knows already that the cluster takes writes.
       if operation.pointee.isRelayed, shard.cluster.gate == .holdsWrites, shard.cluster.routes.owns(partition) {
         return .notYetWritable(isTransient: true)

@@ -35,7 +35,7 @@ extension Core {
     guard options.readLevel != .local else { return execute(operation) }
     let partition = operation.pointee.key.partition
     // Behind a write that waits, since it came later.
-    if !operations.held.isEmpty, operations.held.has(partition) { return OperationResult(.noOwnerRead) }
+    if !operations.held.isEmpty, operations.held.has(operation.pointee.key) { return OperationResult(.noOwnerRead) }
     let part = shard.part(partition)
     guard let owner = shard.replicas![part].owner, owner.isActive else {
       if operation.pointee.isRelayed { return shard.wrongOwner(partition) }

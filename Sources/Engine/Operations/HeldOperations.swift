@@ -115,8 +115,8 @@ struct HeldOperations {
     hasWoken = true
   }
 
-  /// Whether a new operation of this partition has to wait behind earlier ones.
-  func has(_ partition: PartitionID) -> Bool { partitions.contains(partition) || barriers.blocks(partition) }
+  /// Whether a new operation on this key has to wait behind earlier ones.
+  func has(_ key: KeyRef) -> Bool { partitions.contains(key.partition) || barriers.blocks(key) }
 
   /// Whether an earlier operation of this partition has come back unexecuted, and waits.
   func hasReturned(_ partition: PartitionID, before serial: UInt64) -> Bool {

@@ -25,12 +25,16 @@ struct RelayBarriers {
   /// The partitions whose new owner has not accepted an operation yet, and when that is assumed instead.
   private var unconfirmed: Set<PartitionID> = []
   private var unconfirmedUntil: UInt64 = 0
+  private var stranded = StrandedWrites()
   private var isEnabled: Bool = true
 
-  @inline(__always) var isEmpty: Bool { barriers.isEmpty }
+  @inline(__always) var isEmpty: Bool { barriers.isEmpty && stranded.isEmpty }
 
   /// Whether new operations of the partition have to wait.
   func blocks(_ partition: PartitionID) -> Bool { barriers[partition] != nil }
+
+  /// The same for operations on a key.
+  func blocks(_ key: KeyRef) -> Bool { blocks(key.partition) || stranded.contains(key) }
 
   /// Notes which of the changed partitions have a new owner, and returns them.
   mutating func adopt(_ routes: borrowing Routes, changed: [Int], now: UInt64, _ limits: Limits) -> Set<PartitionID> {
@@ -59,6 +63,23 @@ struct RelayBarriers {
     }
   }
 
+  /// Blocks the keys of the writes to moved partitions that have no reply yet.
+  mutating func blockKeys(
+    of moved: Set<PartitionID>, in frames: [UnsafeMutablePointer<LinkFrame>],
+    _ postponed: borrowing PostponedOperations, deadline: UInt64
+  ) {
+    for frame in frames {
+      for position in 0..<frame.pointee.count where !frame.pointee.entries[position].isDone {
+        let entry: LinkFrame.Entry = frame.pointee.entries[position]
+        guard let pending = postponed.find(entry.token), pending.pointee.kind.isOrdered, pending.pointee.kind.isWrite,
+          pending.pointee.kind != .send, moved.contains(pending.pointee.partition)
+        else { continue }
+        let record: RecordView = OperationView(frame.pointee.base + Int(entry.offset)).record
+        stranded.add(entry.token, KeyRef(record, hash: record.hash), deadline: deadline)
+      }
+    }
+  }
+
   /// Whether `probe` has to be told of relayed operations.
   @inline(__always)
   func wantsProbes(now: UInt64) -> Bool { now < unconfirmedUntil }
@@ -75,7 +96,7 @@ struct RelayBarriers {
   }
 
   /// Lifts all barriers for good. A node that shuts down holds no operations, so it would have to refuse them.
-  mutating func disable() { (barriers, unconfirmedUntil, isEnabled) = ([:], 0, false) }
+  mutating func disable() { (barriers, stranded, unconfirmedUntil, isEnabled) = ([:], StrandedWrites(), 0, false) }
 
   /// Removes the barriers whose operations have all been answered or returned, or whose time is over. Returns whether
   /// there were any.
@@ -87,6 +108,6 @@ struct RelayBarriers {
       barriers[partition] = nil
       if barrier.isProbe, postponed.find(barrier.tokens[0])?.pointee.reason != .owner { unconfirmed.remove(partition) }
     }
-    return barriers.count < count
+    return stranded.removeFinished(postponed, now: now) || barriers.count < count
   }
 }
