@@ -1,3 +1,5 @@
+import Wire
+
 /// When a record expires, and the tag under which its partition's table has it. It may be stale: the record was
 /// replaced or removed since.
 struct ExpiryEntry {
@@ -74,8 +76,9 @@ struct ExpiryHeap {
   /// The earliest expiry, `UInt64.max` when there is none.
   var earliest: UInt64 { count == 0 ? .max : self[0].expiry }
 
-  /// Adds an entry; there must be room.
-  mutating func push(_ entry: ExpiryEntry) {
+  /// Adds an entry, for which there must be room. Returns whether it is the earliest one now.
+  @discardableResult
+  mutating func push(_ entry: ExpiryEntry) -> Bool {
     var hole = count
     count &+= 1
     while hole > 0 {
@@ -85,6 +88,15 @@ struct ExpiryHeap {
       hole = parent
     }
     self[hole] = entry
+    return hole == 0
+  }
+
+  /// Prefetches what `push` usually touches: the next free entry and its parent.
+  @inline(__always)
+  func prefetchEnd() {
+    guard let first, count < Self.blockEntries else { return }
+    prefetch(first + count)
+    prefetch(first + count &>> 1)
   }
 
   /// Removes the earliest entry; there must be one.

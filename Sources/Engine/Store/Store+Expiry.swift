@@ -10,11 +10,10 @@ extension Store {
   @inline(never)
   mutating func addExpiry(_ p: UnsafeMutablePointer<Partition>, _ expiry: UInt64, _ hash: UInt64, isKnown: Bool) {
     p.pointee.expiring += 1
-    if !isKnown {
-      p.pointee.heap.push(ExpiryEntry(expiry: expiry, tag: UInt32(TableLayout.tag(hash))))
-      tidyHeap(p)
-    }
-    updateDue(p)
+    guard !isKnown else { return }
+    // Only if needed, because the heap's root and the tree are rarely in the CPU cache.
+    if p.pointee.heap.push(ExpiryEntry(expiry: expiry, tag: UInt32(TableLayout.tag(hash)))) { updateDue(p) }
+    tidyHeap(p)
   }
 
   /// Notes that a record with an expiry died; its entry stays behind.
@@ -22,7 +21,6 @@ extension Store {
   mutating func removeExpiry(_ p: UnsafeMutablePointer<Partition>) {
     p.pointee.expiring -= 1
     tidyHeap(p)
-    updateDue(p)
   }
 
   /// Keeps the heap within twice the live entries and a constant, a few entries at a time: when it has more, it becomes
@@ -35,6 +33,12 @@ extension Store {
       p.pointee.oldHeap = p.pointee.heap
       p.pointee.heap = fresh
     }
+    // The entries' slots, and then their records, so that the cache misses of `isCurrent` overlap.
+    let next = max(0, p.pointee.oldHeap.count - 4)..<p.pointee.oldHeap.count
+    for index in next { prefetch(p.pointee.table.home(of: UInt64(p.pointee.oldHeap[index].tag))) }
+    for index in next {
+      prefetchRecord(of: p.pointee.table.firstSlot(tag: UInt64(p.pointee.oldHeap[index].tag)).pointee)
+    }
     for _ in 0..<4 where p.pointee.oldHeap.count > 0 {
       // One place stays free for the push that may be under way.
       if p.pointee.heap.count + 1 >= p.pointee.heap.capacity { break }
@@ -42,6 +46,7 @@ extension Store {
       if isCurrent(p, entry) { p.pointee.heap.push(entry) }
     }
     if p.pointee.oldHeap.count == 0 { freeOldHeap(p) }
+    updateDue(p)
   }
 
   private mutating func freeOldHeap(_ p: UnsafeMutablePointer<Partition>) {

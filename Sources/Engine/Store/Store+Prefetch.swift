@@ -40,11 +40,15 @@ struct RecordFetch {
 // group prefetching). Requests are executed between the stages and may rebuild a table, so no stage reads through a
 // pointer that an earlier one found: each starts again from the partition.
 extension Store {
+  /// Whether any keys expire here. Then writes probably need their partition's expiry heap.
+  @inline(always) private var hasExpiries: Bool { due[1] != .max }
+
   /// First stage: fetches the partition of a key that this store has.
   @inline(always)
   func begin(_ fetch: UnsafeMutablePointer<Fetch>, _ hash: UInt64, isWrite: Bool) {
     let p = partition(hash)
     prefetch(p)
+    if isWrite, hasExpiries { for line in 1...2 { prefetch(UnsafeRawPointer(p) + line &* 64) } }
     fetch.pointee.partition = p
     fetch.pointee.tag = UInt32(truncatingIfNeeded: TableLayout.tag(hash))
     fetch.pointee.isWrite = isWrite
@@ -90,6 +94,7 @@ extension Store {
       prefetch(cursor)
       prefetch(cursor + 64)
       prefetch(cursor + 128)
+      if hasExpiries { p.pointee.heap.prefetchEnd() }
       fetch.pointee.position = position
     } else {
       prefetch(record + 64)
