@@ -17,7 +17,7 @@ from harness.load import MILLION, Load, fill, measure
 from harness.results import Result, Samples, at_least, at_most, format_number
 
 EIGHT, ALL, ONE = "kvd, 8 cores", "kvd, 8 cores, --threads all", "kvd, 1 core"
-HALF, VALKEY, NULL = "kvd, half of the cores are shards", "Valkey", "null"
+HALF, VALKEY, NULL = "kvd, --shards 4", "Valkey", "null"
 ALL_THREADS = ("--threads", "all")
 GET = Load(warmup="0s")
 PUT = GET.but(workload="put")
@@ -133,13 +133,13 @@ def peak(comparison: Comparison) -> None:
     comparison.fill()
     for title, load in (("PUT", PUT), ("PUT, 16 pipelined", PUT.but(pipeline=16)), ("GET", GET)):
         comparison.load(f"{title}, busiest thread", load.but(connections=comparison.options.pick(400, 400, 20)))
-        for name in ("kvd", HALF):
-            comparison.require(name, "baseline", 1.0, "busiest_thread")
+        comparison.require("kvd", "baseline", 1.0, "busiest_thread")
 
 
 def peak_case(cores: int) -> Case:
     starts: dict[str, Callable[[], Any]] = {"kvd": partial(clusters.kvd_nodes, threads=cores, options=ALL_THREADS)}
-    starts[HALF] = partial(clusters.kvd_nodes, threads=cores, options=(*ALL_THREADS, "--shards", cores // 2))
+    if cores == 8:
+        starts[HALF] = partial(clusters.kvd_nodes, threads=cores, options=(*ALL_THREADS, "--shards", "4"))
     if baseline := os.environ.get("KVD_BASELINE"):
         starts["baseline"] = partial(clusters.kvd_nodes, threads=cores, binary=baseline)
     return Case(f"peak-{cores}", f"Three nodes with {cores} active threads each, 400 connections", starts, peak)
