@@ -2,6 +2,10 @@ import CIOUring
 import Glibc
 import Synchronization
 
+#if THREAD_SANITIZER
+  private typealias Mutex = SanitizedMutex
+#endif
+
 /// Looks up host names on a thread of its own, because a name server may take many seconds.
 ///
 /// The owner asks with `resolve`. When the waker wakes its loop, it takes the answers with `takeAnswers`. Names are

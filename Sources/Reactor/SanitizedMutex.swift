@@ -1,8 +1,6 @@
 #if THREAD_SANITIZER
   import Glibc
 
-  typealias Mutex = SanitizedMutex
-
   /// Replaces `Mutex` under ThreadSanitizer, which does not see the futex of the standard library's, and would report
   /// all that it guards.
   package final class SanitizedMutex<Value: ~Copyable>: @unchecked Sendable {
