@@ -1,7 +1,7 @@
 /// Decides which of a core's partitions the replicator checks in a tick.
 ///
 /// A partition is checked after something has happened to it, and until it is settled. A *calm* one (`Owner.isCalm`, or
-/// no owner here and no request) can only time out, which takes `ReplicationState.patience`. Hundreds of those are
+/// no owner here and no request) needs attention only after a follower's timeout of one second. Hundreds of those are
 /// written between two ticks, so each is checked in only one of `calmTicks` ticks.
 struct TickSchedule: ~Copyable {
   /// One bit for each of 64 partitions.
