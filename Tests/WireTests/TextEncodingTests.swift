@@ -135,6 +135,7 @@ struct TextEncodingTests {
             #expect(kvd_find_line_feed(bytes, from, count) == kvd_find_line_feed_scalar(bytes, from, count))
             #expect(kvd_find_target_mark(bytes, from, count) == kvd_find_target_mark_scalar(bytes, from, count))
             #expect(kvd_find_not_word(bytes, from, count) == kvd_find_not_word_scalar(bytes, from, count))
+            #expect(kvd_find_not_printable(bytes, from, count) == kvd_find_not_printable_scalar(bytes, from, count))
             #expect(kvd_find_not_host(bytes, from, count) == kvd_find_not_host_scalar(bytes, from, count))
             #expect(kvd_find_not_ascii(bytes, from, count) == kvd_find_not_ascii_scalar(bytes, from, count))
             #expect(kvd_find_json_mark(bytes, from, count) == kvd_find_json_mark_scalar(bytes, from, count))

@@ -28,6 +28,14 @@ static inline ptrdiff_t kvd_first_hit(kvd_hits hits) {
 #endif
 }
 
+static inline int kvd_has_hit(kvd_hits hits) {
+#if defined(__SSE2__)
+  return __builtin_ia32_pmovmskb128((char __attribute__((vector_size(16))))hits) != 0;
+#else
+  return (((kvd_v2x64)hits)[0] | ((kvd_v2x64)hits)[1]) != 0;
+#endif
+}
+
 #define KVD_BYTE_SCAN(name, vector_class, scalar_class)                                                         \
   static inline ptrdiff_t kvd_find_##name##_scalar(const uint8_t *_Nonnull bytes, ptrdiff_t from, ptrdiff_t count) { \
     for (ptrdiff_t i = from; i < count; i++) {                                                                       \
@@ -40,8 +48,8 @@ static inline ptrdiff_t kvd_first_hit(kvd_hits hits) {
     ptrdiff_t i = from;                                                                                              \
     for (; i + 16 <= count; i += 16) {                                                                               \
       kvd_v16 b = *(const kvd_v16u *)(bytes + i);                                                                    \
-      ptrdiff_t lane = kvd_first_hit((kvd_hits)(vector_class));                                                      \
-      if (lane < 16) return i + lane;                                                                                \
+      kvd_hits hits = (kvd_hits)(vector_class);                                                                      \
+      if (kvd_has_hit(hits)) return i + kvd_first_hit(hits);                                                         \
     }                                                                                                                \
     if (count < 16) return kvd_find_##name##_scalar(bytes, i, count);                                                \
     const kvd_v16 lanes = {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15};                                    \
@@ -52,6 +60,9 @@ static inline ptrdiff_t kvd_first_hit(kvd_hits hits) {
 
 /* Control characters other than HTAB: what may not stand in a field value, and CR, which ends a line. */
 KVD_BYTE_SCAN(control, ((b < 0x20) & (b != 0x09)) | (b == 0x7F), (b < 0x20 && b != 0x09) || b == 0x7F)
+
+/* Anything but visible ASCII and space: cheaper to find than a control character, and nearly always the same byte. */
+KVD_BYTE_SCAN(not_printable, (kvd_hits)(b + 1) < 0x21, b < 0x20 || b > 0x7E)
 
 /* The end of a line. */
 KVD_BYTE_SCAN(line_feed, b == '\n', b == '\n')

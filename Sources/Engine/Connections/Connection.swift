@@ -92,6 +92,9 @@ package struct Connection {
     }
   }
 
+  /// False for a client whose heads keep changing, unless one has just become a template; see `Core.learn`.
+  @inline(__always) var mayMatchTemplate: Bool { templateMisses < 8 || templateMisses & (templateMisses &- 1) == 0 }
+
   /// A slot without a tenant.
   static var free: Connection {
     var connection = Connection(id: ConnectionID(index: 0, generation: 0), now: 0)

@@ -101,7 +101,7 @@ extension Core {
         break
       }
       // Plain requests only join the batch, so the checks above hold until it is full.
-      while shard.cluster.gate == .open {
+      while shard.cluster.gate == .open, connection.pointee.mayMatchTemplate {
         let taken: Int = receivePlain(connection, bytes + used, count &- used)
         guard taken > 0 else { break }
         connection.pointee.templateMisses = 0

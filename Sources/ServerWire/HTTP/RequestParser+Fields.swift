@@ -14,7 +14,7 @@ extension HeadParser {
       let initial = bytes[at] | 0x20
       var next =
         initial == UInt8(ascii: "h") || initial == UInt8(ascii: "c")
-        ? commonField(at, &head) : ignoredField(at, initial)
+        ? commonField(at, &head) : ordinaryLine(at, initial, &head)
       if next == 0 { next = line(at, &head) }
       at = next
     }
@@ -59,18 +59,19 @@ extension HeadParser {
     return i &+ 2
   }
 
-  /// Skips a well-formed line that `field` would ignore, as most that clients and proxies add. Returns 0 for others.
+  /// A well-formed line of printable ASCII. Most of those that clients and proxies add mean nothing to `field`, and are
+  /// skipped. Returns 0 for other lines.
   @inline(__always)
-  private func ignoredField(_ at: Int, _ initial: UInt8) -> Int {
-    let colon = kvd_find_not_word(bytes, at, end)
-    guard colon &+ 3 <= end, bytes[colon] == UInt8(ascii: ":") else { return 0 }
+  private func ordinaryLine(_ at: Int, _ initial: UInt8, _ head: inout RequestHead) -> Int {
+    // Both scans start at the name, so that the next line does not wait for the second.
+    let (lineEnd, colon) = (kvd_find_not_printable(bytes, at, end), kvd_find_not_word(bytes, at, end))
     let length = colon &- at
-    guard length > 2, length != 6, length != 13, initial != UInt8(ascii: "i"), initial != UInt8(ascii: "k"),
+    guard lineEnd &+ 2 <= end, isLineBreak(lineEnd), bytes[colon] == UInt8(ascii: ":"), length > 2 else { return 0 }
+    guard length != 6, length != 13, initial != UInt8(ascii: "i"), initial != UInt8(ascii: "k"),
       initial != UInt8(ascii: "t") || length != 17,
       initial != UInt8(ascii: "x") || !isMethodOverride(third: bytes[at &+ 2] | 0x20)
-    else { return 0 }
-    let lineEnd = kvd_find_control(bytes, colon, end)
-    return lineEnd &+ 2 <= end && isLineBreak(lineEnd) ? lineEnd &+ 2 : 0
+    else { return trimmedField(at, colon, lineEnd, &head) }
+    return lineEnd &+ 2
   }
 
   @inline(__always)
@@ -86,6 +87,11 @@ extension HeadParser {
       guard colon >= 0 else { return colon }
     }
     guard lineEnd &+ 2 <= end && isLineBreak(lineEnd) else { return lineBreakSlowly(lineEnd) }
+    return trimmedField(at, colon, lineEnd, &head)
+  }
+
+  /// Takes the field of a well-formed line, without the white space around its value.
+  private func trimmedField(_ at: Int, _ colon: Int, _ lineEnd: Int, _ head: inout RequestHead) -> Int {
     var start = colon &+ 1
     var stop = lineEnd
     while start < stop && isBlank(bytes[start]) { start &+= 1 }
