@@ -34,13 +34,13 @@ extension Core {
     // Prefetching runs some messages ahead of the execution, so that its TLB misses overlap with useful work.
     let fetches = requests.fetches
     var (offset, ahead, position) = (0, 0, 0)
-    for index in 0..<Fetch.distance { fetch(bytes, at: &ahead, fetches + index) }
+    for index in 0..<Fetch.distance { fetch(bytes, at: &ahead, position: index) }
     while offset < bytes.count {
       if position == RequestBatch.capacity {
         fetches.update(from: fetches + position, count: Fetch.distance)
         position = 0
       }
-      fetch(bytes, at: &ahead, fetches + position + Fetch.distance)
+      fetch(bytes, at: &ahead, position: position &+ Fetch.distance)
       let message = bytes.baseAddress! + offset
       let header = message.load(as: MailHeader.self)
       receive(mail: MailKind(rawValue: header.kind)!, message + MailHeader.count, fetches + position)
@@ -52,7 +52,8 @@ extension Core {
 
   /// Begins to fetch what the message at an offset needs, if there is one, and moves the earlier fetches one stage on.
   @inline(always)
-  private func fetch(_ bytes: UnsafeRawBufferPointer, at offset: inout Int, _ fetch: UnsafeMutablePointer<Fetch>) {
+  private func fetch(_ bytes: UnsafeRawBufferPointer, at offset: inout Int, position: Int) {
+    let fetch = requests.fetches + position
     fetch.pointee.partition = nil
     if offset < bytes.count {
       let message = bytes.baseAddress.unsafelyUnwrapped + offset
@@ -77,7 +78,7 @@ extension Core {
       }
       offset &+= Int(header.length)
     }
-    shard.store.goOn(behind: fetch)
+    shard.store.goOn(requests.fetches, behind: position)
   }
 
   @inline(__always)

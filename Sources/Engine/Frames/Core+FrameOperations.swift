@@ -106,8 +106,8 @@ extension Core {
     } else {
       fetch.pointee.partition = nil
     }
+    shard.store.goOn(frames.fetches, behind: frames.count)
     frames.count &+= 1
-    shard.store.goOn(behind: fetch)
     if isRare, !operation.pointee.options.isRepeatablePut, !operation.pointee.options.isExpiringPut { runBatch() }
   }
 
@@ -148,7 +148,7 @@ extension Core {
     var ahead = count
     if count < Fetch.distance {
       while ahead < count &+ Fetch.distance {
-        shard.store.goOn(behind: frames.fetches + ahead)
+        shard.store.goOn(frames.fetches, behind: ahead)
         ahead &+= 1
       }
     }
@@ -157,7 +157,7 @@ extension Core {
     var position = 0
     while position < count {
       if ahead < count &+ Fetch.distance {
-        shard.store.goOn(behind: frames.fetches + ahead)
+        shard.store.goOn(frames.fetches, behind: ahead)
         ahead &+= 1
       }
       let operation = frames.operations + position

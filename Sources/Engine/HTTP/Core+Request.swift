@@ -111,8 +111,8 @@ extension Core {
     } else {
       fetch.pointee.partition = nil
     }
+    shard.store.goOn(requests.fetches, behind: requests.count)
     requests.count &+= 1
-    shard.store.goOn(behind: fetch)
   }
 
   @inline(never)
@@ -128,7 +128,7 @@ extension Core {
     // The last requests' fetches go on while the first are executed, if there are enough of them.
     if count < Fetch.distance {
       while ahead < count &+ Fetch.distance {
-        shard.store.goOn(behind: requests.fetches + ahead)
+        shard.store.goOn(requests.fetches, behind: ahead)
         ahead &+= 1
       }
     }
@@ -136,7 +136,7 @@ extension Core {
     var position = 0
     while position < count {
       if ahead < count &+ Fetch.distance {
-        shard.store.goOn(behind: requests.fetches + ahead)
+        shard.store.goOn(requests.fetches, behind: ahead)
         ahead &+= 1
       }
       if requests.entries[position].isPlain {

@@ -54,12 +54,20 @@ extension Store {
     fetch.pointee.isWrite = isWrite
   }
 
-  /// Moves the requests before the newest one stage on, so that the misses hide behind the parsing.
+  /// Moves the requests before a position of a batch one stage on, so that the misses hide behind the parsing.
+  ///
+  /// It does so for four at a time: a prefetch that misses the TLB holds up the processor, and only the page walks of
+  /// neighboring instructions overlap.
   @inline(always)
-  func goOn(behind newest: UnsafeMutablePointer<Fetch>) {
-    fetchSlot(newest - 4)
-    fetchRecord(newest - 8)
-    prefetchSegment((newest - 12).pointee.position)
+  func goOn(_ fetches: UnsafeMutablePointer<Fetch>, behind position: Int) {
+    if position & 3 == 3 { advanceGroups(behind: fetches + position) }
+  }
+
+  @inline(never)
+  private func advanceGroups(behind newest: UnsafeMutablePointer<Fetch>) {
+    for index in -4..<0 { fetchSlot(newest + index) }
+    for index in -8 ..< -4 { fetchRecord(newest + index) }
+    for index in -12 ..< -8 { prefetchSegment(newest[index].position) }
   }
 
   /// Second stage: fetches the slot where the key's search starts and, since it often goes past the end of a cache
