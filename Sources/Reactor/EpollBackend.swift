@@ -405,7 +405,7 @@ struct EpollBackend: ~Copyable {
   }
 
   mutating func adopt(_ descriptor: Int32) -> SocketID? {
-    guard let index = common.sockets.insert(descriptor, flags: []) else { return nil }
+    guard let index = common.sockets.insert(descriptor, flags: common.throttleFlag) else { return nil }
     let slot = common.sockets.slot(at: Int(index))
     _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
     watch(slot, index)

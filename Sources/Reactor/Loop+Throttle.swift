@@ -1,6 +1,6 @@
 extension Loop {
-  /// Reads at most `bytes` in a turn from each of these sockets, and from those that are accepted later. It replaces
-  /// the previous call; nil lifts the limit. `receive(_:into:_:)` is not limited.
+  /// Reads at most `bytes` in a turn from each of these sockets, and from those accepted or adopted later. It
+  /// replaces the previous call; nil lifts the limit. `receive(_:into:_:)` is not limited.
   package mutating func throttle(_ sockets: [SocketID], to bytes: Int?) {
     uring?.pointee.common.resetThrottle(to: bytes)
     epoll?.pointee.common.resetThrottle(to: bytes)
@@ -18,6 +18,9 @@ extension Loop {
 }
 
 extension LoopCommon {
+  /// The flag that a new socket starts with.
+  var throttleFlag: SlotFlags { throttledBytes > 0 ? .throttled : [] }
+
   fileprivate mutating func resetThrottle(to bytes: Int?) {
     throttledBytes = min(bytes ?? 0, options.receiveBytes)
     for index in 0..<sockets.used { sockets.slot(at: index).pointee.flags.remove(.throttled) }

@@ -181,7 +181,7 @@ struct LoopCommon: ~Copyable {
       statistics.rejected &+= 1
       return nil
     }
-    if throttledBytes > 0 { sockets.slot(at: Int(index)).pointee.flags.insert(.throttled) }
+    sockets.slot(at: Int(index)).pointee.flags.formUnion(throttleFlag)
     statistics.accepted &+= 1
     return index
   }

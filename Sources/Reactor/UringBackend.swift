@@ -440,7 +440,7 @@ struct UringBackend: ~Copyable {
   }
 
   mutating func adopt(_ descriptor: Int32) -> SocketID? {
-    guard let index = common.sockets.insert(descriptor, flags: []) else { return nil }
+    guard let index = common.sockets.insert(descriptor, flags: common.throttleFlag) else { return nil }
     let slot = common.sockets.slot(at: Int(index))
     armReceive(slot, index)
     return SocketID(index: index, generation: slot.pointee.generation)

@@ -18,6 +18,7 @@ struct CoreDriver: ~Copyable {
   var loop: Loop
   private var core: Core
   private var tls: TLSTransport
+  private var mover: ConnectionMover
   private var isStopping = false
   private var isAccepting = true
   private var listenerDrain = ListenerDrain()
@@ -65,6 +66,7 @@ struct CoreDriver: ~Copyable {
       shared.log.write(.warning, "falling back to epoll", [("core", "\(configuration.index)"), ("reason", "\($0)")])
     }
     tls = TLSTransport(shared)
+    mover = ConnectionMover(shared, index: configuration.index)
     core = Core(configuration, endpoints: shared.makeEndpoints(), wall: Clock.realtime() / 1_000_000)
   }
 
@@ -99,6 +101,7 @@ struct CoreDriver: ~Copyable {
       wall: now / 1_000_000 &+ offset, monotonic: now, lease: shared.leaseEnd.load(ordering: .acquiring),
       date: Clock.realtime() / 1_000_000, longestTurn: timer.longest)
     if hasNewView { adoptView() }
+    if mover.isEnabled { mover.beginTurn() }
     if tls.isEnabled {
       takeThroughTLS(count, now: now)
     } else {
@@ -118,6 +121,7 @@ struct CoreDriver: ~Copyable {
     if now >= memorySample.expiry { checkMemory(now) }
     core.endTurn()
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
+    if mover.hasDepartures { mover.endTurn(&loop, &core, &tls) }
     if now >= core.connections.throttle.reviewTime { throttleInput(now) }
     if now >= monitor.earliest { checkHealth(now) }
     if abs(core.storedBytes - storedBytes) >= 1 << 20 { tellStoredBytes() }
@@ -131,7 +135,7 @@ struct CoreDriver: ~Copyable {
       ProgramPages.forget()
     }
     if core.wantsTurnEnd { core.turnEnded(monotonic: Clock.monotonic()) }
-    deadline = min(min(core.deadline, monitor.deadline), min(stopDeadline.time, clusterDeadline))
+    deadline = min(min(core.deadline, monitor.deadline), min(stopDeadline.time, clusterDeadline, mover.deadline))
     if tls.isEnabled { deadline = min(deadline, tls.deadline) }
     if cluster != nil && hasNews { deadline = 0 }
     if isStopping && isAccepting { deadline = core.closesIdle ? 0 : min(deadline, listenerDrain.deadline) }
@@ -213,7 +217,12 @@ struct CoreDriver: ~Copyable {
     tls.beginTurn(now: now, &loop, &core)
     for position in 0..<count {
       checkMemory(beforeEvent: position)
-      if !tls.handle(loop.events + position, &loop, &core) { take(loop.events + position) }
+      let event: UnsafePointer<Event> = loop.events + position
+      if !tls.handle(event, &loop, &core) {
+        take(event)
+      } else if mover.isEnabled, event.pointee.kind == .sent {
+        mover.noteSent(event.pointee.socket, &core)
+      }
     }
     tls.endEvents(&loop, &core)
   }
@@ -221,10 +230,12 @@ struct CoreDriver: ~Copyable {
   @inline(__always)
   private mutating func take(_ event: UnsafePointer<Event>) {
     let socket = event.pointee.socket
-    let id = ConnectionID(index: UInt32(truncatingIfNeeded: socket.index), generation: socket.generation)
+    let id = ConnectionID(socket)
     switch event.pointee.kind {
     case .received: core.receive(id, event.pointee.bytes, event.pointee.count)
-    case .sent: core.sent(id)
+    case .sent:
+      core.sent(id)
+      if mover.isEnabled { mover.noteSent(socket, &core) }
     case .accepted:
       listenerDrain.noteAccepted()
       let count: Int = shared.connections.add(1, ordering: .relaxed).newValue
@@ -242,7 +253,9 @@ struct CoreDriver: ~Copyable {
     case .datagram:
       clusterDeadline = 0
       cluster?.receive(event, &loop, now: Clock.monotonic())
-    case .woken: if cluster != nil { woken() }
+    case .woken:
+      if mover.isEnabled { mover.admit(&loop, &core, &tls) }
+      if cluster != nil { woken() }
     case .connected: core.connected(id)
     case .stale, .readable: break
     }
@@ -260,7 +273,8 @@ struct CoreDriver: ~Copyable {
       }
       guard let socket = loop.adopt(descriptor) else { continue }
       shared.connections.add(1, ordering: .relaxed)
-      core.opened(ConnectionID(index: UInt32(socket.index), generation: socket.generation), isInternal: true)
+      core.opened(ConnectionID(socket), isInternal: true)
+      mover.pin(socket)
     }
   }
 
@@ -334,7 +348,7 @@ struct CoreDriver: ~Copyable {
     }
     shared.connections.add(1, ordering: .relaxed)
     if tls.isEnabled { tls.dialed(socket) }
-    core.dialed(link, ConnectionID(index: UInt32(truncatingIfNeeded: socket.index), generation: socket.generation))
+    core.dialed(link, ConnectionID(socket))
   }
 
   // MARK: Mail
@@ -412,6 +426,7 @@ struct CoreDriver: ~Copyable {
   private mutating func stop() {
     if !isStopping {
       (isStopping, stoppedAt) = (true, Clock.monotonic())
+      mover.stop(&loop, &core, &tls)
       core.beginShutdown()
       stopDeadline = ShutdownDeadline(
         timeout: shared.settings.limits.shutdownTimeout, transferred: transferredBytes(), now: Clock.monotonic())
@@ -457,4 +472,11 @@ struct CoreDriver: ~Copyable {
 extension SocketID {
   /// The reactor's name for one of the engine's connections.
   @inline(__always) fileprivate init(_ id: ConnectionID) { self.init(index: id.index, generation: id.generation) }
+}
+
+extension ConnectionID {
+  /// The engine's name for one of the reactor's sockets.
+  @inline(__always) init(_ socket: SocketID) {
+    self.init(index: UInt32(truncatingIfNeeded: socket.index), generation: socket.generation)
+  }
 }

@@ -9,6 +9,7 @@ struct LoopThread: ~Copyable {
   private let policy: ThreadScaler.Policy
   private var group: CoreGroup
   private var scaler: ThreadScaler
+  private var balancer = ShardBalancer()
   /// The version of the placement that this thread has last acted on, and the number of threads that it planned.
   private var version = 0
   private var threads: Int
@@ -50,11 +51,15 @@ struct LoopThread: ~Copyable {
 
   @inline(never)
   private mutating func scale(_ reading: ThreadScaler.Reading) {
+    placement.setThreadTime(reading.threadTime, of: index)
+    if index == 0, balancer.isDue(now: reading.now) {
+      let weight: Int = balancer.review(shared.connectionPlan, threadTimes: placement.threadTimes, now: reading.now)
+      shared.transfers.shardWeight.store(weight, ordering: .relaxed)
+    }
     guard policy == .auto else {
       if index == 0, retryTime == .max { setThreads(.random(in: 1...cores)) }
       return
     }
-    placement.setThreadTime(reading.threadTime, of: index)
     if group.members.count > 1, let count = scaler.grow(from: threads, reading) { return setThreads(count) }
     guard index == 0, scaler.isReviewDue(now: reading.now) else { return }
     setThreads(

@@ -42,6 +42,7 @@ final class SharedState: @unchecked Sendable {
   let reports: CoreReports
   let health: CoreHealth
   let placement: CorePlacement
+  let transfers: ConnectionExchange
   /// Core 0's ends of new internal connections.
   private let internalConnections = Mutex<[Int32]>([])
   /// The node ends at once: what is in flight isn't finished.
@@ -70,6 +71,7 @@ final class SharedState: @unchecked Sendable {
     reports = CoreReports(cores: settings.cores)
     health = CoreHealth(cores: settings.cores)
     placement = CorePlacement(cores: settings.cores)
+    transfers = ConnectionExchange(cores: settings.cores)
     var random = SystemRandomNumberGenerator()
     nodeID = (random.next(), random.next())
   }
@@ -128,11 +130,17 @@ final class SharedState: @unchecked Sendable {
       configuration.residentBytes = { residentBytesOfProcess() }
       configuration.logControl = log
       configuration.access = settings.access.table
-      configuration.externalMetrics = { [tls, placement, hasTLS = settings.tls.isEnabled] in
-        placement.metricsText() + (hasTLS ? tls.metricsText() : "")
+      configuration.externalMetrics = { [tls, placement, transfers, hasTLS = settings.tls.isEnabled] in
+        placement.metricsText() + transfers.metricsText() + (hasTLS ? tls.metricsText() : "")
       }
       configurations.append(configuration)
     }
+  }
+
+  var connectionPlan: ConnectionPlan {
+    ConnectionPlan(
+      shards: settings.layout.shards, threads: placement.threads,
+      shardWeight: transfers.shardWeight.load(ordering: .relaxed))
   }
 
   /// Gives bytes of the reservation back to the kernel.

@@ -7,7 +7,7 @@ struct ThreadScaler {
     case auto
     /// One thread per core.
     case all
-    /// Cores move all the time. For tests.
+    /// Cores and connections move all the time. For tests.
     case stress
   }
 

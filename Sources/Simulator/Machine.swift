@@ -13,6 +13,7 @@ final class Machine {
   enum Input {
     case opened(ConnectionID, isPeer: Bool)
     case openedInternally(ConnectionID)
+    case attached(ConnectionID, MigratingConnection)
     case bytes(ConnectionID, [UInt8])
     case sent(ConnectionID)
     case ended(ConnectionID)
@@ -52,6 +53,8 @@ final class Machine {
     /// By index of the connection; nil where none is.
     var sockets: [Socket?] = []
     var free: [UInt32] = []
+    /// Connections that are about to move to another core.
+    var suspended: [ConnectionID] = []
     /// Messages from each other core.
     var mail: [[[UInt8]]]
   }

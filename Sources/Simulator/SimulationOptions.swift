@@ -75,6 +75,8 @@ package struct SimulationOptions: Sendable {
   /// How many of them have partitions; nil for all. If set, mail also leaves in the middle of random turns, as it does
   /// between cores that share a thread.
   package var shards: Int?
+  /// Whether HTTP connections move to another core after every response.
+  package var movesConnections = false
   package var limits = SimulationOptions.limits
   package var node = NodeSettings()
   /// Whether the run stops and starts a cluster with data directories, instead of drawing faults.
@@ -192,12 +194,13 @@ package struct SimulationOptions: Sendable {
     return options
   }
 
-  /// Gives nodes a random layout in which some cores have no partitions.
+  /// Gives nodes a random layout in which some cores have no partitions. Connections move if the seed is odd.
   package mutating func addConnectionCores() {
     guard cores > 0 else { return }
     var chance = Chance(seed: seed ^ 0x5AAD)
     let layout = [(2, 1), (4, 1), (4, 2), (4, 3)][chance.below(4)]
     (cores, shards) = (layout.0, layout.1)
+    movesConnections = seed % 2 == 1
   }
 
   /// As `swarm`, with whole nodes and clients, which take longer to simulate: fewer, and for a shorter time.
@@ -367,6 +370,8 @@ package struct Traffic: Equatable, Sendable {
 package struct SimulationReport: Sendable {
   /// What everything is drawn from.
   package let seed: UInt64
+  /// Moves of connections between cores.
+  package var connectionMoves = 0
   /// Turns of cores, pieces of streams, operations of clients and their answers by status.
   package var turns = 0
   package var segments = 0

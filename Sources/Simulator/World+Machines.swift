@@ -74,6 +74,7 @@ extension World {
       report.faults.pausesInTurns += 1
     }
     carryOut(number, core, machine)
+    continueMoves(number, core, machine)
     deliverJournalWakeUps(number)
     departure = 0
     if let requests = machine.cores[core].takePartitionRequests() {
@@ -127,10 +128,13 @@ extension World {
         machine.cores[core].receive(id, room, bytes.count)
       case .opened(let id, let isPeer): machine.cores[core].opened(id, isPeer: isPeer)
       case .openedInternally(let id): machine.cores[core].opened(id, isInternal: true)
+      case .attached(let id, let moved):
+        machine.cores[core].connections.attach(moved, as: id, machine.cores[core].shard)
       case .sent(let id):
         guard machine.socket(id, core) != nil else { continue }
         machine.seats[core].sockets[Int(id.index)]!.isSending = false
         machine.cores[core].sent(id)
+        beginMove(of: id, core, machine)
       case .ended(let id): if machine.socket(id, core) != nil { machine.cores[core].ended(id) }
       case .failed(let id): if machine.socket(id, core) != nil { machine.cores[core].failed(id) }
       case .connected(let id): if machine.socket(id, core) != nil { machine.cores[core].connected(id) }

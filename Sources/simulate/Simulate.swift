@@ -26,7 +26,7 @@ import Topology
     simulate --partial [KIND] … a link, a core or a node fails partly for longer than the default timeouts
     simulate --restarts …       clusters with data directories stop, crash and start again, under disk faults
     simulate --power …          the same with journals: power failures, torn writes, flipped bits and failed syncs
-    simulate --shards …         any of the above with cores that have no partitions, and mail in the middle of turns
+    simulate --shards …         any of the above with cores that have no partitions, and connections that move
     simulate --all-modes …      the same with each seed in another of these modes
     simulate --traffic          measures what a node sends in clusters of 5 to 200, and fails beyond the bounds
     simulate --verify FILE      checks a recorded history (JSON lines; see the article on histories) for linearizability

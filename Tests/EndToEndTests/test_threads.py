@@ -1,8 +1,9 @@
-"""Cores without partitions, and cores that move between threads."""
+"""Cores without partitions, cores that move between threads, and connections that move between cores."""
 
 import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from itertools import zip_longest
 
 import pytest
 
@@ -10,7 +11,7 @@ from certificates import Authority, https, metrics
 from http1 import request
 from node import run_kvd, until
 from streams import Events, nodes
-from test_access import READER, WRITER, Files, bearer
+from test_access import ADMIN, READER, WRITER, Files, bearer
 
 STRESS = ("--cores", "8", "--threads", "stress")
 
@@ -65,6 +66,32 @@ def test_order_tls_and_tokens_survive_moves(start, tmp_path):
 
     with ThreadPoolExecutor(6) as pool:
         list(pool.map(client, range(6)))
+    with https(node, authority.context()) as connection:
+        assert metrics(connection, bearer(ADMIN))["kvd_connection_moves_total"] > 30
+
+
+@pytest.mark.both_backends
+def test_a_pipeline_that_never_pauses_survives_moves(start):
+    node = start(*STRESS)
+    pairs = [request("PUT", f"/key{n % 50}", b"%d" % n) + request("GET", f"/key{n % 50}") for n in range(5000)]
+    with node.connect() as connection:
+        connection.send(b"".join(pairs[:20]))
+        for number, later in zip_longest(range(len(pairs)), pairs[20:]):
+            assert connection.response("PUT").status in (200, 201)
+            if later:
+                connection.send(later)
+            assert connection.response().body == b"%d" % number
+    assert metric(node, "kvd_connection_moves_total") > 20
+
+
+def test_only_busy_connections_move_to_the_shards(start):
+    node = start("--cores", "8")
+    until(lambda: metric(node, "kvd_threads") == 1, "the cores share a thread")
+    with node.connect() as connection:
+        assert metrics(connection)["kvd_connection_moves_total"] == 0
+        for _ in range(40):
+            assert connection.call("PUT", "/key", b"v").status in (200, 201)
+        assert metrics(connection)["kvd_connection_moves_total"] == 1
 
 
 @pytest.mark.both_backends

@@ -13,8 +13,8 @@ final class TestClient {
     case failure
   }
 
-  let core: Int
-  let id: ConnectionID
+  var core: Int
+  var id: ConnectionID
   /// Whether it speaks frames.
   let isPeer: Bool
   let isBeyondLimit: Bool

@@ -98,6 +98,23 @@ final class TestNode {
 
   /// A connection to a core, of HTTP or of frames.
   func connect(_ core: Int = 0, isPeer: Bool = false, isBeyondLimit: Bool = false) -> TestClient {
+    let client = TestClient(core: core, id: newID(on: core), isPeer: isPeer, isBeyondLimit: isBeyondLimit)
+    clients.append(client)
+    return client
+  }
+
+  /// Passes a suspended connection that is ready to another core.
+  func move(_ client: TestClient, to core: Int) {
+    let moved = cores[client.core].connections.detach(client.id)
+    freeIndices[client.core].append(client.id.index)
+    turn(core) {
+      client.pause(false)
+      (client.core, client.id) = (core, newID(on: core))
+      $0.connections.attach(moved, as: client.id, $0.shard)
+    }
+  }
+
+  private func newID(on core: Int) -> ConnectionID {
     let index: UInt32
     if let free = freeIndices[core].popLast() {
       index = free
@@ -106,10 +123,7 @@ final class TestNode {
       nextIndex[core] += 1
     }
     generation += 1
-    let client = TestClient(
-      core: core, id: ConnectionID(index: index, generation: generation), isPeer: isPeer, isBeyondLimit: isBeyondLimit)
-    clients.append(client)
-    return client
+    return ConnectionID(index: index, generation: generation)
   }
 
   /// Sends a request on a connection of the node's own and answers its answer once everything is at rest.

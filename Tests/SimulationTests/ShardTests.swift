@@ -3,12 +3,13 @@ import Testing
 @testable import Simulator
 
 @Suite struct ShardTests {
-  @Test("all promises hold when some cores have no partitions", arguments: [UInt64](1...4))
+  @Test("all promises hold when some cores have no partitions, and connections move", arguments: [UInt64](1...4))
   func promises(seed: UInt64) {
     var options = seed == 4 ? SimulationOptions.restarts(seed) : .wholeSwarm(seed)
     options.addConnectionCores()
     let report = World.run(options)
     #expect(report.violation == nil)
     #expect(report.convergence != nil)
+    #expect((report.connectionMoves > 100) == options.movesConnections)
   }
 }

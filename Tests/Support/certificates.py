@@ -121,7 +121,7 @@ def frames(node, context):
     return connection
 
 
-def metrics(connection: Connection):
+def metrics(connection: Connection, fields=None):
     """The samples of /metrics, by name with labels."""
-    lines = connection.call("GET", "/metrics").body.decode().splitlines()
+    lines = connection.call("GET", "/metrics", None, fields).body.decode().splitlines()
     return {name: float(value) for name, value in (line.rsplit(" ", 1) for line in lines if line[0] != "#")}

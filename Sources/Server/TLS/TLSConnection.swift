@@ -31,7 +31,7 @@ final class TLSConnection {
   /// The gauge in which a connection is counted.
   enum Gauge { case encryptedClients, plainClients, encryptedLinks, plainLinks }
 
-  let socket: SocketID
+  var socket: SocketID
   let origin: Origin
   var state: State
   var gauge: Gauge?
@@ -73,7 +73,7 @@ final class TLSConnection {
 
   deinit { plainOutput?.deallocate() }
 
-  var id: ConnectionID { ConnectionID(index: UInt32(truncatingIfNeeded: socket.index), generation: socket.generation) }
+  var id: ConnectionID { ConnectionID(socket) }
 
   /// Sends bytes without encrypting them; at most once per connection.
   func sendPlain(_ bytes: [UInt8], _ loop: inout Loop) {

@@ -182,10 +182,13 @@ extension TLSTransport {
     let context = shared.tls.serverContext.withLock { $0 }
     guard context !== serverContext else { return }
     serverContext = context
-    for case let connection? in connections where connection.state == .established && !isStillTrusted(connection) {
-      log(.notice, "closed a TLS connection", "the authority of the client's certificate was removed", connection, loop)
-      close(connection, &loop, &core)
-    }
+    for case let connection? in connections { closeIfUntrusted(connection, &loop, &core) }
+  }
+
+  mutating func closeIfUntrusted(_ connection: TLSConnection, _ loop: inout Loop, _ core: inout Core) {
+    guard connection.state == .established, !isStillTrusted(connection) else { return }
+    log(.notice, "closed a TLS connection", "the authority of the client's certificate was removed", connection, loop)
+    close(connection, &loop, &core)
   }
 }
 

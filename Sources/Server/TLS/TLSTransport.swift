@@ -59,7 +59,7 @@ struct TLSTransport: ~Copyable {
   }
 
   @inline(__always)
-  private func find(_ index: Int) -> TLSConnection? { index < connections.count ? connections[index] : nil }
+  func find(_ index: Int) -> TLSConnection? { index < connections.count ? connections[index] : nil }
 
   mutating func insert(_ connection: TLSConnection) {
     while connections.count <= connection.socket.index { connections.append(nil) }

@@ -1,0 +1,73 @@
+import Basics
+import Wire
+
+/// What an HTTP connection takes along to another core. Its token is not part of it: every request presents it again.
+package struct MigratingConnection: Sendable {
+  fileprivate let address: PeerAddress
+  fileprivate let openedAt: UInt64
+  fileprivate let isEncrypted: Bool
+  /// Received bytes that have not been parsed.
+  fileprivate let input: [UInt8]
+}
+
+// Moves HTTP connections between the cores of a node.
+//
+// The owner calls `suspend`, which stops the parsing of requests. Once all earlier requests are answered, and the event
+// loop has stopped receiving, it calls `detach` here and `attach` on the other core. So no request overtakes another.
+extension Connections {
+  /// How far a suspended connection has come.
+  package enum MigrationState {
+    /// Responses are pending.
+    case draining
+    case ready
+    /// It is ending, or has become a stream.
+    case impossible
+  }
+
+  /// Stops reading and parsing. Returns false, and does nothing, if the connection cannot move now.
+  package mutating func suspend(_ id: ConnectionID, _ shard: inout Shard) -> Bool {
+    guard migrationState(id, shard) != .impossible, let connection = find(id), !connection.pointee.isQueued else {
+      return false
+    }
+    block(connection, &shard)
+    connection.pointee.isQueued = true
+    return true
+  }
+
+  /// Reverts `suspend`.
+  package mutating func resume(_ id: ConnectionID) {
+    if let connection = find(id), connection.pointee.state == .open { dequeue(connection) }
+  }
+
+  /// Valid between turns.
+  package func migrationState(_ id: ConnectionID, _ shard: borrowing Shard) -> MigrationState {
+    guard !shard.isShuttingDown, let connection = find(id), connection.pointee.state == .open,
+      connection.pointee.client == .http, connection.pointee.stream == 0, connection.pointee.body == nil,
+      connection.pointee.lent == nil, !connection.pointee.isLast, !connection.pointee.hasHungUp
+    else { return .impossible }
+    return connection.pointee.output.isEmpty ? .ready : .draining
+  }
+
+  /// Removes a connection that is `ready`, between turns. No `closed` follows.
+  package mutating func detach(_ id: ConnectionID) -> MigratingConnection {
+    let connection: UnsafeMutablePointer<Connection> = find(id)!
+    precondition(connection.pointee.output.isEmpty, "a connection moves with responses pending")
+    defer { release(connection) }
+    let input = UnsafeRawBufferPointer(start: connection.pointee.input.bytes, count: connection.pointee.input.count)
+    return MigratingConnection(
+      address: connection.pointee.address, openedAt: connection.pointee.openedAt,
+      isEncrypted: connection.pointee.isEncrypted, input: [UInt8](input))
+  }
+
+  /// Adds a connection that is being read again, during a turn. Its input is parsed by the end of the turn.
+  package mutating func attach(_ moved: MigratingConnection, as id: ConnectionID, _ shard: borrowing Shard) {
+    let connection: UnsafeMutablePointer<Connection> = occupy(id, now: shard.monotonicMilliseconds)
+    connection.pointee.address = moved.address
+    connection.pointee.openedAt = moved.openedAt
+    connection.pointee.isEncrypted = moved.isEncrypted
+    schedule(shard.monotonicMilliseconds + UInt64(shard.limits.idleTimeout))
+    guard !moved.input.isEmpty else { return }
+    moved.input.withUnsafeBytes { connection.pointee.input.append($0.baseAddress!, $0.count) }
+    dequeue(connection)
+  }
+}
