@@ -37,7 +37,7 @@ final class StreamedResponse {
     head.keepAlive = false
     // Otherwise nginx holds events back until its buffer is full.
     head.extra = "X-Accel-Buffering: no\r\n"
-    head.isShared = client.pointee.isShared
+    head.isShared = entry.isShared
     head.chunked = !entry.isHTTP10
     head.contentTypeBytes = type.utf8Start
     head.contentTypeCount = type.utf8CodeUnitCount

@@ -65,8 +65,8 @@ extension Core {
     connection.pointee.isLast = true
     connection.pointee.activity = monotonicMilliseconds  // the client has its time to take the answer
     let request = BatchEntry(
-      connection: connection, route: route, isHead: isHead, keepAlive: false, isHTTP10: false, method: method, core: 0,
-      started: monotonic, path: path)
+      connection: connection, route: route, isHead: isHead, keepAlive: false, isHTTP10: false,
+      isShared: connection.pointee.isShared, method: method, core: 0, started: monotonic, path: path)
     respond(connection, request, OperationResult(problem))
   }
 
@@ -82,7 +82,7 @@ extension Core {
     head.keepAlive = entry.keepAlive
     head.http10 = entry.isHTTP10
     head.extra = "Vary: Accept\r\n"
-    head.isShared = entry.connection.pointee.isShared
+    head.isShared = entry.isShared
     let chunk = connections.reserve(
       entry.connection, ResponseHead.maximumCount + ResponseHead.sharedCount + fields.utf8.count)
     let start = chunk.end

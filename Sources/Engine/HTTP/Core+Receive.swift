@@ -16,6 +16,8 @@ package struct BatchEntry {
   var isPlainElsewhere = false
   /// The client asked to wait for news, so the wait isn't counted as latency.
   package var isLongPoll = false
+  /// `Connection.isShared` as it was for this request.
+  package var isShared = false
   package var method: HTTPMethod
   /// The core that owns the key's partition.
   var core: Int32

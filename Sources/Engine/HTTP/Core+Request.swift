@@ -20,12 +20,14 @@ extension Core {
         connection: connection, route: .other, isHead: head.pointee.method == .head, keepAlive: head.pointee.keepAlive,
         isHTTP10: !head.pointee.http11, method: head.pointee.method, core: 0, started: started, path: path))
     if !head.pointee.keepAlive || isWindingDown { endBehind(request, connection, path) }
-    if connections.access.mustCheck(connection, head),
-      let problem = connections.access.refusal(
+    if connections.access.mustCheck(connection, head) {
+      let problem: Problem? = connections.access.refusal(
         connection, head, bytes, path, endpointTable, now: wall, isBatchEmpty: requests.count == 0)
-    {
-      if let staged { shard.discard(staged.pointee) }
-      return dispatchFailed(problem, head.pointee.method)
+      request.pointee.isShared = connection.pointee.isShared
+      if let problem {
+        if let staged { shard.discard(staged.pointee) }
+        return dispatchFailed(problem, head.pointee.method)
+      }
     }
     guard case .key(let map, let key) = Resource.route(path, endpointTable), head.pointee.method != .options else {
       return dispatchOther(connection, head, bytes, body, path)

@@ -29,7 +29,7 @@ extension ResponseWriter {
     _ connection: UnsafeMutablePointer<Connection>, _ request: UnsafePointer<BatchEntry>, _ result: OperationResult,
     pin: Pin, _ connections: inout Connections, _ shard: inout Shard
   ) {
-    let chunk = connections.reserve(connection, room(for: result, connection.pointee.isShared, shard))
+    let chunk = connections.reserve(connection, room(for: result, request.pointee.isShared, shard))
     write(connection, chunk, PendingResponse(request), result, pin: pin, &connections, &shard)
     shard.metrics.answered(request.pointee.route, result.status)
     if shard.logsRequests { LoggedRequest(request.pointee).log(result, on: connection.pointee.id, &shard) }
@@ -59,7 +59,7 @@ extension ResponseWriter {
     if style.nameCount > 0, result.status == .created {
       // The response is about to overwrite the name.
       let name = shard.turn.scratch.copy(UnsafeRawBufferPointer(start: gap.pending + 1, count: Int(style.nameCount)))
-      if style.keepAlive, !style.isHTTP10, !connection.pointee.isShared, result.value.count == 8 {
+      if style.keepAlive, !style.isHTTP10, !style.isShared, result.value.count == 8 {
         writeAppended(connection, gap, result, name, &connections, &shard)
       } else {
         result.describeAppend(to: name, &shard.turn.scratch)
@@ -67,7 +67,7 @@ extension ResponseWriter {
       }
       connections.release(pin, of: given.value, &shard)
     } else if style.route == .put, result.isPlainlyStored, pin.kind == .none, style.keepAlive, !style.isHTTP10,
-      !connection.pointee.isShared, !shard.logsRequests
+      !style.isShared, !shard.logsRequests
     {
       let count = plainHead.writeStored(isNew: result.status == .created, revision: result.revision, to: gap.bytes)
       connections.advance(connection, gap, count)
@@ -136,7 +136,7 @@ extension ResponseWriter {
       }
     }
     head.extra = result.isReplayed ? ResponseWriter.replayed : result.staleness.field
-    head.isShared = connection.pointee.isShared
+    head.isShared = style.isShared
     if result.hasRevision { head.revision = result.revision }
     if result.timeToLive > 0 { head.ttlMilliseconds = Int64(result.timeToLive) }
     if let allow = result.allow {
@@ -196,7 +196,7 @@ extension ResponseWriter {
       if status == .notFound { head.extra = result.staleness.field }
       if result.isReplayed { head.extra = ResponseWriter.replayed }
       if status == .unauthorized { head.extra = AccessState.challenge(for: result.problem) }
-      head.isShared = connection.pointee.isShared
+      head.isShared = style.isShared
       if status == .serviceUnavailable || status == .tooManyRequests { head.retryAfter = 1 }
       let needed = ResponseHead.maximumCount + ResponseHead.sharedCount + bodyCount
       let target = chunk.room >= needed ? chunk : connections.reserve(connection, needed)
@@ -216,7 +216,8 @@ extension PendingResponse {
   fileprivate init(_ request: UnsafePointer<BatchEntry>) {
     self.init(
       started: request.pointee.started, route: request.pointee.route, isHead: request.pointee.isHead,
-      keepAlive: request.pointee.keepAlive, isHTTP10: request.pointee.isHTTP10, isLongPoll: request.pointee.isLongPoll)
+      keepAlive: request.pointee.keepAlive, isHTTP10: request.pointee.isHTTP10, isLongPoll: request.pointee.isLongPoll,
+      isShared: request.pointee.isShared)
   }
 }
 

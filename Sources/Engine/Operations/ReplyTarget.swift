@@ -48,6 +48,7 @@ struct PendingResponse {
   var isHTTP10: Bool
   /// See `BatchEntry.isLongPoll`.
   var isLongPoll: Bool
+  var isShared: Bool
   /// Of an append: the length of the log's name, which follows.
   var nameCount: UInt8 = 0
   /// Of other requests: the key, which follows if it was kept.
