@@ -10,7 +10,8 @@ struct ConnectionMover: ~Copyable {
     var socket: SocketID = .none
     /// The version of the plan under which it is in the right place.
     var version: UInt32 = 0
-    var sendsUntilCheck: UInt8 = ConnectionMover.sendsPerCheck
+    var sendsUntilCheck: UInt16 = ConnectionMover.sendsPerCheck
+    var failedMoves: UInt8 = 0
     /// It is being moved, or never will be.
     var isExempt: Bool = false
     var ticket: UInt32?
@@ -36,8 +37,8 @@ struct ConnectionMover: ~Copyable {
   /// When the next turn is needed (monotonic nanoseconds).
   private(set) var deadline: UInt64 = .max
 
-  /// Sends after which a connection counts as busy, or a failed move is tried again.
-  private static var sendsPerCheck: UInt8 { 16 }
+  /// Sends after which a connection counts as busy. Each failed move makes it wait eight times as many.
+  private static var sendsPerCheck: UInt16 { 16 }
   /// Nanoseconds for which pipelined requests may wait for the responses before them.
   private static var drainTimeout: UInt64 { 50_000_000 }
 
@@ -71,7 +72,7 @@ struct ConnectionMover: ~Copyable {
     var entry: Entry = self[socket]
     defer { self[socket] = entry }
     guard !entry.isExempt else { return }
-    guard entry.sendsUntilCheck == 0 || isRestless else {
+    guard entry.sendsUntilCheck == 0 || isRestless && entry.failedMoves == 0 else {
       entry.sendsUntilCheck -= 1
       return
     }
@@ -108,12 +109,16 @@ struct ConnectionMover: ~Copyable {
     }
   }
 
-  var hasDepartures: Bool { !departures.isEmpty }
+  /// Whether `endTurn` has anything to do.
+  @inline(__always) func isBusy(_ core: borrowing Core) -> Bool {
+    !departures.isEmpty || !core.connections.recalled.isEmpty
+  }
 
   /// Hands over the connections that are ready. Call when the effects of the turn have been carried out.
   @inline(never)
   mutating func endTurn(_ loop: inout Loop, _ core: inout Core, _ tls: inout TLSTransport) {
     deadline = .max
+    takeRecalled(&core)
     for departure in exchange(&departures, with: []) {
       let socket: SocketID = departure.socket
       let state: Connections.MigrationState = core.connections.migrationState(ConnectionID(socket), core.shard)
@@ -130,13 +135,21 @@ struct ConnectionMover: ~Copyable {
     }
   }
 
+  private mutating func takeRecalled(_ core: inout Core) {
+    for id in exchange(&core.connections.recalled, with: []) {
+      self[SocketID(id)].isExempt = true
+      departures.append(Departure(socket: SocketID(id), deadline: core.monotonic + Self.drainTimeout))
+    }
+  }
+
   private mutating func handOver(_ socket: SocketID, _ loop: inout Loop, _ core: inout Core, _ tls: inout TLSTransport)
   {
     let ticket: UInt32 = self[socket].ticket!
     let parcel = ConnectionExchange.Parcel(
       descriptor: loop.detach(socket), ticket: ticket, connection: core.connections.detach(ConnectionID(socket)),
       tls: tls.detach(socket))
-    let target: Int = destination(ticket)
+    let others: Int = shared.settings.cores - plan.shards
+    let target: Int = parcel.connection.isRecalled ? plan.shards + Int(ticket) % others : destination(ticket)
     if shared.transfers.send(parcel, to: target) { return shared.wakers[target].wake() }
     // The node is stopping, but this core has yet to notice.
     _ = shared.transfers.send(parcel, to: index)
@@ -146,7 +159,10 @@ struct ConnectionMover: ~Copyable {
   private mutating func abandon(_ socket: SocketID, _ core: inout Core) {
     core.connections.resume(ConnectionID(socket))
     guard entries[socket.index].socket == socket else { return }
-    (self[socket].isExempt, self[socket].sendsUntilCheck) = (false, Self.sendsPerCheck)
+    // A pipeline that always has a long poll pending never drains.
+    let failures: UInt8 = min(self[socket].failedMoves + 1, 3)
+    (self[socket].isExempt, self[socket].failedMoves) = (false, failures)
+    self[socket].sendsUntilCheck = Self.sendsPerCheck << (3 * failures)
   }
 
   // MARK: Arriving
@@ -168,6 +184,7 @@ struct ConnectionMover: ~Copyable {
 
   /// Ends all moves. Call before the engine begins its shutdown.
   mutating func stop(_ loop: inout Loop, _ core: inout Core, _ tls: inout TLSTransport) {
+    takeRecalled(&core)
     for departure in exchange(&departures, with: []) { abandon(departure.socket, &core) }
     deadline = .max
     admit(isLast: true, &loop, &core, &tls)

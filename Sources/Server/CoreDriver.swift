@@ -121,7 +121,7 @@ struct CoreDriver: ~Copyable {
     if now >= memorySample.expiry { checkMemory(now) }
     core.endTurn()
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
-    if mover.hasDepartures { mover.endTurn(&loop, &core, &tls) }
+    if mover.isBusy(core) { mover.endTurn(&loop, &core, &tls) }
     if now >= core.connections.throttle.reviewTime { throttleInput(now) }
     if now >= monitor.earliest { checkHealth(now) }
     if abs(core.storedBytes - storedBytes) >= 1 << 20 { tellStoredBytes() }
@@ -471,7 +471,7 @@ struct CoreDriver: ~Copyable {
 
 extension SocketID {
   /// The reactor's name for one of the engine's connections.
-  @inline(__always) fileprivate init(_ id: ConnectionID) { self.init(index: id.index, generation: id.generation) }
+  @inline(__always) init(_ id: ConnectionID) { self.init(index: id.index, generation: id.generation) }
 }
 
 extension ConnectionID {

@@ -12,6 +12,7 @@ extension World {
 
   /// Call when the effects of a turn have been carried out.
   mutating func continueMoves(_ number: Int, _ core: Int, _ machine: Machine) {
+    machine.seats[core].suspended += exchange(&machine.cores[core].connections.recalled, with: [])
     for id in exchange(&machine.seats[core].suspended, with: []) {
       let state: Connections.MigrationState = machine.cores[core].connections.migrationState(
         id, machine.cores[core].shard)
@@ -29,7 +30,8 @@ extension World {
     let socket: Machine.Socket = machine.socket(id, core)!
     let moved: MigratingConnection = machine.cores[core].connections.detach(id)
     machine.vacate(id, core)
-    let target: Int = (core + 1 + chance.below(machine.count - 1)) % machine.count
+    let target: Int =
+      moved.isRecalled ? machine.count - 1 : (core + 1 + chance.below(machine.count - 1)) % machine.count
     let newID: ConnectionID = machine.occupy(target, pipe: socket.pipe, side: socket.side)
     let pipe: Pipe = pipes[socket.pipe]!
     (pipe.ends[socket.side].core, pipe.ends[socket.side].id) = (target, newID)

@@ -60,6 +60,9 @@ def test_order_tls_and_tokens_survive_moves(start, tmp_path):
     def client(number):
         generator = random.Random(number)
         with https(node, authority.context()) as connection:
+            for _ in range(20):
+                assert connection.call("PUT", f"/key{number}", b"v", bearer(WRITER)).status in (200, 201)
+                connection.call("PUT", "/other", b"v", bearer(READER)).problem(403)
             for _ in range(15):
                 write_and_read(connection, f"/key{number}", generator, bearer(WRITER))
                 connection.call("PUT", "/other", b"v", bearer(READER)).problem(403)
@@ -92,6 +95,18 @@ def test_only_busy_connections_move_to_the_shards(start):
         for _ in range(40):
             assert connection.call("PUT", "/key", b"v").status in (200, 201)
         assert metrics(connection)["kvd_connection_moves_total"] == 1
+        assert connection.call("POST", "/v1/batch", b'[{"op":"get","key":"key"}]').status == 200
+        for _ in range(40):
+            assert metrics(connection)["kvd_connection_moves_total"] == 2
+
+
+def test_a_busy_connection_can_still_upload_to_a_full_cache(start):
+    node = start("--cores", "8", "--evict", "lru", memory="128MiB")
+    until(lambda: metric(node, "kvd_threads") == 1, "the cores share a thread")
+    with node.connect() as connection:
+        for _ in range(40):
+            assert connection.call("GET", "/key").status == 404
+        assert [connection.call("PUT", f"/k{n}", bytes(30_000_000)).status for n in range(12)] == [201] * 12
 
 
 @pytest.mark.both_backends

@@ -59,9 +59,11 @@ import Testing
   }
 
   @Test(
-    "streams and uploads stay",
+    "streams, uploads, batches and unanswered jobs pin a connection",
     arguments: [
       request("GET", "/v1/logs/l", ["Accept: text/event-stream"]), request("PUT", "/k", ["Content-Length: 9"]),
+      request("PUT", "/k", [], Array(repeating: 0, count: 40_000)), request("POST", "/v1/batch", [], Array("[]".utf8)),
+      request("POST", "/v1/maps/m/k?send=t&answer=none", [], [0x31]),
     ])
   func staying(bytes: [UInt8]) {
     let node = TestNode(cores: 2)

@@ -21,10 +21,20 @@ package struct Connection {
   /// What the connection waits for from its client; chooses the time-out.
   enum Phase: UInt8 { case idle, head, body }
 
+  /// Whether it may move to another core; see `Connections.suspend`.
+  enum Mobility: UInt8 {
+    case free
+    /// It has moved to a shard, and leaves again before a heavy request.
+    case visiting
+    case recalled
+    case pinned
+  }
+
   /// Identifies it to the event loop.
   package var id: ConnectionID
   package var state: State
   var phase: Phase = .idle
+  var mobility: Mobility = .free
   /// No further request is taken: after `Connection: close` or an error.
   package var isLast = false
   /// The client sends no more; what it asked for is still answered.

@@ -6,6 +6,8 @@ package struct MigratingConnection: Sendable {
   fileprivate let address: PeerAddress
   fileprivate let openedAt: UInt64
   fileprivate let isEncrypted: Bool
+  /// Whether it must go to a core without partitions, and stay there.
+  package let isRecalled: Bool
   /// Received bytes that have not been parsed.
   fileprivate let input: [UInt8]
 }
@@ -14,13 +16,16 @@ package struct MigratingConnection: Sendable {
 //
 // The owner calls `suspend`, which stops the parsing of requests. Once all earlier requests are answered, and the event
 // loop has stopped receiving, it calls `detach` here and `attach` on the other core. So no request overtakes another.
+//
+// Only connections with light requests gather on the shards. The memory for uploads and batches is divided among the
+// other cores, so a connection with such a request stays there, or returns before it is parsed.
 extension Connections {
   /// How far a suspended connection has come.
   package enum MigrationState {
     /// Responses are pending.
     case draining
     case ready
-    /// It is ending, or has become a stream.
+    /// It is ending, or is pinned to this core.
     case impossible
   }
 
@@ -36,14 +41,31 @@ extension Connections {
 
   /// Reverts `suspend`.
   package mutating func resume(_ id: ConnectionID) {
-    if let connection = find(id), connection.pointee.state == .open { dequeue(connection) }
+    guard let connection = find(id), connection.pointee.state == .open else { return }
+    if connection.pointee.mobility == .recalled { connection.pointee.mobility = .pinned }
+    dequeue(connection)
+  }
+
+  /// Pins a connection whose next request is heavy. Returns true if it has been suspended to leave this shard first.
+  @inline(never)
+  mutating func mustLeave(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) -> Bool {
+    let id: ConnectionID = connection.pointee.id
+    guard connection.pointee.mobility == .visiting, suspend(id, &shard) else {
+      connection.pointee.mobility = .pinned
+      return false
+    }
+    connection.pointee.mobility = .recalled
+    enter(connection, .idle, &shard)
+    recalled.append(id)
+    return true
   }
 
   /// Valid between turns.
   package func migrationState(_ id: ConnectionID, _ shard: borrowing Shard) -> MigrationState {
     guard !shard.isShuttingDown, let connection = find(id), connection.pointee.state == .open,
       connection.pointee.client == .http, connection.pointee.stream == 0, connection.pointee.body == nil,
-      connection.pointee.lent == nil, !connection.pointee.isLast, !connection.pointee.hasHungUp
+      connection.pointee.lent == nil, !connection.pointee.isLast, !connection.pointee.hasHungUp,
+      connection.pointee.mobility != .pinned
     else { return .impossible }
     return connection.pointee.output.isEmpty ? .ready : .draining
   }
@@ -56,7 +78,8 @@ extension Connections {
     let input = UnsafeRawBufferPointer(start: connection.pointee.input.bytes, count: connection.pointee.input.count)
     return MigratingConnection(
       address: connection.pointee.address, openedAt: connection.pointee.openedAt,
-      isEncrypted: connection.pointee.isEncrypted, input: [UInt8](input))
+      isEncrypted: connection.pointee.isEncrypted, isRecalled: connection.pointee.mobility == .recalled,
+      input: [UInt8](input))
   }
 
   /// Adds a connection that is being read again, during a turn. Its input is parsed by the end of the turn.
@@ -65,6 +88,8 @@ extension Connections {
     connection.pointee.address = moved.address
     connection.pointee.openedAt = moved.openedAt
     connection.pointee.isEncrypted = moved.isEncrypted
+    let isVisiting: Bool = !shard.partitions.isEmpty && shard.configuration.shardCount < shard.coreCount
+    connection.pointee.mobility = moved.isRecalled ? .pinned : isVisiting ? .visiting : .free
     schedule(shard.monotonicMilliseconds + UInt64(shard.limits.idleTimeout))
     guard !moved.input.isEmpty else { return }
     moved.input.withUnsafeBytes { connection.pointee.input.append($0.baseAddress!, $0.count) }

@@ -32,6 +32,8 @@ package struct Connections: ~Copyable {
   /// Large responses and values that several connections send.
   var shared = SharedBuffers()
   var hangUps = HangUps()
+  /// Suspended connections that the owner must move to a core without partitions. It empties the list in each turn.
+  package var recalled: [ConnectionID] = []
   /// Set by the owner during a shutdown for as long as more connections may be opened. The listeners count as one
   /// open connection meanwhile, so that the core keeps its links for the clients that they will bring.
   package var isAccepting = false {

@@ -56,3 +56,13 @@ extension EndpointTable {
     return endpoint.pointee.route == .batch
   }
 }
+
+extension RequestHead {
+  /// Whether the request may take much memory or time: a large body, or anything below `/v1/` but maps and appends.
+  @inline(__always)
+  func isHeavy(_ bytes: UnsafePointer<UInt8>) -> Bool {
+    if chunked || contentLength > Limits.largeValue { return true }
+    let target = UnsafeRawBufferPointer(start: bytes, slice: path)
+    return target.starts("/v1/") && !target.starts("/v1/maps/") && !(method == .post && target.starts("/v1/logs/"))
+  }
+}

@@ -134,6 +134,11 @@ extension Core {
         connections.block(connection, &shard)
         break
       }
+      if connection.pointee.mobility != .pinned, requests.head.pointee.isHeavy(bytes + used),
+        connections.mustLeave(connection, &shard)
+      {
+        return used
+      }
       if requests.head.pointee.method == .post,
         mustWaitForMemory(connection, requests.head, bytes + used, count &- used)
       {

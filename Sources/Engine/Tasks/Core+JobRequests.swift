@@ -37,6 +37,8 @@ extension Core {
     let place = Destination(rawValue: destination(of: operation))
     if place.rawValue < 0 { connection.pointee.noteRelayed(operation.pointee.key.hash) }
     if operation.pointee.options.range?.count == JobOptions.unanswered {
+      // Nothing says when it has arrived, so a request from another core could overtake it.
+      connection.pointee.mobility = .pinned
       _ = submit(operation, at: place, over: connection) { _ in .nobody }
       return respond(connection, entry, OperationResult(status: .accepted))
     }
