@@ -17,7 +17,7 @@ from harness.load import MILLION, Load, fill, measure
 from harness.results import Result, Samples, at_least, at_most, format_number
 
 EIGHT, ALL, ONE = "kvd, 8 cores", "kvd, 8 cores, --threads all", "kvd, 1 core"
-HALF, VALKEY, NULL = "kvd, --shards 4", "Valkey", "null"
+VALKEY, NULL = "Valkey", "null"
 ALL_THREADS = ("--threads", "all")
 GET = Load(warmup="0s")
 PUT = GET.but(workload="put")
@@ -138,8 +138,6 @@ def peak(comparison: Comparison) -> None:
 
 def peak_case(cores: int) -> Case:
     starts: dict[str, Callable[[], Any]] = {"kvd": partial(clusters.kvd_nodes, threads=cores, options=ALL_THREADS)}
-    if cores == 8:
-        starts[HALF] = partial(clusters.kvd_nodes, threads=cores, options=(*ALL_THREADS, "--shards", "4"))
     if baseline := os.environ.get("KVD_BASELINE"):
         starts["baseline"] = partial(clusters.kvd_nodes, threads=cores, binary=baseline)
     return Case(f"peak-{cores}", f"Three nodes with {cores} active threads each, 400 connections", starts, peak)
