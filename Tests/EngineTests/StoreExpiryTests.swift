@@ -39,6 +39,34 @@ import Wire
     #expect(sizes < 3 * 3 * ExpiryHeap.entriesPerPage)
   }
 
+  @Test("a key whose time to live is renewed keeps one entry, and expires at the last time")
+  func renewal() throws {
+    var harness = StoreHarness(memory: 16 << 20, partitions: 0..<partitionCount)
+    let name = names(in: PartitionID(3), count: 1)[0]
+    for now in UInt64(1000)..<1500 {
+      _ = try harness.put(name, [1], expiry: now + 100, time: now)
+      harness.settle(now: now)
+      #expect(harness.store.partitions[3].heap.count == 1)
+    }
+    harness.settle(now: 1598)
+    #expect(harness.store.count == 1 && harness.store.nextExpiry == 1599)
+    harness.settle(now: 1599)
+    #expect(harness.store.count == 0)
+  }
+
+  @Test("entries do not pile up when keys are removed and created again", arguments: [1, 500])
+  func recreation(keys: Int) throws {
+    var harness = StoreHarness(memory: 32 << 20, partitions: 0..<partitionCount)
+    let names = names(in: PartitionID(3), count: keys)
+    for step in 0..<20_000 {
+      _ = try harness.remove(names[step % keys])
+      _ = try harness.put(names[step % keys], [1], expiry: UInt64(1_000_000 + step))
+    }
+    let p = harness.store.partitions[3]
+    #expect(p.heap.count + p.oldHeap.count <= 3 * keys + 6 * ExpiryHeap.entriesPerPage)
+    harness.expectSound()
+  }
+
   @Test("every key expires in time, also those that moved between heaps", arguments: [1, 2, 3] as [UInt64])
   func manyKeys(seed: UInt64) throws {
     var random = TestRandom(seed: seed)

@@ -1,7 +1,7 @@
 import Wire
 
-/// When a record expires, and the tag under which its partition's table has it. It may be stale: the record was
-/// replaced or removed since.
+/// When to check the records of a tag in a partition's table: no later than they expire. They may have been removed
+/// since, or replaced by records that expire later.
 struct ExpiryEntry {
   var expiry: UInt64
   var tag: UInt32
@@ -12,7 +12,15 @@ struct ExpiryEntry {
 /// A small heap is one array that is copied when it grows. Beyond `blockPages` it gets further blocks of that size, so
 /// growing never copies more than one block.
 struct ExpiryHeap {
-  typealias Block = UnsafeMutablePointer<ExpiryEntry>
+  /// An entry, and in what would be its padding a place of the hash set of `mark`.
+  struct Cell {
+    fileprivate var expiry: UInt64 = 0
+    fileprivate var tag: UInt32 = 0
+    /// A tag plus one; 0 for none.
+    fileprivate var marked: UInt32 = 0
+  }
+
+  typealias Block = UnsafeMutablePointer<Cell>
 
   private var first: Block?
   /// The blocks after the first; nil while there are none.
@@ -20,15 +28,21 @@ struct ExpiryHeap {
   var count = 0
   private(set) var pages = 0
 
-  static var entriesPerPage: Int { PageAllocator.pageSize / MemoryLayout<ExpiryEntry>.stride }
+  static var entriesPerPage: Int { PageAllocator.pageSize / MemoryLayout<Cell>.stride }
   /// Pages of a full block: 4096 entries.
   static var blockPages: Int { 128 }
   private static var blockEntries: Int { blockPages * entriesPerPage }
 
   @inline(__always)
   subscript(index: Int) -> ExpiryEntry {
-    get { address(index).pointee }
-    nonmutating set { address(index).pointee = newValue }
+    get {
+      let cell: Block = address(index)
+      return ExpiryEntry(expiry: cell.pointee.expiry, tag: cell.pointee.tag)
+    }
+    nonmutating set {
+      let cell: Block = address(index)
+      (cell.pointee.expiry, cell.pointee.tag) = (newValue.expiry, newValue.tag)
+    }
   }
 
   @inline(__always)
@@ -48,6 +62,7 @@ struct ExpiryHeap {
 
   /// Takes a block of `nextBlockPages`. Returns the block that it replaces, if any, for the caller to free.
   mutating func grow(into block: Block, pages blockPages: Int) -> (start: Block, pages: Int)? {
+    block.initialize(repeating: Cell(), count: blockPages * Self.entriesPerPage)
     guard pages == 0 || pages >= Self.blockPages else {
       defer { (first, pages) = (block, blockPages) }
       block.update(from: first!, count: count)
@@ -99,8 +114,14 @@ struct ExpiryHeap {
     prefetch(first + count &>> 1)
   }
 
-  /// Removes the earliest entry; there must be one.
-  mutating func pop() {
+  /// Gives the earliest entry a later expiry, or removes it for nil. There must be one.
+  mutating func postponeFirst(to expiry: UInt64?) {
+    let tag: UInt32 = self[0].tag
+    pop()
+    if let expiry { push(ExpiryEntry(expiry: expiry, tag: tag)) }
+  }
+
+  private mutating func pop() {
     count &-= 1
     let last = self[count]
     var hole = 0
@@ -119,6 +140,20 @@ struct ExpiryHeap {
   mutating func popLeaf() -> ExpiryEntry {
     count &-= 1
     return self[count]
+  }
+
+  /// Returns true if the tag was marked before. In a crowded set it may not be remembered. The heap must not grow
+  /// afterwards.
+  func mark(_ tag: UInt32) -> Bool {
+    let home: Int = (Int(tag &* 0x9E37_79B9) * capacity) >> 32
+    for index in home..<min(home + 16, capacity) {
+      let cell: Block = address(index)
+      if cell.pointee.marked == tag + 1 { return true }
+      guard cell.pointee.marked == 0 else { continue }
+      cell.pointee.marked = tag + 1
+      break
+    }
+    return false
   }
 
   var isOrdered: Bool {

@@ -1,12 +1,12 @@
 import Wire
 
 extension Store {
-  /// The earliest expiry of any record, or of one that was replaced since; milliseconds since 1970, `UInt64.max` for
+  /// No later than the earliest expiry of any record; milliseconds since 1970, `UInt64.max` for
   /// none. When `maintain` has something to do.
   package var nextExpiry: UInt64 { isPassive ? .max : due[1] }
 
-  /// Notes that a record with this expiry became alive. `isKnown`: it replaces one with the same expiry, whose entry
-  /// serves it too.
+  /// Notes that a record with this expiry became alive. `isKnown`: it replaces one that would have expired no later,
+  /// whose entry serves it too. So renewing a time to live does not touch the heap.
   @inline(never)
   mutating func addExpiry(_ p: UnsafeMutablePointer<Partition>, _ expiry: UInt64, _ hash: UInt64, isKnown: Bool) {
     p.pointee.expiring += 1
@@ -24,7 +24,8 @@ extension Store {
   }
 
   /// Keeps the heap within twice the live entries and a constant, a few entries at a time: when it has more, it becomes
-  /// the old heap, whose leaves move to a fresh one, four with every change, unless they are stale.
+  /// the old heap, whose leaves move to a fresh one, four with every change. Only one entry of a tag is kept, and
+  /// only if the tag has a record that expires.
   private mutating func tidyHeap(_ p: UnsafeMutablePointer<Partition>) {
     if p.pointee.oldHeap.count == 0 {
       guard p.pointee.heap.count > 2 * p.pointee.expiring + 2 * ExpiryHeap.entriesPerPage else { return }
@@ -33,7 +34,7 @@ extension Store {
       p.pointee.oldHeap = p.pointee.heap
       p.pointee.heap = fresh
     }
-    // The entries' slots, and then their records, so that the cache misses of `isCurrent` overlap.
+    // The entries' slots, and then their records, so that the cache misses of `earliestExpiry` overlap.
     let next = max(0, p.pointee.oldHeap.count - 4)..<p.pointee.oldHeap.count
     for index in next { prefetch(p.pointee.table.home(of: UInt64(p.pointee.oldHeap[index].tag))) }
     for index in next {
@@ -42,8 +43,9 @@ extension Store {
     for _ in 0..<4 where p.pointee.oldHeap.count > 0 {
       // One place stays free for the push that may be under way.
       if p.pointee.heap.count + 1 >= p.pointee.heap.capacity { break }
-      let entry = p.pointee.oldHeap.popLeaf()
-      if isCurrent(p, entry) { p.pointee.heap.push(entry) }
+      let tag: UInt32 = p.pointee.oldHeap.popLeaf().tag
+      guard let expiry = earliestExpiry(p, tag: tag, after: 0), !p.pointee.oldHeap.mark(tag) else { continue }
+      p.pointee.heap.push(ExpiryEntry(expiry: expiry, tag: tag))
     }
     if p.pointee.oldHeap.count == 0 { freeOldHeap(p) }
     updateDue(p)
@@ -54,14 +56,16 @@ extension Store {
     p.pointee.oldHeap = ExpiryHeap()
   }
 
-  /// Whether some key of the entry's tag still has that expiry.
-  private func isCurrent(_ p: UnsafeMutablePointer<Partition>, _ entry: ExpiryEntry) -> Bool {
-    var slot = p.pointee.table.firstSlot(tag: UInt64(entry.tag))
-    while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == UInt64(entry.tag) {
-      if record(of: slot.pointee).expiry == entry.expiry { return true }
+  /// The earliest expiry after a time among the records of a tag.
+  private func earliestExpiry(_ p: UnsafeMutablePointer<Partition>, tag: UInt32, after time: UInt64) -> UInt64? {
+    var earliest: UInt64?
+    var slot = p.pointee.table.firstSlot(tag: UInt64(tag))
+    while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == UInt64(tag) {
+      let expiry: UInt64 = record(of: slot.pointee).expiry
+      if expiry > time { earliest = min(earliest ?? .max, expiry) }
       slot += 1
     }
-    return false
+    return earliest
   }
 
   private mutating func newHeap(pages count: Int) -> ExpiryHeap? {
@@ -95,7 +99,7 @@ extension Store {
     let count = heap.nextBlockPages(adding: wanted)
     guard let run = takePages(atLeast: count, preferring: count, for: .removal) else { return false }
     let block = address(page: run.lowerBound).bindMemory(
-      to: ExpiryEntry.self, capacity: count * ExpiryHeap.entriesPerPage)
+      to: ExpiryHeap.Cell.self, capacity: count * ExpiryHeap.entriesPerPage)
     if let old = heap.grow(into: block, pages: count) { pages.free(page(of: old.start), count: old.pages) }
     return true
   }
@@ -132,11 +136,13 @@ extension Store {
     return work
   }
 
-  /// Takes the partition's earliest entry, which is due, and expires the keys of its tag that are.
+  /// Takes the partition's earliest entry, which is due, and expires the keys of its tag that are. If others
+  /// expire later, the entry is put back for them.
   private mutating func expireFirst(_ p: UnsafeMutablePointer<Partition>, now: UInt64) -> Int {
     let takesOld = p.pointee.oldHeap.earliest < p.pointee.heap.earliest
     let entry = takesOld ? p.pointee.oldHeap[0] : p.pointee.heap[0]
-    if takesOld { p.pointee.oldHeap.pop() } else { p.pointee.heap.pop() }
+    let later: UInt64? = earliestExpiry(p, tag: entry.tag, after: now)
+    if takesOld { p.pointee.oldHeap.postponeFirst(to: later) } else { p.pointee.heap.postponeFirst(to: later) }
     if p.pointee.oldHeap.count == 0 { freeOldHeap(p) }
     var work = 128
     var slot = p.pointee.table.firstSlot(tag: UInt64(entry.tag))

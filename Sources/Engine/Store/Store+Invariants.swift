@@ -167,14 +167,16 @@ extension Store {
     if due[dueLeaves + (p - partitions)] != earliest {
       return "the earliest expiry is not noted"
     }
-    var known = Set<[UInt64]>()
+    var checks: [UInt64: UInt64] = [:]
     for heap in [heap, old] {
-      for index in 0..<heap.count { known.insert([heap[index].expiry, UInt64(heap[index].tag)]) }
+      for entry in (0..<heap.count).map({ heap[$0] }) {
+        checks[UInt64(entry.tag)] = min(checks[UInt64(entry.tag)] ?? .max, entry.expiry)
+      }
     }
     for (index, word) in p.pointee.table.slots().enumerated() {
       let record = self.record(of: word)
-      if record.hasExpiry && !known.contains([record.expiry, TableLayout.tag(of: word)]) {
-        return "slot \(index) would never expire"
+      if record.hasExpiry && checks[TableLayout.tag(of: word)] ?? .max > record.expiry {
+        return "slot \(index) would expire late, or never"
       }
     }
     return nil

@@ -102,7 +102,7 @@ extension Store {
       prefetch(cursor)
       prefetch(cursor + 64)
       prefetch(cursor + 128)
-      if hasExpiries { p.pointee.heap.prefetchEnd() }
+      if hasExpiries, TableLayout.tag(of: slot.pointee) != UInt64(fetch.pointee.tag) { p.pointee.heap.prefetchEnd() }
       fetch.pointee.position = position
     } else {
       prefetch(record + 64)

@@ -169,7 +169,7 @@ extension Store {
       if notesChanges { replace(p, oldRecord, by: offset) } else { kill(p, oldRecord) }
     }
     if hasQuotas { markWritten(place.slot, p) }
-    if expiry != 0 { addExpiry(p, expiry, key.hash, isKnown: oldExpiry == expiry) }
+    if expiry != 0 { addExpiry(p, expiry, key.hash, isKnown: oldExpiry > time && oldExpiry <= expiry) }
     return existed
   }
 
