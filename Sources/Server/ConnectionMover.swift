@@ -12,6 +12,8 @@ struct ConnectionMover: ~Copyable {
     var version: UInt32 = 0
     var sendsUntilCheck: UInt16 = ConnectionMover.sendsPerCheck
     var failedMoves: UInt8 = 0
+    /// Evening out how the kernel has spread the connections only pays for those that last.
+    var checksUntilRebalancing: UInt8 = 64
     /// It is being moved, or never will be.
     var isExempt: Bool = false
     var ticket: UInt32?
@@ -82,8 +84,14 @@ struct ConnectionMover: ~Copyable {
     }
     let ticket: UInt32 = entry.ticket ?? shared.transfers.takeTicket()
     entry.ticket = ticket
-    guard destination(ticket) != index else {
+    let target: Int = destination(ticket)
+    guard target != index else {
       entry.version = version
+      return
+    }
+    let isRebalancing: Bool = plan.threads == shared.settings.cores && min(index, target) >= plan.shards && !isRestless
+    guard !isRebalancing || entry.checksUntilRebalancing == 0 else {
+      (entry.checksUntilRebalancing, entry.sendsUntilCheck) = (entry.checksUntilRebalancing - 1, Self.sendsPerCheck)
       return
     }
     guard core.connections.suspend(ConnectionID(socket), &core.shard) else { return }
@@ -176,7 +184,7 @@ struct ConnectionMover: ~Copyable {
         if let connection = parcel.tls { tls.count(connection, in: nil) }
         continue
       }
-      self[socket] = Entry(socket: socket, sendsUntilCheck: 0, ticket: parcel.ticket)
+      self[socket] = Entry(socket: socket, sendsUntilCheck: 0, checksUntilRebalancing: 0, ticket: parcel.ticket)
       core.connections.attach(parcel.connection, as: ConnectionID(socket), core.shard)
       if let connection = parcel.tls { tls.attach(connection, as: socket, &loop, &core) }
     }
