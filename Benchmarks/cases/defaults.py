@@ -130,6 +130,8 @@ def replayed(title: str, make: Callable[[bool, int, bool], replay.Replay], ratio
 
 
 def peak(comparison: Comparison) -> None:
+    # Half a second is only a few round trips for each of 400 pipelines, and would mostly measure connecting.
+    comparison.seconds = comparison.options.pick(3.0, 1.5, comparison.seconds)
     comparison.fill()
     for title, load in (("PUT", PUT), ("PUT, 16 pipelined", PUT.but(pipeline=16)), ("GET", GET)):
         comparison.load(f"{title}, busiest thread", load.but(connections=comparison.options.pick(400, 400, 20)))
