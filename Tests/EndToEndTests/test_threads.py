@@ -100,12 +100,18 @@ def test_only_busy_connections_move_to_the_shards(start):
             assert metrics(connection)["kvd_connection_moves_total"] == 2
 
 
-def test_a_busy_connection_can_still_upload_to_a_full_cache(start):
+@pytest.mark.parametrize("before", [
+    [], [request("POST", "/v1/maps/m/k?send=t&answer=none", b"1")],
+    [request("GET", "/key?wait=200ms"), request("POST", "/v1/batch", b'[{"op":"get","key":"key"}]')],
+], ids=["directly", "after a job", "after a batch behind a long poll"])
+def test_a_busy_connection_can_still_upload_to_a_full_cache(start, before):
     node = start("--cores", "8", "--evict", "lru", memory="128MiB")
     until(lambda: metric(node, "kvd_threads") == 1, "the cores share a thread")
     with node.connect() as connection:
         for _ in range(40):
             assert connection.call("GET", "/key").status == 404
+        connection.send(b"".join(before))
+        assert all(connection.response().status in (200, 202, 404) for _ in before)
         assert [connection.call("PUT", f"/k{n}", bytes(30_000_000)).status for n in range(12)] == [201] * 12
 
 

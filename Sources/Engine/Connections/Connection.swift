@@ -27,6 +27,8 @@ package struct Connection {
     /// It has moved to a shard, and leaves again before a heavy request.
     case visiting
     case recalled
+    /// It could not leave, since responses were pending. It tries again when there are none.
+    case detained
     case pinned
   }
 

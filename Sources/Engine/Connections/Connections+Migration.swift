@@ -42,7 +42,7 @@ extension Connections {
   /// Reverts `suspend`.
   package mutating func resume(_ id: ConnectionID) {
     guard let connection = find(id), connection.pointee.state == .open else { return }
-    if connection.pointee.mobility == .recalled { connection.pointee.mobility = .pinned }
+    if connection.pointee.mobility == .recalled { connection.pointee.mobility = .detained }
     dequeue(connection)
   }
 
@@ -50,9 +50,12 @@ extension Connections {
   @inline(never)
   mutating func mustLeave(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) -> Bool {
     let id: ConnectionID = connection.pointee.id
-    guard connection.pointee.mobility == .visiting, suspend(id, &shard) else {
+    switch connection.pointee.mobility {
+    case .free, .pinned:
       connection.pointee.mobility = .pinned
       return false
+    case .detained where !connection.pointee.output.isEmpty: return false
+    case .visiting, .recalled, .detained: guard suspend(id, &shard) else { return false }
     }
     connection.pointee.mobility = .recalled
     enter(connection, .idle, &shard)

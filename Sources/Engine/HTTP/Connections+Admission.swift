@@ -59,10 +59,17 @@ extension EndpointTable {
 
 extension RequestHead {
   /// Whether the request may take much memory or time: a large body, or anything below `/v1/` but maps and appends.
+  /// A job without an answer counts too, since it pins its connection.
   @inline(__always)
   func isHeavy(_ bytes: UnsafePointer<UInt8>) -> Bool {
     if chunked || contentLength > Limits.largeValue { return true }
+    if method == .post, hasQuery, Self.namesAnswer(UnsafeRawBufferPointer(start: bytes, slice: query)) { return true }
     let target = UnsafeRawBufferPointer(start: bytes, slice: path)
     return target.starts("/v1/") && !target.starts("/v1/maps/") && !(method == .post && target.starts("/v1/logs/"))
+  }
+
+  @inline(never)
+  private static func namesAnswer(_ query: UnsafeRawBufferPointer) -> Bool {
+    query.indices.contains { UnsafeRawBufferPointer(rebasing: query[$0...]).starts("answer=") }
   }
 }
