@@ -498,12 +498,3 @@ def test_secrets_are_shown_nowhere(guarded):
     for target in ("/", "/health", "/readyz?verbose", "/metrics", "/v1/cluster", "/v1/cluster?data", "/v1/ring"):
         answer = guarded.call("GET", target, None, bearer(ADMIN))
         assert answer.status == 200 and not [secret for secret in SECRETS if secret.encode() in answer.body], target
-
-
-def test_pipelined_requests_of_different_origins_each_get_their_own_permission(start):
-    node = start("--allow-origin", "https://a.example")
-    origins = ["https://b.example", "https://a.example", "https://b.example", "https://a.example"]
-    with node.connect() as connection:
-        connection.send(b"".join(request("GET", "/missing", None, {"Origin": origin}) for origin in origins))
-        is_allowed = [bool(connection.response().header("access-control-allow-origin")) for _ in origins]
-    assert is_allowed == [False, True, False, True]

@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 
+from http1 import request
 from test_access import READER, WRITER, Files, bearer
 
 VARYING = ("date", "etag", "location", "content-length")
@@ -42,3 +43,12 @@ def test_a_time_to_live_means_the_same_on_both_paths(start, cores):
         assert round(int(fast.header("kvd-ttl").removesuffix("ms")) / 60_000) == minutes
     for query in ("ttl=0", "ttl=", "ttl=5x", "ttl=5m&ttl=6m"):
         node.call("PUT", f"/v1/maps/m/k?{query}", "v").problem(400)
+
+
+def test_pipelined_requests_of_different_origins_each_get_their_own_permission(start):
+    node = start("--allow-origin", "https://a.example")
+    origins = ["https://b.example", "https://a.example", "https://b.example", "https://a.example"]
+    with node.connect() as connection:
+        connection.send(b"".join(request("GET", "/missing", None, {"Origin": origin}) for origin in origins))
+        is_allowed = [bool(connection.response().header("access-control-allow-origin")) for _ in origins]
+    assert is_allowed == [False, True, False, True]
