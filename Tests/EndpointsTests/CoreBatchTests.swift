@@ -108,4 +108,24 @@ struct CoreBatchTests {
     }
     cluster.checkAtRest()
   }
+
+  @Test("the fast path gives the results of the general path, which a timeout selects", arguments: [1, 2])
+  func fastPath(cores: Int) {
+    let values = [
+      "", "plain", "a \\\"quote\\\"", "é", String(repeating: "x", count: 768), String(repeating: "x", count: 769),
+    ]
+    let puts = values.enumerated().map { operation("put", "k\($0 % 5)", ",\"value\":\"\($1)\"") }
+    let gets = (0...5).map { operation("get", "k\($0)") } + [operation("get", "touched")]
+    let all = "[" + (puts + gets + puts.prefix(2) + gets.prefix(2)).joined(separator: ",") + "]"
+    let texts = ["", "?timeout=5s"].map { query in
+      let node = TestNode(cores: cores)
+      #expect(node.ask("PUT", "/touched", body: "v").status == 201)
+      #expect(node.ask("GET", "/touched?touch=1h").status == 200)
+      let answer = node.ask("POST", "/v1/batch" + query, body: all)
+      #expect(answer.status == 200)
+      node.checkAtRest()
+      return answer.text
+    }
+    #expect(texts[0] == texts[1])
+  }
 }

@@ -45,6 +45,9 @@ private struct FakeContext: TaskContext, ~Copyable {
   var health: CoreHealthSample { CoreHealthSample(shard, stalledCores: samples.stalledCores) }
   func core(of partition: PartitionID) -> Int { shard.core(of: partition) }
   func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) { shard.prefetchKeys(hashes, isWrite: isWrite) }
+  func tryFastPath(_: UnsafePointer<Operation>, addingTo _: inout BatchResults, at _: Int, limit _: Int) -> Bool {
+    false
+  }
   func isOverloaded(_ core: Int) -> Bool { shard.isOverloaded(core) }
   func liveBytes(of partition: Int) -> Int? {
     shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil

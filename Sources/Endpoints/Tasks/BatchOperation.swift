@@ -100,7 +100,7 @@ struct BatchOperation {
   @inline(__always)
   func fill(_ operation: inout Operation, in storedMap: UnsafeRawBufferPointer, scratch: inout Scratch) throws(Problem)
   {
-    (operation.kind, operation.key) = (kind, KeyRef(map: storedMap, key: key))
+    (operation.kind, operation.key) = (kind, storedMap.isEmpty ? KeyRef(key) : KeyRef(map: storedMap, key: key))
     if kind == .put, let value, value.isPlainString, !isBase64 {
       (operation.body, operation.contentType) = (value.contents, RecordContentType(code: ContentType.plainText))
     } else if kind == .put, let value {

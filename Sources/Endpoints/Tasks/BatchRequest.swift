@@ -121,7 +121,7 @@ struct BatchRequest {
     return JSONObjectReader(operations.bytes, isValidated: true)
   }
 
-  @inline(__always)
+  @inline(always)
   private static func fill(
     _ item: inout Item, from given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>,
     _ access: AccessState, keyLimit: Int,

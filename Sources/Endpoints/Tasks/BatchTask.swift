@@ -58,6 +58,7 @@ final class BatchTask: HTTPTask, RequestTask {
     // Checked once: the batch is bounded, and refusing half of it would help nobody.
     let overloaded = (0..<context.coreCount).filter { $0 != context.index && context.isOverloaded($0) }
     let hashes = items.indices.map { items[$0].operation.key.hash }
+    let fastLimit: Int = min(byteLimits.response, capacity)
     for index in items.indices {
       if index % Self.groupSize == 0 {
         context.prefetchKeys(hashes[index...].prefix(Self.groupSize), isWrite: items[index].operation.kind.isWrite)
@@ -66,6 +67,8 @@ final class BatchTask: HTTPTask, RequestTask {
       let operation = (UnsafeRawPointer(items.baseAddress! + index) + offset).assumingMemoryBound(to: Operation.self)
       if let problem = items[index].problem {
         add(OperationResult(problem), index, &context)
+      } else if context.tryFastPath(operation, addingTo: &results, at: index, limit: fastLimit) {
+        if index == items.count - 1, results.isComplete { respond(results.finish(context.configuration), &context) }
       } else if !overloaded.isEmpty, overloaded.contains(context.destination(of: operation)) {
         add(OperationResult(.overloaded), index, &context)
       } else if let result = submit(operation, element: index, &context) {

@@ -4,6 +4,16 @@ import Wire
 
 /// Builds the JSON response to a batch in one buffer. Results may be added in any order.
 package struct BatchResults {
+  /// The members of a result whose length is bounded.
+  struct Head {
+    let status: Status
+    var staleness: Staleness = .none
+    let revision: Revision?
+
+    /// Bytes of a result without its value, at most.
+    static var maximumCount: Int { 128 }
+  }
+
   /// An opening bracket, and then the elements as they were added, each followed by a comma.
   private var text = [UInt8(ascii: "[")]
   /// By index, with the comma.
@@ -20,9 +30,9 @@ package struct BatchResults {
   }
 
   /// Whether every operation has its result.
-  package var isComplete: Bool { added == ranges.count }
+  @inline(__always) package var isComplete: Bool { added == ranges.count }
   /// Bytes of the elements, without separators.
-  package var byteCount: Int { text.count - added - 1 }
+  @inline(__always) package var byteCount: Int { text.count - added - 1 }
 
   /// Adds an operation's result, unless its JSON is longer than `capacity`.
   @discardableResult
@@ -34,10 +44,24 @@ package struct BatchResults {
       text.removeLast(text.count - start)
       return false
     }
+    didAppend(index, from: start)
+    return true
+  }
+
+  /// Adds a success, unless its value is long or needs escapes.
+  @inline(always)
+  mutating func add(_ head: Head, value: UnsafeRawBufferPointer?, at index: Int) -> Bool {
+    let start: Int = text.count
+    guard append(head, value, orNothing: true) else { return false }
+    didAppend(index, from: start)
+    return true
+  }
+
+  @inline(always)
+  private mutating func didAppend(_ index: Int, from start: Int) {
     ranges[index] = start..<text.count
     isInOrder = isInOrder && index == added
     added += 1
-    return true
   }
 
   /// The response. Nothing can be added afterwards.
@@ -56,30 +80,13 @@ package struct BatchResults {
   }
 
   private mutating func append(_ result: OperationResult) {
-    let hasString = result.status.isError || result.hasValue
-    let value = result.status.isError ? result.message : result.value
-    let isComplete = withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 128 + Self.shortValue) { buffer in
-      let start = buffer.baseAddress!
-      var end = writeHead(of: result, to: start)
-      if !hasString {
-        end += Text.write("},", to: end)
-      } else if result.status.isError {
-        end += Text.write(",\"detail\":", to: end)
-      } else {
-        end += Text.write(",\"value\":", to: end)
-      }
-      let isShort = hasString && value.count <= Self.shortValue && copyVerbatimJSONString(value, to: end + 1)
-      if isShort {
-        end += Text.write("\"", to: end) + value.count
-        end += Text.write("\"},", to: end)
-      }
-      // The other results are probably as long as the first.
-      if added == 0 { text.reserveCapacity(min((end - start + 8) * ranges.count, 64 << 10)) }
-      text.append(contentsOf: UnsafeBufferPointer(start: start, count: end - start))
-      return isShort || !hasString
-    }
-    if isComplete { return }
-    if result.status.isError || value.bytes.isUTF8 {
+    let isError: Bool = result.status.isError
+    let head: Head = Head(
+      status: result.status, staleness: result.staleness,
+      revision: result.hasRevision && !isError ? result.revision : nil)
+    let value: UnsafeRawBufferPointer = isError ? result.message : result.value
+    if append(head, isError || result.hasValue ? value : nil, orNothing: false) { return }
+    if isError || value.bytes.isUTF8 {
       appendJSONString(value, to: &text)
     } else {
       text.append(UInt8(ascii: "\""))
@@ -90,32 +97,56 @@ package struct BatchResults {
     text.append(UInt8(ascii: ","))
   }
 
+  /// Appends a result whose string, if any, is short and needs no escapes. Otherwise returns false, and appends what
+  /// precedes the string, or nothing.
+  @inline(always)
+  private mutating func append(_ head: Head, _ string: UnsafeRawBufferPointer?, orNothing: Bool) -> Bool {
+    withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Head.maximumCount + Self.shortValue) { buffer in
+      let start = buffer.baseAddress!
+      var end = write(head, to: start)
+      var isComplete: Bool = true
+      if let string {
+        end += head.status.isError ? Text.write(",\"detail\":", to: end) : Text.write(",\"value\":", to: end)
+        isComplete = string.count <= Self.shortValue && copyVerbatimJSONString(string, to: end + 1)
+        if isComplete {
+          end += Text.write("\"", to: end) + string.count
+          end += Text.write("\"},", to: end)
+        }
+      } else {
+        end += Text.write("},", to: end)
+      }
+      guard isComplete || !orNothing else { return false }
+      // The other results are probably as long as the first.
+      if added == 0 { text.reserveCapacity(min((end - start + 8) * ranges.count, 64 << 10)) }
+      text.append(contentsOf: UnsafeBufferPointer(start: start, count: end - start))
+      return isComplete
+    }
+  }
+
   private static var shortValue: Int { 768 }
 
-  /// Writes the members of bounded length, and returns their end.
-  @inline(__always)
-  private mutating func writeHead(
-    of result: OperationResult, to start: UnsafeMutablePointer<UInt8>
-  ) -> UnsafeMutablePointer<UInt8> {
+  /// Returns the end of the head.
+  @inline(always)
+  private mutating func write(_ head: Head, to start: UnsafeMutablePointer<UInt8>) -> UnsafeMutablePointer<UInt8> {
     var end = start + Text.write("{\"status\":", to: start)
-    end += Text.writeDecimal(UInt64(result.status.rawValue), to: end)
-    if result.staleness != .none {
+    end += Text.writeDecimal(UInt64(head.status.rawValue), to: end)
+    if head.staleness != .none {
       end += Text.write(",\"stale\":\"", to: end)
-      end += Text.write(result.staleness.word, to: end)
+      end += Text.write(head.staleness.word, to: end)
       end += Text.write("\"", to: end)
     }
-    guard result.hasRevision, !result.status.isError else { return end }
+    guard let revision = head.revision else { return end }
     end += Text.write(",\"etag\":\"", to: end)
-    if epoch.number != result.revision.epoch {
-      let count = Text.writeDecimal(UInt64(result.revision.epoch.rawValue), to: end)
-      epoch = (result.revision.epoch, UnsafeRawPointer(end).loadUnaligned(as: SIMD16<UInt8>.self), count)
+    if epoch.number != revision.epoch {
+      let count = Text.writeDecimal(UInt64(revision.epoch.rawValue), to: end)
+      epoch = (revision.epoch, UnsafeRawPointer(end).loadUnaligned(as: SIMD16<UInt8>.self), count)
     }
-    end += Text.writeShortDecimal(UInt32(result.revision.partition.rawValue), to: end)
+    end += Text.writeShortDecimal(UInt32(revision.partition.rawValue), to: end)
     end += Text.write("-", to: end)
     UnsafeMutableRawPointer(end).storeBytes(of: epoch.digits, as: SIMD16<UInt8>.self)
     end += epoch.count
     end += Text.write("-", to: end)
-    end += Text.writeRoomyDecimal(result.revision.offset.rawValue, to: end)
+    end += Text.writeRoomyDecimal(revision.offset.rawValue, to: end)
     return end + Text.write("\"", to: end)
   }
 }

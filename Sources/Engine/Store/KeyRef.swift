@@ -23,6 +23,7 @@ package struct KeyRef {
   }
 
   /// A key of the map "default".
+  @inline(__always)
   package init(_ key: UnsafeRawBufferPointer) {
     let start = key.baseAddress ?? UnsafeRawPointer(bitPattern: 8)!
     self.init(

@@ -123,6 +123,13 @@ package protocol TaskContext: ~Copyable {
     mayQueue: Bool, _ target: (inout Self) -> ReplyTarget
   ) -> OperationResult?
 
+  /// Executes a plain get or put of a batch on this core, and adds its result. Returns false if it needs `submit`.
+  ///
+  /// - Parameter limit: the most bytes that a value may bring the results to.
+  mutating func tryFastPath(
+    _ operation: UnsafePointer<Operation>, addingTo results: inout BatchResults, at index: Int, limit: Int
+  ) -> Bool
+
   /// Why an operation can't be sent to another node now; nil if `relay` may send it.
   mutating func refusal(_ destination: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult?
   mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, _ target: ReplyTarget)
