@@ -21,6 +21,13 @@ extension Loop {
     return epoll!.pointee.hasEvents
   }
 
+  /// Whether the next `wait` is known to find something, for any loop of the thread. It makes no system call, so with
+  /// epoll it is always false.
+  package var hasPendingEvents: Bool {
+    guard let ring = uring?.pointee.ring else { return false }
+    return kvd_has_pending_work(ring) || kvd_cq_ready(ring) > 0
+  }
+
   /// The second half of `poll`: returns the number of `events`. At most once per `wait`, before using any socket.
   package mutating func takeEvents() -> Int {
     if let uring { return uring.pointee.common.takeEvents() }

@@ -15,6 +15,7 @@ struct CoreDriver: ~Copyable {
   private let post: CorePost
   private let mailboxBytes: Int
   let index: Int
+  private let isShard: Bool
   var loop: Loop
   private var core: Core
   private var tls: TLSTransport
@@ -60,7 +61,7 @@ struct CoreDriver: ~Copyable {
     self.shared = shared
     self.post = post
     mailboxBytes = configuration.limits.mailbox
-    index = configuration.index
+    (index, isShard) = (configuration.index, configuration.index < shared.settings.layout.shards)
     forgetsAt = index == 0 ? Clock.monotonic() + CoreDriver.startTime : .max
     loop = try Loop.make(options, waker: waker) {
       shared.log.write(.warning, "falling back to epoll", [("core", "\(configuration.index)"), ("reason", "\($0)")])
@@ -114,12 +115,12 @@ struct CoreDriver: ~Copyable {
   }
 
   /// Ends the turn. Its mail stays in the outboxes.
-  mutating func endTurn() {
+  mutating func endTurn(readsMailboxes: Bool) {
     let now = core.monotonic
     if shared.isStopping.load(ordering: .acquiring) { stop() }
     if core.connections.isSweepDue(now: now) { creditSendProgress(now) }
     if now >= memorySample.expiry { checkMemory(now) }
-    core.endTurn()
+    core.endTurn(hasMoreInput: isShard && (loop.hasPendingEvents || readsMailboxes && hasIncomingMail))
     if tls.isEnabled { carryOutThroughTLS() } else { carryOut(throughTLS: false) }
     if mover.isBusy(core) { mover.endTurn(&loop, &core, &tls) }
     if now >= core.connections.throttle.reviewTime { throttleInput(now) }

@@ -17,7 +17,7 @@ struct CoreGroup: ~Copyable {
   private var openTurns = 0
   /// False while all cores are members and have emptied their mailboxes.
   private var usesMailboxes = true
-  private var mailPoll = MailPoll()
+  private var mailYield = MailYield()
 
   init(host: Driver, cores: Int) {
     (self.host, members) = (host, [host])
@@ -67,15 +67,18 @@ struct CoreGroup: ~Copyable {
   private mutating func wait(latest: UInt64) {
     var deadline = latest
     for member in members { deadline = min(deadline, member.pointee.deadline) }
-    let polls = mailPoll.begin() && deadline != 0
-    if polls { deadline = 0 }
+    // With a thread for each core, the receivers are seldom the next to run.
+    if exchange(&mailYield.hasSent, with: false), deadline != 0, members.count > 1, !hasIncomingMail {
+      mailYield.yield()
+    }
     if deadline != 0 && usesMailboxes {
       for member in members { member.pointee.loop.announceSleep() }
-      if members.contains(where: { $0.pointee.hasIncomingMail }) { deadline = 0 }
+      if hasIncomingMail { deadline = 0 }
     }
     host.pointee.loop.wait(deadline: deadline)
-    if polls, !members.contains(where: { $0.pointee.loop.hasEvents || $0.pointee.hasIncomingMail }) { mailPoll.yield() }
   }
+
+  private var hasIncomingMail: Bool { members.contains { $0.pointee.hasIncomingMail } }
 
   private mutating func runOverlappingTurns() {
     let now = Clock.monotonic()
@@ -107,7 +110,7 @@ struct CoreGroup: ~Copyable {
   private mutating func end(_ member: Driver) {
     member.pointee.rounds.ended = round
     openTurns &-= 1
-    member.pointee.endTurn()
+    member.pointee.endTurn(readsMailboxes: usesMailboxes)
     guard byIndex.count > 1, passMail(from: member, isTurnOver: true) else { return }
     if member.pointee.hasOutgoingMail { member.pointee.deadline = 0 }
   }
@@ -120,7 +123,7 @@ struct CoreGroup: ~Copyable {
     while let index = sender.pointee.nextRecipient(from: start) {
       start = index &+ 1
       guard let recipient = byIndex[index] else {
-        if isTurnOver, sender.pointee.sendMail(to: index) { mailPoll.hasSent = true }
+        if isTurnOver, sender.pointee.sendMail(to: index) { mailYield.hasSent = true }
         continue
       }
       guard recipient.pointee.rounds.ended != round else { continue }

@@ -77,6 +77,8 @@ package struct SimulationOptions: Sendable {
   package var shards: Int?
   /// Whether HTTP connections move to another core after every response.
   package var movesConnections = false
+  /// Whether half of the turns are told that more input is waiting; see `LinkCork`.
+  package var corksLinks = false
   package var limits = SimulationOptions.limits
   package var node = NodeSettings()
   /// Whether the run stops and starts a cluster with data directories, instead of drawing faults.
@@ -194,13 +196,14 @@ package struct SimulationOptions: Sendable {
     return options
   }
 
-  /// Gives nodes a random layout in which some cores have no partitions. Connections move if the seed is odd.
+  /// Gives nodes a random layout in which some cores have no partitions. The seed's lowest bit makes connections
+  /// move, and the next one corks links.
   package mutating func addConnectionCores() {
     guard cores > 0 else { return }
     var chance = Chance(seed: seed ^ 0x5AAD)
     let layout = [(2, 1), (4, 1), (4, 2), (4, 3)][chance.below(4)]
     (cores, shards) = (layout.0, layout.1)
-    movesConnections = seed % 2 == 1
+    (movesConnections, corksLinks) = (seed % 2 == 1, seed % 4 >= 2)
   }
 
   /// As `swarm`, with whole nodes and clients, which take longer to simulate: fewer, and for a shorter time.

@@ -61,7 +61,7 @@ extension World {
       sendMail(number, core, machine)
     }
     if machine.isStopping { stop(machine, core) }
-    machine.cores[core].endTurn()
+    machine.cores[core].endTurn(hasMoreInput: options.corksLinks && chance.permille(500))
     if isNews {
       machine.noteOwned(core)
       checker.checkCores(number, hosts, now)

@@ -31,6 +31,8 @@ final class TestNode {
   var dial: ((TestClient, PeerAddress) -> Void)?
   /// No core reads its mail.
   var holdsMail = false
+  /// What each turn is told at its end.
+  var hasMoreInput = false
   private(set) var clients: [TestClient] = []
   /// The fields of the log lines so far.
   private(set) var logs: [String] = []
@@ -184,7 +186,7 @@ final class TestNode {
     for client in (random?.shuffled(clients) ?? clients) where client.core == core { deliver(client, &lent) }
     if !holdsMail { readMail(core) }
     action(&cores[core])
-    cores[core].endTurn()
+    cores[core].endTurn(hasMoreInput: hasMoreInput)
     for block in lent {
       TestNode.spoil(block)
       block.deallocate()

@@ -113,13 +113,16 @@ package struct Core: ~Copyable {
   }
 
   /// Ends the turn: answers what was gathered, does what is due, and hands everything over that leaves.
-  package mutating func endTurn() {
+  ///
+  /// - Parameter hasMoreInput: whether input for the next turn is waiting already; see `LinkCork`.
+  package mutating func endTurn(hasMoreInput: Bool = false) {
     runBatch()
     turnResources()
     turnConnections()
     if isShuttingDown { shutdown.waits.expedite(&operations, &shard) }
     turnOperations()
     if journal.isSyncing { turnSyncs() }
+    links.cork.begin(hasMoreInput: hasMoreInput && !isShuttingDown)
     if shard.isReplicated { turnReplication() }
     if !links.all.isEmpty { turnLinks() }
     if isShuttingDown && !closesIdle { lookForLast() }

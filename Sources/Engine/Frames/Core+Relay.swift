@@ -194,6 +194,7 @@ extension Core {
 
   private mutating func pump(_ link: UnsafeMutablePointer<Link>) {
     guard let connection = connections.find(link.pointee.connection!), connection.pointee.state == .open else { return }
+    if link.pointee.queue.count == 1, links.cork.holds(framesFor: connection) { return }
     if link.pointee.hasInterleaved {
       let unsent = connection.pointee.peer!.pointee.interleaver.requestCount
       link.pointee.interleaved = link.pointee.interleaved.suffix(unsent)

@@ -74,7 +74,11 @@ extension Core {
     replicator.orderActiveSlots()
     for position in 0..<replicator.activeCount {
       let slot = replicator.activeSlot(position)
-      replicator.endFrame(to: slot, isLinkBusy: replicator.hasFrame(for: slot) && isLinkBusy(slot), &shard)
+      let hasFrame = replicator.hasFrame(for: slot)
+      let isLinkBusy = hasFrame && isLinkBusy(slot)
+      let isDue = isLinkBusy || hasFrame && replicator.isFrameAwaited(by: MemberSlot(slot))
+      if isDue, links.cork.holds(framesFor: connection(to: slot)) { continue }
+      replicator.endFrame(to: slot, isLinkBusy: isLinkBusy, &shard)
     }
     replicator.pruneActiveSlots()
     drainReplicator()

@@ -15,6 +15,7 @@ package struct LinkTable: ~Copyable {
   var hasChanged = false
   /// When to look at them, in monotonic milliseconds.
   var nextTick = UInt64.max
+  var cork = LinkCork()
 
   /// The operations that are queued or sent and have no reply yet. Those for members that are down are left out,
   /// because waiting for them would only delay a failover.
@@ -41,7 +42,7 @@ package struct LinkTable: ~Copyable {
   }
 
   /// When a turn is wanted for any of them (monotonic nanoseconds).
-  var deadline: UInt64 { nextTick == .max ? .max : nextTick * 1_000_000 }
+  var deadline: UInt64 { cork.isHolding ? 0 : nextTick == .max ? .max : nextTick * 1_000_000 }
 
   deinit {
     for link in all {
