@@ -7,14 +7,14 @@ package struct CoreLayout: Equatable, Sendable {
   package let cores: Int
   package let shards: Int
 
-  /// By default a quarter of the cores are shards, but at least two: one would limit the rate of writes.
+  /// By default a third of the cores are shards, but at least two: fewer would limit the rate of writes.
   package init(cores: Int, shards: Int? = nil) {
     self.cores = cores
-    self.shards = min(cores, shards ?? max(2, cores / 4))
+    self.shards = min(cores, shards ?? max(2, (cores + 1) / 3))
   }
 
   /// The cores that accept HTTP connections. Shards are left out if there are enough others.
-  package var httpCores: Range<Int> { (cores >= 4 * shards ? shards : 0)..<cores }
+  package var httpCores: Range<Int> { (cores - shards >= shards + 2 ? shards : 0)..<cores }
 
   /// The limits of a core. Those on work that only shards do are scaled, so that the node's total does not depend on
   /// the number of shards.

@@ -14,7 +14,7 @@ struct ConnectionPlan: Equatable {
   ///
   /// - Parameter ticket: connections are numbered in the order in which they become busy.
   func core(for ticket: UInt32) -> Int {
-    guard threads > shards else { return Int(ticket) % shards }
+    guard threads > shards else { return Int(ticket) % (threads == 1 ? shards : threads) }
     let (ofShards, ofOthers) = (shards * shardWeight, (threads - shards) * Self.fullWeight)
     // Multiples of the golden ratio spread any run of tickets evenly (Fibonacci hashing).
     let place: Int = (Int(ticket &* 0x9E37_79B9) * (ofShards + ofOthers)) >> 32

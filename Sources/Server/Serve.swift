@@ -20,7 +20,7 @@ struct Serve: ParsableCommand {
   @Option(help: "Address for other nodes and the binary protocol. (default: 0.0.0.0:3100)") var peer: String?
   @Option(help: "This node's name. (default: the host's name)") var name: String?
   @Option(help: "Cores to use. (default: all, at most one per 128MiB of memory)") var cores: String?
-  @Option(help: "Cores that store data. (default: a quarter of them, at least 2)") var shards: String?
+  @Option(help: "Cores that store data. (default: a third of them, at least 2)") var shards: String?
   @Option(help: "auto: as many threads as the load needs; all: one per core. (default: auto)") var threads: String?
   @Option(help: "auto, io_uring or epoll. (default: auto)") var io: String?
   @Option(help: "Memory for data. (default: 4GiB, or 1/2 to 3/4 of the available memory)") var memory: String?

@@ -33,7 +33,7 @@ def write_and_read(connection, key, generator, fields=None):
 
 def test_an_idle_node_runs_one_thread(start):
     node = start("--cores", "8")
-    assert node.events_named("starting")[0]["shards"] == "2"
+    assert node.events_named("starting")[0]["shards"] == "3"
     until(lambda: metric(node, "kvd_threads") == 1, "the cores share a thread")
 
 

@@ -11,6 +11,12 @@ import Testing
   @Test("the shards serve all connections while no other core has a thread", arguments: [1, 2])
   func compact(threads: Int) { #expect(counts(threads: threads, weight: 0) == [420, 420, 0, 0, 0, 0, 0, 0]) }
 
+  @Test("two threads get equally many connections, although one of them has two shards")
+  func fewerThreadsThanShards() {
+    let plan = ConnectionPlan(shards: 3, threads: 2, shardWeight: 0)
+    #expect((UInt32(0)..<600).count { plan.core(for: $0) % 2 == 0 } == 300)
+  }
+
   @Test("connections are spread over the running threads by weight", arguments: [0, 12345, UInt32.max - 400])
   func spread(first: UInt32) {
     for (threads, weight, shard, other) in [(8, 0, 0, 140), (8, 32, 60, 120), (8, 64, 105, 105), (4, 32, 140, 280)] {

@@ -16,6 +16,13 @@ import Testing
     #expect(layout.httpCores.reduce(0) { $0 + plan.extents($1).count } >= 2 * memory)
   }
 
+  @Test("a third of the cores are shards, which accept HTTP connections only if there are few others")
+  func layouts() {
+    let layouts = [1, 2, 4, 5, 6, 7, 8, 16, 32].map { CoreLayout(cores: $0) }
+    #expect(layouts.map(\.shards) == [1, 2, 2, 2, 2, 2, 3, 5, 11])
+    #expect(layouts.map(\.httpCores.lowerBound) == [0, 0, 0, 0, 2, 2, 3, 5, 11])
+  }
+
   @Test("a node's total limits do not depend on the number of shards", arguments: [1, 2, 8])
   func limits(shards: Int) {
     let limits = CoreLayout(cores: 8, shards: shards).limits(of: 0, Limits())
