@@ -47,23 +47,29 @@ package struct MailboxPair: ~Copyable, Sendable {
 
 /// The memory that both ends share: tail, head, ring. It is freed with the last end.
 final class MailboxStorage: @unchecked Sendable {
-  let memory: UnsafeMutableRawPointer
+  /// Allocated apart from the ring. A reader polls the tails of all its mailboxes, and at the starts of large blocks
+  /// they would each need a page of their own and all fall into the same cache set.
+  private let indices: UnsafeMutableRawPointer
+  let ring: UnsafeMutableRawPointer
   let capacity: Int
 
   /// Bytes ever published; the writer's.
-  var tail: UnsafeMutablePointer<UInt64> { memory.assumingMemoryBound(to: UInt64.self) }
+  var tail: UnsafeMutablePointer<UInt64> { indices.assumingMemoryBound(to: UInt64.self) }
   /// Bytes ever consumed; the reader's.
-  var head: UnsafeMutablePointer<UInt64> { (memory + 128).assumingMemoryBound(to: UInt64.self) }
-  var ring: UnsafeMutableRawPointer { memory + 256 }
+  var head: UnsafeMutablePointer<UInt64> { (indices + 128).assumingMemoryBound(to: UInt64.self) }
 
   init(capacity: Int) {
     self.capacity = capacity
     // 128 bytes between the indices: processors fetch cache lines in pairs.
-    memory = .allocate(byteCount: 256 + capacity, alignment: 128)
-    memory.initializeMemory(as: UInt64.self, repeating: 0, count: 32)
+    indices = .allocate(byteCount: 256, alignment: 128)
+    indices.initializeMemory(as: UInt64.self, repeating: 0, count: 32)
+    ring = .allocate(byteCount: capacity, alignment: 128)
   }
 
-  deinit { memory.deallocate() }
+  deinit {
+    indices.deallocate()
+    ring.deallocate()
+  }
 }
 
 /// The end of a mailbox that writes; used by one thread.

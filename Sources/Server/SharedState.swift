@@ -86,8 +86,9 @@ final class SharedState: @unchecked Sendable {
       journal = try JournalThread(wakers: Array(wakers.prefix(settings.layout.shards)), memory: settings.memory)
     }
     let posts = (0..<count).map { CorePost(core: $0, count: count) }
-    for from in 0..<count {
-      for to in 0..<count where from != to {
+    // In this order, the indices that a reader polls are allocated together.
+    for to in 0..<count {
+      for from in 0..<count where from != to {
         Mailbox.make(capacity: settings.limits.mailbox * 2, resident: buffers.mailBytes).split { writer, reader in
           posts[from].add(writer: writer, to: to)
           posts[to].add(reader: reader, from: from)
