@@ -369,11 +369,24 @@ extension World {
   /// Hosts that must be whole in the second phase.
   var core: [Int] { hosts.indices.filter { $0 != sacrificed && !hosts[$0].isRetired } }
 
+  /// Whether all nodes are leaving, and a key has too few copies left to confirm a read. No node takes a new copy then.
+  /// Real nodes stop (`LeaveWatch`), but `Fate.leave` tells only the control plane.
+  private var isDesertedWithoutMajority: Bool {
+    guard core.allSatisfy({ hosts[$0].control?.isLeaving == true }),
+      let topology = core.first.flatMap({ hosts[$0].control?.topology })
+    else { return false }
+    return workload.keys.contains { key in
+      let entry: PartitionEntry = topology.partitions[key.partition]
+      return entry.isActive && entry.synced.count <= Int(entry.replicationFactor) / 2
+    }
+  }
+
   /// Whether all clients have read the truth at last, and all copies are equal; what is missing otherwise.
   mutating func missingAtEnd() -> String? {
     guard !clients.isEmpty else { return nil }
     // Too few to found a cluster have nothing that could be read.
     if core.count < options.settings.expect, core.allSatisfy({ hosts[$0].control?.raft == nil }) { return nil }
+    if isDesertedWithoutMajority { return nil }
     if !workload.isOver {
       // Reads count only in a cluster that took a write, and one that was founded after the faults has had no time to.
       guard core.contains(where: { hosts[$0].control?.topology?.isWritten == true }) else {

@@ -12,4 +12,11 @@ import Testing
     #expect(report.convergence != nil)
     #expect((report.connectionMoves > 100) == options.movesConnections)
   }
+
+  @Test("a cluster whose nodes all leave need not confirm reads of a partition that has lost its majority")
+  func deserted() {
+    var options = SimulationOptions.harsh(179_880_730_000_041)
+    options.addConnectionCores()
+    #expect(World.run(options).violation == nil)
+  }
 }
