@@ -88,7 +88,10 @@ class Case:
 
 def three_nodes(comparison: Comparison) -> None:
     comparison.fill()
+    # Each round opens new connections, which would add 0.1 segments per request to half a second on all threads.
+    usual, comparison.seconds = comparison.seconds, comparison.options.pick(1.5, 1.5, comparison.seconds)
     comparison.load("PUT", PUT)
+    comparison.seconds = usual
     comparison.limit(EIGHT, switches=0.25, segments=2.5)
     comparison.limit(ALL, switches=0.9, segments=2.8)
     comparison.require(EIGHT, ONE, 0.8)
