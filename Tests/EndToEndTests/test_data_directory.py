@@ -159,6 +159,19 @@ def test_a_full_node_comes_back_with_the_same_memory(site, size):
     assert key_count(node) == written
 
 
+@pytest.mark.parametrize("source", ["journal", "snapshot"])
+@pytest.mark.parametrize(("count", "size"), [(3, 30_000_000), (8, 15_000_000)])
+def test_large_values_come_back_on_other_shards(site, source, count, size):
+    node, = site.start(0, arguments=["--cores", "8", "--shards", "2"])
+    for number in range(1, count + 1):
+        put(node, f"/v1/maps/m/{number}", bytes(size))
+    stop([node])
+    if source == "snapshot":
+        site.drop_journals(0)
+    node, = site.start(0, arguments=["--cores", "8", "--shards", "3"])
+    assert key_count(node) == count
+
+
 @pytest.mark.extended
 def test_a_full_cluster_comes_back_with_the_same_memory(site):
     nodes = site.start(0, 1, 2, memory="64MiB")

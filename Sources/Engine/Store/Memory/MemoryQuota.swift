@@ -88,8 +88,12 @@ extension Store {
     let keepsFreed = !isEvicting && quota!.exceeds(used)
     quota!.update(used: used, resident: keepsFreed ? countedPages &+ pages.surplusPages : 0)
     updateLimit()
-    marginPages = isEvicting ? quota!.evictionMargin(using: countedPages) : quota!.margin(using: countedPages)
+    marginPages = isEvicting ? quota!.evictionMargin(using: countedPages) : margin(using: countedPages)
   }
+
+  /// A restore keeps none. Its data arrives in another order than it was written, perhaps on other shards.
+  @inline(__always)
+  private func margin(using pages: Int) -> Int { restoreLimit == .max ? quota!.margin(using: pages) : 0 }
 
   /// A cache also makes room for the counts of its maps. Other stores must hold all data that fitted into 0.3.0.
   @inline(__always)
@@ -103,7 +107,7 @@ extension Store {
     guard quota != nil, countedPages + count < restoreLimit else { return }
     updateQuota()
     let wanted = countedPages + count
-    if !isEvicting { marginPages = quota!.margin(using: wanted) }
+    if !isEvicting { marginPages = margin(using: wanted) }
     quota!.extend(to: wanted, leaving: max(0, keptPages(from: claim)))
     updateLimit()
   }
@@ -121,7 +125,8 @@ extension Store {
     var left = 4 << 20
     while left > 0 && !fits(count, for: claim) && mayReclaim(time) { left -= reclaim(time: time) }
     guard !fits(count, for: claim) else { return }
-    restoreLimit = max(restoreLimit, countedPages + keptPages(from: claim) + count + sharePages / 32)
+    // A claim that may overdraw still needs its whole size below the limit, or the quota would not be extended.
+    restoreLimit = max(restoreLimit, countedPages + max(0, keptPages(from: claim)) + count + sharePages / 32)
     extendQuota(by: count, for: claim)
   }
 }
