@@ -174,4 +174,26 @@ struct CoreOrderTests {
     #expect(keeping.takeAnswers().map { $0["connection"] } == ["keep-alive"])
     node.checkAtRest()
   }
+
+  @Test("a read does not overtake a write of its connection that waits for the lease", arguments: [0, 1], [1, 2])
+  func behindWriteWithoutLease(owner: Int, cores: Int) {
+    let cluster = TestCluster(2, cores: cores, factor: 2)
+    cluster.advance(100)
+    let (node, key) = (cluster.nodes[0], cluster.key(of: owner))
+    let put = request("PUT", "/" + key, body: "new")
+    let batch = request("POST", "/v1/batch", body: "[{\"op\":\"put\",\"key\":\"\(key)\",\"value\":\"new\"}]")
+    for write in [put, request("PUT", "/\(key)?ttl=1h", body: "new"), batch] {
+      let client = node.connect()
+      client.send(request("PUT", "/" + key, body: "old"))
+      cluster.advance(20)
+      #expect(client.takeAnswers().count == 1)
+      node.lease = 0
+      client.send(write + request("GET", "/" + key))
+      cluster.advance(20)
+      node.lease = .max
+      cluster.advance(100)
+      let answers = client.takeAnswers()
+      #expect(answers.map(\.status) == [200, 200] && answers.last?.text == "new")
+    }
+  }
 }

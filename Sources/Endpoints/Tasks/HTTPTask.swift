@@ -51,7 +51,7 @@ extension RequestTask where Self: HTTPTask {
   func submit(_ operation: UnsafePointer<Operation>, element: Int, _ context: inout some TaskHost) -> OperationResult? {
     let client = context.findConnection(connection)
     let destination = Destination(rawValue: context.destination(of: operation))
-    if destination.rawValue < 0, operation.pointee.kind.isWrite {
+    if operation.pointee.kind.isWrite, destination.rawValue < 0 || !context.cluster.hasLease {
       client?.pointee.noteRelayed(operation.pointee.key.hash)
     }
     return context.submit(operation, at: destination, over: client, mayQueue: true) {

@@ -60,7 +60,7 @@ extension Core {
     return whole
   }
 
-  /// Adds a plain PUT of a key that another node owns to the batch.
+  /// Adds a plain PUT to the batch that goes to another node, or may have to wait.
   @inline(never)
   private mutating func joinRelayed(
     _ operation: UnsafePointer<Operation>, _ request: UnsafeMutablePointer<BatchEntry>,
@@ -82,7 +82,7 @@ extension Core {
   ) -> Bool {
     let route = shard.cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
     return isPut
-      ? route.pointee.owner == Routes.own && shard.cluster.gate == .open
+      ? route.pointee.owner == Routes.own && shard.cluster.gate == .open && !shard.awaitsLease()
       : route.pointee.isReadable && !mustFollow(connection, hash)
   }
 

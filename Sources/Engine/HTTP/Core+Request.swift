@@ -72,7 +72,10 @@ extension Core {
       operation.pointee.readBehindWrites()
     }
     var core = destination(of: operation)
-    if core < 0 && operation.pointee.kind.isWrite { connection.pointee.noteRelayed(operation.pointee.key.hash) }
+    // Reads must not overtake a write that waits for the lease either.
+    if operation.pointee.kind.isWrite, core < 0 || shard.awaitsLease() {
+      connection.pointee.noteRelayed(operation.pointee.key.hash)
+    }
     let isPlain =
       operation.pointee.takesFastPath && request.pointee.keepAlive && head.pointee.http11
       && head.pointee.method != .head
