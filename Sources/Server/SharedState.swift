@@ -117,7 +117,7 @@ final class SharedState: @unchecked Sendable {
         version: productVersion,
         logLevel: settings.logLevel, eviction: settings.eviction, memory: base, memoryCount: plan.count,
         memoryRange: plan.records(core), extents: plan.extents(core),
-        memoryLimit: isShard ? share : settings.memory / count,
+        memoryLimit: isShard ? (settings.memory + core) / layout.shards : settings.memory / count,
         nodeID: nodeID)
       configuration.shardCount = layout.shards
       configuration.extentEnds = (0..<count).map { plan.extents($0).upperBound }
