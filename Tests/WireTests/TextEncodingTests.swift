@@ -124,7 +124,7 @@ struct TextEncodingTests {
   func scans() {
     var random = SplitMix64(seed: 11)
     for byte in UInt8.min...UInt8.max {
-      for count in [1, 7, 15, 16, 17, 31, 32, 33, 50] {
+      for count in [1, 7, 15, 16, 17, 31, 32, 33, 50, 70] {
         // One byte among ordinary ones, at any place.
         var bytes = [UInt8](repeating: UInt8(ascii: "m"), count: count)
         bytes[Int.random(in: 0..<count, using: &random)] = byte
@@ -137,6 +137,10 @@ struct TextEncodingTests {
             #expect(kvd_find_not_word(bytes, from, count) == kvd_find_not_word_scalar(bytes, from, count))
             #expect(kvd_find_not_printable(bytes, from, count) == kvd_find_not_printable_scalar(bytes, from, count))
             #expect(kvd_find_not_host(bytes, from, count) == kvd_find_not_host_scalar(bytes, from, count))
+            #expect(kvd_find_slash(bytes, from, count) == kvd_find_slash_scalar(bytes, from, count))
+            let marks = kvd_find_field_marks(bytes, from, count)
+            #expect(marks.not_printable == kvd_find_not_printable_scalar(bytes, from, count))
+            #expect(marks.not_word == kvd_find_not_word_scalar(bytes, from, count))
             #expect(kvd_find_not_ascii(bytes, from, count) == kvd_find_not_ascii_scalar(bytes, from, count))
             #expect(kvd_find_json_mark(bytes, from, count) == kvd_find_json_mark_scalar(bytes, from, count))
             let isMarked = kvd_find_json_mark_scalar(bytes, from, count) < count

@@ -62,7 +62,8 @@ static inline int kvd_has_hit(kvd_hits hits) {
 KVD_BYTE_SCAN(control, ((b < 0x20) & (b != 0x09)) | (b == 0x7F), (b < 0x20 && b != 0x09) || b == 0x7F)
 
 /* Anything but visible ASCII and space: cheaper to find than a control character, and nearly always the same byte. */
-KVD_BYTE_SCAN(not_printable, (kvd_hits)(b + 1) < 0x21, b < 0x20 || b > 0x7E)
+#define KVD_NOT_PRINTABLE(b) ((kvd_hits)((b) + 1) < 0x21)
+KVD_BYTE_SCAN(not_printable, KVD_NOT_PRINTABLE(b), b < 0x20 || b > 0x7E)
 
 /* The end of a line. */
 KVD_BYTE_SCAN(line_feed, b == '\n', b == '\n')
@@ -72,9 +73,31 @@ KVD_BYTE_SCAN(target_mark, ((kvd_v16)(b - 0x21) > 0x5D) | (b == '#') | (b == '?'
                    (uint8_t)(b - 0x21) > 0x5D || b == '#' || b == '?' || b == '%')
 
 /* Anything but a letter, a digit or '-': the end of nearly every field name. */
-KVD_BYTE_SCAN(not_word,
-                   ~(((kvd_v16)((b | 0x20) - 'a') < 26) | ((kvd_v16)(b - '0') < 10) | (b == '-')),
-                   !((uint8_t)((b | 0x20) - 'a') < 26 || (uint8_t)(b - '0') < 10 || b == '-'))
+#define KVD_WORD(b) (((kvd_v16)(((b) | 0x20) - 'a') < 26) | ((kvd_v16)((b) - '0') < 10) | ((b) == '-'))
+KVD_BYTE_SCAN(not_word, ~KVD_WORD(b), !((uint8_t)((b | 0x20) - 'a') < 26 || (uint8_t)(b - '0') < 10 || b == '-'))
+
+typedef struct {
+  ptrdiff_t not_printable, not_word;
+} kvd_field_marks;
+
+/* Both scans of a field line. They need no loop for a name of up to 15 bytes and a line of up to 47. */
+static inline kvd_field_marks kvd_find_field_marks(const uint8_t *_Nonnull bytes, ptrdiff_t from, ptrdiff_t count) {
+#if defined(__SSE2__)
+#define KVD_MASK(hits) ((uint64_t)(unsigned)__builtin_ia32_pmovmskb128((char __attribute__((vector_size(16))))(hits)))
+  if (from + 48 <= count) {
+    const kvd_v16u *b = (const kvd_v16u *)(bytes + from);
+    uint64_t ends = KVD_MASK(KVD_NOT_PRINTABLE(b[0])) | KVD_MASK(KVD_NOT_PRINTABLE(b[1])) << 16 |
+                    KVD_MASK(KVD_NOT_PRINTABLE(b[2])) << 32;
+    uint64_t others = KVD_MASK(KVD_WORD(b[0])) ^ 0xFFFF;
+    return (kvd_field_marks){ends ? from + __builtin_ctzll(ends) : kvd_find_not_printable(bytes, from + 48, count),
+                             others ? from + __builtin_ctzll(others) : kvd_find_not_word(bytes, from + 16, count)};
+  }
+#endif
+  return (kvd_field_marks){kvd_find_not_printable(bytes, from, count), kvd_find_not_word(bytes, from, count)};
+}
+
+/* The end of a path's segment. */
+KVD_BYTE_SCAN(slash, b == '/', b == '/')
 
 /* Anything but a letter, a digit, '-', '.' or ':': beyond what nearly every host and port is made of. */
 KVD_BYTE_SCAN(not_host,

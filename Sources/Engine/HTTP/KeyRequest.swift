@@ -62,7 +62,7 @@ package enum KeyRequest {
     map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>,
     _ operation: UnsafeMutablePointer<Operation>, _ maps: borrowing MapTable, _ shard: inout Shard
   ) throws(Problem) -> KeyRef {
-    try shard.checkMapName(map.bytes)
+    if map.count > min(200, shard.limits.mapName) || !isWord(map, before: key) { try shard.checkMapName(map.bytes) }
     let isDefault = map.isEmpty || map.equals("default")
     let mapCount = isDefault ? 0 : map.count
     guard key.count > 0 else { throw .keyEmpty }
@@ -81,9 +81,21 @@ package enum KeyRequest {
     guard !head.pointee.pathHasEscapes || Text.isUTF8(text, count) else { throw .keyNotText }
     let decoded = UnsafeRawBufferPointer(start: text, count: count)
     let name = UnsafeRawBufferPointer(start: buffer, count: mapCount)
-    guard maps.hasModes else { return KeyRef(map: name, key: decoded) }
+    guard maps.hasModes else {
+      let hash: UInt64 = keyHash(buffer, count: mapCount &+ count, mapCount: mapCount)
+      return KeyRef(map: buffer, mapCount: mapCount, key: text, keyCount: count, hash: hash)
+    }
     maps.noteCheck(name, operation)
     return KeyRef(map: maps.marked(name), key: decoded)
+  }
+
+  /// Whether a map's name is letters, digits and inner dashes. The key behind it in the path allows a vector scan.
+  @inline(always)
+  private static func isWord(_ map: UnsafeRawBufferPointer, before key: UnsafeRawBufferPointer) -> Bool {
+    guard let name = map.baseAddress?.assumingMemoryBound(to: UInt8.self), !map.isEmpty, name[0] != UInt8(ascii: "-"),
+      UnsafeRawPointer(name + map.count + 1) == key.baseAddress
+    else { return false }
+    return Text.findNonWord(name, map.count &+ 1 &+ key.count) == map.count
   }
 
   static func contentType(_ text: UnsafeRawBufferPointer) throws(Problem) -> RecordContentType {

@@ -1,4 +1,5 @@
 import Basics
+import Wire
 
 /// Where a request's path leads.
 enum Resource {
@@ -84,8 +85,11 @@ extension Resource {
       position: UnsafeRawBufferPointer(rebasing: rest[(slash + 1)...]), isEnveloped: false)
   }
 
+  @inline(always)
   private static func routeMap(_ rest: UnsafeRawBufferPointer) -> Resource {
-    guard let slash = rest.firstIndex(of: UInt8(ascii: "/")) else { return .map(rest) }
+    guard let start = rest.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return .map(rest) }
+    let slash: Int = Text.findSlash(start, rest.count)
+    guard slash < rest.count else { return .map(rest) }
     let map = UnsafeRawBufferPointer(rebasing: rest[..<slash])
     return .key(map: map, key: UnsafeRawBufferPointer(rebasing: rest[(slash + 1)...]))
   }

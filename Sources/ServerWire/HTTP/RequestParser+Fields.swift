@@ -63,8 +63,8 @@ extension HeadParser {
   /// skipped. Returns 0 for other lines.
   @inline(__always)
   private func ordinaryLine(_ at: Int, _ initial: UInt8, _ head: inout RequestHead) -> Int {
-    // Both scans start at the name, so that the next line does not wait for the second.
-    let (lineEnd, colon) = (kvd_find_not_printable(bytes, at, end), kvd_find_not_word(bytes, at, end))
+    let marks: kvd_field_marks = kvd_find_field_marks(bytes, at, end)
+    let (lineEnd, colon): (Int, Int) = (marks.not_printable, marks.not_word)
     let length = colon &- at
     guard lineEnd &+ 2 <= end, isLineBreak(lineEnd), bytes[colon] == UInt8(ascii: ":"), length > 2 else { return 0 }
     guard length != 6, length != 13, initial != UInt8(ascii: "i"), initial != UInt8(ascii: "k"),

@@ -30,6 +30,16 @@ public enum Text {
     kvd_find_line_feed(bytes, from, count)
   }
 
+  /// Where the first '/' is, `count` without one.
+  @inlinable @inline(always)
+  package static func findSlash(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int { kvd_find_slash(bytes, 0, count) }
+
+  /// Where the first byte is that is not a letter, a digit or '-', `count` without one.
+  @inlinable @inline(always)
+  package static func findNonWord(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int {
+    kvd_find_not_word(bytes, 0, count)
+  }
+
   /// Copies a literal, whose count is a constant once this is inlined, and answers that count.
   @inlinable @inline(always)
   package static func write(_ literal: StaticString, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
