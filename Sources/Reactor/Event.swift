@@ -40,7 +40,7 @@
   case sent
   /// The socket is gone after `close`. Nothing refers to its memory any more, and its id is invalid.
   case closed
-  /// Another thread called the waker.
+  /// Another thread called `Waker.wake`.
   case woken
   /// The process got the signal `code`.
   case signal

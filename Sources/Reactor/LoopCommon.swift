@@ -229,9 +229,7 @@ struct LoopCommon: ~Copyable {
   mutating func watchFired(_ index: Int) {
     let watch = watches[index]
     switch watch.kind {
-    case .waker:
-      waker.heard()
-      events.append(.woken)
+    case .waker: if waker.heard() { events.append(.woken) }
     case .descriptor: events.append(.readable, tag: watch.tag)
     case .signals:
       for _ in 0..<Self.eventsPerWatch {

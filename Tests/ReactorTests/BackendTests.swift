@@ -120,6 +120,23 @@ import Testing
     }
   }
 
+  @Test("a wake-up for mail ends the wait without an event", arguments: backends)
+  func wakeForMail(_ backend: Backend) throws {
+    let waker = try Waker()
+    var loop = try Loop(LoopOptions(backend: backend), waker: waker)
+    let end = Clock.monotonic() + patience
+    loop.announceSleep()
+    waker.wakeIfAsleep()
+    let forMail = loop.poll(deadline: end)
+    #expect(forMail == 0 && Clock.monotonic() < end)
+    loop.announceSleep()
+    waker.wakeIfAsleep()
+    waker.wake()
+    let forBoth = loop.poll(deadline: end)
+    let isWoken = forBoth == 1 && loop.events[0].kind == .woken
+    #expect(isWoken)
+  }
+
   @Test("two loops play ping-pong through mailboxes and lose no wake-up", arguments: backends)
   func pingPong(_ backend: Backend) throws {
     let rounds: UInt64 = 100_000
