@@ -358,13 +358,7 @@ struct CoreDriver: ~Copyable {
   var hasIncomingMail: Bool { post.hasMail }
   var hasOutgoingMail: Bool { core.hasMail }
 
-  private mutating func readMail() {
-    for other in 0..<post.count where other != index {
-      let reader = post.reader(from: other)
-      while let message = reader.pointee.next() { receive(message) }
-      reader.pointee.release()
-    }
-  }
+  private mutating func readMail() { post.read { receive($0) } }
 
   private mutating func receive(_ mail: UnsafeRawBufferPointer) {
     // Its sender may have acted by a newer view, and by a lease that began since this turn did. In this order: no core

@@ -7,6 +7,11 @@ final class CorePost: @unchecked Sendable {
   let count: Int
   private let writers: UnsafeMutablePointer<MailboxWriter>
   private let readers: UnsafeMutablePointer<MailboxReader>
+  private let gathered: UnsafeMutableRawPointer = .allocate(byteCount: CorePost.gatheredBytes, alignment: 64)
+
+  private static var gatheredBytes: Int { 8 << 10 }
+  /// Longer messages hold enough requests to be worth a batch of their own.
+  private static var longestGathered: Int { 2 << 10 }
 
   init(core: Int, count: Int) {
     self.core = core
@@ -22,6 +27,7 @@ final class CorePost: @unchecked Sendable {
     }
     writers.deallocate()
     readers.deallocate()
+    gathered.deallocate()
   }
 
   func add(writer: consuming MailboxWriter, to other: Int) { (writers + other).initialize(to: writer) }
@@ -30,8 +36,30 @@ final class CorePost: @unchecked Sendable {
   /// The way to another core.
   func writer(to other: Int) -> UnsafeMutablePointer<MailboxWriter> { writers + other }
 
-  /// The way from another core.
-  func reader(from other: Int) -> UnsafeMutablePointer<MailboxReader> { readers + other }
+  /// Empties the mailboxes, in each sender's order.
+  ///
+  /// Short messages are concatenated. The engine prefetches within a batch, and with many cores each of them sends
+  /// only one or two requests at a time.
+  @inline(__always)
+  func read(_ receive: (UnsafeRawBufferPointer) -> Void) {
+    var filled: Int = 0
+    for other in 0..<count where other != core && readers[other].hasMail {
+      while let message = readers[other].next() {
+        let isShort: Bool = message.count <= Self.longestGathered
+        if filled > 0, !isShort || filled + message.count > Self.gatheredBytes {
+          receive(UnsafeRawBufferPointer(start: gathered, count: exchange(&filled, with: 0)))
+        }
+        if isShort {
+          (gathered + filled).copyMemory(from: message.baseAddress!, byteCount: message.count)
+          filled += message.count
+        } else {
+          receive(message)
+        }
+      }
+      readers[other].release()
+    }
+    if filled > 0 { receive(UnsafeRawBufferPointer(start: gathered, count: filled)) }
+  }
 
   /// Whether any other core has sent something.
   var hasMail: Bool {
