@@ -27,6 +27,8 @@ struct ConnectionPlan: Equatable {
 /// Pipelined writes keep the shards busy, so that they serve no connection. Reads leave them room for many.
 struct ShardBalancer {
   private var last: (now: UInt64, threads: Int, threadTimes: [UInt64])?
+  /// The fraction of a step that rounding has left. It adds up, so small but lasting differences are corrected too.
+  private var remainder: Double = 0
 
   /// Nanoseconds.
   private static var interval: UInt64 { 100_000_000 }
@@ -46,8 +48,11 @@ struct ShardBalancer {
     let (ofShards, ofOthers) = (loads[..<plan.shards].reduce(0, +), loads[plan.shards...].reduce(0, +))
     guard (ofShards + ofOthers) * 100 > Int(now - last.now) * Self.leastLoad else { return plan.shardWeight }
     let (shard, other) = (ofShards / plan.shards, ofOthers / (plan.threads - plan.shards))
-    // Half of the difference is corrected at a time. Rounding ignores differences below 3 %.
-    let step: Int = (other - shard) * ConnectionPlan.fullWeight / (2 * max(shard, other))
-    return min(max(plan.shardWeight + step, 0), ConnectionPlan.fullWeight)
+    // Half of the difference is corrected at a time.
+    remainder += Double((other - shard) * ConnectionPlan.fullWeight) / Double(2 * max(shard, other))
+    let step = Int(remainder)
+    remainder -= Double(step)
+    // A shard's own keys need no mail, so under reads it can serve more connections than another core.
+    return min(max(plan.shardWeight + step, 0), 2 * ConnectionPlan.fullWeight)
   }
 }

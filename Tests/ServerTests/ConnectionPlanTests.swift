@@ -45,4 +45,19 @@ import Testing
     #expect((29...35).contains(balanced(storage: 100, connections: 700, from: start)))
     #expect(balanced(storage: 2, connections: 10, from: start) == start)
   }
+
+  @Test("a lasting difference of 2 % changes the weight, and an alternating one does not")
+  func smallDifference() {
+    func weight(_ shardLoad: (UInt64) -> UInt64) -> Int {
+      var (balancer, plan) = (ShardBalancer(), ConnectionPlan(shards: 1, threads: 2, shardWeight: 32))
+      var times: [UInt64] = [0, 0]
+      for step in UInt64(0)...10 {
+        plan.shardWeight = balancer.review(plan, threadTimes: times, now: step * 100_000_000)
+        times = [times[0] + shardLoad(step) * 500_000, times[1] + 50_000_000]
+      }
+      return plan.shardWeight
+    }
+    #expect(weight { _ in 98 } == 38)
+    #expect(weight { $0 % 2 == 0 ? 98 : 102 } == 32)
+  }
 }
