@@ -65,9 +65,12 @@ struct EpollBackend: ~Copyable {
   /// See `Loop.wait`. Guests collect their events when their owners take them.
   mutating func wait(deadline: UInt64) {
     var deadline = deadline
-    guests.visit { deadline = $0.pointee.hasEvents ? 0 : min(deadline, $0.pointee.common.nextRetry) }
+    guests.visitActive { deadline = $0.pointee.hasEvents ? 0 : min(deadline, $0.pointee.common.nextRetry) }
     collect(deadline: deadline)
-    guests.visit { $0.pointee.common.waker.awake() }
+    guests.review {
+      $0.pointee.common.waker.awake()
+      return $0.pointee.hasEvents || $0.pointee.common.nextRetry != .max
+    }
   }
 
   var hasEvents: Bool {
@@ -148,7 +151,7 @@ struct EpollBackend: ~Copyable {
       case UringOperation.accept.rawValue: accept(data.index)
       case UringOperation.datagram.rawValue: datagramsReady(data)
       // The guest may have left since the kernel reported it.
-      case UringOperation.guest.rawValue: guests.find(data.guest)?.pointee.isReadable = true
+      case UringOperation.guest.rawValue: guests.activate(data.guest)?.pointee.isReadable = true
       default: common.watchFired(data.index)
       }
     }

@@ -1,38 +1,68 @@
 /// The backends of the loops for which another loop waits, by their numbers from 1.
+///
+/// Only the *active* guests are visited, so that a wait costs nothing for the idle ones.
 struct GuestList<Backend: ~Copyable>: ~Copyable {
-  private let entries = UnsafeMutablePointer<UnsafeMutablePointer<Backend>?>.allocate(capacity: Int(UInt8.max))
-  /// The highest number in use.
-  private var end = 0
+  typealias Guest = UnsafeMutablePointer<Backend>
 
-  deinit { entries.deallocate() }
+  private let entries = UnsafeMutablePointer<Guest?>.allocate(capacity: 256)
+  private let active = UnsafeMutablePointer<LoopSet>.allocate(capacity: 1)
+  private var count: Int = 0
 
-  @inline(__always) var isEmpty: Bool { end == 0 }
-
-  @inline(__always) subscript(number: UInt8) -> UnsafeMutablePointer<Backend> { find(number)! }
-
-  @inline(__always) func find(_ number: UInt8) -> UnsafeMutablePointer<Backend>? {
-    Int(number) <= end ? entries[Int(number) &- 1] : nil
+  init() {
+    entries.initialize(repeating: nil, count: 256)
+    active.initialize(to: LoopSet())
   }
 
-  @inline(__always) func visit(_ body: (UnsafeMutablePointer<Backend>) -> Void) {
-    var position = 0
-    while position < end {
-      if let guest = entries[position] { body(guest) }
-      position &+= 1
-    }
+  deinit {
+    entries.deallocate()
+    active.deallocate()
   }
 
-  /// Returns the guest's number.
-  mutating func add(_ guest: UnsafeMutablePointer<Backend>) -> UInt8 {
-    let position = (0..<end).first { entries[$0] == nil } ?? end
-    let number = UInt8(position + 1)
-    entries[position] = guest
-    end = max(end, position + 1)
-    return number
+  @inline(__always) var isEmpty: Bool { count == 0 }
+
+  @inline(__always) subscript(number: UInt8) -> Guest { entries[Int(number)]! }
+
+  /// Returns nil if the guest has left.
+  @inline(__always) func activate(_ number: UInt8) -> Guest? {
+    guard let guest = entries[Int(number)] else { return nil }
+    active.pointee.insert(Int(number))
+    return guest
+  }
+
+  @inline(__always) func visitActive(_ body: (Guest) -> Void) {
+    if !isEmpty { active.pointee.visit { body(entries[$0]!) } }
+  }
+
+  @inline(__always) func filterActive(_ isIncluded: (Guest) -> Bool) -> LoopSet {
+    var result = LoopSet()
+    if !isEmpty { active.pointee.visit { if isIncluded(entries[$0]!) { result.insert($0) } } }
+    return result
+  }
+
+  /// Visits the active guests, and deactivates those for which `staysActive` returns false.
+  @inline(__always) func review(_ staysActive: (Guest) -> Bool) {
+    if !isEmpty { active.pointee = filterActive(staysActive) }
+  }
+
+  mutating func add(_ guest: Guest, as number: UInt8) -> GuestActivity {
+    precondition(number > 0 && entries[Int(number)] == nil, "the guest number is taken")
+    entries[Int(number)] = guest
+    count += 1
+    active.pointee.insert(Int(number))
+    return GuestActivity(active: active, number: Int(number))
   }
 
   mutating func remove(_ number: UInt8) {
-    entries[Int(number) - 1] = nil
-    while end > 0, entries[end - 1] == nil { end -= 1 }
+    entries[Int(number)] = nil
+    count -= 1
+    active.pointee.remove(Int(number))
   }
+}
+
+/// Lets a guest tell its host's `GuestList` that it is active.
+struct GuestActivity {
+  let active: UnsafeMutablePointer<LoopSet>
+  let number: Int
+
+  @inline(__always) func note() { active.pointee.insert(number) }
 }

@@ -17,8 +17,14 @@ extension Loop {
 
   /// Whether the last `wait` has found anything for this loop that cannot be held back.
   package var hasEvents: Bool {
-    if let uring { return uring.pointee.common.events.count > uring.pointee.common.events.deferrable }
+    if let uring { return uring.pointee.hasEvents }
     return epoll!.pointee.hasEvents
+  }
+
+  /// The numbers of the guests that have events.
+  package var guestsWithEvents: LoopSet {
+    if let uring { return uring.pointee.guests.filterActive { $0.pointee.hasEvents } }
+    return epoll!.pointee.guests.filterActive { $0.pointee.hasEvents }
   }
 
   /// Whether the next `wait` is known to find something, for any loop of the thread. It makes no system call, so with
@@ -42,20 +48,26 @@ extension Loop {
   package var isDetached: Bool { uring?.pointee.isDetached ?? true }
 
   /// Makes a detached loop with the same backend a guest. Only the host may `wait` and `recycle`.
-  package mutating func admit(_ guest: inout Loop) {
+  ///
+  /// - Parameter number: from 1, and different for each guest.
+  package mutating func admit(_ guest: inout Loop, as number: UInt8) {
     if let uring, let guest = guest.uring {
-      guest.pointee.guestNumber = uring.pointee.guests.add(guest)
+      (guest.pointee.guestNumber, guest.pointee.common.activity) = (number, uring.pointee.guests.add(guest, as: number))
       return guest.pointee.resume(on: uring.pointee.ring, uring.pointee.buffers)
     }
     let (host, guest) = (epoll!, guest.epoll!)
-    guest.pointee.guestNumber = host.pointee.guests.add(guest)
-    host.pointee.register(guest.pointee.epoll, EPOLLIN.rawValue, UserData(.guest, 0, guest: guest.pointee.guestNumber))
+    (guest.pointee.guestNumber, guest.pointee.common.activity) = (number, host.pointee.guests.add(guest, as: number))
+    host.pointee.register(guest.pointee.epoll, EPOLLIN.rawValue, UserData(.guest, 0, guest: number))
   }
 
   /// Removes a detached guest.
   package mutating func release(_ guest: inout Loop) {
-    if let uring { return uring.pointee.guests.remove(exchange(&guest.uring!.pointee.guestNumber, with: 0)) }
+    if let uring, let guest = guest.uring {
+      guest.pointee.common.activity = nil
+      return uring.pointee.guests.remove(exchange(&guest.pointee.guestNumber, with: 0))
+    }
     let (host, guest) = (epoll!, guest.epoll!)
+    guest.pointee.common.activity = nil
     epoll_ctl(host.pointee.epoll, EPOLL_CTL_DEL, guest.pointee.epoll, nil)
     host.pointee.guests.remove(exchange(&guest.pointee.guestNumber, with: 0))
   }

@@ -83,10 +83,13 @@ package struct Loop: ~Copyable {
     return takeEvents()
   }
 
-  /// Says that this thread is about to sleep in `poll`. Call it, then check every mailbox once more, and pass a
-  /// deadline of 0 if there is mail. From here until `poll` returns, `Waker.wakeIfAsleep` wakes the loop. A loop
-  /// without mail doesn't need this.
-  package mutating func announceSleep() { waker.announceSleep() }
+  /// Says that this thread is about to sleep in `poll`. Call it, then check the `Doorbell` once more, and pass a
+  /// deadline of 0 if it has rung. From here until `poll` returns, ringing wakes the loop. A loop without mail doesn't
+  /// need this.
+  package mutating func announceSleep() {
+    waker.announceSleep()
+    if let uring { uring.pointee.common.activity?.note() } else { epoll!.pointee.common.activity?.note() }
+  }
 
   /// Gives the memory of received bytes back before the next `poll`. The bytes of this turn are invalid afterwards.
   package mutating func recycle() { uring?.pointee.recycle() }

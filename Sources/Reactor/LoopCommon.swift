@@ -106,6 +106,8 @@ struct LoopCommon: ~Copyable {
   var sockets: SocketTable
   var events: EventBuffer
   var statistics = LoopStatistics()
+  /// Set while the loop is a guest.
+  var activity: GuestActivity?
   let listeners: UnsafeMutablePointer<ListenerState>
   var listenerCount = 0
   let watches: UnsafeMutablePointer<WatchState>
@@ -139,6 +141,7 @@ struct LoopCommon: ~Copyable {
   @inline(__always) mutating func takeEvents() -> Int {
     statistics.turns &+= 1
     events.isTaken = true
+    activity?.note()
     return events.count
   }
 

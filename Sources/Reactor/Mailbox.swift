@@ -47,8 +47,8 @@ package struct MailboxPair: ~Copyable, Sendable {
 
 /// The memory that both ends share: tail, head, ring. It is freed with the last end.
 final class MailboxStorage: @unchecked Sendable {
-  /// Allocated apart from the ring. A reader polls the tails of all its mailboxes, and at the starts of large blocks
-  /// they would each need a page of their own and all fall into the same cache set.
+  /// Allocated apart from the ring. At the starts of large blocks, the indices of all mailboxes would fall into the
+  /// same cache set.
   private let indices: UnsafeMutableRawPointer
   let ring: UnsafeMutableRawPointer
   let capacity: Int
@@ -153,12 +153,12 @@ package struct MailboxWriter: ~Copyable, @unchecked Sendable {
     return true
   }
 
-  /// Makes all committed messages visible to the reader. Returns whether there were any; then call `Waker.wakeIfAsleep`
-  /// for the reader. The store is sequentially consistent, as the waker needs it.
+  /// Makes all committed messages visible to the reader. Returns whether there were any; then ring the reader's
+  /// `Doorbell`.
   package mutating func publish() -> Bool {
     guard written != published else { return false }
     published = written
-    kvd_store_ordered(tail, written)
+    kvd_store_release(tail, written)
     return true
   }
 
@@ -217,8 +217,4 @@ package struct MailboxReader: ~Copyable, @unchecked Sendable {
     released = read
     kvd_store_release(head, read)
   }
-
-  /// Whether there is a message. The load is sequentially consistent: the owner of a loop calls this between
-  /// `Loop.announceSleep` and `Loop.poll`.
-  package var hasMail: Bool { read != kvd_load_ordered(tail) }
 }

@@ -90,86 +90,6 @@ struct UringBackend: ~Copyable {
     datagrams.deallocate()
   }
 
-  // MARK: A turn
-
-  /// See `Loop.wait`.
-  @inline(__always)
-  mutating func wait(deadline: UInt64) {
-    recycle()
-    var deadline = min(deadline, willWait())
-    guests.visit { deadline = min(deadline, $0.pointee.willWait()) }
-    let result = enter(deadline: deadline)
-    switch -result {
-    case ...0, ETIME, EINTR, EAGAIN, EBUSY, ENOMEM: break
-    default: preconditionFailure("io_uring_enter: \(describe(errno: -result))")
-    }
-    gather()
-    let areQuietSendsDone = (quietCount != 0 || !guests.isEmpty) && excludeIncompleteQuietSends()
-    didWait(areQuietSendsDone)
-    guests.visit { $0.pointee.didWait(areQuietSendsDone) }
-    translate()
-  }
-
-  /// Returns the time until which this loop can wait.
-  @inline(__always)
-  private mutating func willWait() -> UInt64 {
-    if firstToReceive != 0 { startReceiving() }
-    if common.events.isTaken { common.events.startTurn() }
-    return common.nextRetry
-  }
-
-  @inline(__always)
-  private mutating func didWait(_ areQuietSendsDone: Bool) {
-    common.waker.awake()
-    retryAccepting()
-    if quietCount != 0 && areQuietSendsDone { finishQuietSends() }
-  }
-
-  /// Submits what is queued and waits for one completion, but not past the deadline.
-  private mutating func enter(deadline: UInt64) -> Int32 {
-    if kvd_cq_ready(ring) > 0 { return io_uring_submit_and_get_events(ring) }
-    if deadline == .max { return io_uring_submit_and_wait(ring, 1) }
-    let now = Clock.monotonic()
-    if deadline <= now { return io_uring_submit_and_get_events(ring) }
-    setAlarm(deadline, left: deadline &- now)
-    return io_uring_submit_and_wait(ring, 1)
-  }
-
-  /// Completions that are enough for a turn. A receive that goes on and on makes 32 in one go, and shall not be asked
-  /// for more before its owner has seen these.
-  private static var plenty: UInt32 { 32 }
-
-  /// Has the kernel make the completions of what has happened. Since Linux 6.13 a wait that slept makes only as many as
-  /// it waited for, that is one, and any other some 20; the rest would come with the next turn.
-  @inline(__always) private func gather() {
-    for _ in 0..<Self.plenty {
-      if !kvd_has_pending_work(ring) || kvd_cq_ready(ring) >= Self.plenty || io_uring_get_events(ring) < 0 { return }
-    }
-  }
-
-  private mutating func translate() {
-    let ready = Int(kvd_cq_ready(ring))
-    let head = kvd_cq_head(ring)
-    var seen = 0
-    while seen < ready {
-      let completion = kvd_cq_at(ring, head &+ UInt32(truncatingIfNeeded: seen)).pointee
-      let data = UserData(rawValue: completion.user_data)
-      let isTaken =
-        data.guest == 0
-        ? complete(data, completion.res, completion.flags)
-        : guests[data.guest].pointee.complete(data, completion.res, completion.flags)
-      guard isTaken else { break }
-      seen &+= 1
-    }
-    // What found no room stays in the queue, and the next turn won't sleep.
-    io_uring_cq_advance(ring, UInt32(truncatingIfNeeded: seen))
-  }
-
-  mutating func recycle() {
-    buffers.pointee.publish()
-    for index in 0..<common.datagrams.used { datagrams[index]?.pointee.ring.publish() }
-  }
-
   // MARK: Submissions
 
   @inline(__always)
@@ -267,7 +187,7 @@ struct UringBackend: ~Copyable {
 
   /// Returns false, and does nothing, if the turn has no room for more events.
   @inline(__always)
-  private mutating func complete(_ data: UserData, _ result: Int32, _ flags: UInt32) -> Bool {
+  mutating func complete(_ data: UserData, _ result: Int32, _ flags: UInt32) -> Bool {
     guard common.events.room >= LoopCommon.eventsPerWatch else { return false }
     switch data.operation {
     case UringOperation.receive.rawValue: received(data, result, flags)
@@ -411,7 +331,7 @@ struct UringBackend: ~Copyable {
     if common.listeners[listener].retryAt == .max { armAccept(listener) }
   }
 
-  private func retryAccepting() {
+  func retryAccepting() {
     guard common.nextRetry != .max else { return }
     let now = Clock.monotonic()
     for index in 0..<common.listenerCount

@@ -47,10 +47,6 @@ struct CoreDriver: ~Copyable {
   private var forgetsAt: UInt64
   private static var startTime: UInt64 { 2_000_000_000 }
   private var stopDeadline = ShutdownDeadline()
-  /// When the next turn is due, even without events (monotonic nanoseconds).
-  var deadline: UInt64 = 0
-  /// The rounds of its thread in which its last turn began and ended.
-  var rounds: (begun: UInt64, ended: UInt64) = (0, 0)
   private var monitor = CoreMonitor()
   /// The sample of the `MemoryMonitor` that the engine has, and when to look for the next one (monotonic nanoseconds).
   private var memorySample: (number: Int, expiry: UInt64) = (0, 0)
@@ -114,8 +110,9 @@ struct CoreDriver: ~Copyable {
     if readsMailboxes { readMail() }
   }
 
-  /// Ends the turn. Its mail stays in the outboxes.
-  mutating func endTurn(readsMailboxes: Bool) {
+  /// Ends the turn. Its mail stays in the outboxes. Returns when the next turn is due, even without events (monotonic
+  /// nanoseconds).
+  mutating func endTurn(readsMailboxes: Bool) -> UInt64 {
     let now = core.monotonic
     if shared.isStopping.load(ordering: .acquiring) { stop() }
     if core.connections.isSweepDue(now: now) { creditSendProgress(now) }
@@ -136,10 +133,11 @@ struct CoreDriver: ~Copyable {
       ProgramPages.forget()
     }
     if core.wantsTurnEnd { core.turnEnded(monotonic: Clock.monotonic()) }
-    deadline = min(min(core.deadline, monitor.deadline), min(stopDeadline.time, clusterDeadline, mover.deadline))
+    var deadline = min(min(core.deadline, monitor.deadline), min(stopDeadline.time, clusterDeadline, mover.deadline))
     if tls.isEnabled { deadline = min(deadline, tls.deadline) }
     if cluster != nil && hasNews { deadline = 0 }
     if isStopping && isAccepting { deadline = core.closesIdle ? 0 : min(deadline, listenerDrain.deadline) }
+    return deadline
   }
 
   /// Answers of this turn go out before the control plane takes its time; but a busy core has answers in every turn.
@@ -394,9 +392,7 @@ struct CoreDriver: ~Copyable {
       guard writer.pointee.write(mail.baseAddress!, count: mail.count) else { break }
       core.posted(to: other, mail.count)
     }
-    guard writer.pointee.publish() else { return false }
-    shared.wakers[other].wakeIfAsleep()
-    return true
+    return post.publish(to: other)
   }
 
   // MARK: The way down

@@ -7,15 +7,16 @@ final class CorePost: @unchecked Sendable {
   let count: Int
   private let writers: UnsafeMutablePointer<MailboxWriter>
   private let readers: UnsafeMutablePointer<MailboxReader>
+  private let doorbells: [Doorbell]
   private let gathered: UnsafeMutableRawPointer = .allocate(byteCount: CorePost.gatheredBytes, alignment: 64)
 
   private static var gatheredBytes: Int { 8 << 10 }
   /// Longer messages hold enough requests to be worth a batch of their own.
   private static var longestGathered: Int { 2 << 10 }
 
-  init(core: Int, count: Int) {
-    self.core = core
-    self.count = count
+  /// - Parameter doorbells: of all cores.
+  init(core: Int, doorbells: [Doorbell]) {
+    (self.core, self.doorbells, count) = (core, doorbells, doorbells.count)
     writers = .allocate(capacity: count)
     readers = .allocate(capacity: count)
   }
@@ -36,6 +37,13 @@ final class CorePost: @unchecked Sendable {
   /// The way to another core.
   func writer(to other: Int) -> UnsafeMutablePointer<MailboxWriter> { writers + other }
 
+  /// Tells another core about what was written. Returns whether there was anything.
+  func publish(to other: Int) -> Bool {
+    guard writers[other].publish() else { return false }
+    doorbells[other].ring(from: core)
+    return true
+  }
+
   /// Empties the mailboxes, in each sender's order.
   ///
   /// Short messages are concatenated. The engine prefetches within a batch, and with many cores each of them sends
@@ -43,7 +51,7 @@ final class CorePost: @unchecked Sendable {
   @inline(__always)
   func read(_ receive: (UnsafeRawBufferPointer) -> Void) {
     var filled: Int = 0
-    for other in 0..<count where other != core && readers[other].hasMail {
+    doorbells[core].takeSenders().visit { other in
       while let message = readers[other].next() {
         let isShort: Bool = message.count <= Self.longestGathered
         if filled > 0, !isShort || filled + message.count > Self.gatheredBytes {
@@ -62,8 +70,5 @@ final class CorePost: @unchecked Sendable {
   }
 
   /// Whether any other core has sent something.
-  var hasMail: Bool {
-    for other in 0..<count where other != core && readers[other].hasMail { return true }
-    return false
-  }
+  var hasMail: Bool { doorbells[core].hasRung }
 }

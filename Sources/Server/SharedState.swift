@@ -85,8 +85,8 @@ final class SharedState: @unchecked Sendable {
     if settings.dataDirectory != nil {
       journal = try JournalThread(wakers: Array(wakers.prefix(settings.layout.shards)), memory: settings.memory)
     }
-    let posts = (0..<count).map { CorePost(core: $0, count: count) }
-    // In this order, the indices that a reader polls are allocated together.
+    let doorbells: [Doorbell] = wakers.map(\.doorbell)
+    let posts = (0..<count).map { CorePost(core: $0, doorbells: doorbells) }
     for to in 0..<count {
       for from in 0..<count where from != to {
         Mailbox.make(capacity: settings.limits.mailbox * 2, resident: buffers.mailBytes).split { writer, reader in

@@ -126,11 +126,11 @@ import Testing
     var loop = try Loop(LoopOptions(backend: backend), waker: waker)
     let end = Clock.monotonic() + patience
     loop.announceSleep()
-    waker.wakeIfAsleep()
+    waker.doorbell.ring(from: 0)
     let forMail = loop.poll(deadline: end)
     #expect(forMail == 0 && Clock.monotonic() < end)
     loop.announceSleep()
-    waker.wakeIfAsleep()
+    waker.doorbell.ring(from: 0)
     waker.wake()
     let forBoth = loop.poll(deadline: end)
     let isWoken = forBoth == 1 && loop.events[0].kind == .woken
@@ -224,7 +224,8 @@ private final class PingPong: @unchecked Sendable {
       var heard: UInt64 = 0
       if side == 0 { say(0, side) }
       while heard < rounds {
-        while let message = readers[side].next() {
+        let hasRung = wakers[side].doorbell.takeSenders().contains(64 * (1 - side))
+        while hasRung, let message = readers[side].next() {
           #expect(message.load(as: UInt64.self) == heard)
           heard += 1
           // Before answering: while both are awake this loop may never find its mailbox empty.
@@ -234,7 +235,7 @@ private final class PingPong: @unchecked Sendable {
         results[side] = heard
         if heard == rounds { break }
         loop.announceSleep()
-        _ = loop.poll(deadline: readers[side].hasMail ? 0 : end)
+        _ = loop.poll(deadline: wakers[side].doorbell.hasRung ? 0 : end)
         if Clock.monotonic() > end { throw NeverHappened(description: "message \(heard) of side \(side)") }
       }
     } catch { Issue.record("\(error)") }
@@ -244,6 +245,6 @@ private final class PingPong: @unchecked Sendable {
     var number = number
     let isWritten = writers[side].write(&number, count: 8)
     #expect(isWritten)
-    if writers[side].publish() { wakers[1 - side].wakeIfAsleep() }
+    if writers[side].publish() { wakers[1 - side].doorbell.ring(from: 64 * side) }
   }
 }

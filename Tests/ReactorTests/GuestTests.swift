@@ -17,9 +17,11 @@ import Testing
         func turn() {
           host.wait(deadline: 0)
           _ = host.takeEvents()
+          let isListed = host.guestsWithEvents.contains(200)
+          #expect(isListed == guest.loop.hasEvents)
           if guest.loop.hasEvents { guest.handle(guest.loop.takeEvents()) }
         }
-        host.admit(&guest.loop)
+        host.admit(&guest.loop, as: 200)
         for _ in 0..<turns { turn() }
         guest.loop.suspend()
         while !guest.loop.isDetached { turn() }
@@ -67,12 +69,44 @@ import Testing
     guest.loop.suspend()
     try guest.turn("detached") { guest.loop.isDetached }
     guest.loop.waker.wake()
-    host.loop.admit(&guest.loop)
+    host.loop.admit(&guest.loop, as: 1)
     try host.turn("woken") { guest.loop.hasEvents }
     guest.handle(guest.loop.takeEvents())
     #expect(guest.count(.woken) == 1 && host.count(.woken) == 0)
     guest.loop.suspend()
     try host.turn("detached") { guest.loop.isDetached }
+    host.loop.release(&guest.loop)
+    guest.loop.resume()
+  }
+
+  @Test("a guest that has been idle is served again", arguments: backends)
+  func idle(backend: Backend) throws {
+    let (host, guest) = (try Server(backend), try Server(backend))
+    guest.echo()
+    guest.loop.suspend()
+    try guest.turn("detached") { guest.loop.isDetached }
+    host.loop.admit(&guest.loop, as: 255)
+    func serve() { if host.loop.guestsWithEvents.contains(255) { guest.handle(guest.loop.takeEvents()) } }
+    let client = try Client(guest.address)
+    for count in 1...3 {
+      for _ in 0..<5 {
+        host.turn(deadline: 0)
+        serve()
+      }
+      _ = client.write([7][...])
+      let end = Clock.monotonic() + patience
+      while client.received.count < count, Clock.monotonic() < end {
+        host.turn(deadline: 0)
+        serve()
+        _ = client.read()
+      }
+      #expect(client.received.count == count)
+    }
+    guest.loop.suspend()
+    while !guest.loop.isDetached {
+      host.turn(deadline: 0)
+      serve()
+    }
     host.loop.release(&guest.loop)
     guest.loop.resume()
   }

@@ -31,8 +31,6 @@ import Testing
           published += committed
           committed = []
         case 4...6:
-          let hasMail = reader.hasMail
-          #expect(hasMail == !published.isEmpty)
           let message = reader.next()
           #expect(message.map(Array.init) == published.first)
           if message != nil {

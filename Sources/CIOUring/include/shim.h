@@ -39,6 +39,7 @@ static inline void kvd_store_release(uint64_t *_Nonnull p, uint64_t value) {
 static inline void kvd_store_ordered(uint64_t *_Nonnull p, uint64_t value) {
   __atomic_store_n(p, value, __ATOMIC_SEQ_CST);
 }
+static inline void kvd_or_ordered(uint64_t *_Nonnull p, uint64_t bits) { __atomic_fetch_or(p, bits, __ATOMIC_SEQ_CST); }
 static inline uint64_t kvd_exchange_ordered(uint64_t *_Nonnull p, uint64_t value) {
   return __atomic_exchange_n(p, value, __ATOMIC_SEQ_CST);
 }
