@@ -110,7 +110,10 @@ extension Problem {
   package static var full: Problem {
     Problem(
       .outOfMemory,
-      "The node's memory is full. Delete keys, raise --memory, or start with --evict lru; reads still work.",
+      """
+      The node's memory is full. Delete keys or raise --memory; reads still work. --evict lru makes room, but only for \
+      values well below --memory divided by --shards.
+      """,
       isFull: true)
   }
   package static var collision: Problem {
