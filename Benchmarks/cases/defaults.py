@@ -6,6 +6,7 @@ All servers share core 0, and the load has core 1. `KVD_BASELINE` may name anoth
 import itertools
 import os
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
@@ -46,6 +47,17 @@ class Comparison:
 
     def load(self, title: str, load: Load) -> None:
         self.run(title, lambda name: int(self.report(name, load)["requests"]))
+
+    def load_all_nodes(self, title: str, load: Load) -> None:
+        """Divides the connections among the nodes of each cluster."""
+        def send(name: str) -> int:
+            nodes = self.servers[name].views
+            share = load.but(keys=self.keys, connections=load.connections // len(nodes))
+            with ThreadPoolExecutor(len(nodes)) as pool:
+                runs = [pool.submit(measure, node, share.but(seed=next(self._seeds)), self.seconds) for node in nodes]
+            return sum(int(run.result()["requests"]) for run in runs)
+
+        self.run(title, send)
 
     def run(self, title: str, send: Callable[[str], int]) -> None:
         """Adds a row for each server. Later bars refer to this run."""
@@ -136,9 +148,13 @@ def peak(comparison: Comparison) -> None:
     # Half a second is only a few round trips for each of 400 pipelines, and would mostly measure connecting.
     comparison.seconds = comparison.options.pick(3.0, 1.5, comparison.seconds)
     comparison.fill()
+    connections: int = comparison.options.pick(400, 400, 20)
     for title, load in (("PUT", PUT), ("PUT, 16 pipelined", PUT.but(pipeline=16)), ("GET", GET)):
-        comparison.load(f"{title}, busiest thread", load.but(connections=comparison.options.pick(400, 400, 20)))
+        comparison.load(f"{title}, busiest thread", load.but(connections=connections))
         comparison.require("kvd", "baseline", 1.0, "busiest_thread")
+    comparison.load_all_nodes(
+        "PUT, 16 pipelined, at all nodes, busiest thread", PUT.but(pipeline=16, connections=connections))
+    comparison.require("kvd", "baseline", 1.0, "busiest_thread")
 
 
 def peak_case(cores: int) -> Case:
