@@ -18,8 +18,8 @@ class Nodes:
         self.environment = {}
         self.started = []
 
-    def start(self, memory):
-        cores = "1" if memory == "32MiB" else "2"
+    def start(self, memory, cores=None):
+        cores = cores or ("1" if memory == "32MiB" else "2")
         node = Node(*self.arguments, "--name", f"n{len(self.started) + 1}", "--cores", cores, io=self.io, memory=memory,
                     limits=self.limits, environment=self.environment, is_ready=False)
         self.started.append(node)
@@ -179,3 +179,10 @@ def test_a_copy_accepts_longer_values_than_its_own_limit(io):
         nodes.limits = {"value": 1 << 20}
         strict, = nodes.start_ready(1, "64MiB")
         assert strict.call("GET", "/long").body == bytes(3 << 20)
+
+
+def test_cores_without_partitions_know_that_the_data_fits_on_the_smaller_nodes(io):
+    with cluster_of(io) as nodes:
+        started = [nodes.start(memory, cores="8") for memory in ("256MiB", "256MiB", "1GiB")]
+        for node in started:
+            until(lambda node=node: all(node.is_ready() for _ in range(20)), "each core says that the node is ready")

@@ -125,6 +125,7 @@ extension Core {
       for core in 0..<shard.coreCount where core != index { shard.outboxes[core].post(.stalledCopies, counts) }
     }
     endpoints.reviewHealth(&self)
+    if index == 0, let own = replicator.ownSlot { ReadinessSample.send(from: &shard, own: own) }
   }
 }
 

@@ -30,9 +30,10 @@ extension Core: TaskContext {
   package func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) {
     shard.prefetchKeys(hashes, isWrite: isWrite)
   }
-  /// Bytes of a partition's live records; nil if another core has it.
+  /// Bytes of a partition's live records; nil if another shard has it. A core without partitions gives an estimate.
   package func liveBytes(of partition: Int) -> Int? {
-    shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil
+    if shard.partitions.isEmpty { return shard.readiness.partitionBytes }
+    return shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil
   }
   /// Throws if a name is not valid for a map.
   package func checkMapName(_ name: RawSpan) throws(Problem) { try shard.checkMapName(name) }
