@@ -85,7 +85,7 @@ extension Core {
       for partition in shard.partitions { operations.held.wake(PartitionID(UInt16(partition))) }
     }
     // What waited for the lease goes on.
-    if hasLease, !operations.held.isEmpty { operations.held.nextTry = 0 }
+    if hasLease { operations.held.retryOwners(shard.cluster.routes) }
   }
 
   // MARK: Waiting for the cluster

@@ -65,7 +65,7 @@ extension Core {
     guard topology.version != shard.cluster.routes.version || !isSameNode else { return }
     runBatch()
     // Whoever waits for an owner may have one now.
-    if !operations.held.isEmpty { operations.held.nextTry = 0 }
+    operations.held.retryOwners(shard.cluster.routes)
     let isSame = !shard.cluster.routes.entries.isEmpty && isSameNode && topology.members == shard.cluster.routes.members
     shard.cluster.node = me
     shard.cluster.id = id

@@ -115,6 +115,15 @@ struct HeldOperations {
     hasWoken = true
   }
 
+  /// An owner may have become reachable. Tries all operations again, and the readers that wait at this node's copy
+  /// because they could not be sent to their owner: a copy does not wake them.
+  mutating func retryOwners(_ routes: borrowing Routes) {
+    if !isEmpty { nextTry = 0 }
+    for partition in Array(readers.keys).sorted(by: { $0.rawValue < $1.rawValue }) where !routes.owns(partition) {
+      wake(partition)
+    }
+  }
+
   /// Whether a new operation on this key has to wait behind earlier ones.
   func has(_ key: KeyRef) -> Bool { partitions.contains(key.partition) || barriers.blocks(key) }
 
