@@ -38,7 +38,7 @@ struct CoreConcernTests {
     node.settle()
     #expect(client.takeAnswers().isEmpty)
     #expect(other.takeAnswers().map(\.status) == [404])
-    #expect(waiting(node) == 2)
+    #expect(waiting(node) == 4, "the writes, and the reads of their keys")
     confirm(cluster)
     #expect(client.takeAnswers().map(\.status) == [201, 200, 201, 200])
     cluster.checkAtRest()

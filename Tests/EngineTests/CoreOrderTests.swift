@@ -196,4 +196,47 @@ struct CoreOrderTests {
       #expect(answers.map(\.status) == [200, 200] && answers.last?.text == "new")
     }
   }
+
+  @Test("a read does not overtake a write that waits for the lease on the key's core alone")
+  func behindWriteOnAnotherCore() {
+    let cluster = TestCluster(2, cores: 2, factor: 2)
+    cluster.advance(100)
+    let (node, key) = (cluster.nodes[0], cluster.key(of: 0, core: 1))
+    let batch = request("POST", "/v1/batch", body: "[{\"op\":\"put\",\"key\":\"\(key)\",\"value\":\"new\"}]")
+    for write in [request("PUT", "/" + key, body: "new"), request("PUT", "/\(key)?ttl=1h", body: "new"), batch] {
+      let client = node.connect(0)
+      client.send(request("PUT", "/" + key, body: "old"))
+      cluster.advance(20)
+      #expect(client.takeAnswers().count == 1)
+      client.send(write + request("GET", "/" + key))
+      node.turn(0)
+      node.lease = 0
+      cluster.advance(20)
+      node.lease = .max
+      cluster.advance(100)
+      let answers = client.takeAnswers()
+      #expect(answers.map(\.status) == [200, 200] && answers.last?.text == "new")
+    }
+  }
+
+  @Test("a long poll that arrives while the owner is unreachable sees later changes", arguments: [1, 2])
+  func pollWhileCutOff(cores: Int) {
+    let cluster = TestCluster(3, cores: cores, factor: 3)
+    cluster.advance(100)
+    let (node, key) = (cluster.nodes[0], cluster.key(of: 1))
+    let (poller, writer) = (node.connect(), cluster.nodes[1].connect())
+    cluster.hold(0, 1)
+    cluster.cut(0, 1)
+    node.lease = 0
+    cluster.advance(20)
+    poller.send(request("GET", "/\(key)?wait=60s"))
+    cluster.advance(20)
+    cluster.hold(0, 1, false)
+    node.lease = .max
+    cluster.advance(3000)
+    #expect(poller.takeAnswers().isEmpty)
+    writer.send(request("PUT", "/" + key, body: "new"))
+    cluster.advance(100)
+    #expect(poller.takeAnswers().map(\.text) == ["new"])
+  }
 }

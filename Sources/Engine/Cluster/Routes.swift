@@ -36,6 +36,8 @@ package struct Routes: ~Copyable {
 
   /// Whether some partition has another owner than this node.
   package private(set) var isRouted = false
+  /// Whether there are other members, to which a partition may move at any time.
+  package private(set) var hasPeers = false
   package let table: UnsafeMutablePointer<Route>
   /// The topology they were made of: its version, its members and partitions' entries, and which link leads to which
   /// member.
@@ -63,6 +65,7 @@ package struct Routes: ~Copyable {
       for partition in changed { table[partition] = route(entries.baseAddress! + partition, own: own) }
     }
     isRouted = (0..<partitionCount).contains { table[$0].owner != Routes.own }
+    hasPeers = isRouted || topology.memberCount > 1
     version = topology.version
     members = topology.members
     entries = topology.partitions

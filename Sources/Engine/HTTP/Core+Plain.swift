@@ -35,7 +35,7 @@ extension Core {
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
-    let isOwn = !shard.cluster.routes.isRouted || mayTakePlain(hash, isPut, connection)
+    let isOwn = !shard.cluster.routes.hasPeers || mayTakePlain(hash, isPut, connection)
     guard isOwn || isPut else { return 0 }
     let operation = requests.operations + requests.count
     operation.pointee.setPlain(
@@ -67,7 +67,6 @@ extension Core {
     _ connection: UnsafeMutablePointer<Connection>
   ) {
     let core = shard.relayingCore(of: operation)
-    connection.pointee.noteRelayed(operation.pointee.key.hash)
     request.initialize(to: BatchEntry(plain: .put, connection, started: monotonic))
     request.pointee.core = Int32(truncatingIfNeeded: core == index ? destination(of: operation) : core)
     (request.pointee.isPlain, request.pointee.isPlainElsewhere) = (false, core != index)
@@ -75,15 +74,15 @@ extension Core {
   }
 
   /// Whether a plain request goes the short way although other nodes own or copy partitions: one that reads what this
-  /// node has a copy of, or writes what it owns.
+  /// node has a copy of, or writes what it owns. Every PUT is noted on its connection.
   @inline(__always)
   private func mayTakePlain(
     _ hash: UInt64, _ isPut: Bool, _ connection: UnsafeMutablePointer<Connection>
   ) -> Bool {
     let route = shard.cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
-    return isPut
-      ? route.pointee.owner == Routes.own && shard.cluster.gate == .open && !shard.awaitsLease()
-      : route.pointee.isReadable && !mustFollow(connection, hash)
+    guard isPut else { return route.pointee.isReadable && !mustFollow(connection, hash) }
+    noteWrite(connection, hash)
+    return route.pointee.owner == Routes.own && shard.cluster.gate == .open
   }
 
   /// Keeps the tail of a head that was parsed, if a template can stand for it. After heads that no template fitted it

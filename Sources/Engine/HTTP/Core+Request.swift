@@ -66,16 +66,14 @@ extension Core {
       Fingerprint.assign(to: operation)
     }
     request.pointee.route = operation.pointee.kind.route
-    if shard.cluster.routes.isRouted && !operation.pointee.kind.isWrite
-      && mustFollow(connection, operation.pointee.key.hash)
-    {
-      operation.pointee.readBehindWrites()
+    if shard.cluster.routes.hasPeers {
+      if operation.pointee.kind.isWrite {
+        noteWrite(connection, operation.pointee.key.hash)
+      } else if mustFollow(connection, operation.pointee.key.hash) {
+        operation.pointee.readBehindWrites()
+      }
     }
     var core = destination(of: operation)
-    // Reads must not overtake a write that waits for the lease either.
-    if operation.pointee.kind.isWrite, core < 0 || shard.awaitsLease() {
-      connection.pointee.noteRelayed(operation.pointee.key.hash)
-    }
     let isPlain =
       operation.pointee.takesFastPath && request.pointee.keepAlive && head.pointee.http11
       && head.pointee.method != .head
@@ -90,15 +88,21 @@ extension Core {
     joinBatch(core == index ? operation.pointee.key.hash : nil, isWrite: operation.pointee.kind != .get)
   }
 
-  /// Whether a read of this key comes behind a write of the same connection that another node has yet to answer:
-  /// requests that are sent without waiting are done as if one after the other, unless all only read (RFC 9112, section
-  /// 9.3.2).
+  /// Keeps later reads behind a write, unless the node refuses all writes at once. Only the key's shard knows whether
+  /// even a write to this node's partition has to wait, for a handover or for the lease.
+  @inline(__always)
+  func noteWrite(_ connection: UnsafeMutablePointer<Connection>, _ hash: UInt64) {
+    if shard.cluster.hasLease || shard.awaitsLease() || shard.cluster.isLeaving { connection.pointee.noteWrite(hash) }
+  }
+
+  /// Whether a read of this key comes behind an unanswered write of the same connection: requests that are sent without
+  /// waiting are done as if one after the other, unless all only read (RFC 9112, section 9.3.2).
   @inline(__always)
   func mustFollow(_ connection: UnsafeMutablePointer<Connection>, _ hash: UInt64) -> Bool {
-    guard connection.pointee.relayedKeys != 0 else { return false }
+    guard connection.pointee.writtenKeys != 0 else { return false }
     // Those that are in the batch still have no place among the answers.
-    if connection.pointee.output.gaps == 0 && !isInBatch(connection) { connection.pointee.relayedKeys = 0 }
-    return connection.pointee.mayHaveRelayed(hash)
+    if connection.pointee.output.gaps == 0 && !isInBatch(connection) { connection.pointee.writtenKeys = 0 }
+    return connection.pointee.mayHaveWritten(hash)
   }
 
   private func isInBatch(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
