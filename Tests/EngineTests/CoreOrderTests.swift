@@ -226,9 +226,8 @@ struct CoreOrderTests {
     let (node, key) = (cluster.nodes[0], cluster.key(of: 1))
     let (poller, writer) = (node.connect(), cluster.nodes[1].connect())
     cluster.hold(0, 1)
-    cluster.cut(0, 1)
     node.lease = 0
-    cluster.advance(20)
+    cluster.advance(2 * TestNode.limits.linkPing + 20)
     poller.send(request("GET", "/\(key)?wait=60s"))
     cluster.advance(20)
     cluster.hold(0, 1, false)
