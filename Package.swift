@@ -103,8 +103,10 @@ let rest: [Target] = [
   .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: engine),
   .target(
     name: "Node", dependencies: foundation + ["ControlPlane", "Journal", "KVClientCore"], swiftSettings: tested + cold),
+  .target(name: "CoreStub", dependencies: foundation, swiftSettings: tested),
   .target(
-    name: "Simulator", dependencies: foundation + ["ControlPlane", "Endpoints", "Engine", "KVClientCore", "Node"],
+    name: "Simulator",
+    dependencies: foundation + ["ControlPlane", "CoreStub", "Endpoints", "Engine", "KVClientCore", "Node"],
     swiftSettings: tested),
   .executableTarget(
     name: "simulate", dependencies: foundation + ["ControlPlane", "Engine", "Reactor", "Simulator"],
@@ -147,7 +149,7 @@ let rest: [Target] = [
   .testTarget(name: "CommandsTests", dependencies: ["Commands"], swiftSettings: settings),
   .testTarget(name: "NodeTests", dependencies: ["Node"], swiftSettings: settings),
   .testTarget(name: "ServerTests", dependencies: ["Server"], swiftSettings: settings),
-  .testTarget(name: "ClusterTestSupport", dependencies: ["ControlPlane"], swiftSettings: settings),
+  .testTarget(name: "ClusterTestSupport", dependencies: ["ControlPlane", "CoreStub"], swiftSettings: settings),
   .testTarget(name: "BasicsTests", dependencies: ["Basics"], swiftSettings: settings),
   .testTarget(name: "TopologyTests", dependencies: ["ClusterTestSupport", "Topology"], swiftSettings: settings),
   .testTarget(

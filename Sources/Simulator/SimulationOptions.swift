@@ -149,6 +149,7 @@ package struct SimulationOptions: Sendable {
 
   package init(seed: UInt64) {
     self.seed = seed
+    settings.standsInForData = false
     // Nodes fail many times in a short run, and the run would end with a minute of waiting for them.
     settings.maximumReturnDelay = 2000 * ClusterSettings.millisecond
   }

@@ -1,5 +1,6 @@
 import Basics
 import ControlPlane
+import CoreStub
 import Engine
 import Node
 import Topology
@@ -401,6 +402,8 @@ package struct World {
       carryOutNode(number, machine)
     } else if let restart {
       return end(number, restart)
+    } else if hasChanged {
+      runCoreStub(number, control)
     }
     let deadline = machine?.node.deadline ?? control.deadline
     let wake = max(World.time(hosts[number].offset, hosts[number].drift, deadline), now + 1)
@@ -408,6 +411,16 @@ package struct World {
       hosts[number].wake = wake
       queue.push(.wake, at: wake, host: number)
     }
+  }
+
+  private mutating func runCoreStub(_ number: Int, _ control: ControlPlane) {
+    guard let topology: Topology = control.topology else { return }
+    let requests: [PartitionRequest] = CoreStub.requests(of: control.id, in: topology)
+    for request in requests {
+      // An owner stops accepting writes before it asks for a handover.
+      if case .handOver = request.change { checker.views[number].owned.remove(Int(request.partition.rawValue)) }
+    }
+    control.setPartitionRequests(requests, now: hosts[number].clock(now))
   }
 
   /// A node that stopped by itself is gone, or begins anew.

@@ -1,3 +1,4 @@
+import CoreStub
 import Wire
 
 @testable import Basics
@@ -16,6 +17,8 @@ struct ControlGroup {
   var events: [[ClusterEvent]] = []
   /// Nodes that say and hear nothing, for now or for ever.
   var dead: Set<Int> = []
+  /// Nodes whose partition requests come from `CoreStub`.
+  var stubbed: Set<Int> = []
   /// Which host each node is on: its own, unless it takes another one's.
   var hosts: [Int] = []
   /// Called whenever a node has received a datagram, for states that last less than a tick.
@@ -33,7 +36,8 @@ struct ControlGroup {
     hosts.append(host ?? nodes.count)
     var settings = ClusterSettings()
     settings.level = level
-    settings.standsInForData = !hasData
+    settings.standsInForData = false
+    if !hasData { stubbed.insert(nodes.count) }
     self.ahead.append(ahead)
     var identity = NodeIdentity(id: Self.id(nodes.count), name: "n\(nodes.count)")
     identity.memory = 64
@@ -73,6 +77,9 @@ struct ControlGroup {
   mutating func carryOut(_ from: Int) {
     let effects = nodes[from].effects
     nodes[from].effects = []
+    if stubbed.contains(from), effects.contains(.topologyChanged), let topology: Topology = nodes[from].topology {
+      nodes[from].setPartitionRequests(CoreStub.requests(of: nodes[from].id, in: topology), now: now)
+    }
     for effect in effects {
       switch effect {
       case .send(let to, let datagram):

@@ -23,9 +23,10 @@ let permittedImports: [String: Set<String>] = [
     "KVClientCore", "Wire", "Logging", "Metrics", "ServiceLifecycle", "Foundation", "FoundationEssentials", "Glibc",
     "Musl", "Darwin", "Synchronization", "TLS",
   ],
+  "CoreStub": ["Topology", "Wire"],
   "Simulator": [
     "Endpoints", "Basics", "ControlPlane", "ServerWire", "Topology", "Wire", "Engine", "KVClientCore", "Node",
-    "Journal",
+    "Journal", "CoreStub",
   ],
   "simulate": [
     "Basics", "ControlPlane", "ServerWire", "Topology", "Engine", "Reactor", "Simulator", "Glibc", "Musl",
@@ -138,7 +139,7 @@ func replicatorStateFindings(_ path: String, _ text: String) -> [Finding] {
 /// The targets that do no system calls, read no clock, draw no random numbers and start no threads.
 let pureTargets: Set<String> = [
   "Wire", "ServerWire", "Basics", "Topology", "ControlPlane", "Engine", "Endpoints", "KVClientCore", "Node",
-  "Simulator", "Journal",
+  "Simulator", "Journal", "CoreStub",
 ]
 
 /// Words of the standard library that would make a pure target impure.
