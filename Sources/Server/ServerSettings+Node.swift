@@ -16,7 +16,6 @@ extension ServerSettings {
     var settings = ClusterSettings()
     settings.expect = cluster.expect
     settings.copies = cluster.replicas
-    settings.standsInForData = false
     settings.evictAfter = UInt64(limits.evictAfter) * ClusterSettings.millisecond
     settings.abandonAfter = UInt64(limits.abandonAfter) * ClusterSettings.millisecond
     if self.peer.isLoopback {

@@ -96,7 +96,6 @@ extension SimulationOptions {
     let kind = chosen ?? drawn
     var options = calmWhole(hosts: [3, 3, 4, 5][chance.below(4)], seconds: 45, clients: 3, seed: seed)
     options.settings = ClusterSettings()
-    options.settings.standsInForData = false
     options.partialFault = kind
     options.cores = kind == .stuckCore || chance.permille(200) ? 2 : 1
     options.delay = chance.permille(500) ? 200...2000 : 50...500

@@ -149,7 +149,6 @@ package struct SimulationOptions: Sendable {
 
   package init(seed: UInt64) {
     self.seed = seed
-    settings.standsInForData = false
     // Nodes fail many times in a short run, and the run would end with a minute of waiting for them.
     settings.maximumReturnDelay = 2000 * ClusterSettings.millisecond
   }
@@ -211,7 +210,6 @@ package struct SimulationOptions: Sendable {
   package static func wholeSwarm(_ seed: UInt64) -> SimulationOptions {
     var options = swarm(seed)
     var chance = Chance(seed: seed ^ 0xDA7A)
-    options.settings.standsInForData = false
     options.cores = chance.permille(200) ? 2 : 1
     options.hosts = min(options.hosts, 5)
     options.latecomers = min(options.latecomers, 2)
@@ -342,7 +340,6 @@ package struct SimulationOptions: Sendable {
     hosts: Int, seconds: UInt64, clients: Int = 4, seed: UInt64 = 1
   ) -> SimulationOptions {
     var options = calm(hosts: hosts, seconds: seconds, seed: seed)
-    options.settings.standsInForData = false
     options.cores = 1
     options.clients = clients
     return options

@@ -36,7 +36,6 @@ struct ControlGroup {
     hosts.append(host ?? nodes.count)
     var settings = ClusterSettings()
     settings.level = level
-    settings.standsInForData = false
     if !hasData { stubbed.insert(nodes.count) }
     self.ahead.append(ahead)
     var identity = NodeIdentity(id: Self.id(nodes.count), name: "n\(nodes.count)")

@@ -290,8 +290,7 @@ import Wire
 
   @Test("no number in a datagram, however large, ends a member that hears it twice", arguments: [true, false])
   func extremes(isLeader: Bool) throws {
-    var settings = ClusterSettings()
-    settings.standsInForData = false
+    let settings = ClusterSettings()
     func formed() throws -> (group: Group, from: Int, to: Int) {
       var group = Group(keys: [nil, nil, nil], settings: settings)
       group.run(milliseconds: 1500)

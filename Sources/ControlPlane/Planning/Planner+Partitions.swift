@@ -2,12 +2,7 @@ import ServerWire
 import Topology
 import Wire
 
-// Plans for partitions: who should hold them by the ring, and, as long as no data plane does it, who owns them.
-//
-// Without data there is nothing to reconcile: a member that has applied a fence has promised (it takes no older epoch
-// from then on) and holds all there is. The rules are those of the data plane all the same: a fence needs its promises,
-// a new owner comes only after the last one has applied the fence or its lease has surely ended, and the synced set
-// changes together with the replication factor.
+// Plans for partitions: who should hold them by the ring.
 
 extension ControlPlane {
   /// Proposes what partitions need; notes when nothing is left to do.
@@ -16,31 +11,7 @@ extension ControlPlane {
     var plan = PartitionPlan(topology)
     place(topology, &plan, now)
     let view = View(topology, self, now)
-    if !settings.standsInForData {
-      planData(topology, view, now, &plan)
-    } else {
-      if planner.settledBy != view.decisive {
-        planner.settledBy = view.decisive
-        planner.settled = [UInt32](repeating: 0, count: partitionCount)
-        planner.awaits = false
-      }
-      if planner.awaits { plan.isWaiting = true }
-      var settled: [UInt32] = []
-      swap(&settled, &planner.settled)
-      topology.partitions.withUnsafeBufferPointer { entries in
-        for partition in entries.indices
-        where entries[partition].version != settled[partition] || settled[partition] == 0 {
-          if !entries[partition].isActive {
-            settle(partition, entries[partition], view, now, &plan)
-          } else if ControlPlane.isInOrder(entries, partition, view)
-            || tend(partition, entries[partition], view, &plan)
-          {
-            settled[partition] = entries[partition].version
-          }
-        }
-      }
-      swap(&settled, &planner.settled)
-    }
+    planData(topology, view, now, &plan)
     // As many entries as there is room for the datagrams that take them to everybody.
     let most = max(1, min(ClusterLimits.plannedEntries, parts.raft.bulkRoom(now) / max(1, parts.news.addresses.count)))
     for command in plan.commands().prefix(most) {
@@ -69,15 +40,6 @@ extension ControlPlane {
     /// The replication factor in force: what was asked for, or as many as there are.
     var factor: UInt8 = 1
 
-    /// What an active partition that is where it should be depends on, besides its entry.
-    struct Decisive: Equatable {
-      let isActive: [Bool]
-      let isDown: [Bool]
-      let factor: UInt8
-    }
-
-    var decisive: Decisive { Decisive(isActive: isActive, isDown: isDown, factor: factor) }
-
     init(_ topology: Topology, _ control: ControlPlane, _ now: UInt64) {
       for member in topology.members {
         isActive.append(member?.state == .active)
@@ -91,62 +53,6 @@ extension ControlPlane {
       }
       factor = max(UInt8(clamping: topology.possibleCopies), topology.minimumFactor)
     }
-  }
-
-  /// Whether an active partition is where it should be: those that should hold it are active, hold it, and the first of
-  /// them owns it. Then `tend` has nothing to do, and this says so without a copy of anything.
-  private static func isInOrder(
-    _ entries: UnsafeBufferPointer<PartitionEntry>, _ partition: Int, _ view: View
-  ) -> Bool {
-    let count = entries[partition].replicas.count
-    guard count > 0, entries[partition].synced.count == count,
-      entries[partition].owner == entries[partition].replicas[0],
-      entries[partition].replicationFactor == max(view.factor, UInt8(count))
-    else { return false }
-    for index in 0..<count {
-      let slot = entries[partition].replicas[index]
-      guard entries[partition].synced[index] == slot, view.isActive[Int(slot)] else { return false }
-    }
-    return true
-  }
-
-  /// An active partition: its synced set loses those that are down, gains those that should hold it, and ownership
-  /// moves to the one that should own it. Returns whether nothing is left to do.
-  private func tend(_ partition: Int, _ entry: PartitionEntry, _ view: View, _ plan: inout PartitionPlan) -> Bool {
-    let owner = entry.owner!
-    let id = PartitionID(UInt16(partition))
-    var synced = entry.synced.filter { $0 == owner || !view.isDown[Int($0)] }
-    for replica in entry.replicas where view.isActive[Int(replica)] && !synced.contains(replica) {
-      if synced.isFull { synced.removeAll { $0 != owner && !entry.replicas.contains($0) } }
-      if view.isHeard[Int(replica)], view.applied[Int(replica)] >= entry.fencedAt {
-        synced.append(replica)
-      } else {
-        plan.isWaiting = true
-      }
-    }
-    let wanted = entry.replicas.filter { view.isActive[Int($0)] }
-    // Those that should no longer hold it stay until all that should do, and there are copies enough.
-    if wanted.allSatisfy({ synced.contains($0) }), !wanted.isEmpty {
-      for surplus in synced where synced.count > Int(view.factor) && surplus != owner && !wanted.contains(surplus) {
-        synced.removeAll { $0 == surplus }
-      }
-    }
-    // One that is down comes back or goes: either changes what is decisive.
-    if entry.replicas.contains(where: { view.isDown[Int($0)] }) {
-      plan.isWaiting = true
-      planner.awaits = true
-    }
-    // A factor below the number of holders would make a fence wait for all of them.
-    let factor = max(view.factor, UInt8(synced.count))
-    if synced != entry.synced || entry.replicationFactor != factor {
-      plan.resizes.append(
-        .init(partition: id, epoch: entry.epoch, version: entry.version, replicationFactor: factor, synced: synced))
-    } else if let first = wanted.first, first != owner, entry.synced.contains(first) {
-      if view.isHeard[Int(first)] { plan.fences.append(id) } else { plan.isWaiting = true }
-    } else {
-      return wanted.allSatisfy { synced.contains($0) }
-    }
-    return false
   }
 
   /// A fenced partition: it gets an owner once the last one can't act any more and enough of its holders have promised.

@@ -28,13 +28,6 @@ struct Planner: Sendable {
   var placedVersion: UInt64 = 0
   /// Members with some that the ring doesn't know yet, since when there are some, and since when it is these.
   var newcomersSince: (members: [RingMember], first: UInt64, last: UInt64)?
-  /// The version of each partition's entry at which it was where it should be, as long as `settledBy` doesn't change; 0
-  /// for those that must be looked at.
-  var settled: [UInt32] = []
-  /// Some of those wait for members that are down.
-  var awaits = false
-  /// What decides where partitions should be, at the last plan.
-  var settledBy: ControlPlane.View.Decisive?
   /// The topology's version at which nothing was left to do for partitions.
   var idleVersion: UInt64 = 0
   /// The topology's version that was planned for last; what waits is looked at again with the members.
