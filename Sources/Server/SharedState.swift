@@ -100,33 +100,13 @@ final class SharedState: @unchecked Sendable {
     limits.connections = connectionLimit.served
     let page = BrowserPage.dashboard()
     let keys = KeyRing(settings.cluster.keys.map { $0.map(BeaconKey.init(secret:)) })
-    let budget = AtomicMemoryBudget(bytes: settings.memory)
-    let ledger: LockedBufferLedger = LockedBufferLedger(memory: settings.memory, data: budget, wakers: wakers)
-    let layout = settings.layout
-    let share = settings.memory / layout.shards
-    let quota = MemoryQuota(budget, cores: layout.shards, share: share, ceiling: plan.mostPerCore)
-    let staging = StagingBudget(
-      beyond: settings.eviction == .none ? budget : AtomicMemoryBudget(bytes: 0), memory: settings.memory,
-      largestValue: limits.value)
-    let stagingQuota = MemoryQuota(
-      staging, cores: max(1, count - layout.shards), share: settings.memory / count, ceiling: plan.mostPerCore)
-    for core in 0..<count {
-      let isShard = core < layout.shards
-      var configuration = CoreConfiguration(
-        index: core, count: count, limits: layout.limits(of: core, limits), name: settings.name,
-        version: productVersion,
-        logLevel: settings.logLevel, eviction: settings.eviction, memory: base, memoryCount: plan.count,
-        memoryRange: plan.records(core), extents: plan.extents(core),
-        memoryLimit: isShard ? (settings.memory + core) / layout.shards : settings.memory / count,
-        nodeID: nodeID)
-      configuration.shardCount = layout.shards
-      configuration.extentEnds = (0..<count).map { plan.extents($0).upperBound }
-      configuration.memoryQuota = count == 1 ? nil : isShard ? quota : stagingQuota
-      configuration.nodeMemory = settings.memory
-      configuration.bufferLedger = count == 1 ? nil : ledger
-      configuration.outboxBytes = min(configuration.outboxBytes, buffers.mailBytes)
-      configuration.keys = keys
-      configuration.journal = journal
+    let engine: EngineConfiguration = EngineConfiguration(
+      name: settings.name, version: productVersion, nodeID: nodeID, layout: settings.layout, limits: limits,
+      memory: settings.memory, eviction: settings.eviction, logLevel: settings.logLevel, keys: keys, journal: journal)
+    let cores: [CoreConfiguration] = engine.cores(
+      plan, base: base, makeBudget: { AtomicMemoryBudget(bytes: $0) },
+      makeLedger: { LockedBufferLedger(memory: settings.memory, data: $0, wakers: wakers) })
+    for var configuration in cores {
       configuration.page = page
       configuration.residentBytes = { residentBytesOfProcess() }
       configuration.logControl = log

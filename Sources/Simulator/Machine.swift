@@ -50,6 +50,10 @@ final class Machine {
     /// When it last ran its monitor.
     var heartbeat: UInt64 = 0
     var adopted = 0
+    /// The size of its data that it reported last.
+    var storedBytes: Int = 0
+    /// A sample that it has to act on in its next turn.
+    var pressure: MemoryPressure?
     /// By index of the connection; nil where none is.
     var sockets: [Socket?] = []
     var free: [UInt32] = []
@@ -68,6 +72,8 @@ final class Machine {
   var seats: [Seat]
   private let memory: MemoryBlock
   private let pool: MemoryPool
+  /// Nil with a single core.
+  let ledger: SimulatedLedger?
 
   /// Partitions that its cores took writes of when they adopted the view last.
   var owned = PartitionSet()
@@ -95,21 +101,23 @@ final class Machine {
     self.count = count
     shards = options.shards ?? count
     self.pool = pool
-    memory = pool.take()
+    let layout: CoreLayout = CoreLayout(cores: count, shards: shards)
+    let plan: MemoryPlan = MemoryPlan(memory: options.memory, layout)
+    memory = pool.take(plan.count)
     cores = .allocate(capacity: count)
     seats = (0..<count).map { _ in Seat(mail: [[[UInt8]]](repeating: [], count: count)) }
     view = node.view
     reports = ReportInbox(cores: count)
-    let share = MemoryBlock.count / (2 * count)
-    for core in 0..<count {
-      var configuration = CoreConfiguration(
-        index: core, count: count, limits: options.limits, name: control.identity.name, version: "0.0.0",
-        logLevel: .error, eviction: .none, memory: memory.base, memoryCount: MemoryBlock.count,
-        memoryRange: core * share..<(core + 1) * share,
-        extents: (count + core) * share..<(count + core + 1) * share, memoryLimit: share / 2,
-        nodeID: (control.id.high, control.id.low), key: key)
-      configuration.shardCount = shards
-      (configuration.journal, configuration.journalBug) = (disk?.journal, options.node.bug)
+    let engine: EngineConfiguration = EngineConfiguration(
+      name: control.identity.name, version: "0.0.0", nodeID: (control.id.high, control.id.low), layout: layout,
+      limits: options.limits, memory: options.memory, eviction: options.eviction, logLevel: .error,
+      keys: KeyRing([key]), journal: disk?.journal)
+    let configurations: [CoreConfiguration] = engine.cores(
+      plan, base: memory.base, makeBudget: { SimulatedBudget(bytes: $0) },
+      makeLedger: { SimulatedLedger(memory: options.memory, data: $0) })
+    ledger = configurations[0].bufferLedger as? SimulatedLedger
+    for (core, var configuration) in configurations.enumerated() {
+      configuration.journalBug = options.node.bug
       configuration.storeGeometry = options.storeGeometry
       #if DEBUG
         configuration.mutation = options.replicationMutation
@@ -194,23 +202,4 @@ final class Machine {
     seats[core].free.append(id.index)
     connections -= 1
   }
-}
-
-/// The memory of one process. Its pages cost nothing until they are touched, and a seed after another touches the same.
-package final class MemoryBlock {
-  static let count = 64 << 20
-  let base: UnsafeMutableRawPointer
-
-  init() { base = .allocate(byteCount: MemoryBlock.count, alignment: 4096) }
-  deinit { base.deallocate() }
-}
-
-/// Memory that processes of the past have left behind, for those to come.
-package final class MemoryPool {
-  private var free: [MemoryBlock] = []
-
-  package init() {}
-
-  func take() -> MemoryBlock { free.popLast() ?? MemoryBlock() }
-  func give(_ block: MemoryBlock) { free.append(block) }
 }

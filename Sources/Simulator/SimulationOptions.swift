@@ -81,6 +81,9 @@ package struct SimulationOptions: Sendable {
   package var corksLinks = false
   package var limits = SimulationOptions.limits
   package var node = NodeSettings()
+  /// `--memory` in bytes, and `--evict`.
+  package var memory: Int = 16 << 20
+  package var eviction: Eviction = .none
   /// Whether the run stops and starts a cluster with data directories, instead of drawing faults.
   package var restartsCluster = false
   /// Their nodes have journals. Without them they save snapshots only, as with members of 0.3.0.

@@ -39,7 +39,8 @@ final class DiskDriver {
 
   init(_ disk: SimulatedDisk, _ identity: NodeIdentity, _ simulation: SimulationOptions) {
     let bug = simulation.node.bug
-    journal = simulation.hasJournals ? JournalDriver(shards: simulation.shards ?? simulation.cores) : nil
+    let shards: Int = simulation.shards ?? simulation.cores
+    journal = simulation.hasJournals ? JournalDriver(shards: shards, memory: simulation.memory) : nil
     var options = DiskWorker.Options(node: identity.id)
     (options.dataDirectory, options.clusterName, options.bug) = (SimulatedDisk.directory, identity.clusterName, bug)
     var journalOptions = JournalWorker.Options(

@@ -8,8 +8,8 @@ final class JournalDriver: JournalChannel, @unchecked Sendable {
   var busyUntil: UInt64 = 0
   var isClosing = false
 
-  init(shards: Int) {
-    queue = JournalQueue(shards: shards, memory: 0)
+  init(shards: Int, memory: Int) {
+    queue = JournalQueue(shards: shards, memory: memory)
     queue.wakeWorker()
   }
 

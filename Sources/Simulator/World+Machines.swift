@@ -61,6 +61,7 @@ extension World {
       sendMail(number, core, machine)
     }
     if machine.isStopping { stop(machine, core) }
+    if let pressure: MemoryPressure = machine.seats[core].pressure.take() { machine.cores[core].relieve(pressure) }
     machine.cores[core].endTurn(hasMoreInput: options.corksLinks && chance.permille(500))
     if isNews {
       machine.noteOwned(core)
@@ -77,6 +78,11 @@ extension World {
     continueMoves(number, core, machine)
     deliverJournalWakeUps(number)
     departure = 0
+    while let ready: Int = machine.ledger?.takeReadyCore() { wake(number, ready, at: now + 1_000) }
+    if abs(machine.cores[core].storedBytes - machine.seats[core].storedBytes) >= 1 << 20 {
+      machine.seats[core].storedBytes = machine.cores[core].storedBytes
+      machine.report(.storedBytes(machine.seats[core].storedBytes), core: core)
+    }
     if let requests = machine.cores[core].takePartitionRequests() {
       machine.report(.partitionRequests(requests), core: core)
     }

@@ -1,5 +1,3 @@
-import Engine
-
 /// The memory in which cores without partitions receive large values: what the shards leave, and an allowance.
 ///
 /// Only a shard can clean or evict to make room, and it does so when the whole value has arrived. The allowance holds

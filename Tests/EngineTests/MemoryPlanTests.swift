@@ -1,7 +1,7 @@
 import Basics
 import Testing
 
-@testable import Server
+@testable import Engine
 
 @Suite struct MemoryPlanTests {
   @Test("every shard has room for its share", arguments: [1, 2, 3, 8, 32, 256], [4 << 30, 64 << 30, 256 << 30])

@@ -1,15 +1,17 @@
 import Basics
-import Reactor
 
 /// How the reservation is divided: first every core's zone for tables and small records, then every core's zone for
 /// large values. Address space that isn't used costs nothing.
-struct MemoryPlan {
+package struct MemoryPlan {
   private let cores: Int
   /// Where each zone begins, and where the last one ends.
   private let bounds: [Int]
 
-  init(memory: Int, _ layout: CoreLayout) {
-    let area = MemoryRegion.alignment
+  /// Zones begin at multiples of the size of a huge page.
+  private static var alignment: Int { 2 << 20 }
+
+  package init(memory: Int, _ layout: CoreLayout) {
+    let area = MemoryPlan.alignment
     let (shards, others) = (layout.shards, layout.cores - layout.shards)
     let share = memory / shards
     cores = layout.cores
@@ -29,8 +31,8 @@ struct MemoryPlan {
   var mostPerCore: Int { records(0).count / 2 }
 
   /// Where the zones for large values begin, and where all end.
-  var extentsStart: Int { bounds[cores] }
-  var count: Int { bounds[2 * cores] }
+  package var extentsStart: Int { bounds[cores] }
+  package var count: Int { bounds[2 * cores] }
 
   /// A core's zone for tables and small records.
   func records(_ core: Int) -> Range<Int> { bounds[core]..<bounds[core + 1] }
