@@ -244,7 +244,7 @@ struct CoreDriver: ~Copyable {
       if tls.isEnabled, tls.accept(socket, isPeerPort: isPeer, isBeyondLimit: isExcess, from: address) { return }
       core.opened(id, isPeer: isPeer, isBeyondLimit: isExcess, from: address)
     case .ended: core.ended(id)
-    case .failed: core.failed(id)
+    case .failed: core.failed(id, isRefused: event.pointee.code == ECONNREFUSED)
     case .closed:
       shared.connections.subtract(1, ordering: .relaxed)
       core.closed(id)

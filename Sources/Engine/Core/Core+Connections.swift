@@ -44,10 +44,14 @@ extension Core {
   }
 
   /// The connection broke; nothing can be sent any more.
-  package mutating func failed(_ id: ConnectionID) {
+  ///
+  /// - Parameter isRefused: whether the other machine refused an attempt to connect (ECONNREFUSED).
+  package mutating func failed(_ id: ConnectionID, isRefused: Bool = false) {
     guard let connection = connections.find(id), connection.pointee.state != .closing else { return }
     runBatch()
+    let refusedLink: Int? = isRefused ? link(of: connection) : nil
     close(connection)
+    if let refusedLink { links[refusedLink].pointee.health.isRefused = true }
   }
 
   /// The reactor has nothing of this connection in flight any more; its memory is free.

@@ -236,9 +236,7 @@ extension Core {
     let link = links[index]
     let id = link.pointee.connection
     if !link.pointee.isAnswered && executed == nil { link.pointee.logLoss(reason: "\(loss)", &shard) }
-    link.pointee.health.lost(
-      wasUp: link.pointee.state == .up, isRefused: link.pointee.state == .dialing && loss == .failed,
-      heard: link.pointee.heard)
+    link.pointee.health.lost(wasUp: link.pointee.state == .up, heard: link.pointee.heard)
     if link.pointee.state == .up {
       shard.metrics.count(.linksLost)
       link.pointee.failures = 0

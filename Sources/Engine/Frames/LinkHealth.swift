@@ -13,7 +13,7 @@ struct LinkHealth {
   private(set) var wantsProbe = false
   private var probedAt: UInt64?
   /// Whether the last attempt to connect was refused.
-  private(set) var isRefused = false
+  var isRefused = false
   /// When the oldest ping without a response was sent. All earlier bytes may still be in transit.
   private(set) var unansweredSince: UInt64?
 
@@ -36,9 +36,9 @@ struct LinkHealth {
   private static var probeInterval: UInt64 { 10_000 }
 
   /// - Parameter heard: when the link last received something.
-  mutating func lost(wasUp: Bool, isRefused: Bool, heard: UInt64) {
+  mutating func lost(wasUp: Bool, heard: UInt64) {
     if wasUp, unprovenSince == nil { unprovenSince = heard }
-    self.isRefused = isRefused
+    isRefused = false
     provenBytes = 0
     unansweredSince = nil
   }

@@ -1,5 +1,6 @@
 import Basics
 import Engine
+import Glibc
 import Reactor
 import TLS
 import Wire
@@ -97,7 +98,7 @@ struct TLSTransport: ~Copyable {
       received(UnsafeRawBufferPointer(start: event.pointee.bytes, count: event.pointee.count), connection, &loop, &core)
     case .sent: sent(connection, &loop, &core)
     case .ended: ended(connection, &loop, &core)
-    case .failed: close(connection, &loop, &core)
+    case .failed: close(connection, &loop, &core, isRefused: event.pointee.code == ECONNREFUSED)
     case .connected where connection.state == .connecting:
       connection.state = .handshaking
       schedule(connection)
@@ -253,10 +254,14 @@ struct TLSTransport: ~Copyable {
   // MARK: Ending
 
   /// Closes a connection; through the engine, if it knows the connection.
-  func close(_ connection: TLSConnection, _ loop: inout Loop, _ core: inout Core) {
+  func close(_ connection: TLSConnection, _ loop: inout Loop, _ core: inout Core, isRefused: Bool = false) {
     guard connection.state != .closed else { return }
     connection.state = .closed
-    if connection.isKnownToEngine { core.failed(connection.id) } else { loop.close(connection.socket) }
+    if connection.isKnownToEngine {
+      core.failed(connection.id, isRefused: isRefused)
+    } else {
+      loop.close(connection.socket)
+    }
   }
 
   /// Gives connections that the engine does not know yet a moment to get that far, so that it can tell them to go
