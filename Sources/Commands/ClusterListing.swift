@@ -41,13 +41,15 @@ struct ClusterReport {
   var nodeWarnings: [String] = []
   var stalledCopies: Int64 = 0
   var stalled: Int64 = 0
+  /// Partitions that have an owner, but fewer copies than the write floor requires.
+  var belowFloor: Int64 = 0
   /// Partitions that have no owner now, stalled or not.
   var ownerless: Int64 = 0
   /// Describes the snapshot that the node is waiting for, if any.
   var awaitedData: String?
 
   /// Whether writes wait for nodes that are away.
-  var isStalled: Bool { stalled > 0 || !hasQuorum }
+  var isStalled: Bool { stalled > 0 || belowFloor > 0 || !hasQuorum }
 
   /// Asks a node.
   ///
@@ -88,6 +90,7 @@ struct ClusterReport {
       case "commits": commits = value.integer ?? 0
       case "partitions":
         stalled = value["stalled"]?.integer ?? 0
+        belowFloor = value["below_floor"]?.integer ?? 0
         ownerless = (value["total"]?.integer ?? 0) - (value["active"]?.integer ?? 0)
       case "checksum": checksum = value.plainText
       case "data_partitions": dataPartitions = value.integer

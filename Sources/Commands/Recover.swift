@@ -69,7 +69,8 @@ struct Recover: ClientCommand {
     try notify(table, of: chosen, via: node)
     let ids = chosen.map(\.id)
     return try poll(node) { report in
-      report.hasQuorum && report.ownerless == 0 && !report.members.contains { ids.contains($0.id) && $0.partitions > 0 }
+      !report.isStalled && report.ownerless == 0
+        && !report.members.contains { ids.contains($0.id) && $0.partitions > 0 }
     }
   }
 

@@ -67,10 +67,8 @@ package struct ClusterSettings: Equatable, Sendable {
   /// How long a join is tried before another cluster is looked for, and how long after the last word of one that is led
   /// a node founds none: over twice an election, so that one that loses its leader isn't taken for lost.
   package var joinTimeout = 3000 * millisecond
-  /// How long after the last word of a cluster that has data a node founds none: ten beacons of a member, since those
-  /// that are left of a cluster without a majority may be waited for during days, and each loss of so many in a row
-  /// would make another cluster.
-  package var dataSilence = 10_000 * millisecond
+  /// How long a starting node waits for silent addresses in `--join`, which may belong to a cluster with data.
+  package var joinListTimeout: UInt64 = 10_000 * millisecond
 
   /// The feature level that this node understands. Tests have it pretend to be of another version.
   package var level = FeatureLevel.current
@@ -93,6 +91,9 @@ package struct ClusterSettings: Equatable, Sendable {
   package var resignInterval = 30_000 * millisecond
   /// How long a single active member waits before it becomes the only voter. It may be about to stop as well.
   package var loneVoterDelay = 1000 * millisecond
+  /// How long the other members must be silent until leavers yield their votes to the only active one. It is well
+  /// within the 30 s after which orchestrators kill a leaver.
+  package var yieldAfter: UInt64 = 10_000 * millisecond
 
   // MARK: Planning
 

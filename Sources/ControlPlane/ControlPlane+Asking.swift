@@ -5,6 +5,7 @@ extension ControlPlane {
   /// Asks the cluster to move everything away from this node and to remove it; ends with `restart(.left)`.
   package func leave() {
     isLeaving = true
+    nextHello = 0
     mayWantRequest = true
   }
 

@@ -3,12 +3,13 @@ import Wire
 
 extension ControlPlane {
   /// Notes which of the partitions that were just given a candidate had too few copies left for that.
-  func noteRemnants(_ choices: [TopologyCommand.Choice]) {
+  func noteRemnants(_ choices: [TopologyCommand.Choice], previous: Topology) {
     let before = remnants.count
     var count = 0
     for choice in choices {
-      let entry = parts.topology.partitions[Int(choice.partition.rawValue)]
-      guard entry.epoch == choice.epoch, entry.candidate == choice.candidate, parts.topology.isStalled(entry) else {
+      let entry = previous.partitions[Int(choice.partition.rawValue)]
+      let chosen: MemberSlot? = parts.topology.partitions[Int(choice.partition.rawValue)].candidate
+      guard entry.epoch == choice.epoch, chosen == choice.candidate, previous.isStalled(entry) else {
         continue
       }
       remnants.removeAll { $0.partition == choice.partition }
@@ -28,10 +29,15 @@ extension ControlPlane {
     let topology = parts.topology
     guard topology.isWritten else { return }
     let deadSlots = topology.members.map { member in member.map { $0.id != id && isDead($0, topology) } ?? false }
+    // Neither of two voters can commit anything alone, unless the other has asked to leave.
+    let stayingVoters: [MemberSlot] = topology.voters.compactMap(topology.slot).filter {
+      !deadSlots[Int($0)] && !topology.members[Int($0)]!.hasAskedToLeave
+    }
+    if topology.recordedFloor > 1, topology.voters.count == 2, !stayingVoters.isEmpty { return }
     var count = 0
     for (index, entry) in topology.partitions.enumerated() {
-      let dead = entry.synced.count { deadSlots[Int($0)] }
-      guard min(dead, entry.synced.count - dead) >= entry.promisesNeeded else { continue }
+      guard entry.hasFenceQuorum(among: { deadSlots[Int($0)] }), entry.hasFenceQuorum(among: { !deadSlots[Int($0)] })
+      else { continue }
       let partition = PartitionID(UInt16(index))
       remnants.removeAll { $0.partition == partition }
       remnants.append(Remnant(partition: partition, before: entry.epoch))

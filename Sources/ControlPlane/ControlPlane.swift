@@ -38,6 +38,9 @@ package final class ControlPlane {
 
   var planner = Planner()
   var failover = FailoverState()
+  var timers: MemberTimers = MemberTimers()
+  /// Members that are known to be stopping, even if the topology does not show it.
+  var stopping: Set<NodeID> = []
   /// What others said of the feature levels that they understand.
   var announcedLevels = AnnouncedLevels()
   /// The time by which values expire, and since when this node has it from a leader or leads.
@@ -252,7 +255,7 @@ package final class ControlPlane {
       return false
     }
     return parts.topology.version == planner.idleVersion && parts.topology.memberCount == 1
-      && parts.raft.applied == parts.raft.lastIndex
+      && parts.raft.applied == parts.raft.lastIndex && parts.topology.recordedFloor == 1
   }
 
   /// Lets time pass.
@@ -262,6 +265,7 @@ package final class ControlPlane {
       discovery.tick(now, join: join(discovery.target?.address ?? .none), &chance)
       tellWaiting(now)
     } else {
+      timers.advance(to: now, hasLeader: leader != nil, maximumStep: 2 * settings.ping)
       parts.raft.tick(now, &chance)
       if parts.hasMembership { parts.membership.tick(now, &chance) }
       reportFaults(now)
@@ -346,50 +350,8 @@ package final class ControlPlane {
     }
   }
 
-  /// A seeker's share: discovery, and the first word of a leader that took this node in.
-  private func seek(_ beacon: Beacon, _ address: PeerAddress, _ now: UInt64, _ chance: inout Chance) {
-    switch beacon.body {
-    case .hello(let hello):
-      let before = discovery.outdatedBy?.level
-      if beacon.cluster != .none, let choice = hello.notes.offer { discovery.snapshots.note(choice: choice, address) }
-      discovery.receive(hello: hello, from: beacon.source, address, cluster: beacon.cluster, now, &chance)
-      if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster {
-        follow(hello, from: beacon.source, now)
-      }
-      if let level = discovery.outdatedBy?.level, level != before {
-        parts.news.effects.append(.event(.outdated(level)))
-      }
-    case .propose(let founding): discovery.receive(propose: founding, from: beacon.source, address, now, &chance)
-    case .promise(let reply): discovery.receive(promise: reply, from: beacon.source, now, &chance)
-    case .decline(let reply): discovery.receive(decline: reply, now, &chance)
-    case .abandon(let reply): discovery.receive(abandon: reply, from: beacon.source)
-    case .founded(let founding): discovery.receive(founded: founding, from: beacon.source)
-    case .election(let message):
-      discovery.heard(cluster: beacon.cluster)
-      takeFounding(now)
-      if !parts.hasRaft, discovery.target?.cluster == beacon.cluster, isLeaders(message) {
-        cluster = beacon.cluster
-        parts.place(Raft(joining: id, settings: settings, now: now))
-        parts.news.effects.append(.event(.joined(cluster)))
-        nextHello = now
-      }
-      guard parts.hasRaft, beacon.cluster == cluster else { return ignore(.foreign, address, now) }
-      participate(beacon, address, now, &chance)
-    default: ignore(.foreign, address, now)
-    }
-    takeFounding(now)
-  }
-
-  /// Whether only a leader that replicates to this node sends it.
-  private func isLeaders(_ message: ElectionMessage) -> Bool {
-    switch message {
-    case .append, .snapshot: true
-    default: false
-    }
-  }
-
   /// Begins the cluster that discovery found to be founded.
-  private func takeFounding(_ now: UInt64) {
+  func takeFounding(_ now: UInt64) {
     guard !parts.hasRaft, let (founding, isProposer) = discovery.founded else { return }
     let members = founding.founders.map { Member(id: $0.id, peer: $0.address, state: .active) }
     let voters = founding.founders.prefix(Planner.voterCount(members.count)).map(\.id)

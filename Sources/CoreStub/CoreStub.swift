@@ -9,7 +9,7 @@ package enum CoreStub {
   package static func requests(of node: NodeID, in topology: Topology) -> [PartitionRequest] {
     guard let own: MemberSlot = topology.slot(of: node) else { return [] }
     let states: [MemberState] = topology.members.map { $0?.state ?? .down }
-    let factor: UInt8 = max(UInt8(clamping: topology.possibleCopies), topology.minimumFactor)
+    let factor: UInt8 = max(UInt8(clamping: topology.possibleCopies), topology.writeFloor)
     var requests: [PartitionRequest] = []
     topology.partitions.withUnsafeBufferPointer { entries in
       for index in entries.indices where !entries[index].isActive || entries[index].owner == own {
@@ -27,10 +27,10 @@ package enum CoreStub {
   private static func failOver(
     _ entry: PartitionEntry, _ own: MemberSlot, _ states: [MemberState], _ factor: UInt8
   ) -> PartitionChange? {
-    guard entry.synced.contains(own) else { return nil }
+    guard entry.isHeld(by: own) || entry.isSurveyed else { return nil }
     guard let candidate: MemberSlot = entry.candidate else { return .promise(LogEnd(epoch: Epoch(0), offset: .none)) }
     guard candidate == own else { return nil }
-    let synced: SlotList = entry.synced.filter { $0 == own || states[Int($0)] != .down }
+    let synced: SlotList = entry.holders.filter { $0 == own || states[Int($0)] != .down }
     return .activate(replicationFactor: max(factor, UInt8(synced.count)), synced: synced)
   }
 
@@ -39,7 +39,7 @@ package enum CoreStub {
     _ entry: PartitionEntry, _ own: MemberSlot, _ states: [MemberState], _ factor: UInt8
   ) -> PartitionChange? {
     let wanted: SlotList = entry.replicas.filter { states[Int($0)] == .active }
-    var synced: SlotList = entry.synced.filter { $0 == own || states[Int($0)] != .down }
+    var synced: SlotList = entry.holders.filter { $0 == own || states[Int($0)] != .down }
     for replica in wanted where !synced.contains(replica) {
       if synced.isFull { synced.removeAll { $0 != own && !wanted.contains($0) } }
       synced.append(replica)
@@ -48,7 +48,9 @@ package enum CoreStub {
       synced.removeAll { $0 == slot }
     }
     let newFactor: UInt8 = max(factor, UInt8(synced.count))
-    if synced != entry.synced || newFactor != entry.replicationFactor {
+    if synced != entry.synced
+      || newFactor != entry.replicationFactor && (entry.eligible.isEmpty || newFactor < entry.replicationFactor)
+    {
       return .resize(version: entry.version, replicationFactor: newFactor, synced: synced)
     }
     guard let successor: MemberSlot = wanted.first, successor != own else { return nil }

@@ -201,14 +201,15 @@ package final class Node {
   // MARK: Stopping
 
   private func advanceShutdown(_ now: UInt64) {
-    // Without a leader nobody can take over, and the journal keeps what the node has.
-    if shutdown!.isLeaderless(control, now: now), isJournaled { return stopWithJournal() }
-    switch shutdown!.advance(control, awaitsSnapshot: awaitsFinalSnapshot, &output, now: now) {
+    switch shutdown!.advance(
+      control, view, awaitsSnapshot: awaitsFinalSnapshot, isJournaled: isJournaled, &output, now: now)
+    {
     case .wait: break
     case .leaveCluster:
       control.leave()
       control.tick(now, &random)
     case .stop: stop()
+    case .stopWithJournal: stopWithJournal()
     case .giveUp: abort()
     }
   }

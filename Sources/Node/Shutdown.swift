@@ -11,7 +11,9 @@ struct Shutdown {
     /// No more clients are sent to the node, so it asks its cluster to remove it.
     case leaveCluster
     case stop
-    /// `leaveTimeout` has passed.
+    /// No leader can remove the node, so it seals its journal and exits as a member.
+    case stopWithJournal
+    /// `leaveTimeout` has passed, or the members that should take over have stopped.
     case giveUp
   }
 
@@ -27,6 +29,8 @@ struct Shutdown {
   private static var checkInterval: UInt64 { 50_000_000 }
   private static var logDelay: UInt64 { 2_000_000_000 }
   private static var logInterval: UInt64 { 10_000_000_000 }
+  /// Nanoseconds for which a node with a journal waits for a leader.
+  private static var leaderTimeout: UInt64 { 30_000_000_000 }
 
   init(_ settings: NodeSettings, now: UInt64) {
     watch = LeaveWatch(now: now, delay: settings.leaveDelay)
@@ -39,21 +43,28 @@ struct Shutdown {
 
   mutating func note(_ departure: Departure, now: UInt64) { watch.note(departure, now: now) }
 
-  /// Whether the node has known no leader for longer than an election takes.
-  mutating func isLeaderless(_ control: ControlPlane, now: UInt64) -> Bool {
-    leaderlessSince = control.leader == nil ? leaderlessSince ?? now : nil
-    return leaderlessSince.map { now >= $0 + 4_000_000_000 } ?? false
-  }
-
-  mutating func advance(_ control: ControlPlane, awaitsSnapshot: Bool, _ output: inout NodeOutput, now: UInt64)
-    -> Action
-  {
+  mutating func advance(
+    _ control: ControlPlane, _ view: ClusterView, awaitsSnapshot: Bool, isJournaled: Bool, _ output: inout NodeOutput,
+    now: UInt64
+  ) -> Action {
     deadline = now + Self.checkInterval
+    leaderlessSince = control.leader == nil ? leaderlessSince ?? now : nil
+    // If all members stop, only the final snapshot is worth an election.
+    let leaderTimeout: UInt64 = awaitsSnapshot ? control.settings.joinTimeout : Self.leaderTimeout
+    if isJournaled, let leaderlessSince, now >= leaderlessSince + leaderTimeout { return .stopWithJournal }
     if watch.begins(now: now) {
       giveUpAt = timeout.map { now + $0 } ?? .max
       return .leaveCluster
     }
-    if !awaitsSnapshot, watch.isOver(control, now: now) { return .stop }
+    if !awaitsSnapshot, watch.isOver(control, isJournaled: isJournaled, now: now) {
+      // Without a leader, the stop of the other members is not in the log, and no final snapshot was saved.
+      let isOrderly: Bool =
+        control.topology.map { topology in
+          !topology.isWritten || topology.isRestoring
+            || !topology.members.contains { $0?.state == .active && $0?.id != control.id }
+        } ?? true
+      return isOrderly ? .stop : .giveUp
+    }
     if now >= giveUpAt, departure != nil || now >= giveUpAt + Self.logDelay { return .giveUp }
     if now >= nextLogLine, let departure, !departure.isEmpty, !awaitsSnapshot {
       nextLogLine = now + Self.logInterval
@@ -61,8 +72,7 @@ struct Shutdown {
       output.log(
         hasLeader ? .notice : .warning, departure.sentence(hasLeader: hasLeader), type: "LEAVING",
         departure.logFields + [("rate", "\(departure.rate)")])
-    } else if now >= nextLogLine, control.leader != nil, let text = control.topology?.departureObstacle(of: control.id)
-    {
+    } else if now >= nextLogLine, let text = view.departureAdvice {
       nextLogLine = now + Self.logInterval
       output.log(.warning, text, type: "LEAVING")
     }

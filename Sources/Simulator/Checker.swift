@@ -138,7 +138,7 @@ struct Checker {
       let running: Int = views.count { view in view.cluster.map { clusters[$0].id == beacon.cluster } == true }
       if 2 * running < hello.size { return }
     }
-    let silence = hello.isWritten ? options.settings.dataSilence : options.settings.joinTimeout
+    let silence = hello.isWritten ? options.settings.joinTimeout : options.settings.joinTimeout
     views[number].heldUntil = max(views[number].heldUntil, now + silence * 2 / 3)
   }
 

@@ -6,7 +6,7 @@ import Wire
 /// levels tells how to add to them.
 package enum FeatureLevel {
   /// What this version understands.
-  package static let current: UInt8 = 3
+  package static let current: UInt8 = 4
 }
 
 /// What older nodes can't read, and so is used only where none of them is a member: commands and snapshots of the
@@ -66,6 +66,10 @@ package enum Feature: CaseIterable, Sendable {
   case snapshotRanges
   /// Nodes report their activity for `/v1/top`: a subject of summaries.
   case activity
+  /// The topology stores the write floor, and which members have asked to leave.
+  case writeFloor
+  /// Eligible copies and surveys: fields of a partition's entry, and a command.
+  case eligibleCopies
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -78,6 +82,7 @@ package enum Feature: CaseIterable, Sendable {
     case .restarts, .summaries, .zones, .confirmedSettings: 2
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
+    case .writeFloor, .eligibleCopies: 4
     }
   }
 }
@@ -144,7 +149,8 @@ extension Problem {
     switch feature.level {
     case 1: Problem(.unavailable, "Not applied: this feature requires version 0.2.0 or later on all nodes.")
     case 2: Problem(.unavailable, "Not applied: this feature requires version 0.3.0 or later on all nodes.")
-    default: Problem(.unavailable, "Not applied: this feature requires version 0.4.0 or later on all nodes.")
+    case 3: Problem(.unavailable, "Not applied: this feature requires version 0.4.0 or later on all nodes.")
+    default: Problem(.unavailable, "Not applied: this feature requires version 0.5.0 or later on all nodes.")
     }
   }
 }

@@ -54,11 +54,11 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case skipsNoEpochs
   /// Copies are placed regardless of zones.
   case placesWithoutZones
-  /// Silent members lose their votes and are evicted, however few remain.
-  case evictsToOne
   /// The replication factor follows the number of active members down to one.
   case lowersFactorToOne
-  /// A departure leaves a single voter although the third member is only silent.
+  /// Members that leave a synced set below its quorum do not stay eligible.
+  case forgetsEligibleCopies
+  /// A departure lowers the write floor although the third member is only silent.
   case leavesBesideSilence
   /// Members do not report failed links and stalled cores.
   case ignoresFaults

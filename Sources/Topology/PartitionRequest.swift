@@ -122,15 +122,3 @@ package struct Promise: Equatable, Sendable {
     self.end = end
   }
 }
-
-extension PartitionEntry {
-  /// Of the members of S that promised, the one whose log goes furthest; among equals the one that should be the owner.
-  /// nil while there are too few: one of any `promisesNeeded` has every write that a majority held ★ (Slot.tla:
-  /// `Choose`).
-  package func candidate(of promises: [Promise], needed: Int? = nil) -> MemberSlot? {
-    let valid = promises.filter { synced.contains($0.slot) }
-    guard valid.count >= needed ?? promisesNeeded, let furthest = valid.map(\.end).max() else { return nil }
-    let best = valid.filter { $0.end == furthest }.map(\.slot)
-    return replicas.first { best.contains($0) } ?? best.first
-  }
-}

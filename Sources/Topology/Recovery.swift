@@ -169,6 +169,7 @@ extension Topology {
     for partition in partitions.indices {
       _ = fence(partition)
       partitions[partition].synced = []
+      partitions[partition].eligible = []
       partitions[partition].version += 1
       changed.insert(partition)
     }
@@ -245,7 +246,7 @@ extension Topology {
   /// Makes the running holders of a partition its synced set, in a new epoch.
   private mutating func resume(_ partition: Int, with holders: [MemberSlot], epoch: Epoch, spare: MemberSlot) {
     var entry = partitions[partition]
-    entry.synced.removeAll { members[Int($0)]!.state == .down }
+    (entry.synced, entry.eligible) = (entry.holders.filter { members[Int($0)]!.state != .down }, [])
     for slot in holders where !entry.synced.contains(slot) && !entry.synced.isFull { entry.synced.append(slot) }
     let isLost = entry.synced.isEmpty
     if isLost { entry.synced = [entry.replicas.first { members[Int($0)]!.state == .active } ?? spare] }
@@ -261,7 +262,7 @@ extension Topology {
     guard isLost || memberCount == 1 else { return }
     let activation = TopologyCommand.Activation(
       partition: PartitionID(UInt16(partition)), epoch: entry.epoch, owner: entry.synced[0],
-      replicationFactor: max(UInt8(clamping: possibleCopies), minimumFactor), isLoss: isLost, synced: entry.synced)
+      replicationFactor: max(UInt8(clamping: possibleCopies), writeFloor), isLoss: isLost, synced: entry.synced)
     _ = change(.activate([activation]))
   }
 }

@@ -29,8 +29,8 @@ package struct RecoveryTally {
 
   /// - Parameter holders: by slot.
   package init(_ partition: Int, _ entry: PartitionEntry, _ holders: [Holder]) {
-    (self.partition, needed) = (partition, entry.promisesNeeded)
-    for slot in entry.synced {
+    (self.partition, needed) = (partition, entry.holdersNeeded)
+    for slot in entry.holders {
       switch holders[Int(slot)] {
       case .running: (witnesses, complete) = (witnesses + 1, complete + 1)
       case .offered(let offer) where offer.current.contains(partition):

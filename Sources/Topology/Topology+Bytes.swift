@@ -30,6 +30,9 @@ import Wire
 //    21 describe      id 16, details, zone 1 + n, advertised (not both empty)
 //    22 skipEpochs    count 4, time 8
 //    23 recover       step; see `Recovery+Bytes.swift`
+//    24 setFloor      floor 1
+//    25 requestLeave  id 16
+//    26 survey        count 2; partition 2
 //   history     see `BeaconWriter.history`
 //   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
@@ -46,6 +49,8 @@ import Wire
 //               if the version's top bit is set (level 2, and some member has a zone): of each member zone 1 + n
 //               if its bit 0x40 is set (level 3, and some member advertises an address): of each member advertised
 //               from level 3 on: history, remnants 4, recovery
+//               from level 4 on: floor 1; of each member leaving while down 1; count 2, and for each partition that has
+//               either, in order: partition 2, survey epoch 4, eligible slots
 
 extension BeaconWriter {
   mutating func member(_ member: Member) {
@@ -65,7 +70,7 @@ extension BeaconWriter {
     if details.journal != .none { id(details.journal) }
   }
 
-  fileprivate mutating func slots(_ slots: SlotList) {
+  mutating func slots(_ slots: SlotList) {
     u8(UInt8(slots.count))
     u16s(slots.count) { slots[$0] }
   }
@@ -100,7 +105,7 @@ extension BeaconReader {
     SlotList(littleEndian: try take(2 * (try count8(atMost: SlotList.capacity))))
   }
 
-  fileprivate mutating func partition() throws(BeaconError) -> PartitionID {
+  mutating func partition() throws(BeaconError) -> PartitionID {
     let partition = try u16()
     guard partition < partitionCount else { throw .malformed }
     return PartitionID(partition)
@@ -125,7 +130,13 @@ extension TopologyCommand {
     case .setMap(let entry):
       writer.u8(12)
       writer.map(entry)
-    case .place, .fence, .activate, .resize, .choose, .handOver:
+    case .setFloor(let floor):
+      writer.u8(24)
+      writer.u8(floor)
+    case .requestLeave(let id):
+      writer.u8(25)
+      writer.id(id)
+    case .place, .fence, .survey, .activate, .resize, .choose, .handOver:
       encodeList(to: &writer)
     case .markWritten:
       writer.u8(8)
@@ -182,6 +193,7 @@ extension TopologyCommand {
         writer.slots(item.replicas)
       }
     case .fence(let items): list(5, items) { writer.u16($0.rawValue) }
+    case .survey(let items): list(26, items) { writer.u16($0.rawValue) }
     case .activate(let items):
       list(6, items) { item in
         head(item.partition, item.epoch)
@@ -234,6 +246,8 @@ extension TopologyCommand {
       case 17: return .raiseEpochs(Epoch(try reader.u32()))
       case 18: return .restore(try reader.restoreStep())
       case 23: return .recover(try reader.recoveryStep())
+      case 24: return .setFloor(try reader.u8())
+      case 25: return .requestLeave(try reader.id())
       case 19: return .setStorage(try reader.id(), try reader.storage())
       case let kind where kind == 20 || kind == 21:
         let id = try reader.id()
@@ -257,6 +271,7 @@ extension TopologyCommand {
           return Placement(partition: partition, replicas: try reader.slots())
         })
     case 5: return .fence(try items(count) { () throws(BeaconError) in try reader.partition() })
+    case 26: return .survey(try items(count) { () throws(BeaconError) in try reader.partition() })
     case 6:
       return .activate(
         try items(count) { () throws(BeaconError) in
@@ -314,176 +329,4 @@ package func decode<Value>(
     } catch { return .failure(error) }
   }
   return try result.get()
-}
-
-extension PartitionEntry {
-  /// Bytes that it takes in a snapshot at most.
-  fileprivate static let maximumBytes = 30 + 2 * (1 + 2 * SlotList.capacity)
-
-  /// Writes what a snapshot has of it; returns how many bytes that are.
-  fileprivate func write(to place: UnsafeMutableRawPointer, isMutated: Bool) -> Int {
-    var count = 0
-    func word<Word: FixedWidthInteger>(_ value: Word) {
-      place.storeBytes(of: value.littleEndian, toByteOffset: count, as: Word.self)
-      count += MemoryLayout<Word>.size
-    }
-    word(epoch.rawValue)
-    word(version)
-    word(isActive ? 1 : 0 as UInt8)
-    word(replicationFactor)
-    word(owner ?? Topology.noOwner)
-    word(candidate ?? Topology.noOwner)
-    word(isMutated ? 0 : fencedAt.rawValue)
-    word(losses)
-    word(lostBefore.rawValue)
-    word(UInt8(replicas.count))
-    for slot in replicas { word(slot) }
-    word(UInt8(synced.count))
-    for slot in synced { word(slot) }
-    return count
-  }
-}
-
-extension Topology {
-  fileprivate static let noOwner = MemberSlot.max
-  private static let maximumVoters = 16
-  /// Set in a snapshot's first byte if it has zones.
-  private static let zonesFlag: UInt8 = 0x80
-  /// Set in a snapshot's first byte if it has advertised addresses.
-  private static let advertisedFlag: UInt8 = 0x40
-
-  /// The snapshot: the whole topology in some 30 KB for three copies.
-  package func encoded() -> [UInt8] {
-    var writer = BeaconWriter(capacity: 64 + 128 * members.count + 40 * partitions.count)
-    let flags = (hasZones ? Topology.zonesFlag : 0) | (hasAdvertisedAddresses ? Topology.advertisedFlag : 0)
-    writer.u8((min(level, 2) + 1) | flags)
-    writer.id(cluster)
-    writer.u8(copies)
-    writer.u64(index.rawValue)
-    writer.u64(version)
-    writer.u64(writtenAt.rawValue)
-    writer.id(dissolved ?? .none)
-    writer.u8(UInt8(voters.count))
-    for voter in voters { writer.id(voter) }
-    writer.u16(UInt16(members.count))
-    for member in members {
-      writer.u8(member == nil ? 0 : 1)
-      if let member { writer.member(member) }
-    }
-    var isMutated = false
-    #if DEBUG
-      isMutated = mutation == .losesInSnapshots
-    #endif
-    // Entry by entry, since words appended one by one are most of what a snapshot costs.
-    withUnsafeTemporaryAllocation(byteCount: PartitionEntry.maximumBytes, alignment: 8) { room in
-      partitions.withUnsafeBufferPointer { entries in
-        for index in entries.indices {
-          let count = entries[index].write(to: room.baseAddress!, isMutated: isMutated)
-          writer.bytes.append(contentsOf: UnsafeRawBufferPointer(start: room.baseAddress!, count: count))
-        }
-      }
-    }
-    writer.u16(UInt16(maps.count))
-    for map in maps { writer.map(map) }
-    // Nodes of level 0 read no more than this.
-    guard level > 0 else { return writer.bytes }
-    writer.u8(level)
-    for case let member? in members {
-      writer.details(member.details)
-    }
-    guard level > 1 else { return writer.bytes }
-    for case let member? in members { writer.storage(member.storage) }
-    writer.restoration(restoration)
-    if hasZones {
-      for case let member? in members { writer.text(member.zone) }
-    }
-    if hasAdvertisedAddresses {
-      for case let member? in members { writer.advertised(member.advertised) }
-    }
-    if permits(.dataHistory) {
-      writer.history(recordedHistory)
-      writer.u32(remnantCount)
-      writer.recovery(recovery)
-    }
-    return writer.bytes
-  }
-
-  /// Reads a snapshot; every slot it names must be a member's.
-  package init(decoding bytes: [UInt8]) throws(BeaconError) {
-    self = try decode(bytes) { (reader) throws(BeaconError) in
-      let head = try reader.u8()
-      let format = head & ~(Topology.zonesFlag | Topology.advertisedFlag)
-      let (hasZones, advertises) = (head & Topology.zonesFlag != 0, head & Topology.advertisedFlag != 0)
-      guard 1...3 ~= format else { throw .version }
-      let (cluster, copies) = (try reader.id(), try reader.u8())
-      let (index, version) = (LogIndex(try reader.u64()), try reader.u64())
-      let (writtenAt, dissolved) = (LogIndex(try reader.u64()), try reader.id())
-      var voters: [NodeID] = []
-      for _ in 0..<(try reader.count8(atMost: Topology.maximumVoters)) { voters.append(try reader.id()) }
-      var members: [Member?] = []
-      for _ in 0..<(try reader.count16(atMost: Topology.maximumMembers)) {
-        members.append(try reader.flag() ? try reader.member() : nil)
-      }
-      var partitions: [PartitionEntry] = []
-      partitions.reserveCapacity(partitionCount)
-      for _ in 0..<partitionCount { partitions.append(try Topology.entry(&reader, members)) }
-      var maps: [MapEntry] = []
-      for _ in 0..<(try reader.count16(atMost: Topology.maximumMaps)) { maps.append(try reader.map()) }
-      let level = format == 1 ? 0 : try reader.u8()
-      guard format == min(level, 2) + 1 else { throw .malformed }
-      for slot in members.indices where level > 0 && members[slot] != nil {
-        members[slot]!.details = try reader.details()
-      }
-      for slot in members.indices where level > 1 && members[slot] != nil {
-        members[slot]!.storage = try reader.storage()
-      }
-      var topology = Topology(
-        decoded: cluster, level: level, copies: copies, index: index, version: version, voters: voters,
-        members: members, partitions: partitions)
-      topology.writtenAt = writtenAt
-      topology.maps = maps
-      if level > 1 { topology.restoration = try reader.restoration() }
-      for slot in members.indices where hasZones && members[slot] != nil {
-        topology.members[slot]!.zone = try reader.text()
-      }
-      guard topology.hasZones == hasZones, !hasZones || topology.permits(.zones) else { throw .malformed }
-      for slot in members.indices where advertises && members[slot] != nil {
-        topology.members[slot]!.advertised = try reader.advertised()
-      }
-      guard topology.hasAdvertisedAddresses == advertises, !advertises || topology.permits(.advertisedAddresses) else {
-        throw .malformed
-      }
-      if topology.permits(.dataHistory) {
-        (topology.recordedHistory, topology.remnantCount) = (try reader.history(), try reader.u32())
-        topology.recovery = try reader.recovery()
-      }
-      topology.dissolved = dissolved == .none ? nil : dissolved
-      return topology
-    }
-  }
-
-  private static func entry(_ reader: inout BeaconReader, _ members: [Member?]) throws(BeaconError) -> PartitionEntry {
-    var entry = PartitionEntry()
-    entry.epoch = Epoch(try reader.u32())
-    entry.version = try reader.u32()
-    entry.isActive = try reader.flag()
-    entry.replicationFactor = try reader.u8()
-    let owner = try reader.u16()
-    entry.owner = owner == noOwner ? nil : owner
-    let candidate = try reader.u16()
-    entry.candidate = candidate == noOwner ? nil : candidate
-    entry.fencedAt = LogIndex(try reader.u64())
-    entry.losses = try reader.u16()
-    entry.lostBefore = Epoch(try reader.u32())
-    entry.replicas = try reader.slots()
-    entry.synced = try reader.slots()
-    func isMember(_ slot: MemberSlot) -> Bool {
-      guard Int(slot) < members.count, case .some = members[Int(slot)] else { return false }
-      return true
-    }
-    guard entry.replicas.allSatisfy(isMember), entry.synced.allSatisfy(isMember) else { throw .malformed }
-    guard entry.owner.map(isMember) ?? true, entry.candidate.map(isMember) ?? true else { throw .malformed }
-    guard !entry.isActive || entry.owner != nil else { throw .malformed }
-    return entry
-  }
 }

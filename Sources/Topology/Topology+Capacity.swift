@@ -75,27 +75,15 @@ extension Topology {
   /// Whether no member is active, and no snapshot will preserve the data either.
   package var needsHeir: Bool { !members.contains { $0?.state == .active } && !isClosing }
 
-  /// Why a member that leaves must stay although the others have its data; nil if it need not. One member is active and
-  /// another is silent, so the cluster would lose its majority.
-  package func departureObstacle(of node: NodeID) -> String? {
-    guard isWritten, activeCount == 1, voters.count > 1, voters.contains(node), member(node)?.state == .leaving,
-      let name = members.first(where: { $0?.state == .down })??.label
-    else { return nil }
-    return "This node is needed for a majority while \(name) is down: bring that node back, add one, or run "
-      + "kvd recover --lost \(name)."
-  }
-
-  /// Whether a member owns a partition or is in a synced set.
-  package func holdsPartitions(_ slot: MemberSlot) -> Bool {
-    partitions.contains { ($0.isActive && $0.owner == slot) || $0.synced.contains(slot) }
-  }
+  /// Whether a member is a holder of any partition.
+  package func holdsPartitions(_ slot: MemberSlot) -> Bool { partitions.contains { $0.isHeld(by: slot) } }
 
   /// Whether each partition that a member holds could get a new owner without it.
   ///
   /// - Parameter present: by slot, the members that can answer a fence.
   package func canSpare(_ slot: MemberSlot, present: [Bool]) -> Bool {
     partitions.allSatisfy { entry in
-      !entry.synced.contains(slot) || entry.synced.count { $0 != slot && present[Int($0)] } >= entry.promisesNeeded
+      !entry.isHeld(by: slot) || entry.hasFenceQuorum { $0 != slot && present[Int($0)] }
     }
   }
 }

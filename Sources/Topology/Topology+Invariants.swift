@@ -4,7 +4,7 @@ extension Topology {
   /// Checks what must hold at every index: entries name members only, and an active partition's owner is synced.
   package func checkInvariants() {
     for (partition, entry) in partitions.enumerated() {
-      for slot in Array(entry.replicas) + entry.synced + (entry.owner.map { [$0] } ?? []) {
+      for slot in Array(entry.replicas) + entry.holders + (entry.owner.map { [$0] } ?? []) {
         precondition(
           Int(slot) < members.count && members[Int(slot)] != nil, "partition \(partition) names the empty slot \(slot)")
       }
@@ -20,6 +20,7 @@ extension Topology {
           entry.epoch > Epoch(0) && entry.replicationFactor > 0, "partition \(partition) was never activated")
       }
     }
+    precondition(!permits(.writeFloor) || voters.count < 3 || recordedFloor == 2, "three voters without a floor")
     for voter in voters {
       precondition(slot(of: voter) != nil, "the voter \(voter) is no member")
     }

@@ -42,6 +42,8 @@ package struct Member: Equatable, Sendable {
   /// From `Feature.journals` on: the id of the first node that used its journal, and its position in the ring.
   /// `.none` without a data directory.
   package var journal = NodeID.none
+  /// From `Feature.writeFloor` on: whether it is down and has asked to leave. See `hasAskedToLeave`.
+  package internal(set) var isLeavingWhileDown: Bool = false
 
   package init(
     id: NodeID, name: String = "", peer: PeerAddress, http: PeerAddress = .none, weight: UInt16 = 100,
@@ -68,6 +70,9 @@ package struct Member: Equatable, Sendable {
     }
   }
 
+  /// Whether it has asked to leave. Marking it down does not withdraw the request.
+  package var hasAskedToLeave: Bool { state == .leaving || isLeavingWhileDown }
+
   /// What it is called: its name, or while that isn't known the first digits of its id.
   package var label: String { name.isEmpty ? id.short : name }
 }
@@ -89,6 +94,11 @@ package struct PartitionEntry: Equatable, Sendable {
   package var replicas = SlotList()
   /// The synced set S: those that hold all that was acknowledged.
   package var synced = SlotList()
+  /// Members that left `synced` when it fell below its write quorum. Nothing has been committed since, so they keep
+  /// their copies and can answer a fence. Empty once the quorum is back.
+  package var eligible: SlotList = []
+  /// While all members are asked for their copies: the last epoch that the cluster knew of before. Otherwise 0.
+  package var surveyEpoch: Epoch = Epoch(0)
   /// The log entry that raised the epoch last: a member that applied it takes no older epoch.
   package var fencedAt = LogIndex(0)
   /// While fenced: who brings the others in step to be the next owner; at most one in an epoch.
@@ -111,12 +121,13 @@ package struct PartitionEntry: Equatable, Sendable {
       && a.pointee.owner == b.pointee.owner && a.pointee.candidate == b.pointee.candidate
       && a.pointee.fencedAt == b.pointee.fencedAt && a.pointee.losses == b.pointee.losses
       && a.pointee.lostBefore == b.pointee.lostBefore && a.pointee.replicas == b.pointee.replicas
-      && a.pointee.synced == b.pointee.synced
+      && a.pointee.synced == b.pointee.synced && a.pointee.eligible == b.pointee.eligible
+      && a.pointee.surveyEpoch == b.pointee.surveyEpoch
   }
 
   /// Whether it names this slot.
   package func names(_ slot: MemberSlot) -> Bool {
-    owner == slot || candidate == slot || replicas.contains(slot) || synced.contains(slot)
+    owner == slot || candidate == slot || replicas.contains(slot) || isHeld(by: slot)
   }
 }
 
@@ -141,6 +152,8 @@ package struct Topology: Equatable, Sendable {
   package private(set) var version: UInt64 = 1
   /// Who votes; changed by entries of the log's own kind.
   package internal(set) var voters: [NodeID]
+  /// From `Feature.writeFloor` on: the write floor, regardless of the number of copies. See `writeFloor`.
+  package internal(set) var recordedFloor: UInt8 = 1
   /// The entry by which the cluster was about to take its first write; 0 before it.
   package internal(set) var writtenAt = LogIndex(0)
   /// The cluster that this one, never written, dissolves into.
@@ -183,6 +196,7 @@ package struct Topology: Equatable, Sendable {
       return member
     }
     partitions = [PartitionEntry](repeating: PartitionEntry(), count: partitionCount)
+    raiseFloorForVoters()
   }
 
   init(
@@ -214,24 +228,12 @@ package struct Topology: Equatable, Sendable {
   /// tell who has all that was acknowledged.
   package func isStalled(_ entry: PartitionEntry) -> Bool {
     guard !entry.isActive, !entry.synced.isEmpty, !isUntouched(entry) else { return false }
-    var present = 0
-    for slot in entry.synced where members[Int(slot)].map({ $0.state != .down }) ?? false { present += 1 }
-    return present < entry.promisesNeeded
+    return !entry.hasFenceQuorum { members[Int($0)]?.state ?? .down != .down }
   }
 
   /// How many partitions are stalled; see `isStalled`.
   package var stalledCount: Int {
     partitions.withUnsafeBufferPointer { entries in inactive.count { isStalled(entries[$0]) } }
-  }
-
-  /// The replication factor below which partitions do not go while members are down or all are stopping, so that no
-  /// write is confirmed by a single node. A cluster with one voter depends on a single node anyway.
-  package var minimumFactor: UInt8 {
-    #if DEBUG
-      if mutation == .lowersFactorToOne { return 1 }
-    #endif
-    guard copies > 1, voters.count > 1 else { return 1 }
-    return members.contains { $0?.state == .down } || members.count { $0?.state == .active } < 2 ? 2 : 1
   }
 
   /// The slot of a member; nil when it isn't one. Members are few: a scan.
@@ -275,6 +277,7 @@ package struct Topology: Equatable, Sendable {
       && dissolved == other.dissolved && restoration == other.restoration
       && recordedHistory == other.recordedHistory && remnantCount == other.remnantCount
       && members == other.members && maps == other.maps && recovery == other.recovery
+      && recordedFloor == other.recordedFloor
   }
 
   // MARK: Changing
@@ -283,6 +286,7 @@ package struct Topology: Equatable, Sendable {
   package mutating func apply(voters: [NodeID], at index: LogIndex) {
     advance(to: index)
     self.voters = voters
+    raiseFloorForVoters()
     version += 1
   }
 

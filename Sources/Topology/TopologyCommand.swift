@@ -44,6 +44,12 @@ package enum TopologyCommand: Equatable, Sendable {
   case setStorage(NodeID, MemberStorage)
   /// Needs `Feature.journals`.
   case recover(Recovery.Step)
+  /// Sets the write floor. Needs `Feature.writeFloor`.
+  case setFloor(UInt8)
+  /// Records that a member that is down has asked to leave. Needs `Feature.writeFloor`.
+  case requestLeave(NodeID)
+  /// Asks every member for its copies of fenced partitions. Needs `Feature.eligibleCopies`.
+  case survey([PartitionID])
 
   /// What a member tells of itself besides what its JOIN has; see `Member`.
   package struct Details: Equatable, Sendable {
@@ -122,7 +128,7 @@ package enum TopologyCommand: Equatable, Sendable {
     package let partition: PartitionID
     /// The epoch it is meant for.
     package let epoch: Epoch
-    /// The candidate, one of the synced set.
+    /// The candidate: a holder, or after a survey any member.
     package let candidate: MemberSlot
 
     package init(partition: PartitionID, epoch: Epoch, candidate: MemberSlot) {
@@ -188,9 +194,10 @@ extension Topology {
     case .choose(let choices): return forEach(choices) { $0.choose($1) }
     case .handOver(let handOvers): return forEach(handOvers) { $0.handOver($1) }
     case .setMap(let entry): return set(entry)
-    case .setLevel(let level):
-      guard level > self.level else { return false }
-      self.level = level
+    case .setLevel(let level): return setLevel(level)
+    case .setFloor(let floor): return setFloor(floor)
+    case .requestLeave(let id): return requestLeave(id)
+    case .survey(let partitions): return forEach(partitions) { $0.survey(Int($1.rawValue)) }
     case .describe(let id, let details): return describe(id, details)
     case .skipEpochs(let count, let time): return skipEpochs(count, since: time)
     case .setCopies(let copies):
@@ -222,6 +229,7 @@ extension Topology {
       known.state = members[Int(slot)]!.state
       known.details = members[Int(slot)]!.details
       known.storage = members[Int(slot)]!.storage
+      known.isLeavingWhileDown = members[Int(slot)]!.isLeavingWhileDown
       guard members[Int(slot)] != known else { return false }
       members[Int(slot)] = known
       return true
@@ -248,6 +256,8 @@ extension Topology {
 
   private mutating func set(_ id: NodeID, _ state: MemberState) -> Bool {
     guard let slot = slot(of: id), members[Int(slot)]!.state != state else { return false }
+    members[Int(slot)]!.isLeavingWhileDown =
+      permits(.writeFloor) && state == .down && members[Int(slot)]!.hasAskedToLeave
     members[Int(slot)]!.state = state
     if state == .down {
       if !recovery.partitions.isEmpty { voidOffers() }
@@ -260,10 +270,7 @@ extension Topology {
   }
 
   private mutating func remove(_ id: NodeID) -> Bool {
-    guard let slot = slot(of: id), !voters.contains(id) else { return false }
-    guard !partitions.contains(where: { ($0.isActive && $0.owner == slot) || $0.synced.contains(slot) }) else {
-      return false
-    }
+    guard let slot = slot(of: id), !voters.contains(id), !holdsPartitions(slot) else { return false }
     for partition in partitions.indices where partitions[partition].names(slot) {
       changed.insert(partition)
       if partitions[partition].owner == slot { partitions[partition].owner = nil }
@@ -288,7 +295,7 @@ extension Topology {
   }
 
   /// Whether a list of slots is one that an entry may hold: members, each once.
-  private func isSound(_ slots: SlotList) -> Bool {
+  func isSound(_ slots: SlotList) -> Bool {
     for index in slots.indices {
       if !isMember(slots[index]) { return false }
       for earlier in 0..<index where slots[earlier] == slots[index] { return false }
@@ -325,10 +332,24 @@ extension Topology {
     return true
   }
 
+  private mutating func survey(_ partition: Int) -> Bool {
+    let entry: PartitionEntry = partitions[partition]
+    guard permits(.eligibleCopies), !entry.isActive, entry.candidate == nil, !entry.isSurveyed else { return false }
+    partitions[partition].surveyEpoch = entry.epoch
+    partitions[partition].version += 1
+    changed.insert(partition)
+    return true
+  }
+
   private mutating func skipEpochs(_ count: UInt32, since time: UInt64?) -> Bool {
     guard permits(.skippedEpochs), count > 0 else { return false }
     if let time { forkHistory(at: time) }
+    let hasJournals: Bool = members.contains { ($0?.journal ?? .none) != .none }
     for partition in partitions.indices {
+      // The dead may have moved the partition to any member.
+      if permits(.eligibleCopies), isWritten, !hasJournals, !partitions[partition].isSurveyed {
+        partitions[partition].surveyEpoch = partitions[partition].epoch
+      }
       _ = fence(partition)
       let epoch = max(partitions[partition].epoch, cluster.firstEpoch).rawValue
       // At most half of what is left, so that epochs never run out by this.
@@ -337,7 +358,7 @@ extension Topology {
       changed.insert(partition)
     }
     // The dead may have continued any partition without the survivors.
-    if isWritten, members.contains(where: { ($0?.journal ?? .none) != .none }) {
+    if isWritten, hasJournals {
       awaitJournals(Array(partitions.indices))
     } else if time != nil {
       recordLoss()
@@ -357,6 +378,16 @@ extension Topology {
     return !lower.isEmpty
   }
 
+  /// The lowest replication factor that a command can set. An owner may have asked before it learned of the floor.
+  private var enforcedFloor: UInt8 { permits(.writeFloor) ? writeFloor : 1 }
+
+  private var keepsEligibleCopies: Bool {
+    #if DEBUG
+      if mutation == .forgetsEligibleCopies { return false }
+    #endif
+    return permits(.eligibleCopies)
+  }
+
   private mutating func activate(_ activation: TopologyCommand.Activation) -> Bool {
     let index = Int(activation.partition.rawValue)
     guard !partitions[index].isActive, partitions[index].epoch == activation.epoch else { return false }
@@ -368,10 +399,13 @@ extension Topology {
     if partitions[index].epoch == Epoch(0) { partitions[index].epoch = cluster.firstEpoch }
     partitions[index].isActive = true
     inactive.remove(index)
+    // Without a candidate the partition starts empty, and earlier copies are of no use.
+    let keepsEligible: Bool = keepsEligibleCopies && partitions[index].candidate != nil
+    let factor: UInt8 = max(activation.replicationFactor, enforcedFloor)
+    partitions[index].setSynced(activation.synced, factor: factor, keepsEligible: keepsEligible)
     partitions[index].candidate = nil
+    partitions[index].surveyEpoch = Epoch(0)
     partitions[index].owner = activation.owner
-    partitions[index].synced = activation.synced
-    partitions[index].replicationFactor = max(activation.replicationFactor, 1)
     partitions[index].version += 1
     changed.insert(index)
     if activation.isLoss {
@@ -393,8 +427,9 @@ extension Topology {
       else { return false }
       if entry.owner.map(resize.synced.contains) != true { partitions[index].owner = resize.synced[0] }
     }
-    partitions[index].synced = resize.synced
-    partitions[index].replicationFactor = max(resize.replicationFactor, 1)
+    let factor: UInt8 = max(resize.replicationFactor, min(enforcedFloor, entry.replicationFactor), 1)
+    let keepsEligible: Bool = keepsEligibleCopies
+    partitions[index].setSynced(resize.synced, factor: factor, keepsEligible: keepsEligible)
     partitions[index].version += 1
     changed.insert(index)
     return true
@@ -405,7 +440,11 @@ extension Topology {
     let entry = partitions[index]
     guard !entry.isActive, entry.epoch == choice.epoch, entry.candidate == nil else { return false }
     guard !recovery.partitions.contains(index) else { return false }
-    guard entry.synced.contains(choice.candidate), mayLead(choice.candidate) else { return false }
+    guard isMember(choice.candidate), mayLead(choice.candidate) else { return false }
+    if !entry.isHeld(by: choice.candidate) {
+      guard entry.isSurveyed, !entry.holders.isFull else { return false }
+      partitions[index].eligible.append(choice.candidate)
+    }
     if permits(.dataHistory), isStalled(entry) { remnantCount &+= 1 }
     partitions[index].candidate = choice.candidate
     partitions[index].version += 1

@@ -1,3 +1,4 @@
+import CoreStub
 import Wire
 
 @testable import Basics
@@ -81,6 +82,9 @@ struct Street {
   private mutating func carryOut(_ from: Int) {
     let effects = nodes[from].effects
     nodes[from].effects = []
+    if effects.contains(.topologyChanged), let topology = nodes[from].topology {
+      nodes[from].setPartitionRequests(CoreStub.requests(of: nodes[from].id, in: topology), now: now)
+    }
     for effect in effects {
       switch effect {
       case .send(let to, let datagram):
@@ -98,6 +102,18 @@ struct Street {
     guard nodes.indices.contains(to), dead.isDisjoint(with: [from, to]), !cut.contains([from, to]) else { return }
     nodes[to].receive(datagram, from: Self.address(places[from]), now, &chance)
     carryOut(to)
+  }
+
+  /// A cluster that has taken a write, and whose partitions have all their copies.
+  static func written(_ count: Int, mutation: Mutation? = nil) throws -> Street {
+    var street = Street()
+    for _ in 0..<count { street.start(expect: count, mutation: mutation) }
+    try street.run { $0.areOne(Array(0..<count)) }
+    street.nodes[0].markWritten()
+    try street.run { street in street.nodes.allSatisfy { $0.isWritten == true } }
+    // Founders tell their addresses first.
+    street.run(milliseconds: 2000)
+    return street
   }
 
   /// Whether these are active members of one cluster that is led.

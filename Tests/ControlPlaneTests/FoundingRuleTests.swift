@@ -303,19 +303,28 @@ import Wire
     #expect(street.nodes[0].rivals.all.map(\.size) == [2] && street.nodes[1].rivals.all.map(\.size) == [1])
   }
 
-  @Test("clients should use the larger of two clusters, or the one of the lower id")
+  @Test("clients should use the older history, and within one history the cluster that has run for longer")
   func preferred() {
     var rivals = Rivals()
-    let (own, low, high) = (ClusterID(high: 5, low: 0), ClusterID(high: 1, low: 0), ClusterID(high: 9, low: 0))
-    func prefers(_ other: ClusterID, _ size: Int, isWritten: Bool = true, isLed: Bool = true) -> Bool {
-      rivals = Rivals()
-      _ = rivals.note(other, isWritten: isWritten, isLed: isLed, size: size, .none, 0)
-      return Rivals.preferred(to: own, size: 3, isWritten: true, among: rivals.all) != nil
+    func cluster(_ second: UInt64) -> ClusterID {
+      ClusterID(level: 4, wall: 1_800_000_000_000 + 1000 * second, random: (0, 0))
     }
-    #expect(prefers(high, 4) && prefers(low, 3) && !prefers(high, 3) && !prefers(low, 2))
-    #expect(!prefers(low, 4, isWritten: false), "it dissolves into this one")
-    #expect(!prefers(low, 4, isLed: false), "it serves nobody")
-    _ = prefers(low, 4)
+    var own = Topology(founding: cluster(5), copies: 3, members: [], voters: [], index: LogIndex(1))
+    own.apply(.markWritten, at: LogIndex(2))
+    func prefers(_ other: ClusterID, origin: UInt64? = nil, isWritten: Bool = true, isLed: Bool = true) -> Bool {
+      rivals = Rivals()
+      _ = rivals.note(
+        other, isWritten: isWritten, isLed: isLed, size: 9, hasOnlyRestoredData: false,
+        origin: origin.map { cluster($0).firstEpoch.rawValue } ?? 0, .none, 0)
+      return Rivals.preferred(to: own, among: rivals.all) != nil
+    }
+    #expect(prefers(cluster(1)) && !prefers(cluster(9)))
+    #expect(prefers(cluster(9), origin: 1), "it has restarted with older data")
+    #expect(!prefers(cluster(9), origin: 5), "it is a later run of this history")
+    #expect(!prefers(ClusterID(level: 4, wall: 1000, random: (0, 0))), "its founder's clock was not set")
+    #expect(!prefers(cluster(1), isWritten: false), "it dissolves into this one")
+    #expect(!prefers(cluster(1), isLed: false), "it serves nobody")
+    _ = prefers(cluster(1))
     rivals.forget(ClusterLimits.rivalLead + 1)
     #expect(rivals.all.count == 1 && !rivals.all[0].isLed)
   }

@@ -9,25 +9,13 @@ import Wire
 /// What is left of a cluster when most of its members end at once (Survivors.tla).
 @Suite("Survivors")
 struct SurvivorTests {
-  /// Nodes that are one cluster, which took a write.
-  private func street(_ count: Int, mutation: Mutation? = nil) throws -> Street {
-    var street = Street()
-    for _ in 0..<count { street.start(expect: count, mutation: mutation) }
-    try street.run { $0.areOne(Array(0..<count)) && $0.nodes[0].voters.count == count }
-    street.nodes[0].markWritten()
-    try street.run { street in street.nodes.allSatisfy { $0.isWritten == true } }
-    // Founders tell their addresses first.
-    street.run(milliseconds: 2000)
-    return street
-  }
-
   private func hasRallied(_ street: Street, _ number: Int) -> Bool {
     street.events[number].contains { if case .rallied = $0 { true } else { false } }
   }
 
   @Test("two of three end, and others start in their places: the third leads, and all are the same cluster")
   func twoOfThree() throws {
-    var street = try street(3)
+    var street = try Street.written(3)
     let cluster = street.nodes[0].cluster
     street.dead = [1, 2]
     street.run(milliseconds: 5000)
@@ -40,7 +28,7 @@ struct SurvivorTests {
 
   @Test("processes that a leader admitted just before it lost its majority are not waited for once they are replaced")
   func crashedTwice() throws {
-    var street = try street(3)
+    var street = try Street.written(3)
     let leader = try #require(street.nodes.firstIndex { $0.leader == $0.id })
     let places = (0..<3).filter { $0 != leader }
     street.dead = Set(places)
@@ -55,7 +43,7 @@ struct SurvivorTests {
 
   @Test("one that is merely cut off is waited for, although all others are surely gone")
   func silent() throws {
-    var street = try street(5)
+    var street = try Street.written(5)
     street.dead = [2, 3, 4]
     for place in 2..<5 { street.start(at: place) }
     for other in street.nodes.indices where other != 1 { street.cut(1, other) }
@@ -92,7 +80,7 @@ struct SurvivorTests {
 
   @Test("a member that came while this one was cut off knows more, and leads")
   func stranger() throws {
-    var street = try street(3)
+    var street = try Street.written(3)
     for other in 1...2 { street.cut(0, other) }
     street.start()
     street.cut(0, 3)
@@ -108,7 +96,7 @@ struct SurvivorTests {
 
   @Test("such a member still counts when it falls silent, until it is replaced or given up", arguments: [true, false])
   func silentStranger(isReplaced: Bool) throws {
-    var street = try street(3)
+    var street = try Street.written(3)
     for other in 1...2 { street.cut(0, other) }
     street.start()
     street.cut(0, 3)
@@ -126,7 +114,7 @@ struct SurvivorTests {
 
   @Test("without proof an operator's word counts, until the member is heard")
   func givenUp() throws {
-    var street = try street(3)
+    var street = try Street.written(3)
     street.dead = [1, 2]
     street.run(milliseconds: 5000)
     street.nodes[0].giveUp(Street.id(1), now: street.now)
@@ -143,7 +131,7 @@ struct SurvivorTests {
 
   @Test("epochs that only the dead saw are skipped, unless a bug is planted", arguments: [false, true])
   func unseenEpochs(isPlanted: Bool) throws {
-    var street = try street(3, mutation: isPlanted ? .skipsNoEpochs : nil)
+    var street = try Street.written(3, mutation: isPlanted ? .skipsNoEpochs : nil)
     for other in 1...2 { street.cut(0, other) }
     street.run(milliseconds: 10_000)
     let used = street.nodes[1].topology!.partitions.map(\.epoch)
@@ -159,7 +147,7 @@ struct SurvivorTests {
   func manyEpochs() throws {
     #expect(TopologyCommand.skipEpochs(258).encoded() == [16, 2, 1, 0, 0])
     let command = try TopologyCommand(decoding: [16, 255, 255, 255, 255])
-    var topology = try #require(try street(3).nodes[0].topology)
+    var topology = try #require(try Street.written(3).nodes[0].topology)
     for _ in 0..<3 {
       let before = topology.partitions[0].epoch
       _ = topology.apply(command, at: topology.index.next)
@@ -169,7 +157,7 @@ struct SurvivorTests {
 
   @Test("a planted bug, that the silent count as dead, makes two groups of one", arguments: [false, true])
   func planted(isPlanted: Bool) throws {
-    var street = try street(3, mutation: isPlanted ? .buriesTheSilent : nil)
+    var street = try Street.written(3, mutation: isPlanted ? .buriesTheSilent : nil)
     for other in 1...2 { street.cut(0, other) }
     street.run(milliseconds: 10_000)
     let leaders = street.nodes.indices.filter { street.nodes[$0].leads(street.now) }

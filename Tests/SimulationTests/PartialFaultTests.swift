@@ -25,8 +25,6 @@ import Testing
     }
 
     static let bugs = [
-      Bug(control: .evictsToOne, kind: .creepingIsolation, catcher: .noLoneMajority),
-      Bug(control: .evictsToOne, kind: .stop, catcher: .noLoneMajority),
       Bug(control: .lowersFactorToOne, kind: .stop, catcher: .noLoneMajority),
       Bug(control: .leavesBesideSilence, kind: .departure, catcher: .noLoneMajority),
       Bug(control: .ignoresFaults, kind: .pairCut, catcher: .failsOver),

@@ -15,8 +15,6 @@
     "commitsEarly": 4,
     "comparesOffsets": 124,
     "countsStalls": 11,
-    "evictsToOne, creeping isolation": 1,
-    "evictsToOne, stop of all nodes": 1,
     "expiresEarly": 1,
     "fencesEarly": 10,
     "forgetsAbsentMembers": 4,

@@ -1,3 +1,4 @@
+import Basics
 import ServerWire
 import Topology
 import Wire
@@ -22,7 +23,7 @@ extension ControlPlane {
 
   /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.
   package func stopWaitingForData(now: UInt64) {
-    guard hasCluster else { return discovery.snapshots.force() }
+    guard hasCluster else { return discovery.stopWaiting(now) }
     abandonsRestore = topology?.awaitsData == true
     mayWantRequest = true
     nextRequest = min(nextRequest, now)
@@ -33,6 +34,48 @@ extension ControlPlane {
 
   /// Where a node of this cluster's name was heard lately that has another key, or only one of both has any.
   package var outsider: PeerAddress? { hasCluster ? discovery.outsiders.address : nil }
+
+  /// A seeker's share: discovery, and the first word of a leader that took this node in.
+  func seek(_ beacon: Beacon, _ address: PeerAddress, _ now: UInt64, _ chance: inout Chance) {
+    switch beacon.body {
+    case .hello(let hello):
+      let before = discovery.outdatedBy?.level
+      if beacon.cluster != .none, let choice = hello.notes.offer { discovery.snapshots.note(choice: choice, address) }
+      discovery.receive(hello: hello, from: beacon.source, address, cluster: beacon.cluster, now, &chance)
+      if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster {
+        follow(hello, from: beacon.source, now)
+      }
+      if let level = discovery.outdatedBy?.level, level != before {
+        parts.news.effects.append(.event(.outdated(level)))
+      }
+    case .propose(let founding): discovery.receive(propose: founding, from: beacon.source, address, now, &chance)
+    case .promise(let reply): discovery.receive(promise: reply, from: beacon.source, now, &chance)
+    case .decline(let reply): discovery.receive(decline: reply, now, &chance)
+    case .abandon(let reply): discovery.receive(abandon: reply, from: beacon.source)
+    case .founded(let founding): discovery.receive(founded: founding, from: beacon.source)
+    case .election(let message):
+      discovery.heard(cluster: beacon.cluster)
+      takeFounding(now)
+      if !parts.hasRaft, discovery.target?.cluster == beacon.cluster, isLeaders(message) {
+        cluster = beacon.cluster
+        parts.place(Raft(joining: id, settings: settings, now: now))
+        parts.news.effects.append(.event(.joined(cluster)))
+        nextHello = now
+      }
+      guard parts.hasRaft, beacon.cluster == cluster else { return ignore(.foreign, address, now) }
+      participate(beacon, address, now, &chance)
+    default: ignore(.foreign, address, now)
+    }
+    takeFounding(now)
+  }
+
+  /// Whether only a leader that replicates to this node sends it.
+  private func isLeaders(_ message: ElectionMessage) -> Bool {
+    switch message {
+    case .append, .snapshot: true
+    default: false
+    }
+  }
 
   /// Says what the node waits for, once it has for a while; once for each reason.
   func tellWaiting(_ now: UInt64) {

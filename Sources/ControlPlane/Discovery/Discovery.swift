@@ -26,27 +26,6 @@ package struct Discovery: Sendable {
     let body: BeaconBody
   }
 
-  /// Another seeker that was heard lately.
-  private struct Seeker: Sendable {
-    let id: NodeID
-    var address: PeerAddress
-    var heard: UInt64
-    var expect: UInt8
-    var seen: [NodeID]
-    /// The feature level that it understands.
-    var level: UInt8
-    var stand: Stand
-  }
-
-  /// What a seeker says of itself in the field where a member says how many they are. Released nodes say and read 0.
-  private enum Stand: UInt16, Sendable {
-    case free
-    /// It waits for what its operator named, and proposes nothing: others needn't wait for it.
-    case heldUp
-    /// It hears a cluster: whoever hears it shouldn't found another one.
-    case hasNeighbour
-  }
-
   private struct Proposal: Sendable {
     let founding: Founding
     let started: UInt64
@@ -65,17 +44,7 @@ package struct Discovery: Sendable {
     var nextSend: UInt64
     /// The highest feature level that its members have announced for it.
     var level: UInt8 = 0
-  }
-
-  /// A cluster that was heard and must not get another one beside it.
-  private struct Neighbour: Sendable {
-    let cluster: ClusterID
-    /// One of its members, told until it falls silent, and when it was heard last.
-    var member: PeerAddress
-    var memberHeard: UInt64
-    /// Until when it counts as being there, and as led, if nobody says so again.
-    var until: UInt64
-    var ledUntil: UInt64 = 0
+    var seniority: Seniority
   }
 
   let id: NodeID
@@ -91,9 +60,11 @@ package struct Discovery: Sendable {
   private(set) var promise: (founding: Founding, until: UInt64)?
   private(set) var target: Target?
   private var shunned: (cluster: ClusterID, until: UInt64)?
-  private var neighbour: Neighbour?
-  /// Until when no cluster is founded, for the sake of any that was heard: `neighbour` is only one of them.
-  private var heldUntil: UInt64 = 0
+  private var neighbours: Neighbours
+  /// Until when silent addresses in `--join` delay a founding.
+  private var joinListDeadline: UInt64
+  /// Until when this node announces `Stand.givesUp`.
+  private var givesUpUntil: UInt64 = 0
   private var watch = JoinWatch()
   /// Nodes of this name that can't be verified.
   var outsiders = Outsiders()
@@ -116,6 +87,8 @@ package struct Discovery: Sendable {
     self.id = id
     self.nameHash = nameHash
     self.settings = settings
+    neighbours = Neighbours(timeout: settings.joinTimeout)
+    joinListDeadline = now + settings.joinListTimeout
     stableSince = now
     nextHello = now
     epoch = wall &- now / ClusterSettings.millisecond
@@ -151,10 +124,11 @@ package struct Discovery: Sendable {
     }
     seekers.removeAll { $0.heard + settings.seekerSilence < now }
     snapshots.tick(now)
+    reviewSilentClusters(now)
     if let outdatedBy, outdatedBy.heard + settings.joinTimeout < now { self.outdatedBy = nil }
     if let promise, promise.until <= now { self.promise = nil }
     if let current = target {
-      waiting.reason = neighbour.flatMap { wait(for: $0, current, now) }
+      waiting.reason = neighbours.reason(joining: current, now)
       if now >= current.since + settings.joinTimeout, !hasNeighbour(now) {
         // A node that was asleep for so long listens before it founds one.
         (stableSince, target, shunned) = (now, nil, (current.cluster, now + settings.joinTimeout))
@@ -166,7 +140,7 @@ package struct Discovery: Sendable {
       }
       return
     }
-    if hasNeighbour(now) { stableSince = now } else { pursueFounding(now, &chance) }
+    if hasNeighbour(now) || now < givesUpUntil { stableSince = now } else { pursueFounding(now, &chance) }
   }
 
   /// Extends the waits for other nodes by the time in which this one did not run, such as a slow start. It sent no
@@ -175,15 +149,18 @@ package struct Discovery: Sendable {
   private mutating func discount(stall: UInt64, _ now: UInt64) {
     if stableSince < now { stableSince = stall > settings.seekerSilence ? now : min(stableSince + stall, now) }
     snapshots.discount(stall: stall, now)
+    neighbours.dataHolders.discount(stall: stall)
+    if now - stall < joinListDeadline { joinListDeadline += stall }
   }
 
   mutating func restartListening(_ now: UInt64) {
-    (stableSince, nextHello) = (now, now)
+    (stableSince, nextHello, joinListDeadline) = (now, now, now + settings.joinListTimeout)
     snapshots.discount(stall: now, now)
   }
 
   private func hello(_ now: UInt64) -> Hello {
-    let stand: Stand = hasNeighbour(now) ? .hasNeighbour : waiting.reason == nil ? .free : .heldUp
+    let stand: Stand =
+      hasNeighbour(now) ? .hasNeighbour : now < givesUpUntil ? .givesUp : waiting.reason == nil ? .free : .heldUp
     return Hello(
       nameHash: nameHash, isMember: false, isWritten: false, expect: UInt8(clamping: settings.expect),
       size: stand.rawValue, index: LogIndex(0), leader: .none, leaderAddress: .none,
@@ -193,33 +170,35 @@ package struct Discovery: Sendable {
 
   // MARK: Neighbours
 
-  /// Whether a cluster is there that is led or has data: whoever founded another one beside it would take writes that
-  /// it never gets. So one that can't be joined, since its leader is out of reach or gone, is asked again and again.
-  private func hasNeighbour(_ now: UInt64) -> Bool { now < heldUntil }
+  private func hasNeighbour(_ now: UInt64) -> Bool { neighbours.forbidsFounding(now) }
 
-  /// Takes a member's word of its cluster. One without a leader and without data has nothing to lose: its members give
-  /// it up when others found one. But one that wouldn't let this node in binds it all the same.
+  private mutating func reviewSilentClusters(_ now: UInt64) {
+    neighbours.dataHolders.expire(now)
+    guard let holder = neighbours.silentHolder(now) else { return }
+    waiting.reason = .silentMembers(holder.cluster, holder.address)
+    if snapshots.supersedes(holder.cluster, isLed: false, now) || seekers.contains(where: { $0.stand == .givesUp }) {
+      neighbours.forget(holder.cluster, deadline: now)
+    }
+  }
+
+  /// An operator gives up the silent cluster or the files that this node waits for.
+  mutating func stopWaiting(_ now: UInt64) {
+    guard let holder = neighbours.silentHolder(now) else { return snapshots.force() }
+    neighbours.forget(holder.cluster, deadline: now)
+    (givesUpUntil, waiting.reason) = (now + settings.seekerSilence, nil)
+  }
+
+  /// Takes a member's beacon. A cluster without a leader and without data dissolves if others found one, so it counts
+  /// only if it would not admit this node.
   private mutating func noteNeighbour(
-    _ hello: Hello, _ cluster: ClusterID, _ address: PeerAddress, isBinding: Bool = false, _ now: UInt64
+    _ hello: Hello, _ from: NodeID, _ address: PeerAddress, _ cluster: ClusterID, _ now: UInt64
   ) {
     let (isLed, hasData) = claims(hello)
-    guard isLed || hasData || isBinding else { return }
-    let until = now + (hasData ? settings.dataSilence : settings.joinTimeout)
-    heldUntil = max(heldUntil, until)
-    var noted = Neighbour(cluster: cluster, member: address, memberHeard: now, until: now)
-    if let neighbour, now < neighbour.until {
-      // One that is led can be joined.
-      if neighbour.cluster != cluster, !isLed || now < neighbour.ledUntil { return }
-      if neighbour.cluster == cluster { noted = neighbour }
-    }
-    if noted.member == address {
-      noted.memberHeard = now
-    } else if noted.memberHeard + settings.joinTimeout < now {
-      (noted.member, noted.memberHeard) = (address, now)
-    }
-    noted.until = max(noted.until, until)
-    if isLed { noted.ledUntil = now + settings.joinTimeout }
-    neighbour = noted
+    guard isLed || hasData || hello.notes.clusterLevel > settings.level else { return }
+    neighbours.note(cluster, at: address, isLed: isLed, now)
+    guard hasData else { return }
+    let timeout: UInt64 = hello.notes.isLeaving ? settings.evictAfter : max(settings.evictAfter, settings.abandonAfter)
+    neighbours.dataHolders.note(from, of: cluster, at: address, until: now + timeout)
   }
 
   /// What forbids to found a cluster beside a member's: that it is led, and that it has data.
@@ -230,20 +209,17 @@ package struct Discovery: Sendable {
     )
   }
 
-  /// What a node waits for that asks a cluster to let it in; nil while that takes no longer than usual.
-  private func wait(for neighbour: Neighbour, _ target: Target, _ now: UInt64) -> Waiting? {
-    guard now < neighbour.until else { return nil }
-    if now >= neighbour.ledUntil { return .leader(neighbour.cluster, neighbour.member) }
-    return now >= target.since + settings.joinTimeout ? .admission(target.cluster, target.address) : nil
-  }
-
   /// Takes what `--join` stands for now. Where others may be is asked first, so a founding waits for their answers.
   mutating func update(_ list: JoinList, _ now: UInt64) {
+    neighbours.dataHolders.update(from: watch.list, to: list)
     if watch.update(list) { stableSince = max(stableSince, now) }
   }
 
   /// Takes the node's own beacon, which came back to it.
-  mutating func heardItself(at address: PeerAddress) { watch.noteOwn(address) }
+  mutating func heardItself(at address: PeerAddress) {
+    watch.noteOwn(address)
+    neighbours.dataHolders.note(sender: id, at: address)
+  }
 
   // MARK: Founding
 
@@ -315,7 +291,10 @@ package struct Discovery: Sendable {
     }
     let expect = seekers.reduce(UInt8(clamping: settings.expect)) { max($0, set.contains($1.id) ? $1.expect : 0) }
     let isEnough = set.count >= expect || set.count > expect / 2 && snapshots.continues(atLeast: expect, now)
-    return isEnough ? nil : .nodes(heard: set.count, of: Int(expect))
+    guard isEnough else { return .nodes(heard: set.count, of: Int(expect)) }
+    guard now < joinListDeadline, snapshots.best == .none, !settings.has(.foundsInMinority) else { return nil }
+    let silent: [PeerAddress] = watch.silent(since: 0) { $0 != .none }
+    return silent.isEmpty ? nil : .silentAddresses(silent)
   }
 
   /// Whether these founders are at more than half of the addresses that `--join` lists and this node's own. Two
@@ -379,7 +358,9 @@ package struct Discovery: Sendable {
     let isNext =
       promise.map { $0.until <= now || ($0.founding.founders[0].id == from && $0.founding.ballot < founding.ballot) }
       ?? true
-    guard target == nil, proposal == nil, isRepeated || isNext || settings.has(.promisesTwice) else {
+    guard target == nil, proposal == nil, neighbours.dataHolders.latest == nil,
+      isRepeated || isNext || settings.has(.promisesTwice)
+    else {
       return output.append(Message(to: (from, address), cluster: .none, body: .decline(reply)))
     }
     if !isRepeated {
@@ -434,21 +415,21 @@ package struct Discovery: Sendable {
     hello: Hello, from: NodeID, _ address: PeerAddress, cluster: ClusterID, _ now: UInt64, _ chance: inout Chance
   ) {
     watch.note(from, address, now)
+    neighbours.dataHolders.note(sender: from, at: address)
     guard hello.isMember else { return note(hello, from, address, now) }
     guard cluster != .none else { return }
     if hello.notes.clusterLevel > settings.level {
       // It would not be let in.
-      noteNeighbour(hello, cluster, address, isBinding: true, now)
+      noteNeighbour(hello, from, address, cluster, now)
       outdatedBy = (hello.notes.clusterLevel, now)
       return
     }
     if snapshots.supersedes(cluster, isLed: hello.leader != .none, now) {
       if target?.cluster == cluster { target = nil }
-      // The beacons of any other cluster renew the hold meanwhile.
-      if neighbour?.cluster == cluster { (neighbour, heldUntil) = (nil, now + 2 * settings.memberHello) }
+      neighbours.forget(cluster, deadline: now + 2 * settings.memberHello)
       return
     }
-    noteNeighbour(hello, cluster, address, now)
+    noteNeighbour(hello, from, address, cluster, now)
     seekers.removeAll { $0.id == from }
     heard(cluster: cluster)
     // A promise to another cluster is waited for.
@@ -457,20 +438,29 @@ package struct Discovery: Sendable {
     if let objection = objection ?? snapshots.obstacle(toJoiningEmpty: hello, now) {
       if proposal != nil { abandon(now, &chance) }
       (target, waiting.reason) = (nil, objection)
+      // The operator chooses this node's data by stopping that cluster.
+      neighbours.dataHolders.forget(cluster)
       return
     }
+    if !hello.isWritten, let holder = neighbours.dataHolders.latest, holder.cluster != cluster { return }
     let isLed = hello.leader != .none
     if let shunned, shunned.cluster == cluster, now < shunned.until, claims(hello) == (false, false) { return }
     if proposal != nil { abandon(now, &chance) }
     let leader = isLed ? hello.leader : from
     let leaderAddress = leader == from ? address : hello.leaderAddress
-    // One that can't let this node in, or hasn't for long, gives way to another.
-    if let target, target.cluster != cluster, isLed, !target.isLed || now >= target.since + settings.joinTimeout {
+    let seniority: Seniority = Seniority(
+      cluster, isWritten: hello.isWritten, hasOnlyRestoredData: hello.notes.hasOnlyRestoredData,
+      origin: hello.notes.origin)
+    // A cluster gives way to a senior one, and to any other if it can't admit this node or hasn't for long.
+    if let target, target.cluster != cluster, isLed,
+      !target.isLed || seniority < target.seniority || now >= target.since + settings.joinTimeout
+    {
       self.target = nil
     }
     if target == nil {
       target = Target(
-        cluster: cluster, leader: leader, address: leaderAddress, isLed: isLed, since: now, nextSend: now)
+        cluster: cluster, leader: leader, address: leaderAddress, isLed: isLed, since: now, nextSend: now,
+        seniority: seniority)
     } else if target?.cluster == cluster, isLed {
       if target?.leader != leader { target?.nextSend = now }
       target?.leader = leader

@@ -27,7 +27,7 @@ extension ControlPlane {
     guard beacon.cluster == cluster, parts.hasTopology else { return }
     if parts.topology.slot(of: beacon.source) != nil {
       successors.note(participant: beacon.source)
-    } else if hello.index > parts.raft.lastIndex {
+    } else if hello.index > parts.raft.applied, !pendingMembers.contains(where: { $0.id == beacon.source }) {
       strangers.note(beacon.source, at: address, index: hello.index, now)
     }
   }
@@ -48,7 +48,28 @@ extension ControlPlane {
       now >= since + settings.electionTimeout, !successors.isEmpty || settings.has(.buriesTheSilent)
     else { return parts.raft.survivors.isEmpty ? () : parts.raft.rely(on: []) }
     let survivors = survivors(now)
-    if survivors != parts.raft.survivors { parts.raft.rely(on: survivors, opening: skippedEpochs(now)?.encoded()) }
+    // As leader, this node would commit its own removal. Without a vote, its copy of that entry never counted.
+    if !survivors.isEmpty, !parts.raft.isVoter,
+      let removal = pendingCommands.first(where: { $0.command == .removeMember(id) })
+    {
+      parts.raft.dropVoters(from: removal.index)
+    }
+    guard survivors != parts.raft.survivors else { return }
+    parts.raft.rely(
+      on: survivors, opening: skippedEpochs(now)?.encoded(), minimumVoters: Int(parts.topology.writeFloor))
+  }
+
+  /// Whether this leaver may have yielded its vote ★. The sole voter may since have admitted members that no survivor
+  /// knows, so this node takes part in an election of survivors only at an operator's request.
+  ///
+  /// The sole voter commits the leaver's removal alone, so the preceding removal of the silent voter counts already.
+  var hasYielded: Bool {
+    guard isLeaving, parts.hasTopology, parts.topology.recordedFloor > 1, successors.givenUp.isEmpty else {
+      return false
+    }
+    let voters: [NodeID] = parts.raft.voters
+    guard voters.count == 2, voters.contains(id), journal == .none else { return voters.count == 1 && voters != [id] }
+    return parts.topology.members.contains { $0?.state == .down && !$0!.hasAskedToLeave && !voters.contains($0!.id) }
   }
 
   /// The dead may have gone on without the survivors, and given values revisions that clients still have. Those must
@@ -60,18 +81,21 @@ extension ControlPlane {
     return .skipEpochs(UInt32(clamping: unseen / Epoch.milliseconds), since: since)
   }
 
-  /// The members that the log adds beyond the topology. Their entries may have been committed.
+  /// The commands that the log has beyond the topology. They may have been committed.
+  private var pendingCommands: [(index: LogIndex, command: TopologyCommand)] {
+    (0..<parts.raft.lastIndex.distance(from: parts.raft.applied)).compactMap { offset in
+      let index: LogIndex = parts.raft.applied.advanced(by: offset + 1)
+      guard let entry = parts.raft.entry(at: index), entry.kind == .command else { return nil }
+      return try? (index, TopologyCommand(decoding: entry.payload))
+    }
+  }
+
+  /// The members that the log adds beyond the topology.
   var pendingMembers: [Member] {
     guard parts.hasTopology else { return [] }
-    var (members, index) = ([Member](), parts.raft.applied.next)
-    while index <= parts.raft.lastIndex {
-      if let entry = parts.raft.entry(at: index), entry.kind == .command,
-        case .addMember(let member)? = try? TopologyCommand(decoding: entry.payload),
-        parts.topology.slot(of: member.id) == nil, !members.contains(where: { $0.id == member.id })
-      {
-        members.append(member)
-      }
-      index = index.next
+    var members: [Member] = []
+    for case (_, .addMember(let member)) in pendingCommands where parts.topology.slot(of: member.id) == nil {
+      if !members.contains(where: { $0.id == member.id }) { members.append(member) }
     }
     return members
   }
@@ -79,10 +103,14 @@ extension ControlPlane {
   /// All members that aren't dead, learners too, since any of them may know most; none where they needn't or mustn't go
   /// on by themselves.
   private func survivors(_ now: UInt64) -> [NodeID] {
-    guard parts.topology.slot(of: id) != nil else { return [] }
-    let members = parts.topology.members.compactMap { $0 } + pendingMembers
+    guard parts.topology.slot(of: id) != nil, !hasYielded else { return [] }
+    var members = parts.topology.members.compactMap { $0 } + pendingMembers
+    // A leaver may have learned of its removal and exited, before this node learned that the entry is committed.
+    for case (_, .removeMember(let node)) in pendingCommands where node != id {
+      members.removeAll { $0.id == node }
+    }
     // A member that this node doesn't know knows more: it has to lead, or the one that let it in.
-    if strangers.mayKnowMore(than: parts.raft.lastIndex, members: members, now) { return [] }
+    if strangers.mayKnowMore(than: parts.raft.applied, members: members, now) { return [] }
     let dead = members.filter { $0.id != id && (isDead($0, parts.topology) || successors.isBlank($0.id, now)) }
       .map(\.id)
     let voters = parts.raft.voters

@@ -44,6 +44,8 @@ package struct Raft: Sendable {
   package internal(set) var survivors: [NodeID] = []
   /// A command that such a leader puts before its first entry, so that nobody holds a lease without it.
   private var opening: [UInt8]?
+  /// How many survivors such a leader makes voters at least, if there are so many.
+  private var minimumVoters: Int = 1
   /// Whether this node was elected like that when it led last.
   private(set) var wasRallied = false
 
@@ -315,13 +317,14 @@ package struct Raft: Sendable {
   }
 
   /// Has these elect the leader, all of them, instead of the voters; none for the voters.
-  mutating func rely(on survivors: [NodeID], opening: [UInt8]? = nil) {
+  mutating func rely(on survivors: [NodeID], opening: [UInt8]? = nil, minimumVoters: Int = 1) {
     guard role != .leader else { return }
     // Votes that were asked for before are of others.
     if role != .follower { role = .follower }
     votes = []
     self.survivors = survivors
     self.opening = opening
+    self.minimumVoters = minimumVoters
   }
 
   /// Drops an uncommitted change of the voters, and all entries behind it.
@@ -350,7 +353,7 @@ package struct Raft: Sendable {
       // Those that voted before come first.
       let others = survivors.filter { $0 != id }
       let next = [id] + others.filter { voters.contains($0) } + others.filter { !voters.contains($0) }
-      voters = Array(next.prefix(Planner.voterCount(next.count)))
+      voters = Array(next.prefix(max(minimumVoters, Planner.voterCount(next.count))))
       first = LogEntry(term: term, kind: .voters, payload: RaftLog.payload(voters))
       survivors = []
       if let opening { log.append(LogEntry(term: term, kind: .command, payload: opening)) }

@@ -21,11 +21,6 @@ extension ControlPlane {
   /// Takes what the cores have observed. Call `tick` next.
   package func setFaults(_ faults: LocalFaults) { failover.reporter.observed = faults }
 
-  /// Whether a member answers no pings, and nothing listens at its address.
-  func hasExited(_ node: NodeID) -> Bool {
-    health(of: node) == .unhealthy && failover.reporter.observed.links.contains { $0.node == node && $0.isRefused }
-  }
-
   /// Sends this node's faults to the leader if that is due.
   func reportFaults(_ now: UInt64) {
     guard !failover.reporter.isIdle, parts.hasTopology else { return }
@@ -118,7 +113,7 @@ extension ControlPlane {
     if plan.isFaulty(own) || mustWait || isLeaving, let successor = bestSuccessor(plan, topology, now) {
       parts.raft.transfer(to: successor.id, now)
     } else {
-      propose(.setState(id, .active), now)
+      markUp(topology.members[own]!, now)
     }
   }
 

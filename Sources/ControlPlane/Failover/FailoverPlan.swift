@@ -57,7 +57,9 @@ struct FailoverPlan: Sendable {
     var isPresent = isServing
     // If all others leave, a member that is down is the only one that can keep the data. They make way for it.
     let needsHeir = topology.needsHeir
-    func isHeir(_ slot: Int) -> Bool { needsHeir && topology.members[slot]?.state == .down }
+    func isHeir(_ slot: Int) -> Bool {
+      needsHeir && topology.members[slot]?.state == .down && topology.members[slot]?.hasAskedToLeave == false
+    }
     func canSpare(_ slot: Int) -> Bool {
       guard slot != leader || canResign else { return false }
       return topology.canSpare(MemberSlot(slot), present: isPresent) || isUseless(slot, present: isPresent)
@@ -178,15 +180,14 @@ struct FailoverPlan: Sendable {
     let expected = topology.members.count { $0?.state == .active || $0?.state == .down }
     let active = topology.members.indices.count { isHeard[$0] && topology.members[$0]?.state == .active }
     return 2 * active <= expected
-      || topology.partitions.contains { topology.isStalled($0) && $0.synced.contains(MemberSlot(slot)) }
+      || topology.partitions.contains { topology.isStalled($0) && $0.isHeld(by: MemberSlot(slot)) }
       || !graph.neighbours[slot].isEmpty && completesGroup(slot)
   }
 
   /// Whether a stalled partition would get an owner if this member returned.
   private func endsStall(_ slot: Int) -> Bool {
     topology.partitions.contains { entry in
-      topology.isStalled(entry) && entry.synced.contains(MemberSlot(slot))
-        && entry.synced.count { isServing[Int($0)] } + 1 >= entry.promisesNeeded
+      topology.isStalled(entry) && entry.hasFenceQuorum { $0 == slot || isServing[Int($0)] }
     }
   }
 }

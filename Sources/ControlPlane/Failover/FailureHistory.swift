@@ -26,9 +26,6 @@ struct FailureHistory: Sendable {
 
   func failures(of node: NodeID) -> Int { entries[node]?.count ?? 0 }
 
-  /// When a member that is down was marked so; nil if this node learned of that from a snapshot.
-  func downSince(_ node: NodeID) -> UInt64? { entries[node]?.changedAt }
-
   /// How long a member must work without a fault before it is active again: hardly at all after its first failure,
   /// then 2, 4, 8 seconds and so on.
   func returnDelay(of node: NodeID, _ settings: ClusterSettings) -> UInt64 {

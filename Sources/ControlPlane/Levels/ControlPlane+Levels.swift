@@ -10,6 +10,8 @@ extension ControlPlane {
     let level = parts.hasTopology ? parts.topology.level : 0
     var notes = HelloNotes(level: settings.level, clusterLevel: level, time: level > 0 ? clock.time(now) : nil)
     notes.hasOnlyRestoredData = parts.hasTopology && parts.topology.hasOnlyRestoredData
+    notes.isLeaving = isLeaving
+    if parts.hasTopology, parts.topology.isWritten { notes.origin = parts.topology.origin }
     let isUnclaimed = !parts.hasTopology || parts.topology.isRestoring && parts.topology.restoration?.source == nil
     if isUnclaimed, discovery.snapshots.best > .none {
       notes.offer = discovery.snapshots.choice

@@ -46,11 +46,11 @@ struct Strangers: Sendable {
     for place in all.indices { all[place].isDead = true }
   }
 
-  /// Whether a stranger was heard lately, or may be alive with entries that this node's log lacks.
-  func mayKnowMore(than lastIndex: LogIndex, members: [Member], _ now: UInt64) -> Bool {
+  /// Whether a stranger was heard lately, or may be alive with entries that this node has not applied.
+  func mayKnowMore(than applied: LogIndex, members: [Member], _ now: UInt64) -> Bool {
     all.contains { stranger in
       now < stranger.heard + 2 * joinTimeout
-        || !stranger.isDead && stranger.index > lastIndex && !members.contains { $0.id == stranger.id }
+        || !stranger.isDead && stranger.index > applied && !members.contains { $0.id == stranger.id }
     }
   }
 }

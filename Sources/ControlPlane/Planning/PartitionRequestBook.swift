@@ -4,7 +4,7 @@ import Topology
 import Wire
 
 /// The leader's memory of what nodes want: per partition the last word of each. What is of an earlier epoch means
-/// nothing. Bounded by partitions and the members that hold them.
+/// nothing. It has at most one request per partition and member.
 struct PartitionRequestBook: Sendable {
   struct Entry: Sendable {
     let slot: MemberSlot
@@ -16,14 +16,17 @@ struct PartitionRequestBook: Sendable {
   private var entries = [[Entry]](repeating: [], count: partitionCount)
   /// Since when a partition is known to be fenced in this epoch.
   private var fenced = [(epoch: Epoch, since: UInt64)](repeating: (Epoch(0), 0), count: partitionCount)
-  /// Words of one partition at most: more than members could have one about.
-  private static let maximumCount = SlotList.capacity + 1
+  /// Forgets the requests of former members, whose slots may be reused.
+  mutating func keep(_ members: [Member?]) {
+    for index in entries.indices {
+      entries[index].removeAll { $0.slot >= members.count || members[Int($0.slot)] == nil }
+    }
+  }
 
   mutating func note(_ requests: [PartitionRequest], of slot: MemberSlot) {
     for request in requests {
       let index = Int(request.partition.rawValue)
       entries[index].removeAll { $0.slot == slot || $0.epoch < request.epoch }
-      guard entries[index].count < PartitionRequestBook.maximumCount else { continue }
       entries[index].append(Entry(slot: slot, epoch: request.epoch, change: request.change))
     }
   }

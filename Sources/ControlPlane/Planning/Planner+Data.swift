@@ -27,8 +27,7 @@ extension ControlPlane {
       } else if needsJournals(entry, topology, view) {
         stalled.insert(partition)
       } else if entry.epoch == Epoch(0) || entry.synced.isEmpty {
-        // Nobody holds anything yet.
-        settle(partition, entry, view, now, &plan)
+        assignFirstOwner(partition, entry, view, &plan)
       } else {
         reconcile(partition, topology, view, now, &plan)
       }
@@ -92,13 +91,13 @@ extension ControlPlane {
   /// for nobody.
   private func mayBeginAnew(_ entry: PartitionEntry, _ topology: Topology, _ view: View) -> Bool {
     let isUntouched = topology.isUntouched(entry)
-    return entry.synced.allSatisfy { view.isGone[Int($0)] || isUntouched && view.isDown[Int($0)] }
+    return entry.holders.allSatisfy { view.isGone[Int($0)] || isUntouched && view.isDown[Int($0)] }
   }
 
   /// Where too few of a synced set are left to answer a fence, and all others are gone for good: of those that are left
   /// the one whose log goes furthest, once all have promised ★ (Slot.tla: `ChooseRest`).
   private func successorOfRest(_ entry: PartitionEntry, _ promises: [Promise], _ view: View) -> MemberSlot? {
-    let left = entry.synced.count { !view.isDead[Int($0)] }
+    let left = entry.holders.count { !view.isDead[Int($0)] }
     return left > 0 ? entry.candidate(of: promises, needed: left) : nil
   }
 
@@ -128,14 +127,14 @@ extension ControlPlane {
     let id = PartitionID(UInt16(partition))
     let since = planner.partitionRequests.fencedSince(partition, entry.epoch, now: now)
     if let candidate = entry.candidate {
-      guard view.isActive[Int(candidate)] || view.isLeaving[Int(candidate)] else {
+      guard view.isServing(candidate) else {
         // What it asked for is of the past.
         plan.fences.append(id)
         return
       }
       if case .activate(let factor, let synced) = planner.partitionRequests.change(
         partition, entry.epoch, of: candidate),
-        synced.allSatisfy({ entry.synced.contains($0) })
+        synced.allSatisfy(entry.isHeld)
       {
         plan.activations.append(
           .init(
@@ -148,24 +147,31 @@ extension ControlPlane {
     }
     // One that is down may have promised before; it can't bring others in step.
     let all = planner.partitionRequests.promises(partition, entry.epoch)
-    var promises = all.filter { view.isActive[Int($0.slot)] || view.isLeaving[Int($0.slot)] }
+    var promises = all.filter { view.isServing($0.slot) }
     func hasPromised(_ slot: MemberSlot) -> Bool { promises.contains { $0.slot == slot } }
     if let last = entry.owner, view.mayHoldLease[Int(last)], !all.contains(where: { $0.slot == last }) { return }
-    let mayCome = entry.synced.contains {
-      (view.isActive[Int($0)] || view.isLeaving[Int($0)]) && view.isHeard[Int($0)] && !hasPromised($0)
-    }
+    let mayCome = entry.holders.contains { view.isServing($0) && view.isHeard[Int($0)] && !hasPromised($0) }
     if mayCome, now < since + ControlPlane.promiseGrace { return }
     if let connected = planner.bridgedCut?.connectedCopies(of: entry) {
       promises.removeAll { !connected.contains($0.slot) }
     }
-    if let candidate = entry.candidate(of: promises, needed: settings.has(.choosesEarly) ? 1 : nil)
-      ?? successorOfRest(entry, promises, view)
-    {
-      plan.choices.append(.init(partition: id, epoch: entry.epoch, candidate: candidate))
-    } else if let rest = holdersWithoutDown(entry, all, topology, view) {
-      plan.resizes.append(
+    let safe: MemberSlot? = entry.candidate(of: promises, needed: settings.has(.choosesEarly) ? 1 : nil)
+    var candidate: MemberSlot? = safe ?? successorOfRest(entry, promises, view)
+    if candidate == nil, let rest = holdersWithoutDown(entry, all, topology, view) {
+      return plan.resizes.append(
         .init(partition: id, epoch: entry.epoch, version: entry.version, replicationFactor: 1, synced: rest))
-    } else if mayBeginAnew(entry, topology, view), let owner = successor(of: partition, entry, view) {
+    }
+    guard candidate != nil || mayBeginAnew(entry, topology, view) else { return }
+    if entry.isSurveyed {
+      let survey: Survey = Survey(entry, all, view)
+      guard survey.isComplete(hasCandidate: candidate != nil) else { return }
+      candidate = survey.copy(betterThan: candidate, hasQuorum: safe != nil) ?? candidate
+    } else if safe == nil, topology.permits(.eligibleCopies), !topology.isUntouched(entry) {
+      return plan.surveys.append(id)
+    }
+    if let candidate {
+      plan.choices.append(.init(partition: id, epoch: entry.epoch, candidate: candidate))
+    } else if let owner = successor(of: partition, entry, view) {
       plan.activations.append(
         .init(
           partition: id, epoch: entry.epoch, owner: owner, replicationFactor: view.factor,

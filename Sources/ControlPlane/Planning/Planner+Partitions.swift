@@ -40,6 +40,9 @@ extension ControlPlane {
     /// The replication factor in force: what was asked for, or as many as there are.
     var factor: UInt8 = 1
 
+    /// Whether a member can own a partition.
+    func isServing(_ slot: MemberSlot) -> Bool { isActive[Int(slot)] || isLeaving[Int(slot)] }
+
     init(_ topology: Topology, _ control: ControlPlane, _ now: UInt64) {
       for member in topology.members {
         isActive.append(member?.state == .active)
@@ -51,42 +54,26 @@ extension ControlPlane {
         mayHoldLease.append(member.map { control.parts.raft.mayHoldLease($0.id, now) } ?? false)
         applied.append(member.flatMap { control.parts.raft.applied(by: $0.id) } ?? LogIndex(0))
       }
-      factor = max(UInt8(clamping: topology.possibleCopies), topology.minimumFactor)
+      factor = max(UInt8(clamping: topology.possibleCopies), topology.writeFloor)
     }
   }
 
-  /// A fenced partition: it gets an owner once the last one can't act any more and enough of its holders have promised.
-  func settle(
-    _ partition: Int, _ entry: PartitionEntry, _ view: View, _ now: UInt64, _ plan: inout PartitionPlan
-  ) {
+  /// Gives an owner to a partition that nobody holds.
+  func assignFirstOwner(_ partition: Int, _ entry: PartitionEntry, _ view: View, _ plan: inout PartitionPlan) {
     plan.isWaiting = true
     if let last = entry.owner, view.applied[Int(last)] < entry.fencedAt, view.mayHoldLease[Int(last)] { return }
-    func promised(_ slot: MemberSlot) -> Bool {
-      (view.isActive[Int(slot)] || view.isLeaving[Int(slot)]) && view.applied[Int(slot)] >= entry.fencedAt
+    func isReady(_ slot: MemberSlot) -> Bool { view.isServing(slot) && view.applied[Int(slot)] >= entry.fencedAt }
+    var synced: SlotList = entry.replicas.filter(isReady)
+    if synced.isEmpty {
+      let others: [MemberSlot] = view.isActive.indices.map(MemberSlot.init).filter(isReady)
+      guard !others.isEmpty else { return }
+      synced = [others[partition % others.count]]
     }
-    // Those that are heard will promise in a moment: without them the wanted owner would lose its turn.
-    if entry.synced.contains(where: { view.isActive[Int($0)] && view.isHeard[Int($0)] && !promised($0) }) { return }
-    var promisers = entry.synced.filter(promised)
-    var isLoss = false
-    // Those that are left suffice where all others are gone for good.
-    let isRest = !promisers.isEmpty && entry.synced.allSatisfy { promisers.contains($0) || view.isDead[Int($0)] }
-    if !isRest, promisers.count < entry.promisesNeeded || promisers.isEmpty {
-      // Before the first write nobody holds anything; and when all that held it are gone for good, nobody does again.
-      let isUntouched = parts.topology.isUntouched(entry)
-      guard isUntouched || entry.synced.allSatisfy({ view.isGone[Int($0)] }) else { return }
-      isLoss = !isUntouched
-      if promisers.isEmpty { promisers = entry.replicas.filter(promised) }
-      // All that should hold it may be gone too, and stay members as long as it has no other owner.
-      if promisers.isEmpty {
-        let others = view.isActive.indices.map { MemberSlot($0) }.filter(promised)
-        if !others.isEmpty { promisers = [others[partition % others.count]] }
-      }
-    }
-    guard let owner = entry.replicas.first(where: { promisers.contains($0) }) ?? promisers.first else { return }
     plan.activations.append(
       .init(
-        partition: PartitionID(UInt16(partition)), epoch: entry.epoch, owner: owner,
-        replicationFactor: max(view.factor, UInt8(promisers.count)), isLoss: isLoss, synced: promisers))
+        partition: PartitionID(UInt16(partition)), epoch: entry.epoch, owner: synced[0],
+        replicationFactor: max(view.factor, UInt8(synced.count)), isLoss: !parts.topology.isUntouched(entry),
+        synced: synced))
   }
 }
 
@@ -94,6 +81,7 @@ extension ControlPlane {
 struct PartitionPlan {
   var placements: [TopologyCommand.Placement] = []
   var fences: [PartitionID] = []
+  var surveys: [PartitionID] = []
   var activations: [TopologyCommand.Activation] = []
   var resizes: [TopologyCommand.Resize] = []
   var choices: [TopologyCommand.Choice] = []
@@ -106,7 +94,7 @@ struct PartitionPlan {
 
   var isEmpty: Bool {
     placements.isEmpty && fences.isEmpty && activations.isEmpty && resizes.isEmpty && choices.isEmpty
-      && handOvers.isEmpty && recovery == nil
+      && handOvers.isEmpty && surveys.isEmpty && recovery == nil
   }
 
   /// The entries, those that restore service first.
@@ -117,6 +105,7 @@ struct PartitionPlan {
     split(handOvers, size: { _ in 12 }, emit: { commands.append(.handOver($0)) })
     split(resizes, size: { 12 + 2 * $0.synced.count }, emit: { commands.append(.resize($0)) })
     split(fences, size: { _ in 2 }, emit: { commands.append(.fence($0)) })
+    split(surveys, size: { _ in 2 }, emit: { commands.append(.survey($0)) })
     split(placements, size: { 3 + 2 * $0.replicas.count }, emit: { commands.append(.place($0)) })
     return commands
   }

@@ -92,7 +92,7 @@ extension ControlPlane {
   /// partitions move once and not with each of them.
   func place(_ topology: Topology, _ plan: inout PartitionPlan, _ now: UInt64) {
     var present = topology.members.compactMap { $0 }
-      .filter { $0.state == .active || $0.state == .down && isAwaited($0, topology, now) }
+      .filter { $0.state == .active || $0.state == .down && isAwaited($0, topology) }
     // A node that restarts with its journal gets the same partitions again, unless the journal was cloned.
     let users = Dictionary(present.map { ($0.journal, 1) }, uniquingKeysWith: +)
     func position(_ member: Member) -> NodeID {
@@ -111,7 +111,7 @@ extension ControlPlane {
     var placing = Placing(members: members, copies: topology.copies)
     placing.room = ControlPlane.room(present.map(\.memory), for: planner.data.mebibytes)
     placing.down = present.filter { $0.state == .down }.map(\.id)
-    placing.replaced = placing.down.filter { isMissed($0, now) }
+    placing.replaced = placing.down.filter { timers.timeInState(of: $0) >= settings.standInAfter }
     if placing.replaced != placing.down { plan.isWaiting = true }
     if let copies = CopyBudget(topology, dataMebibytes: planner.data.mebibytes).limit { placing.limit(to: copies) }
     if planner.ring?.placing != placing {
@@ -119,6 +119,7 @@ extension ControlPlane {
       planner.placedVersion = 0
     }
     var assignment = planner.ring!.assignment
+    if !placing.room.isEmpty { raiseToFloor(&assignment, topology) }
     let cut = settings.has(.bridgesWithoutStandIns) ? nil : planner.bridgedCut
     if let cut {
       for partition in assignment.indices {
@@ -170,14 +171,23 @@ extension ControlPlane {
   /// Whether a member that is down keeps its place in the ring, since it may come back with all it has. Not for as long
   /// as it stays a member: where one partition can't do without it, all others would be a copy short. One that no
   /// partition is meant for any more has lost its place, as an earlier leader saw.
-  private func isAwaited(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
-    guard !isExpired(member, topology, now), let slot = topology.slot(of: member.id) else { return false }
+  private func isAwaited(_ member: Member, _ topology: Topology) -> Bool {
+    guard !member.hasAskedToLeave, !isExpired(member, topology), let slot = topology.slot(of: member.id) else {
+      return false
+    }
     return topology.partitions.contains { $0.replicas.contains(slot) }
   }
 
-  /// Whether a member has been down for longer than a pause, so that others get copies of what it held.
-  private func isMissed(_ node: NodeID, _ now: UInt64) -> Bool {
-    planner.downSince.first { $0.id == node }.map { now >= $0.time + settings.standInAfter } ?? false
+  /// Gives partitions a second copy that the ring has no memory for, but that the write floor requires. A full node
+  /// then refuses writes, instead of a single node confirming them.
+  private func raiseToFloor(_ assignment: inout [SlotList], _ topology: Topology) {
+    let active: [MemberSlot] = topology.members.indices.filter { topology.members[$0]?.state == .active }.map(
+      MemberSlot.init)
+    for (partition, entry) in topology.partitions.enumerated()
+    where assignment[partition].count < min(topology.writeFloor, entry.replicationFactor) {
+      let others: [MemberSlot] = active.filter { !assignment[partition].contains($0) }
+      if !others.isEmpty { assignment[partition].append(others[partition % others.count]) }
+    }
   }
 
   /// Whether the ring may be computed for these members now: not while newcomers keep coming.

@@ -10,7 +10,7 @@ extension ControlPlane {
   /// Whether a fenced partition cannot get its promises, and a journal may have what a dead member acknowledged.
   func needsJournals(_ entry: PartitionEntry, _ topology: Topology, _ view: View) -> Bool {
     entry.candidate == nil && topology.isStalled(entry)
-      && entry.synced.contains { view.isDead[Int($0)] && topology.members[Int($0)]!.journal != .none }
+      && entry.holders.contains { view.isDead[Int($0)] && topology.members[Int($0)]!.journal != .none }
   }
 
   /// The step that lets recovering partitions continue, if any can.

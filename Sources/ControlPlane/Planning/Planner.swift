@@ -12,13 +12,13 @@ struct Planner: Sendable {
   var newcomers: [Member] = []
   /// The term in which this node began to plan.
   var term = Term(0)
-  /// Members that are down, and since when this leader sees them so.
-  var downSince: [(id: NodeID, time: UInt64)] = []
+  /// Members that this leader has seen with all their copies.
+  var established: Set<NodeID> = []
   /// Members that are down, and since when they have worked without a fault.
   var workingSince: [NodeID: UInt64] = [:]
   /// The current plan, while members stay in service although links between them have failed.
   var bridgedCut: FailoverPlan?
-  /// Since when at most one member is active.
+  /// Since when this leader holds everything, and all other members have asked to leave.
   var loneSince: UInt64?
   /// What decided where partitions should be, and where that is, so that it isn't computed without need.
   var ring: (placing: Placing, assignment: [SlotList])?
@@ -116,11 +116,12 @@ extension ControlPlane {
   }
 
   private func admitNewcomers(_ topology: Topology, _ now: UInt64) {
-    for var newcomer in planner.newcomers where understandsCluster(newcomer, topology) {
-      let known = topology.member(newcomer.id)
-      newcomer.state = known?.state ?? .joining
-      if let known { (newcomer.details, newcomer.storage) = (known.details, known.storage) }
-      if known != newcomer { propose(.addMember(newcomer), now) }
+    // New nodes belong to the cluster that keeps the clients.
+    let isOutranked: Bool = Rivals.preferred(to: topology, among: rivals.all) != nil
+    for newcomer in planner.newcomers where understandsCluster(newcomer, topology) {
+      guard !isOutranked || topology.slot(of: newcomer.id) != nil else { continue }
+      var changed: Topology = topology
+      if changed.change(.addMember(newcomer)) { propose(.addMember(newcomer), now) }
     }
     planner.newcomers = []
   }
@@ -129,10 +130,6 @@ extension ControlPlane {
 
   /// Moves members between joining, active, down and gone, and the votes with them.
   private func planMembers(_ topology: Topology, _ now: UInt64) {
-    planner.downSince = planner.downSince.filter { down in
-      guard let member = topology.member(down.id) else { return false }
-      return member.state == .down || (member.state == .joining && !isHeard(down.id, now))
-    }
     planner.workingSince = planner.workingSince.filter { topology.member($0.key)?.state == .down }
     planner.bridgedCut = nil
     let plan = failoverPlan(topology, now)
@@ -140,7 +137,7 @@ extension ControlPlane {
     // Who leads is there, whatever an earlier leader thought.
     if topology.member(id)?.state == .joining { propose(.setState(id, .active), now) }
     if let plan { takeOutOfService(by: plan, topology, now) }
-    var size = nominalSize(topology)
+    var size = topology.members.count { $0.map { isStaying($0, topology) } ?? false }
     for case (let slot, let member?) in topology.members.enumerated() where member.id != id {
       switch member.state {
       case .joining:
@@ -148,7 +145,7 @@ extension ControlPlane {
           !awaitsPredecessor(of: member, topology, now)
         {
           propose(.setState(member.id, .active), now)
-        } else if !isHeard(member.id, now), hasExpired(member, topology, now) {
+        } else if hasFailedToJoin(member, topology, now) {
           // It never came, or went again before it was active: it holds nothing.
           release(member, topology, now)
         }
@@ -156,9 +153,12 @@ extension ControlPlane {
       case .down:
         let isResponsive = isHeard(member.id, now) && health(of: member.id) == .healthy
         if hasRecovered(slot, member.id, isResponsive: isResponsive, plan!, now), isBack(member.id, now) {
-          propose(.setState(member.id, .active), now)
-        } else if hasExpired(member, topology, now), mayEvict(member, size: size, topology, now) {
-          if release(member, topology, now), !isDead(member, topology) { size -= 1 }
+          markUp(member, now)
+        } else if mayEvict(member, size: size, topology, now), release(member, topology, now) {
+          if isStaying(member, topology) { size -= 1 }
+        } else if isExpired(member, topology), topology.isNamed(MemberSlot(slot)) {
+          // The ring does without it from now on.
+          planner.idleVersion = 0
         }
       }
       if member.state == .leaving { release(member, topology, now) }
@@ -167,18 +167,24 @@ extension ControlPlane {
     planVoters(topology, now)
   }
 
-  /// The size of the cluster as its users see it: members that are active, or down without proof that they are dead.
-  func nominalSize(_ topology: Topology) -> Int {
-    topology.members.count { $0?.state == .active || $0?.state == .down && !isDead($0!, topology) }
+  /// Whether a member counts towards the size of the cluster: it is active, or it is down and may return.
+  private func isStaying(_ member: Member, _ topology: Topology) -> Bool {
+    member.state == .active || member.state == .down && !member.hasAskedToLeave && !isDead(member, topology)
   }
 
-  /// Whether a member that has been down for long may be removed. Silence alone never takes a cluster below three
-  /// members, nor a partition to a single copy: the rest would then accept writes that one more failure loses.
+  /// Whether a member that is down may be removed. Silence never takes a cluster below three members, nor a crash below
+  /// its floor: the last member would appear to be the result of scaling in.
   private func mayEvict(_ member: Member, size: Int, _ topology: Topology, _ now: UInt64) -> Bool {
-    if isDead(member, topology) || settings.has(.evictsToOne) { return true }
-    guard !isHeard(member.id, now) else { return false }
-    return topology.voters.count == 1
-      || size > 3 && !topology.partitions.contains { $0.replicas.count == 1 && $0.replicationFactor > 1 }
+    if member.hasAskedToLeave || successors.givenUp.contains(member.id) { return true }
+    if isDead(member, topology) { return size >= topology.writeFloor }
+    guard isSilent(member.id, for: settings.evictAfter, now) else { return false }
+    return size > 3 || topology.voters.count == 1 && topology.writeFloor == 1
+  }
+
+  /// Whether a member that is down or joining has sent nothing for so long. A new leader first gives it time to answer,
+  /// since in a large cluster a follower hears only some of the members.
+  func isSilent(_ node: NodeID, for duration: UInt64, _ now: UInt64) -> Bool {
+    timers.silence(of: node) >= duration && now >= parts.raft.electedAt + settings.lease
   }
 
   /// How this node sees another member by its pings; nil before there is a topology.
@@ -205,8 +211,12 @@ extension ControlPlane {
 
   /// Whether a member that was down can be trusted again.
   private func isBack(_ node: NodeID, _ now: UInt64) -> Bool {
-    guard isInStep(node, now) else { return false }
-    return planner.downSince.first { $0.id == node }.map { now >= $0.time + settings.downGrace } ?? true
+    isInStep(node, now) && timers.timeInState(of: node) >= settings.downGrace
+  }
+
+  /// Returns a member that is down to service.
+  func markUp(_ member: Member, _ now: UInt64) {
+    propose(.setState(member.id, member.hasAskedToLeave ? .leaving : .active), now)
   }
 
   /// Returns whether the entry was proposed.
@@ -214,26 +224,14 @@ extension ControlPlane {
   func markDown(_ member: Member, _ now: UInt64) -> Bool {
     guard let index = propose(.setState(member.id, .down), now) else { return false }
     parts.raft.withholdLease(member.id, until: index)
-    planner.downSince.append((member.id, now))
     return true
   }
 
-  /// Whether a member has been down for long, or its address has another process now. Starts the clock if necessary.
-  private func hasExpired(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
-    guard let since = planner.downSince.first(where: { $0.id == member.id })?.time else {
-      planner.downSince.append((member.id, now))
-      return false
-    }
-    // One that joins may have come to the address of one that is dead, which the log doesn't have yet.
-    let isLast =
-      member.state == .down
-      || topology.members.contains {
-        $0?.state == .active && $0?.id != member.id && $0?.peer == member.peer && isHeard($0!.id, now)
-      }
-    guard now >= since + settings.evictAfter || isLast && isReplaced(member, topology) else { return false }
-    // Whether it goes or stays, the ring does without it from now on.
-    if topology.isNamed(topology.slot(of: member.id)!) { planner.idleVersion = 0 }
-    return true
+  /// Whether a joining member has been silent for long, or a running member has its address.
+  private func hasFailedToJoin(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
+    guard !isHeard(member.id, now) else { return false }
+    return isSilent(member.id, for: settings.evictAfter, now) || successors.givenUp.contains(member.id)
+      || topology.members.contains { $0?.state == .active && $0?.peer == member.peer && isHeard($0!.id, now) }
   }
 
   /// Whether a member that is down was replaced: another node, which is active, has its address, so its process is gone
@@ -253,15 +251,13 @@ extension ControlPlane {
     guard member.state == .down else { return false }
     if isReplaced(member, topology) { return true }
     // A journal outlasts any absence.
-    guard !isHeard(member.id, now), member.journal == .none else { return false }
-    let patience = max(settings.evictAfter, settings.abandonAfter)
-    return planner.downSince.first { $0.id == member.id }.map { now >= $0.time + patience } ?? false
+    return member.journal == .none && isSilent(member.id, for: max(settings.evictAfter, settings.abandonAfter), now)
   }
 
-  /// Removes a member that owns nothing, is in no synced set and doesn't vote. Returns whether that was proposed.
+  /// Removes a member if the cluster has enough copies and voters without it. Returns whether that was proposed.
   @discardableResult
   private func release(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
-    guard !topology.voters.contains(member.id), !holdsPartitions(member.id, topology) else { return false }
+    guard topology.canRemove(member.id) else { return false }
     // The leader may end before a member has heard of its removal, which would then wait for the final snapshot.
     guard !topology.isClosing else { return false }
     return propose(.removeMember(member.id), now) != nil
@@ -272,107 +268,7 @@ extension ControlPlane {
   }
 
   /// Whether a member has been down for so long that the cluster does without it, or its process was replaced.
-  func isExpired(_ member: Member, _ topology: Topology, _ now: UInt64) -> Bool {
-    guard let since = planner.downSince.first(where: { $0.id == member.id })?.time else { return false }
-    return now >= since + settings.evictAfter || member.state == .down && isReplaced(member, topology)
-  }
-
-  // MARK: Voters
-
-  /// Changes the voters by one where that is called for: replaces those that are down or leaving, and keeps their
-  /// number the largest odd one, at most 5. Spreads them over the zones: see `VoterZones`.
-  private func planVoters(_ topology: Topology, _ now: UInt64) {
-    guard parts.raft.mayChangeVoters else { return }
-    let voters = parts.raft.voters
-    let tiebreaker = tiebreaker(topology)
-    func state(_ node: NodeID) -> MemberState? { node == tiebreaker ? .active : topology.member(node)?.state }
-    let fit = voters.filter { state($0) == .active && !isSilent($0, now) }
-    let members = topology.members.compactMap { $0 }
-    let zones = VoterZones(topology, fit: fit)
-    let healthy = members.filter {
-      $0.state == .active && !voters.contains($0.id) && isHeard($0.id, now) && health(of: $0.id) == .healthy
-    }
-    // One without bad links may have to lead, if it alone reaches both sides of a cut.
-    let candidates = zones.preferred(healthy).filter { isInStep($0.id, now) }
-      .sorted { failover.reports[$0.id] == nil && failover.reports[$1.id] != nil }
-    let expired = members.filter { isExpired($0, topology, now) }.map(\.id)
-    let expected = members.count { $0.state == .active || $0.state == .down && !expired.contains($0.id) }
-    let keepsThree =
-      topology.lacksVoters || voters.count > 1 && nominalSize(topology) >= 3 && !settings.has(.evictsToOne)
-    let wanted = tiebreaker == nil ? max(zones.voterCount(atMost: Planner.voterCount(expected)), keepsThree ? 3 : 1) : 3
-
-    if topology.member(id)?.state == .leaving, let successor = fit.first(where: { $0 != id && $0 != tiebreaker }) {
-      return parts.raft.transfer(to: successor, now)
-    }
-    let staying = voters.count { state($0) != .leaving }
-    if fit.count < wanted, staying < wanted, let candidate = candidates.first {
-      return change(voters: voters + [candidate.id], now)
-    }
-    // The unfit go when there are fit ones enough, or one that can take their place: first they go and then it comes,
-    // so that no majority becomes larger. Those that have expired or leave go for good.
-    // Those that are silent go before those that still answer. Where the next loss would cost the majority although
-    // those that are there could do without the others, these go at once.
-    let present = Planner.voterCount(members.count { $0.state == .active })
-    let isBrittle = present >= 3 && fit.count >= present && fit.count < voters.count / 2 + 2
-    let unfit =
-      voters.filter { !fit.contains($0) && $0 != id && isSilent($0, now) }
-      + voters.filter { !fit.contains($0) && $0 != id && !isSilent($0, now) }
-    // One that leaves is still there: it stays a voter until another can take its place, if there is any.
-    let hasReserve = members.contains { $0.state == .active && !voters.contains($0.id) }
-    // When one that is there goes without a successor, those that are down go before it.
-    let shrinks = !hasReserve && voters.contains { state($0) == .leaving }
-    let isShrinkDue = mayShrinkVoters(topology, now)
-    // Silence alone never leaves fewer than three voters, except for the moment in which one is replaced.
-    let removable = unfit.filter { voter in
-      guard voters.count <= 3 else { return true }
-      guard keepsThree else { return isShrinkDue }
-      let isSilenced = topology.member(voter).map { $0.state != .leaving && !isDead($0, topology) } ?? false
-      return voters.count == 3 && (!isSilenced || !candidates.isEmpty)
-    }
-    if let gone = removable.first(where: {
-      fit.count >= wanted || (state($0) == .leaving && !hasReserve) || state($0) == nil || expired.contains($0)
-        || (state($0) == .down && (!candidates.isEmpty || shrinks || isBrittle))
-    }) {
-      return change(voters: voters.filter { $0 != gone }, now)
-    }
-    if fit.count > wanted, let surplus = zones.surplus(leader: id) {
-      change(voters: voters.filter { $0 != surplus }, now)
-    } else if fit.count == wanted, voters.count == wanted, let candidate = candidates.first(where: zones.isImproved) {
-      // The next plan removes a voter of the fullest zone.
-      change(voters: voters + [candidate.id], now)
-    }
-  }
-
-  /// Whether three voters may become fewer after members have left or died. Not while all members are stopping, and not
-  /// while one is silent: the remaining member would confirm writes alone.
-  private func mayShrinkVoters(_ topology: Topology, _ now: UInt64) -> Bool {
-    let active = topology.members.count { $0?.state == .active && !($0?.id == id && isLeaving) }
-    guard active < 2, !settings.has(.evictsToOne) else {
-      planner.loneSince = nil
-      return true
-    }
-    let since = planner.loneSince ?? now
-    planner.loneSince = since
-    let isSilenced = topology.members.contains { $0?.state == .down && !isDead($0!, topology) && !hasExited($0!.id) }
-    if isSilenced, topology.isWritten, !settings.has(.leavesBesideSilence) { return false }
-    return active == 1 && (parts.raft.voters.count < 3 || now >= since + settings.loneVoterDelay)
-  }
-
-  /// A voter that leaves, but votes until others have its data. Two members that stay can't lose one and keep a
-  /// majority, without which nobody could take that data over. With one more vote any of the three may fail.
-  private func tiebreaker(_ topology: Topology) -> NodeID? {
-    guard topology.members.count(where: { $0?.state == .active }) == 2 else { return nil }
-    return parts.raft.voters.first { topology.member($0)?.state == .leaving && holdsPartitions($0, topology) }
-  }
-
-  private func isSilent(_ node: NodeID, _ now: UInt64) -> Bool { node != id && !isHeard(node, now) }
-
-  /// Proposes other voters, unless so many of them were silent of late that they might not make a majority.
-  private func change(voters: [NodeID], _ now: UInt64) {
-    let live = voters.count { voter in
-      voter == id || parts.raft.heard(voter).map { now < $0 + settings.heartbeat * 3 / 2 } == true
-    }
-    guard live > voters.count / 2 else { return }
-    do throws(Raft.Refusal) { _ = try parts.raft.propose(voters: voters, now) } catch { return }
+  func isExpired(_ member: Member, _ topology: Topology) -> Bool {
+    member.state == .down && (timers.timeInState(of: member.id) >= settings.evictAfter || isReplaced(member, topology))
   }
 }

@@ -143,8 +143,10 @@ extension NodeReport {
       $0.add("active", partitions?.count { $0.isActive } ?? (view == nil ? partitionCount : 0))
       $0.add("fenced", partitions?.count { !$0.isActive && $0.owner != nil } ?? 0)
       $0.add("stalled", view?.topology?.stalledCount ?? 0)
+      $0.add("below_floor", view?.topology.map { $0.partitions.count(where: $0.awaitsCopies) } ?? 0)
       $0.add("lost", partitions?.reduce(0) { $0 + Int($1.losses) } ?? 0)
       $0.add("copies", view?.topology?.copies ?? 1)
+      $0.add("write_floor", view?.topology?.writeFloor ?? 1)
     }
   }
 }

@@ -47,15 +47,16 @@ extension NodeReport {
   }
 
   private func stallWarnings(_ view: ClusterView) -> [Warning] {
-    guard let topology = view.topology, topology.stalledCount > 0 else { return [] }
+    guard let topology = view.topology, topology.members.contains(where: { $0?.state == .down }) else { return [] }
     var count = 0
     var missing: [MemberSlot] = []
-    for entry in topology.partitions where topology.isStalled(entry) {
+    for entry in topology.partitions where topology.isStalled(entry) || topology.awaitsCopies(entry) {
       count += 1
-      for slot in entry.synced where topology.members[Int(slot)]?.state == .down && !missing.contains(slot) {
+      for slot in entry.holders where topology.members[Int(slot)]?.state == .down && !missing.contains(slot) {
         missing.append(slot)
       }
     }
+    guard count > 0 else { return [] }
     let names = missing.sorted().compactMap { topology.members[Int($0)] }.map(\.label)
     let subject = count == 1 ? "1 partition accepts" : "\(count) partitions accept"
     return [
@@ -86,7 +87,7 @@ extension NodeReport {
         name: "rivals",
         text:
           "Another cluster with the same name, \($0.cluster)\(size), is at \($0.address): \(use). Back up what you "
-          + "need from one of them, then restart its nodes so that they join the other.")
+          + "need from the unready one, then restart its nodes so that they join the other.")
     }
   }
 }
@@ -173,7 +174,7 @@ private func sizeWarnings(_ view: ClusterView) -> [Warning] {
 private func departureWarnings(_ view: ClusterView) -> [Warning] {
   guard let departure = view.departure, view.topology?.isClosing != true else { return [] }
   guard !departure.isEmpty else {
-    return view.topology?.departureObstacle(of: view.identity.id).map { [Warning(name: "leaving", text: $0)] } ?? []
+    return view.departureAdvice.map { [Warning(name: "leaving", text: $0)] } ?? []
   }
   return [Warning(name: "leaving", text: departure.sentence(hasLeader: view.leader != nil))]
 }

@@ -85,7 +85,6 @@ extension NodeReport {
   /// Another cluster with the same name that clients should use instead. They must not be balanced across both.
   var preferredRival: Rivals.Rival? {
     guard let view, !view.rivals.isEmpty, let topology = view.topology else { return nil }
-    return Rivals.preferred(
-      to: view.cluster, size: topology.memberCount, isWritten: topology.isWritten, among: view.rivals)
+    return Rivals.preferred(to: topology, among: view.rivals)
   }
 }

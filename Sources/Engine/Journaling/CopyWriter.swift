@@ -54,7 +54,7 @@ struct CopyWriter: ~Copyable {
   /// Writes the changes of a partition.
   mutating func visit(_ part: Int, budget: Int, _ results: borrowing Dedup, _ shard: inout Shard) -> Progress {
     let id = shard.partition(part)
-    guard shard.isInSyncedSet(of: id) else {
+    guard shard.isHolder(of: id) else {
       if !copies[part].isRetired, shard.continuesWithoutJournal(id) { retire(part, &shard) }
       return .saved
     }
@@ -140,7 +140,7 @@ struct CopyWriter: ~Copyable {
     -> Progress
   {
     let id = shard.partition(part)
-    guard shard.isInSyncedSet(of: id) else { return .saved }
+    guard shard.isHolder(of: id) else { return .saved }
     if copies[part].draft?.isValid(id, shard) != true {
       let image = UInt32(truncatingIfNeeded: shard.turn.chance.next())
       // A log that is still being received lacks removals beyond its end, too.

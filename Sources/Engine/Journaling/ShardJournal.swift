@@ -225,6 +225,6 @@ extension Shard {
   /// Whether some replica is not in a consistent state, which only its owner can change.
   fileprivate var hasGaps: Bool {
     guard isShuttingDown, let replicas else { return false }
-    return (0..<partitions.count).contains { replicas[$0].replica.hasGaps && isInSyncedSet(of: partition($0)) }
+    return (0..<partitions.count).contains { replicas[$0].replica.hasGaps && isHolder(of: partition($0)) }
   }
 }

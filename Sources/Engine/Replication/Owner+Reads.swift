@@ -57,7 +57,7 @@ extension Owner {
       slot == self.slot || index(of: slot).map { followers[$0].phase != .idle } ?? false
     }
     let there = synced.count { $0 != pending?.removed && isThere($0) }
-    guard there >= Owner.needed(synced.count, replicationFactor) else { return false }
+    guard there >= Owner.needed(synced.count + Int(eligibleCount), replicationFactor) else { return false }
     guard let pending else { return true }
     let added = pending.added.map { isThere($0) ? 1 : 0 } ?? 0
     return there + added >= Owner.needed(newCount(pending), pending.replicationFactor)
@@ -76,7 +76,7 @@ extension Owner {
       return rounds.sorted(by: >)
     }
     func reached(_ rounds: [UInt64], _ needed: Int) -> UInt64 { rounds.count < needed ? 0 : rounds[needed - 1] }
-    let old = reached(rounds(nil), Owner.needed(synced.count, replicationFactor))
+    let old = reached(rounds(nil), Owner.needed(synced.count + Int(eligibleCount), replicationFactor))
     guard let pending else { return old }
     return min(old, reached(rounds(pending.added), Owner.needed(newCount(pending), pending.replicationFactor)))
   }

@@ -9,8 +9,10 @@ package struct Surroundings: Sendable {
   package var replicationFactor: UInt8
   /// The same of partitions whose copies all members have memory for.
   private let mostCopies: UInt8
-  /// See `Topology.minimumFactor`.
-  package var minimumFactor: UInt8 = 1
+  /// See `Topology.writeFloor`.
+  package var writeFloor: UInt8 = 1
+  /// See `PartitionEntry.eligible`.
+  package var eligible: SlotList = []
   /// Whether the member of a slot is there and not down.
   package var isUp: [Bool]
   /// Whether it is active: neither newcomer nor about to leave.
@@ -32,7 +34,8 @@ package struct Surroundings: Sendable {
   /// (`Placing`): then writes wait for no more.
   mutating func turn(to entry: PartitionEntry) {
     replicas = entry.replicas
-    let floor = min(minimumFactor, entry.replicationFactor)
+    eligible = entry.eligible
+    let floor = min(writeFloor, entry.replicationFactor)
     replicationFactor = max(min(mostCopies, UInt8(max(1, replicas.count))), floor)
   }
 
@@ -142,6 +145,10 @@ extension Owner {
     let late = synced.filter { isStuck($0, last: last, now: now) }
     for member in late where pending == nil { shrink(member, around, last: last, keepsFactor: true) }
     if !late.isEmpty { return }
+    // An eligible copy restores the quorum soonest, even if it is leaving.
+    if let ready = around.eligible.first(where: { around.isUp($0) && isReady($0, last: last) }) {
+      return expand(ready, around)
+    }
     let steps = MoveSteps(self, wanted: wanted, around)
     if let ready = steps.addition(among: wanted.filter { !synced.contains($0) && isReady($0, last: last) }) {
       // The factor must not be less than the members of S.

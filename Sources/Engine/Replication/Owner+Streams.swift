@@ -71,6 +71,8 @@ extension Owner {
     guard follower.phase != .idle, !follower.discardsCopy, follower.acked > .none, follower.acked >= follower.copyEnd,
       follower.acked < last
     else { return false }
+    // An eligible copy may be the only other one that has every committed write.
+    guard eligibleCount == 0 || follower.acked < committed else { return false }
     reopen(index, now)
     followers[index].hadUnacknowledged = false
     followers[index].discardsCopy = true

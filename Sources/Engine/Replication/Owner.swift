@@ -53,6 +53,8 @@ package struct Owner: Sendable {
   package internal(set) var awaitsHandOver = false
   /// How many should hold the partition.
   private var wanted: UInt8
+  /// The number of eligible copies, which can answer a fence without this owner.
+  private(set) var eligibleCount: UInt8
   /// The last record when the owner was looked at last, and the one up to which followers were told that a majority has
   /// the log: see `isResting`.
   private var seenLast = Offset.none
@@ -82,7 +84,9 @@ package struct Owner: Sendable {
     epoch = entry.epoch
     isActive = entry.isActive
     version = entry.version
-    synced = entry.synced
+    // A candidate synchronizes the eligible copies too.
+    synced = entry.isActive ? entry.synced : entry.holders
+    eligibleCount = UInt8(entry.eligible.count)
     replicationFactor = entry.replicationFactor
     wanted = UInt8(entry.replicas.count)
     self.committed = committed
@@ -101,6 +105,7 @@ package struct Owner: Sendable {
     synced = entry.synced
     replicationFactor = entry.replicationFactor
     wanted = UInt8(entry.replicas.count)
+    eligibleCount = UInt8(entry.eligible.count)
     pending = nil
     successor = nil
     hasAskedForSuccessor = false

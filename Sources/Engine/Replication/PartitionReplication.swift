@@ -128,13 +128,13 @@ package struct PartitionReplication: Sendable {
     #endif
   }
 
-  /// An owner streams to S, to those that should hold the partition, and to one it asked to add.
+  /// An owner streams to S, to eligible copies, to those that should hold the partition, and to one it asked to add.
   private mutating func follow(_ around: Surroundings, _ now: UInt64) {
     var slots = owner!.synced
     if owner!.isActive {
-      for slot in around.replicas where around.isUp(slot) && !slots.contains(slot) && !slots.isFull {
-        slots.append(slot)
-      }
+      func add(_ slot: MemberSlot) { if around.isUp(slot), !slots.contains(slot), !slots.isFull { slots.append(slot) } }
+      for slot in entry.eligible { add(slot) }
+      for slot in around.replicas { add(slot) }
       if let added = owner!.pending?.added, !slots.contains(added), !slots.isFull { slots.append(added) }
     }
     owner!.setFollowers(slots, now: now)
@@ -242,9 +242,10 @@ package struct PartitionReplication: Sendable {
   /// What to ask the control plane for now.
   package mutating func change(_ around: Surroundings, now: UInt64) -> PartitionChange? {
     if leads { return owner!.change(around, last: replica.last, now: now) }
-    guard let slot, !entry.isActive, entry.epoch > Epoch(0), entry.candidate == nil, entry.synced.contains(slot),
-      replica.promised == entry.epoch
-    else { return nil }
-    return .promise(replica.end)
+    guard let slot, !entry.isActive, entry.epoch > Epoch(0), entry.candidate == nil else { return nil }
+    let isCurrent: Bool = replica.promised == entry.epoch
+    if entry.isHeld(by: slot) { return isCurrent ? .promise(replica.end) : nil }
+    // Other members answer only a survey, and offer only a complete copy.
+    return entry.isSurveyed ? .promise(isCurrent && !replica.hasGaps ? replica.end : .empty) : nil
   }
 }

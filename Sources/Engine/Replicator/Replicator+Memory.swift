@@ -33,7 +33,7 @@ extension Replicator {
   /// its share must fit even if the others are in their overdraft.
   @inline(never)
   mutating func lacksRoomForNewCopy(_ part: Int, bytes: Int, _ shard: inout Shard) -> Bool {
-    guard state.wasComplete, !shard.store.isEvicting, let ownSlot, !state[part].entry.synced.contains(ownSlot) else {
+    guard state.wasComplete, !shard.store.isEvicting, let ownSlot, !state[part].entry.isHeld(by: ownSlot) else {
       return false
     }
     return !shard.store.makeRoom(PageAllocator.pages(bytes), for: .newCopy, time: shard.wall)

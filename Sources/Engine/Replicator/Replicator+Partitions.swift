@@ -29,14 +29,14 @@ extension Replicator {
     state.surplus.note(isDown: slot.flatMap { members[Int($0)] }?.state == .down, now: shard.monotonic)
     let isActive = members.map { $0?.state == .active }
     let factor = UInt8(clamping: max(1, min(Int(topology.copies), isActive.count { $0 })))
-    let (mayHandOver, minimumFactor) = (state.around.mayHandOver, state.around.minimumFactor)
+    let (mayHandOver, writeFloor) = (state.around.mayHandOver, state.around.writeFloor)
     state.around = Surroundings(
       replicas: [], replicationFactor: factor, isUp: members.map { $0 != nil && $0!.state != .down },
       isActive: isActive)
     state.around.mayHandOver = mayHandOver
     state.around.zones = ZoneMap(topology)
-    state.around.minimumFactor = topology.minimumFactor
-    let concernsAll = isNew || state.around.minimumFactor != minimumFactor
+    state.around.writeFloor = topology.writeFloor
+    let concernsAll = isNew || state.around.writeFloor != writeFloor
     state.updatePeers(members, own: slot, partCount: shard.partitions.count, now: shard.monotonic)
     for partition in concernsAll ? Array(shard.partitions) : changed where shard.partitions.contains(partition) {
       adopt(topology.partitions[partition], partition, slot, hasCaches: hasCaches, &shard)

@@ -16,10 +16,10 @@ extension Departure {
     let stays = topology.members.map { member in
       member.map { $0.state == .active && $0.id != view.identity.id && !unhealthy.contains($0.id) } ?? false
     }
-    for partition in shard.partitions where topology.partitions[partition].synced.contains(own) {
+    for partition in shard.partitions where topology.partitions[partition].isHeld(by: own) {
       let (id, entry) = (PartitionID(UInt16(partition)), topology.partitions[partition])
       let count = shard.store.count(of: id)
-      guard count > 0, entry.synced.count(where: { stays[Int($0)] }) < entry.promisesNeeded else { continue }
+      guard count > 0, !entry.hasFenceQuorum(among: { stays[Int($0)] }) else { continue }
       partitions += 1
       keys += count
       let missing = missingBytes(of: id, shard, stays)

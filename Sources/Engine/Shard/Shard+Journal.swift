@@ -38,14 +38,14 @@ extension Shard {
     updateTombstoneFloor(of: partition(part))
   }
 
-  func isInSyncedSet(of id: PartitionID) -> Bool {
-    journalState.slot.map { cluster.routes.entries[Int(id.rawValue)].synced.contains($0) } ?? false
+  func isHolder(of id: PartitionID) -> Bool {
+    journalState.slot.map { cluster.routes.entries[Int(id.rawValue)].isHeld(by: $0) } ?? false
   }
 
   /// Whether a partition accepts writes, and no recovery could count on this node's journal for them.
   func continuesWithoutJournal(_ id: PartitionID) -> Bool {
     let entry = cluster.routes.entries[Int(id.rawValue)]
-    return entry.isActive && !isInSyncedSet(of: id) && !journalState.predecessors.contains(where: entry.synced.contains)
+    return entry.isActive && !isHolder(of: id) && !journalState.predecessors.contains(where: entry.isHeld)
   }
 
   /// Whether this node may replace its copy of a partition with the saved one.
@@ -53,6 +53,6 @@ extension Shard {
     guard cluster.view?.topology?.recovery.partitions.contains(Int(id.rawValue)) == true else { return false }
     // An owner of a later epoch may be streaming to it already.
     let promised = replicas?[part(id)].replica.promised ?? Epoch(0)
-    return !isInSyncedSet(of: id) && promised <= cluster.routes.entries[Int(id.rawValue)].epoch
+    return !isHolder(of: id) && promised <= cluster.routes.entries[Int(id.rawValue)].epoch
   }
 }

@@ -54,12 +54,13 @@ struct ColdStart {
     obstacle = cause + ", or run kvd recover to use what is available, and kvd restore to add a snapshot."
   }
 
-  /// Silence never takes a cluster below three members, also across a restart.
+  /// Silence never takes a cluster below three members or below its write floor, also across a restart.
   private static func keepAbsent(_ previous: Topology, _ topology: Topology, _ holders: [RecoveryTally.Holder])
     -> Recovery.Step?
   {
     let staying: [Member] = previous.members.compactMap { $0 }.staying.filter { $0.state != .joining }
-    guard staying.count >= 3, topology.members.count(where: { $0 != nil && $0?.state != .joining }) < 3 else {
+    let minimum: Int = staying.count >= 3 ? 3 : Int(previous.writeFloor)
+    guard topology.members.count(where: { $0 != nil && $0?.state != .joining }) < minimum else {
       return nil
     }
     let absent: Member? = staying.first { former in

@@ -52,7 +52,7 @@ struct CopyOffer {
     }
     guard journal.isOpen else { return true }
     let wanted = journal.status.held.all(sharedWith: topology.recovery.partitions).filter {
-      requested[$0] != topology.partitions[$0].epoch && !topology.partitions[$0].synced.contains(slot)
+      requested[$0] != topology.partitions[$0].epoch && !topology.partitions[$0].isHeld(by: slot)
     }
     guard !wanted.isEmpty else { return true }
     for partition in wanted {

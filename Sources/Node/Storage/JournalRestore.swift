@@ -40,6 +40,10 @@ struct JournalRestore {
     let count = topology.members.count { $0?.state == .active }
     if count != membership.count { membership = (count, context.now) }
     let isGraceOver = context.now >= membership.since + Self.grace
+    if lacksFloor(topology) {
+      context.commands.append(.setFloor(2))
+      return .waiting
+    }
     if topology.mayRestore(rank) { return claim(topology, isGraceOver: isGraceOver, &context) }
     guard topology.isFoundedFromJournals else { return topology.isRestoring || !topology.isWritten ? .waiting : .done }
     guard topology.isRestoring else { return conclude(topology, &context) }
@@ -58,6 +62,12 @@ struct JournalRestore {
         .restore(.finish(context.node, isComplete: topology.lossCount == 0 && topology.remnantCount == 0)))
     }
     return .waiting
+  }
+
+  /// Whether the new cluster has yet to inherit the write floor. A single member that may resume alone has none.
+  private func lacksFloor(_ topology: Topology) -> Bool {
+    topology.isRestoring && topology.permits(.writeFloor) && topology.recordedFloor == 1 && !topology.recovery.isForced
+      && manifest.topology.writeFloor > 1 && topology.members.count { $0?.hasAskedToLeave == false } > 1
   }
 
   private mutating func claim(_ topology: Topology, isGraceOver: Bool, _ context: inout StorageContext) -> Progress {

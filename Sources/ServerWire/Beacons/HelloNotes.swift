@@ -19,6 +19,10 @@ package struct HelloNotes: Equatable, Sendable {
   package var hasOnlyRestoredData = false
   /// Where that data comes from. Only the runs are sent.
   package var history = DataHistory()
+  /// Whether the sender has asked to leave its cluster.
+  package var isLeaving: Bool = false
+  /// The generation in which the data of the sender's cluster originated; 0 if the node doesn't say.
+  package var origin: UInt32 = 0
 
   package init(level: UInt8 = 0, clusterLevel: UInt8 = 0, time: UInt64? = nil, offer: SnapshotOffer? = nil) {
     self.offer = offer
@@ -45,8 +49,9 @@ package struct HelloNotes: Equatable, Sendable {
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
     guard level > 0 else { return [] }
+    let state: UInt64 = (hasOnlyRestoredData ? 1 : 0) | (isLeaving ? 2 : 0)
     let levels = HelloNotes.id(
-      HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8 | (hasOnlyRestoredData ? 1 << 16 : 0))
+      HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8 | state << 16 | UInt64(origin) << 32)
     let common = [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
     guard let offer else { return common }
     var flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
@@ -85,6 +90,8 @@ package struct HelloNotes: Equatable, Sendable {
       level = UInt8(truncatingIfNeeded: id.low)
       clusterLevel = UInt8(truncatingIfNeeded: id.low >> 8)
       hasOnlyRestoredData = id.low >> 16 & 1 != 0
+      isLeaving = id.low >> 17 & 1 != 0
+      origin = UInt32(id.low >> 32)
     case HelloNotes.clock: time = id.low
     case HelloNotes.offerHead:
       var head = SnapshotOffer()

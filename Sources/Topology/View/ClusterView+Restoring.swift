@@ -19,7 +19,7 @@ extension ClusterView {
 
   /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.
   package var awaitedData: String? {
-    if let waiting, waiting.concernsSnapshots { return waiting.sentence }
+    if let waiting, waiting.concernsData { return waiting.sentence }
     guard let topology, topology.awaitsData, !isForming else { return nil }
     guard topology.awaitsRestorer else { return topology.recovery.obstacle }
     if let restoreObstacle { return restoreObstacle }

@@ -14,6 +14,8 @@ package struct Rivals: Sendable {
     package fileprivate(set) var isLed: Bool
     /// Whether it has nothing but what it restored from a file; nil if none of its members was heard.
     fileprivate var hasOnlyRestoredData: Bool?
+    /// See `Topology.origin`; 0 if it is unknown.
+    fileprivate var origin: UInt32 = 0
     fileprivate var ledUntil: UInt64
     /// Where one of its members was heard last, and when.
     package fileprivate(set) var address: PeerAddress
@@ -38,6 +40,7 @@ package struct Rivals: Sendable {
   /// Takes news of a rival, and how many members it has if they are one of these; returns whether it is new.
   package mutating func note(
     _ cluster: ClusterID, isWritten: Bool, isLed: Bool, size: Int?, hasOnlyRestoredData: Bool? = nil,
+    origin: UInt32 = 0,
     _ address: PeerAddress, _ now: UInt64
   ) -> Bool {
     let known = all.firstIndex { $0.cluster == cluster }
@@ -51,6 +54,7 @@ package struct Rivals: Sendable {
     if isWritten { all[place].isWritten = true }
     if let hasOnlyRestoredData { all[place].hasOnlyRestoredData = hasOnlyRestoredData }
     if let size { all[place].size = size }
+    if origin > 0 { all[place].origin = origin }
     if isLed {
       all[place].isLed = true
       all[place].ledUntil = now + ClusterLimits.rivalLead
@@ -81,15 +85,14 @@ package struct Rivals: Sendable {
     }?.cluster
   }
 
-  /// The rival that clients should use rather than a cluster of `size` members: the one with more, and of two with as
-  /// many the one of the lower id. One that was never written counts for nothing beside one that was: it dissolves.
-  package static func preferred(
-    to cluster: ClusterID, size: Int, isWritten: Bool, among rivals: [Rival]
-  ) -> Rival? {
+  /// A rival that has a leader and is senior to this cluster, so that clients should use it instead.
+  package static func preferred(to topology: Topology, among rivals: [Rival]) -> Rival? {
     rivals.first { rival in
-      guard rival.isLed, rival.size > 0 else { return false }
-      if rival.isWritten != isWritten { return rival.isWritten }
-      return rival.size == size ? rival.cluster < cluster : rival.size > size
+      guard rival.isLed, let isRestored: Bool = rival.hasOnlyRestoredData else { return false }
+      return Seniority(rival.cluster, isWritten: rival.isWritten, hasOnlyRestoredData: isRestored, origin: rival.origin)
+        < Seniority(
+          topology.cluster, isWritten: topology.isWritten, hasOnlyRestoredData: topology.hasOnlyRestoredData,
+          origin: topology.origin)
     }
   }
 }

@@ -4,6 +4,10 @@ import Wire
 package enum Waiting: Equatable, Sendable {
   /// Members of a cluster that has data were heard, the first of them there, and none of them knows a leader.
   case leader(ClusterID, PeerAddress)
+  /// Members of a cluster that has data have fallen silent without proof that they are gone; one was at this address.
+  case silentMembers(ClusterID, PeerAddress)
+  /// The node has just started, and these addresses of `--join` have not responded yet.
+  case silentAddresses([PeerAddress])
   /// A cluster is led, but its leader there doesn't let this node in.
   case admission(ClusterID, PeerAddress)
   /// A member that can't be verified was heard there.
@@ -34,9 +38,9 @@ package enum Waiting: Equatable, Sendable {
   case snapshot(PeerAddress)
 
   /// Whether `kvd recover` ends it.
-  package var concernsSnapshots: Bool {
+  package var concernsData: Bool {
     switch self {
-    case .keepers, .damagedSnapshot, .verifyingSnapshot, .otherData, .otherCluster, .snapshot: true
+    case .keepers, .damagedSnapshot, .verifyingSnapshot, .otherData, .otherCluster, .snapshot, .silentMembers: true
     default: false
     }
   }
@@ -49,6 +53,16 @@ package enum Waiting: Equatable, Sendable {
       The cluster \(cluster.short) has data but no leader, according to its member at \(address). This node joins as \
       soon as a leader is elected, which requires a majority: restart the missing nodes. If they were replaced or are \
       permanently lost, run kvd recover on that member.
+      """
+    case .silentMembers(let cluster, let address):
+      """
+      The cluster \(cluster.short) has data, but its member at \(address) has stopped responding. Restore the \
+      connection. If that cluster is permanently lost, run kvd recover here to start a new one.
+      """
+    case .silentAddresses(let silent):
+      """
+      No response from \(silent.map { "\($0)" }.joined(separator: ", ")) in --join. A cluster with data may be there, \
+      so this node waits for up to 10 s before it creates one.
       """
     case .admission(let cluster, let address):
       """

@@ -1,0 +1,71 @@
+import ServerWire
+import Topology
+import Wire
+
+/// Detects that all reachable members are stopping, so that no member will take over a leaver's data or vote.
+///
+/// Every member must learn of the stop before the first one exits, or the rest would wait without a majority. So the
+/// leader exits once the others have applied the entry that shows it, and they exit once the leader has fallen silent.
+struct ClusterStop: Sendable {
+  /// Since when no member stays, and the first entry at which this node is leaving as well.
+  private var detected: (since: UInt64, index: LogIndex?)?
+  /// For how long each member has answered no pings while this leaver was running.
+  private var unreachableFor: [NodeID: UInt64] = [:]
+  private var lastCheck: UInt64?
+
+  /// Call at least ten times a second.
+  mutating func mayExit(_ control: ControlPlane, _ topology: Topology, isJournaled: Bool, now: UInt64) -> Bool {
+    let settings: ClusterSettings = control.settings
+    // With the data in a file, a member that is down is not worth waiting for.
+    let isSaved: Bool = topology.isClosing && topology.hasFinalSnapshot
+    let members: [Member] = topology.members.compactMap(\.self)
+    let others: [Member] = members.filter { $0.id != control.id && !(isSaved && $0.state == .down) }
+    let step: UInt64 = min(now - (exchange(&lastCheck, with: now) ?? now), 2 * settings.ping)
+    for member in others {
+      let isUnreachable: Bool = control.health(of: member.id) == .unhealthy || settings.has(.abandonsRunningMembers)
+      unreachableFor[member.id] = isUnreachable ? unreachableFor[member.id, default: 0] + step : nil
+    }
+    let isDispensable: Bool = isJournaled || topology.canRemove(control.id)
+    guard !others.contains(where: { mayStay($0, control, isDispensable: isDispensable) }) else {
+      detected = nil
+      return false
+    }
+    let since: UInt64 = detected?.since ?? now
+    let index: LogIndex? =
+      detected?.index ?? (topology.member(control.id)?.hasAskedToLeave == true ? topology.index : nil)
+    detected = (since, index)
+    let isLate: Bool = now >= since + settings.joinTimeout
+    // A node that is about to join will stay. Members that the log shows as staying learn of the stop from beacons.
+    if !isLate, control.hasNewcomers(now) || others.contains(where: { $0.state == .active || $0.state == .joining }) {
+      return false
+    }
+    guard !others.isEmpty else { return true }
+    guard control.parts.raft.role == .leader else {
+      let heard: UInt64 = control.parts.raft.heardLeader ?? 0
+      return now >= max(since, heard) + 3 * settings.heartbeat || now >= since + 2 * settings.joinTimeout
+    }
+    guard let index, !isLate else { return isLate }
+    return members.allSatisfy {
+      control.parts.raft.hasApplied($0.id, index) || $0.state == .down && !control.isHeard($0.id, now)
+    }
+  }
+
+  /// Whether a member may remain after this node.
+  ///
+  /// - Parameter isDispensable: whether no data ends with this node.
+  private func mayStay(_ member: Member, _ control: ControlPlane, isDispensable: Bool) -> Bool {
+    if member.hasAskedToLeave { return false }
+    // A leader will record it if the member stops or fails.
+    if member.state != .down, control.leader != nil { return true }
+    if control.stopping.contains(member.id) { return false }
+    let settings: ClusterSettings = control.settings
+    guard let unreachable: UInt64 = unreachableFor[member.id], !settings.has(.waitsForDownMembers) else { return true }
+    let hasExited: Bool = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
+    guard member.state == .down else {
+      // Without a leader, this node may be the one that is cut off, so silence says nothing.
+      return !hasExited || !isDispensable && unreachable < settings.evictAfter
+    }
+    let silence: UInt64 = max(unreachable, control.timers.silence(of: member.id))
+    return silence < (hasExited ? settings.joinTimeout : settings.evictAfter)
+  }
+}

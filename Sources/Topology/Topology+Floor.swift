@@ -1,0 +1,66 @@
+import ServerWire
+import Wire
+
+// The write floor, and the conditions under which a member may be removed.
+
+extension Topology {
+  /// The fewest copies that may confirm a majority write: two once three members have voted, unless only one copy is
+  /// configured. Older feature levels cannot store it, so there it lasts as long as several members vote.
+  package var writeFloor: UInt8 {
+    #if DEBUG
+      if mutation == .lowersFactorToOne { return 1 }
+    #endif
+    return min(copies, permits(.writeFloor) ? recordedFloor : voters.count > 1 ? 2 : 1)
+  }
+
+  mutating func raiseFloorForVoters() {
+    if permits(.writeFloor), voters.count >= 3 { recordedFloor = 2 }
+  }
+
+  /// Returns whether the floor has changed. It falls only under a sole voter.
+  mutating func setFloor(_ floor: UInt8) -> Bool {
+    guard permits(.writeFloor), floor == 2 || floor == 1 && voters.count == 1 else { return false }
+    return exchange(&recordedFloor, with: floor) != floor
+  }
+
+  /// Raises the feature level, and carries the floor over to the first level that stores it.
+  mutating func setLevel(_ new: UInt8) -> Bool {
+    guard new > level else { return false }
+    if !permits(.writeFloor), new >= Feature.writeFloor.level, voters.count > 1 { recordedFloor = 2 }
+    level = new
+    return true
+  }
+
+  /// Records that a member that is down has asked to leave.
+  mutating func requestLeave(_ id: NodeID) -> Bool {
+    guard permits(.writeFloor), let slot = slot(of: id), members[Int(slot)]!.state == .down else { return false }
+    return !exchange(&members[Int(slot)]!.isLeavingWhileDown, with: true)
+  }
+
+  /// Whether the cluster has enough copies and voters without a member.
+  package func canRemove(_ id: NodeID) -> Bool {
+    guard let slot = slot(of: id), !voters.contains(id), !holdsPartitions(slot) else { return false }
+    return !members[Int(slot)]!.hasAskedToLeave || voters.count >= writeFloor
+  }
+
+  /// Whether a partition has an owner, but too few members are up to give it a write quorum.
+  package func awaitsCopies(_ entry: PartitionEntry) -> Bool {
+    entry.isActive && !entry.hasWriteQuorum && members.count { $0?.state == .active } < writeFloor
+  }
+}
+
+extension ClusterView {
+  /// Tells the operator how to let this leaving node go; nil if the cluster will remove it without help.
+  package var departureAdvice: String? {
+    guard let topology, topology.isWritten, !topology.isClosing else { return nil }
+    guard leader != nil else {
+      return "This node cannot leave while the cluster has no leader: bring the missing nodes back, or run kvd "
+        + "recover. A second signal stops it at once."
+    }
+    guard !topology.canRemove(identity.id), topology.members.count(where: { $0?.state == .active }) == 1,
+      let name: String = topology.members.first(where: { $0?.state == .down && $0?.hasAskedToLeave == false })??.label
+    else { return nil }
+    return "This node is needed for a majority while \(name) is down: bring that node back, add one, or run "
+      + "kvd recover --lost \(name)."
+  }
+}
