@@ -53,10 +53,10 @@ release: $(if $(KVD_BINARY),,build) ## make the tarball, Debian packages, Helm c
 	@.ci/install release
 	@.ci/release "$(DIST)"
 
-publish-image: ## build the image for this architecture and push it: TAG=v0.4.0 REGISTRY=HOST/PATH
+publish-image: ## build the image for this architecture and push it: TAG=v0.5.0 REGISTRY=HOST/PATH
 	@.ci/publish image
 
-publish: ## publish the images of both architectures, the chart and .build/dist: TAG=v0.4.0 REGISTRY=HOST/PATH
+publish: ## publish the images of both architectures, the chart and .build/dist: TAG=v0.5.0 REGISTRY=HOST/PATH
 	@.ci/publish release
 
 run: build ## build, start one node on port 3000 and print three commands to try

@@ -1,7 +1,7 @@
 openapi: 3.1.0
 info:
   title: kvd
-  version: 0.4.0
+  version: 0.5.0
   summary: The HTTP API of a kvd node.
   license:
     name: Apache-2.0

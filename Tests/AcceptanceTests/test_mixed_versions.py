@@ -13,6 +13,8 @@ def members(node):
 
 @pytest.mark.timeout(300)
 def test_advertised_addresses_spread_once_the_released_node_has_left(start, released):
+    if "--advertise" in subprocess.run([released, "serve", "--help"], capture_output=True, text=True).stdout:
+        pytest.skip("this release has advertised addresses")
     common = "--cluster", own_cluster(), "--cores", "1"
     old = Node(*common, "--name", "old", binary=released)
     try:

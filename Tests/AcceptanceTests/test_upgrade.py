@@ -17,8 +17,8 @@ from programs import Counter
 
 HOSTS = 4
 # The feature level of each release, and of this version.
-LEVELS = {"0.1.0": 0, "0.2.0": 1, "0.3.0": 2}
-LEVEL = 3
+LEVELS = {"0.1.0": 0, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3}
+LEVEL = 4
 KEYS = 2000
 CLIENTS = 8
 
@@ -126,6 +126,8 @@ def refuses_what_old_nodes_lack(node):
 
 
 def test_sync_is_refused_while_a_released_node_is_a_member(cluster, released):
+    if LEVELS[version(released)] >= 3:
+        pytest.skip("this release has synced writes")
     old, = cluster.start(cluster.network.hosts[:1], binary=released)
     new, = cluster.start(cluster.network.hosts[1:2])
     cluster.until_one()

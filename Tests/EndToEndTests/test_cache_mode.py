@@ -28,7 +28,7 @@ def owner_of(cluster, nodes, key, name="c"):
 def test_settings_are_on_all_nodes_when_they_are_confirmed(cluster):
     cluster.cores = 2
     nodes = cluster.start_in_step()
-    until(lambda: all(cluster.view(node)["level"] >= 3 and cluster.metric(node, "kvd_links_up") == 4 for node in nodes),
+    until(lambda: all(cluster.view(node)["level"] >= 4 and cluster.metric(node, "kvd_links_up") == 4 for node in nodes),
           "the current feature level, and all links")
     connections = [node.connect() for node in nodes * 2]
     for number in range(1, 60):

@@ -132,7 +132,7 @@ def test_the_examples_of_the_manual_fit_the_manifests(tmp_path, way, kind):
     text = edited(example("With kustomize", "yaml"), "/base", f"/{way}") + example("Settings", "yaml")
     workload = find(overlay(tmp_path, text), kind)
     container, = workload["spec"]["template"]["spec"]["containers"]
-    assert container["image"] == "registry.example.com/kvd:0.4.0"
+    assert container["image"] == "registry.example.com/kvd:0.5.0"
     assert container["env"][-1] == {"name": "KVD_EVICT", "value": "lru"}
     assert container["resources"]["requests"]["cpu"] == "100m"
     assert workload["metadata"]["namespace"] == "kvd"

@@ -49,7 +49,7 @@ spec:
       containers:
         - name: kvd
           # A placeholder: replace it with `images` in your kustomization.
-          image: kvd:0.4.0
+          image: kvd:0.5.0
           env:
             - name: NAMESPACE
               valueFrom:
