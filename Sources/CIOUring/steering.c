@@ -24,6 +24,12 @@ void kvd_steer_by_source_port(int listener, unsigned multiplier, unsigned count)
   setsockopt(listener, SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, &filter, sizeof filter);
 }
 
+int kvd_steer_to_first(int descriptor) {
+  struct sock_filter program[] = {BPF_STMT(BPF_RET | BPF_K, 0)};
+  struct sock_fprog filter = {1, program};
+  return setsockopt(descriptor, SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, &filter, sizeof filter);
+}
+
 int kvd_bind_any_port(int descriptor, int family) {
   union {
     struct sockaddr_in6 v6;

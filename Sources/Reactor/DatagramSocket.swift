@@ -23,6 +23,8 @@ package struct DatagramSocket: ~Copyable, Sendable {
     package var receiveBuffer = 1 << 20
     /// Routers that a multicast datagram may pass, plus one: 1 keeps it on the link.
     package var multicastTTL: Int32 = 1
+    /// SO_REUSEPORT; see `sender(sharingPortWith:)`.
+    fileprivate var reusesPort = false
 
     package init() {}
   }
@@ -60,12 +62,29 @@ package struct DatagramSocket: ~Copyable, Sendable {
     }
   }
 
+  /// Opens a socket that sends from the address and port of `receiver`, but has its own send buffer. `receiver` still
+  /// gets all incoming datagrams. Returns nil if the kernel refuses.
+  static func sender(sharingPortWith receiver: Int32) -> Int32? {
+    guard let address = localAddress(of: receiver) else { return nil }
+    var options = Options()
+    (options.reusesPort, options.receiveBuffer) = (true, 0)
+    var size = socklen_t(MemoryLayout<Int32>.size)
+    getsockopt(receiver, Int32(IPPROTO_IP), IP_MULTICAST_TTL, &options.multicastTTL, &size)
+    // Another node still finds the port in use, because it binds without this option.
+    set(receiver, SOL_SOCKET, SO_REUSEPORT, to: 1)
+    guard let sender = try? open(address, options).take() else { return nil }
+    if kvd_steer_to_first(sender) == 0 { return sender }
+    Glibc.close(sender)
+    return nil
+  }
+
   private static func open(_ address: SocketAddress, _ options: Options) throws(ReactorError) -> DatagramSocket {
     let descriptor = Glibc.socket(address.family, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     guard descriptor >= 0 else { throw .system("can't create a UDP socket for \(address)", errno) }
     // From here on the descriptor closes itself on every way out.
     let unbound = DatagramSocket(descriptor: descriptor, address: address)
     if options.isShared { set(descriptor, SOL_SOCKET, SO_REUSEADDR, to: 1) }
+    if options.reusesPort { set(descriptor, SOL_SOCKET, SO_REUSEPORT, to: 1) }
     if address.family == AF_INET6 {
       set(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, to: 0)
       kvd_multicast6_options(descriptor, options.multicastTTL)

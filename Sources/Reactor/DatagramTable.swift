@@ -14,6 +14,31 @@ struct DatagramState {
   var isRemoved: Bool
   /// When to receive again, `.max` if nothing is wrong.
   var retryAt: UInt64
+  /// The socket that sends instead of `descriptor`, once the send buffer of that one has been full.
+  var sender: Int32?
+
+  /// Sends a datagram, and returns 0 or an errno.
+  ///
+  /// Datagrams that wait for address resolution count against the send buffer, and by default a single dead neighbour
+  /// may queue a whole buffer (`unres_qlen_bytes` in the kernel's ip-sysctl.rst). A full socket is therefore replaced.
+  /// The kernel still delivers or expires the datagrams of the old one.
+  fileprivate mutating func send(
+    _ bytes: UnsafeRawPointer, _ count: Int, to destination: SocketAddress, interface: UInt32
+  ) -> Int32 {
+    let address = destination.form(for: family)
+    func send(on socket: Int32) -> Int32 {
+      address.withSockaddr { kvd_send_datagram(socket, bytes, count, $0, $1, interface) }
+    }
+    let code = send(on: sender ?? descriptor)
+    guard code == EAGAIN else { return code }
+    closeSender()
+    sender = DatagramSocket.sender(sharingPortWith: descriptor)
+    return send(on: sender ?? descriptor)
+  }
+
+  fileprivate mutating func closeSender() {
+    if let sender = sender.take() { Glibc.close(sender) }
+  }
 }
 
 /// The datagram sockets of one loop. There are few, so looking one up means looking at all.
@@ -29,7 +54,7 @@ struct DatagramTable: ~Copyable {
   init() { states = .allocate(capacity: LoopOptions.maximumDatagramSockets) }
 
   deinit {
-    for index in 0..<used where states[index].descriptor >= 0 { Glibc.close(states[index].descriptor) }
+    for index in 0..<used where states[index].descriptor >= 0 { release(index) }
     states.deallocate()
   }
 
@@ -54,6 +79,7 @@ struct DatagramTable: ~Copyable {
 
   /// Closes the descriptor and frees the entry.
   func release(_ index: Int) {
+    states[index].closeSender()
     Glibc.close(states[index].descriptor)
     states[index].descriptor = -1
     states[index].retryAt = .max
@@ -143,9 +169,7 @@ extension LoopCommon {
     _ id: DatagramSocketID, _ address: SocketAddress, _ bytes: UnsafeRawPointer, _ count: Int, _ interface: UInt32
   ) -> Int32 {
     guard let state = datagrams.find(id) else { preconditionFailure("the datagram socket was removed before") }
-    let code = address.form(for: state.pointee.family).withSockaddr {
-      kvd_send_datagram(state.pointee.descriptor, bytes, count, $0, $1, interface)
-    }
+    let code = state.pointee.send(bytes, count, to: address, interface: interface)
     switch code {
     case 0: statistics.datagrams.sent &+= 1
     case EAGAIN, ENOBUFS, ENOMEM: statistics.datagrams.dropped &+= 1

@@ -34,8 +34,8 @@ extension Loop {
   ///   - count: bytes, from 0 to what one datagram takes (65,507 by IPv4); more than 1,472 are cut into fragments.
   ///   - interface: the kernel's index of the interface to send it from, whatever the routes say: for limited broadcast
   ///     and multicast, which then need no route. 0 leaves it to the routes.
-  /// - Returns: 0 or an errno. Full queues (EAGAIN, ENOBUFS) drop the datagram, as the network may; each outcome is
-  ///   counted in `statistics`.
+  /// - Returns: 0 or an errno, which `statistics` counts. Datagrams that are queued for unreachable neighbours never
+  ///   cause another one to be dropped.
   @discardableResult
   package mutating func sendDatagram(
     _ socket: DatagramSocketID, to address: SocketAddress, _ bytes: UnsafeRawPointer, _ count: Int,

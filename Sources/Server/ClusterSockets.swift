@@ -4,7 +4,7 @@ import Wire
 
 /// The datagram sockets of a node, and where its beacons go.
 ///
-/// A node speaks from one socket alone, bound to the `--peer` address, so that what others see as the source is where
+/// A node sends all its datagrams from the `--peer` address and port, so that what others see as the source is where
 /// they reach it. Beacons go to one port that all nodes of a network know, where nodes on one machine listen together
 /// (SO_REUSEADDR): broadcast and multicast datagrams reach all of them. The sockets there only ever hear.
 ///
