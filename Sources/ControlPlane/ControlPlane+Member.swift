@@ -24,6 +24,7 @@ extension ControlPlane {
     if case .evicted(let eviction) = beacon.body { return receive(eviction, now) }
     guard admit(beacon, address, now) else { return }
     noteAddress(of: beacon.source, address, now)
+    observeTime(of: beacon, now)
     if isMember(beacon.source) { successors.note(participant: beacon.source) }
     switch beacon.body {
     case .election(let message): parts.raft.receive(message, from: beacon.source, now, &chance)
@@ -167,7 +168,7 @@ extension ControlPlane {
     }
     if beacon.cluster == cluster {
       noteLevel(hello, of: beacon.source)
-      follow(hello, from: beacon.source, now)
+      observeTime(of: beacon, now)
       if hello.isWritten { heardOfWrite = true }
       return correct(hello, beacon.source, address)
     }

@@ -40,9 +40,8 @@ package final class ControlPlane {
   var failover = FailoverState()
   /// What others said of the feature levels that they understand.
   var announcedLevels = AnnouncedLevels()
-  /// The time by which values expire, and since when this node has it from a leader or leads.
+  /// The time by which values expire.
   package internal(set) var clock: ClusterClock
-  var leadersTimeSince: UInt64?
   /// The last newcomer that was too old to be let in.
   var refused: NodeID?
   /// Cleared when there was nothing to ask the leader for, until something changes.
@@ -353,9 +352,7 @@ package final class ControlPlane {
       let before = discovery.outdatedBy?.level
       if beacon.cluster != .none, let choice = hello.notes.offer { discovery.snapshots.note(choice: choice, address) }
       discovery.receive(hello: hello, from: beacon.source, address, cluster: beacon.cluster, now, &chance)
-      if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster {
-        follow(hello, from: beacon.source, now)
-      }
+      if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster { observeTime(of: beacon, now) }
       if let level = discovery.outdatedBy?.level, level != before {
         parts.news.effects.append(.event(.outdated(level)))
       }
@@ -396,7 +393,7 @@ package final class ControlPlane {
     let topology = Topology(
       founding: founding.cluster, copies: founding.copies, members: members, voters: voters, index: LogIndex(1))
     cluster = founding.cluster
-    if let time = cluster.foundingTime { clock.follow(time, now: now, atOnce: true) }
+    if let time = cluster.foundingTime { clock.found(cluster, at: time, isProposer: isProposer, now: now) }
     parts.place(Raft(founding: id, topology: topology, isProposer: isProposer, settings: settings, now: now))
     parts.place(topology)
     parts.place(Membership(id, cluster: cluster, settings: settings))
@@ -414,11 +411,11 @@ package final class ControlPlane {
     if parts.hasRaft {
       applyCommitted(now)
       if parts.raft.role == .leader {
-        if leadersTimeSince == nil, parts.hasTopology, parts.topology.level > 0 { leadersTimeSince = now }
+        if parts.hasTopology, parts.topology.level > 0 { clock.lead(cluster) }
         lead(now)
         parts.raft.flush(now)
       }
-      sendElection()
+      sendElection(now)
       sendMembership()
       checkOrphan(now)
       rally(now)
@@ -433,65 +430,5 @@ package final class ControlPlane {
     note(now)
     if standing.hasLease { leaseHeld = now }
     if standing != before { tellChanges(since: before) }
-  }
-
-  /// Sends a body to a node at an address, or to everybody.
-  func send(_ body: BeaconBody, cluster: ClusterID, to destination: NodeID, at address: PeerAddress?) {
-    // A founder doesn't know its own address, and a node that left has none.
-    guard address != PeerAddress.none else { return }
-    parts.news.sequence += 1
-    parts.news.datagrams.countSent(body.kind)
-    let beacon = Beacon(
-      cluster: cluster, source: id, destination: destination, sequence: parts.news.sequence, body: body)
-    let bytes = beacon.encoded(key: keys.first)
-    parts.news.effects.append(address.map { .send($0, bytes) } ?? .broadcast(bytes))
-  }
-
-  /// Where a member is reached: where the topology has it, unless it is heard from elsewhere and not from there. Else a
-  /// wrong address could never be put right by members that make a majority only with the one that has it.
-  func address(of node: NodeID) -> PeerAddress? {
-    if !parts.news.roamers.isEmpty, let roamer = parts.news.roamers.first(where: { $0.id == node }) {
-      return roamer.address
-    }
-    return home(of: node) ?? parts.news.heard.last { $0.id == node }?.address
-  }
-
-  /// Where the topology has a member, if it knows: a binary search.
-  func home(of node: NodeID) -> PeerAddress? {
-    var low = 0
-    var high = parts.news.addresses.count
-    while low < high {
-      let middle = (low + high) / 2
-      if parts.news.addresses[middle].id < node { low = middle + 1 } else { high = middle }
-    }
-    guard low < parts.news.addresses.count, parts.news.addresses[low].id == node,
-      parts.news.addresses[low].address != .none
-    else { return nil }
-    return parts.news.addresses[low].address
-  }
-
-  private func sendElection() {
-    guard !parts.raft.output.isEmpty else { return }
-    // The two lists change places, so that each keeps its room; and it is taken from the end, so that none is copied.
-    swap(&parts.news.electionOutput, &parts.raft.output)
-    if parts.news.electionOutput.count > 1 { parts.news.electionOutput.reverse() }
-    while let (to, message) = parts.news.electionOutput.popLast() {
-      guard let address = address(of: to) else { continue }
-      send(.election(message), cluster: cluster, to: to, at: address)
-    }
-  }
-
-  private func sendMembership() {
-    guard parts.hasMembership else { return }
-    if !parts.membership.changes.isEmpty {
-      for change in parts.membership.changes { parts.news.effects.append(.event(.health(change.id, change.state))) }
-      parts.membership.changes = []
-    }
-    guard !parts.membership.output.isEmpty else { return }
-    swap(&parts.news.membershipOutput, &parts.membership.output)
-    if parts.news.membershipOutput.count > 1 { parts.news.membershipOutput.reverse() }
-    while let (to, address, body) = parts.news.membershipOutput.popLast() {
-      send(body, cluster: cluster, to: to, at: address)
-    }
   }
 }

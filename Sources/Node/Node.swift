@@ -78,6 +78,9 @@ package final class Node {
     return ending
   }
 
+  /// The cores must not use the lease once the machine's clock is beyond this; see `ClusterClock.wallOffsetLimit`.
+  package var wallOffsetLimit: Int64 { view.isAlone ? .max : control.clock.wallOffsetLimit }
+
   /// False while it drops datagrams; see `DirectoryOpening`.
   package var isListening: Bool { opening == nil }
 

@@ -9,6 +9,12 @@ package enum Clock {
   /// Nanoseconds since 1970 of CLOCK_REALTIME: may jump, for time stamps only.
   package static func realtime() -> UInt64 { read(CLOCK_REALTIME) }
 
+  /// `realtime()` minus `monotonic()`, in nanoseconds.
+  package static func realtimeOffset() -> Int64 {
+    // Preemption between two readings only makes their difference smaller.
+    max(Int64(bitPattern: realtime() &- monotonic()), Int64(bitPattern: realtime() &- monotonic()))
+  }
+
   /// Nanoseconds of processor time the calling thread has used.
   package static func threadTime() -> UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
 

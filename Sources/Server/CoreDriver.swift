@@ -91,12 +91,12 @@ struct CoreDriver: ~Copyable {
   /// - Parameter readsMailboxes: whether cores on other threads may have sent mail.
   mutating func beginTurn(readsMailboxes: Bool, _ timer: inout TurnTimer) {
     let count = loop.takeEvents()
-    let now = Clock.monotonic()
+    let clock = shared.clock.read()
+    let now = clock.now
     timer.beginTurn(now: now)
-    let offset = UInt64(truncatingIfNeeded: shared.clockOffset.load(ordering: .relaxed))
     core.beginTurn(
-      wall: now / 1_000_000 &+ offset, monotonic: now, lease: shared.leaseEnd.load(ordering: .acquiring),
-      date: Clock.realtime() / 1_000_000, longestTurn: timer.longest)
+      wall: clock.clusterTime, monotonic: now, lease: clock.leaseEnd, date: clock.machineTime,
+      longestTurn: timer.longest)
     if hasNewView { adoptView() }
     if mover.isEnabled { mover.beginTurn() }
     if tls.isEnabled {
@@ -361,9 +361,10 @@ struct CoreDriver: ~Copyable {
   private mutating func receive(_ mail: UnsafeRawBufferPointer) {
     // Its sender may have acted by a newer view, and by a lease that began since this turn did. In this order: no core
     // may meet a longer lease with older news of what it owns.
-    let lease = core.hasLease ? 0 : shared.leaseEnd.load(ordering: .acquiring)
+    let clock = core.hasLease ? nil : shared.clock.read()
     if hasNewView { adoptView() }
-    if lease > 0, lease > Clock.monotonic() { core.renewLease(until: lease) }
+    // A turn whose time is out of date, as after a pause, must not use the new lease.
+    if let clock, clock.hasLease, clock.clusterTime < core.wall + 100 { core.renewLease(until: clock.leaseEnd) }
     core.receiveMail(mail)
   }
 

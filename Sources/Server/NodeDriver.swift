@@ -70,7 +70,7 @@ final class NodeDriver {
     for report in shared.takeReports() { node.handle(report, now: now) }
     for event in disk?.takeEvents() ?? [] { node.handle(event, now: now) }
     if now >= node.control.deadline { sockets.refresh(&loop, now: now) }
-    node.tick(now: now, wall: Clock.realtime() / 1_000_000)
+    node.tick(now: now, wall: (now &+ UInt64(bitPattern: Clock.realtimeOffset())) / 1_000_000)
     carryOutEffects(&loop)
     carryOutOutput()
   }
@@ -102,9 +102,11 @@ final class NodeDriver {
     let output = node.takeOutput()
     for line in output.lines { log.write(line) }
     if !output.disk.isEmpty { disk?.send(output.disk) }
-    shared.clockOffset.store(node.control.clock.offset, ordering: .relaxed)
+    shared.clock.publish(offset: node.control.clock.offset)
     if let view = output.view { shared.publish(view) }
-    if let leaseEnd = output.leaseEnd { shared.leaseEnd.store(leaseEnd, ordering: .releasing) }
+    if let leaseEnd = output.leaseEnd {
+      shared.clock.publish(leaseEnd: leaseEnd, wallOffsetLimit: node.wallOffsetLimit)
+    }
     if output.isViewUrgent { shared.wakeOthers(than: 0) }
     if node.ending != nil { shared.stop(core: 0) }
   }

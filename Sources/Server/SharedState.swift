@@ -35,10 +35,7 @@ final class SharedState: @unchecked Sendable {
   private let view = Mutex<ClusterView?>(nil)
   /// New tokens, and how often there were any.
   private let access = Mutex<(table: AccessTable, number: Int)?>(nil)
-  /// Until when the node may act as an owner (monotonic nanoseconds).
-  let leaseEnd = Atomic<UInt64>(0)
-  /// What the monotonic clock, in milliseconds, lacks to the cluster's time.
-  let clockOffset = Atomic<Int64>(Int64((Clock.realtime() - Clock.monotonic()) / 1_000_000))
+  let clock = SharedClock()
   let reports: CoreReports
   let health: CoreHealth
   let placement: CorePlacement

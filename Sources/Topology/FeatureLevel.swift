@@ -6,7 +6,7 @@ import Wire
 /// levels tells how to add to them.
 package enum FeatureLevel {
   /// What this version understands.
-  package static let current: UInt8 = 3
+  package static let current: UInt8 = 4
 }
 
 /// What older nodes can't read, and so is used only where none of them is a member: commands and snapshots of the
@@ -14,6 +14,8 @@ package enum FeatureLevel {
 package enum Feature: CaseIterable, Sendable {
   /// The topology has each member's memory, replicas and version.
   case memberDetails
+  /// Heartbeats and their replies carry the cluster time: a flag and a field of datagrams.
+  case heartbeatTime
   /// Results of writes with an idempotency key are told under `Fingerprint.value`, not `released`.
   case exactFingerprints
   /// The number of copies can be changed.
@@ -72,6 +74,7 @@ package enum Feature: CaseIterable, Sendable {
     switch self {
     case .journals: 3
     case .encryptedLinks: 2
+    case .heartbeatTime: 4
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1

@@ -38,7 +38,7 @@ extension Raft {
   package func leads(_ now: UInt64) -> Bool {
     guard role == .leader, !isAbdicating else { return false }
     let acknowledged = quorumAcknowledged(now)
-    return acknowledged >= electedAt && now < acknowledged + settings.shrunk(settings.electionTimeout)
+    return acknowledged >= max(electedAt, leasesFrom) && now < acknowledged + settings.shrunk(settings.electionTimeout)
   }
 
   /// When `tick` wants to be called next, and `holdsLease`: asked for after every step, in place.
@@ -108,10 +108,18 @@ extension Raft {
     peers[position].leaseEnd = max(peers[position].leaseEnd, now + leaseHorizon)
   }
 
+  /// Gives up this node's leases, because the clock that measures them may have been stopped. New ones begin after two
+  /// heartbeats, so that a leader first learns the time of all members, and not only that of a majority.
+  mutating func dropLeases(_ now: UInt64) {
+    guard !isOnlyVoter || !peers.isEmpty else { return }
+    (leaseEnd, leasesFrom) = (0, now + 2 * settings.heartbeat)
+    (nextHeartbeat, heartbeatCount) = (now, 0)
+  }
+
   /// Takes a lease that the leader granted from a reading of this node's clock.
   mutating func receiveLease(from clock: UInt64, _ now: UInt64) {
     // A reading of the future is none of ours.
-    guard clock > 0, clock <= now else { return }
+    guard clock > leasesFrom, clock <= now else { return }
     leaseEnd = max(leaseEnd, clock + settings.lease)
   }
 }

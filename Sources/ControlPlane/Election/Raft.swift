@@ -80,6 +80,8 @@ package struct Raft: Sendable {
 
   /// Until when, by its own clock, this node may act as an owner.
   var leaseEnd: UInt64 = 0
+  /// Earlier readings of this node's clock support no lease; see `dropLeases`.
+  var leasesFrom: UInt64 = 0
   /// Entries of this term that came before those that precede them, at most a window of them.
   var held: [AppendRequest] = []
   /// The snapshot that is being received.

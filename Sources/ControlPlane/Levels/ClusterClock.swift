@@ -2,88 +2,92 @@ import ServerWire
 import Topology
 import Wire
 
-/// The time by which values and idempotency keys expire, in milliseconds since 1970. It passes as the monotonic clock
-/// does, so that nothing happens to it when somebody sets the machine's clock; and all nodes of a cluster agree on it,
-/// whatever their clocks say: those that found it take the proposer's, newcomers that of the members that they hear,
-/// and members follow their leader's.
+/// The time by which values and idempotency keys expire. It runs with the monotonic clock, so setting the machine's
+/// clock does not affect it.
 ///
-/// In a cluster with nodes that don't know of it (feature level 0) it is the machine's own time, as it is theirs.
+/// A node's time is the latest that any node of its cluster has reported (Lamport 1978, "Physical Clocks"). Delayed
+/// messages and stopped clocks both make a report too early, never too late. Before the first report, and so in a
+/// cluster of feature level 0, the node uses the machine's time.
 package struct ClusterClock: Equatable, Sendable {
-  /// How far another time may be away to count as the same one: more than a message takes.
-  static let tolerance: Int64 = 1000
-  /// Milliseconds in which a member's time moves by one towards its leader's: hardly faster than quartz runs apart.
-  static let slowness: UInt64 = 2000
-  /// Nanoseconds after a leader's first HELLO in which later ones can show that it was delayed: ten of them.
-  static let probation: UInt64 = 10_000_000_000
+  /// Another clock that gains more nanoseconds than this in one step suggests that the monotonic clock was stopped.
+  private static let pauseThreshold: Int64 = 100_000_000
 
-  /// What the monotonic clock, in milliseconds, lacks to the cluster's time, and to the machine's own.
+  /// The cluster time and the machine's time, each minus the monotonic time, in nanoseconds.
   package private(set) var offset: Int64
-  private(set) var wallOffset: Int64
-  /// When it was moved last, in monotonic milliseconds.
-  private var movedAt: UInt64 = 0
-  /// Whether another node told it.
-  private(set) var wasTold = false
+  private var wallOffset: Int64
+  /// The cluster whose time this is; nil while it is the machine's.
+  private(set) var cluster: ClusterID?
 
+  /// - Parameter wall: the machine's time, in milliseconds since 1970.
   init(wall: UInt64, now: UInt64) {
-    wallOffset = ClusterClock.difference(wall, now)
+    wallOffset = Int64(bitPattern: wall &* ClusterSettings.millisecond &- now)
     offset = wallOffset
   }
 
-  private static func difference(_ time: UInt64, _ now: UInt64) -> Int64 {
-    Int64(truncatingIfNeeded: time &- now / ClusterSettings.millisecond)
+  /// The cluster time at `now`, in milliseconds since 1970.
+  package func time(_ now: UInt64) -> UInt64 { nanoseconds(now) / ClusterSettings.millisecond }
+
+  func nanoseconds(_ now: UInt64) -> UInt64 { now &+ UInt64(bitPattern: offset) }
+
+  /// How far the machine's time is ahead of the cluster time, in milliseconds.
+  package var error: Int64 { (wallOffset &- offset) / 1_000_000 }
+
+  /// The most nanoseconds by which the machine's time may be ahead of the monotonic time without suggesting a pause.
+  package var wallOffsetLimit: Int64 { wallOffset &+ Self.pauseThreshold }
+
+  /// Takes the machine's time, in milliseconds since 1970. Returns whether it suggests a pause.
+  mutating func observe(wall: UInt64, now: UInt64) -> Bool {
+    let limit = wallOffsetLimit
+    wallOffset = ClusterClock(wall: wall, now: now).wallOffset
+    if cluster == nil { offset = wallOffset }
+    return wallOffset > limit
   }
 
-  /// The cluster's time at `now`.
-  package func time(_ now: UInt64) -> UInt64 {
-    now / ClusterSettings.millisecond &+ UInt64(truncatingIfNeeded: offset)
+  /// Takes the time that a node of `source` has reported, in nanoseconds. Returns whether it suggests a pause.
+  @discardableResult
+  mutating func observe(_ time: UInt64, of source: ClusterID, now: UInt64) -> Bool {
+    guard time <= UInt64(Int64.max) else { return false }
+    let gain = Int64(bitPattern: time &- nanoseconds(now))
+    let isFirst = exchange(&cluster, with: source) != source
+    if isFirst || gain > 0 { offset &+= gain }
+    return !isFirst && gain > Self.pauseThreshold
   }
 
-  /// How far the machine's own time is ahead of the cluster's, in milliseconds.
-  package var error: Int64 { wallOffset &- offset }
-
-  /// Takes what the machine's clock says; whether that is the cluster's time, too.
-  mutating func note(wall: UInt64, now: UInt64, isOwn: Bool) {
-    wallOffset = ClusterClock.difference(wall, now)
-    if isOwn { offset = wallOffset }
+  /// Starts the time of a new cluster, which is that of the proposer's machine. `time` is in milliseconds.
+  mutating func found(_ cluster: ClusterID, at time: UInt64, isProposer: Bool, now: UInt64) {
+    observe(isProposer ? now &+ UInt64(bitPattern: wallOffset) : time &* 1_000_000, of: cluster, now: now)
   }
 
-  /// Takes the time of another node: at once if nothing depends on this node's, and else slowly.
-  ///
-  /// A delay makes a message's time too early, never too late. So the clock leaps forward by any amount, but backward
-  /// only beyond the tolerance. If a delay within the tolerance explains the difference to the machine's own clock,
-  /// that clock is the better estimate.
-  mutating func follow(_ time: UInt64, now: UInt64, atOnce: Bool) {
-    wasTold = true
-    let other = ClusterClock.difference(time, now)
-    let away = other.subtractingReportingOverflow(offset)
-    guard !away.overflow, away.partialValue != 0 else { return }
-    if atOnce, away.partialValue > 0 || away.partialValue < -ClusterClock.tolerance {
-      offset = (0...ClusterClock.tolerance).contains(wallOffset &- other) ? wallOffset : other
-    } else {
-      let milliseconds = now / ClusterSettings.millisecond
-      guard milliseconds >= movedAt + ClusterClock.slowness else { return }
-      movedAt = milliseconds
-      offset &+= away.partialValue.signum()
-    }
-  }
+  /// Makes the leader's time that of a cluster that was founded without one.
+  mutating func lead(_ cluster: ClusterID) { self.cluster = cluster }
+
+  /// Returns to the machine's time if the reports came from another cluster than the one that the node has joined.
+  fileprivate mutating func join(_ cluster: ClusterID) { if self.cluster != cluster { self.cluster = nil } }
 }
 
 extension ControlPlane {
-  /// Tells what the machine's clock says, in milliseconds since 1970, which may be anything at any time.
+  /// Takes the machine's time at `now`, in milliseconds since 1970. It may jump in either direction.
   package func setWall(_ wall: UInt64, now: UInt64) {
-    // Who seeks a cluster may have heard its time already.
-    clock.note(wall: wall, now: now, isOwn: parts.hasTopology ? parts.topology.level == 0 : !clock.wasTold)
+    if parts.hasRaft { clock.join(cluster) }
+    if clock.observe(wall: wall, now: now), parts.hasRaft { parts.raft.dropLeases(now) }
   }
 
-  /// Takes the time that a HELLO tells, from whoever this node should believe.
-  func follow(_ hello: Hello, from node: NodeID, _ now: UInt64) {
-    guard let time = hello.notes.time, !parts.hasRaft || parts.raft.role != .leader else { return }
-    let isMember = parts.hasTopology && parts.topology.member(id).map { $0.state != .joining } ?? false
-    guard !isMember || node == leader else { return }
-    // Once a member has the time of a leader, it doesn't leap any more, whoever leads. But that HELLO may have waited
-    // for seconds, as in the socket of a paused process. Then the time is behind, and the next ones put it right.
-    let mayLeap = leadersTimeSince.map { now < $0 + ClusterClock.probation && time > clock.time(now) } ?? true
-    clock.follow(time, now: now, atOnce: !isMember || mayLeap)
-    if node == leader, leadersTimeSince == nil { leadersTimeSince = now }
+  /// Takes the time in a datagram, if it has one.
+  func observeTime(of beacon: Beacon, _ now: UInt64) {
+    var time = beacon.time
+    if beacon.body.kind == .hello, case .hello(let hello) = beacon.body {
+      // Older versions may round up. Following that would make two nodes push each other forward.
+      time = hello.notes.time.map { ($0 &- 1) &* ClusterSettings.millisecond }
+    }
+    if let time, clock.observe(time, of: beacon.cluster, now: now), parts.hasRaft { parts.raft.dropLeases(now) }
+  }
+
+  /// The time to send with a message. Every message that can renew a lease carries it.
+  func timestamp(for message: ElectionMessage, _ now: UInt64) -> UInt64? {
+    guard clock.cluster == cluster, parts.hasTopology, parts.topology.permits(.heartbeatTime) else { return nil }
+    switch message {
+    case .append, .appendReply: return clock.nanoseconds(now)
+    default: return nil
+    }
   }
 }

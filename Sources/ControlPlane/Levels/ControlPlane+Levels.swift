@@ -8,7 +8,8 @@ extension ControlPlane {
   /// What this node's HELLOs say besides their fields.
   func helloNotes(_ now: UInt64) -> HelloNotes {
     let level = parts.hasTopology ? parts.topology.level : 0
-    var notes = HelloNotes(level: settings.level, clusterLevel: level, time: level > 0 ? clock.time(now) : nil)
+    var notes = HelloNotes(level: settings.level, clusterLevel: level)
+    if clock.cluster == cluster { notes.time = clock.time(now) }
     notes.hasOnlyRestoredData = parts.hasTopology && parts.topology.hasOnlyRestoredData
     let isUnclaimed = !parts.hasTopology || parts.topology.isRestoring && parts.topology.restoration?.source == nil
     if isUnclaimed, discovery.snapshots.best > .none {

@@ -38,13 +38,14 @@ package enum BeaconBody: Equatable, Sendable {
 /// | 0–2 | `kvd` |
 /// | 3 | version, 1 |
 /// | 4 | kind |
-/// | 5 | flags: 1 sealed |
+/// | 5 | flags: 1 sealed, 2 timed |
 /// | 6–7 | bytes of the whole datagram |
 /// | 8–23 | cluster id; zero from a node that has none |
 /// | 24–39 | source: the sender's id |
 /// | 40–55 | destination: the receiver's id, or zero for whoever hears it |
 /// | 56–63 | sequence: the sender's datagrams, counted from 1 |
 /// | 64–… | the kind's fields |
+/// | next 8 | timed: the sender's cluster time |
 /// | last 8 | plain: XXH3_64, seed 1, of all bytes before |
 /// | last 16 | sealed: a message authentication code of all bytes before, see `BeaconKey` |
 ///
@@ -61,6 +62,8 @@ package struct Beacon: Equatable, Sendable {
   package let sequence: UInt64
   /// What it says.
   package let body: BeaconBody
+  /// The sender's cluster time, in nanoseconds since 1970. Nodes below feature level 4 reject a datagram that has it.
+  package var time: UInt64?
 
   package init(cluster: ClusterID, source: NodeID, destination: NodeID, sequence: UInt64 = 1, body: BeaconBody) {
     self.cluster = cluster
@@ -80,12 +83,13 @@ package struct Beacon: Equatable, Sendable {
   package static let maximumCount = BeaconLayout.maximumCount
 
   private static let sealed: UInt8 = 1
+  private static let timed: UInt8 = 2
 
   /// The bytes of this datagram, sealed if there is a key. Lists must be within their bounds: a datagram that is too
   /// long is a bug and stops the process.
   package func encoded(key: BeaconKey? = nil) -> [UInt8] {
     var writer = BeaconWriter(capacity: 256)
-    let flags = key == nil ? 0 : Beacon.sealed
+    let flags = (key == nil ? 0 : Beacon.sealed) | (time == nil ? 0 : Beacon.timed)
     let first =
       0x0064_766B | UInt64(Beacon.version) << 24 | UInt64(body.kind.rawValue) << 32 | UInt64(flags) << 40
     // All at once: words appended one by one are most of what a datagram costs.
@@ -95,6 +99,7 @@ package struct Beacon: Equatable, Sendable {
     ]
     withUnsafeBytes(of: head) { writer.bytes.append(contentsOf: $0) }
     body.write(to: &writer)
+    if let time { writer.u64(time) }
     let count = writer.bytes.count + (key == nil ? Beacon.tailCount : Beacon.sealCount)
     precondition(count <= Beacon.maximumCount, "a datagram of \(count) bytes")
     writer.bytes[6] = UInt8(truncatingIfNeeded: count)
@@ -124,8 +129,8 @@ package struct Beacon: Equatable, Sendable {
     guard UInt8(magic >> 24) == Beacon.version else { throw .version }
     let (rawKind, flags, count) = (try head.u8(), try head.u8(), try head.u16())
     guard Int(count) == buffer.count else { throw .truncated }
-    guard flags & ~Beacon.sealed == 0 else { throw .malformed }
-    let end = try Beacon.verifiedEnd(of: buffer, isSealed: flags == Beacon.sealed, keys)
+    guard flags & ~(Beacon.sealed | Beacon.timed) == 0 else { throw .malformed }
+    let end = try Beacon.verifiedEnd(of: buffer, isSealed: flags & Beacon.sealed != 0, keys)
     guard let kind = BeaconKind(rawValue: rawKind) else { throw .kind }
     var reader = BeaconReader(UnsafeRawBufferPointer(rebasing: buffer[8..<end]))
     cluster = try reader.id()
@@ -133,6 +138,7 @@ package struct Beacon: Equatable, Sendable {
     destination = try reader.id()
     sequence = try reader.u64()
     body = try BeaconBody(kind, &reader)
+    if flags & Beacon.timed != 0 { time = try reader.u64() }
     try reader.finish()
     guard source != .none, sequence > 0 else { throw .malformed }
   }
