@@ -7,6 +7,8 @@ package struct Turn: ~Copyable {
   package var monotonic: UInt64 = 0
   /// When the first turn was.
   package var startedAt: UInt64?
+  /// When this core did not run.
+  package var stalls = StallHistory()
   /// The `Date` header's 29 bytes and the second they stand for.
   package let date: UnsafeMutableRawPointer
   package var dateSecond = UInt64.max

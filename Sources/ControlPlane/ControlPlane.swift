@@ -257,6 +257,7 @@ package final class ControlPlane {
   /// Lets time pass.
   package func tick(_ now: UInt64, _ chance: inout Chance) {
     guard restart == nil else { return }
+    resume(now)
     if !parts.hasRaft {
       discovery.tick(now, join: join(discovery.target?.address ?? .none), &chance)
       tellWaiting(now)
@@ -280,6 +281,7 @@ package final class ControlPlane {
     _ datagram: UnsafeRawBufferPointer, from address: PeerAddress, _ now: UInt64, _ chance: inout Chance
   ) {
     guard restart == nil else { return }
+    resume(now)
     let beacon: Beacon
     do throws(BeaconError) { beacon = try Beacon(decoding: datagram, keys: keys) } catch {
       if error == .unauthenticated { glimpse(datagram, address, now) }
@@ -428,6 +430,7 @@ package final class ControlPlane {
     }
     let before = standing
     note(now)
+    if parts.hasRaft { parts.raft.stalls.expect(by: deadline, now: now) }
     if standing.hasLease { leaseHeld = now }
     if standing != before { tellChanges(since: before) }
   }

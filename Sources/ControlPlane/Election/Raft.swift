@@ -51,6 +51,8 @@ package struct Raft: Sendable {
   var heardLeader: UInt64?
   /// The leader that was heard last, and its term; see `isUpToDate`.
   var followed: (leader: NodeID, term: Term)?
+  /// When this node did not run.
+  var stalls = StallHistory()
   /// When to campaign.
   var electionDeadline: UInt64
   var round: UInt32 = 0
@@ -252,7 +254,7 @@ package struct Raft: Sendable {
         transferTarget = nil
       }
       let silence = settings.electionTimeout + settings.electionSpread
-      if now > max(quorumAcknowledged(now), electedAt) + silence {
+      if now > stalls.deadline(silence, after: max(quorumAcknowledged(now), electedAt)) {
         if mayRetract { retract(now, &chance) } else { follow(term, leader: nil, now, &chance) }
       }
     } else if now >= electionDeadline {

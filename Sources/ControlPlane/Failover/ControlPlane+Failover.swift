@@ -133,7 +133,7 @@ extension ControlPlane {
       return !isHeard(member.id, now) && [.healthy, .suspected].contains(health(of: member.id))
     }
     let isOverdue = unheard.contains { slot in
-      parts.raft.leaseEnd(of: members[slot]!.id).map { now >= $0 + settings.downGrace } ?? false
+      parts.raft.leaseEnd(of: members[slot]!.id).map { hasRun(for: settings.downGrace, since: $0, now) } ?? false
     }
     guard isOverdue else { return false }
     let present = members.map { $0?.state == .active || $0?.state == .leaving }

@@ -194,7 +194,7 @@ extension ControlPlane {
   }
 
   func isHeard(_ node: NodeID, _ now: UInt64) -> Bool {
-    parts.raft.heard(node).map { now < $0 + 4 * settings.heartbeat } ?? false
+    parts.raft.heard(node).map { !hasRun(for: 4 * settings.heartbeat, since: $0, now) } ?? false
   }
 
   /// Whether a member answers and has applied what the leader has.
@@ -207,7 +207,7 @@ extension ControlPlane {
   private func isLost(_ node: NodeID, _ now: UInt64) -> Bool {
     if settings.has(.fencesEarly), !isHeard(node, now) { return true }
     guard let end = parts.raft.leaseEnd(of: node), now >= end, !isHeard(node, now) else { return false }
-    return health(of: node) == .unhealthy || now >= end + settings.downGrace
+    return health(of: node) == .unhealthy || hasRun(for: settings.downGrace, since: end, now)
   }
 
   /// Whether a member that was down can be trusted again.

@@ -13,6 +13,7 @@ extension Core {
   /// Checks this core's links and the other cores' heartbeats, within a turn. Returns whether the monitor's `faults`
   /// have changed.
   package mutating func check(with monitor: inout CoreMonitor, heartbeats: [UInt64]) -> Bool {
+    defer { shard.turn.stalls.expect(by: monitor.deadline, now: shard.turn.monotonic) }
     guard monitor.check(links, heartbeats: heartbeats, shard) else { return false }
     samples.stalledCores = monitor.faults.stalledCores
     return true

@@ -97,6 +97,7 @@ package struct Core: ~Copyable {
   ) {
     shard.turn.wall = wall
     shard.turn.monotonic = monotonic
+    shard.turn.stalls.resume(now: monotonic)
     if shard.turn.startedAt == nil { shard.turn.startedAt = monotonic }
     let second = (now ?? wall) / 1000
     if second != shard.turn.dateSecond {

@@ -178,9 +178,9 @@ extension Core {
       link.pointee.since = now
       shard.effects.append(.connect(link: link.pointee.index, link.pointee.address))
     case .dialing, .greeting:
-      if now >= link.pointee.since + UInt64(limits.linkGreeting) { lose(link.pointee.index, .silent) }
+      if now >= shard.deadline(limits.linkGreeting, after: link.pointee.since) { lose(link.pointee.index, .silent) }
     case .up:
-      if now >= link.pointee.heard + UInt64(limits.linkSilence) {
+      if now >= shard.deadline(limits.linkSilence, after: link.pointee.heard) {
         link.pointee.health.timedOut(now: now)
         return lose(link.pointee.index, .silent)
       }
@@ -204,10 +204,10 @@ extension Core {
     switch link.pointee.state {
     case .waiting:
       isShuttingDown || link.pointee.address == .none ? .max : link.pointee.dialTime(own: shard.cluster.node, limits)
-    case .dialing, .greeting: link.pointee.since + UInt64(limits.linkGreeting)
+    case .dialing, .greeting: shard.deadline(limits.linkGreeting, after: link.pointee.since)
     case .up:
       min(
-        link.pointee.heard + UInt64(limits.linkSilence),
+        shard.deadline(limits.linkSilence, after: link.pointee.heard),
         link.pointee.isWanted ? .max : link.pointee.since + UInt64(limits.shutdownTimeout),
         link.pointee.pingTime(
           hasSent: connections.find(link.pointee.connection!)?.pointee.peer?.pointee.hasSent == true, limits))

@@ -114,6 +114,11 @@ extension Link {
 }
 
 extension Shard {
+  /// `StallHistory.deadline` of this core, in milliseconds.
+  func deadline(_ timeout: Int, after start: UInt64) -> UInt64 {
+    turn.stalls.deadline(UInt64(timeout) * 1_000_000, after: start * 1_000_000) / 1_000_000
+  }
+
   /// Whether a link can fail by being too slow. Older nodes do not report that one is busy.
   var judgesLinkRates: Bool {
     limits.linkMinimumRate > 0 && cluster.permits(.faultReports) && !has(.toleratesSlowLinks)

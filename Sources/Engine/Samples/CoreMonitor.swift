@@ -5,7 +5,7 @@ import Wire
 /// One core's check of its own links and of the other cores' progress. The core's driver owns it, and shares the time
 /// of each check with the other cores as this core's heartbeat. Times are monotonic nanoseconds.
 ///
-/// An observer that was delayed itself blames nobody for that time, as in Lifeguard (Dadgar et al., 2018).
+/// Only time in which this core ran counts; see `StallHistory`.
 package struct CoreMonitor: Sendable {
   /// When the next check is due.
   package private(set) var deadline: UInt64 = 0
@@ -13,8 +13,6 @@ package struct CoreMonitor: Sendable {
   package private(set) var earliest: UInt64 = 0
   /// The result of the last check.
   package private(set) var faults = LocalFaults()
-  /// Since when this core has been running without a long delay.
-  private var runningSince: UInt64?
 
   package init() {}
 
@@ -32,11 +30,10 @@ package struct CoreMonitor: Sendable {
     // A link that stays silent is reconnected first, which repairs a single bad connection.
     let (suspectAfter, failAfter) = (2 * ping, UInt64(shard.limits.linkSilence) * 1_000_000 + ping)
     let stallAfter = max(failAfter, CoreMonitor.idlePeriod * 5 / 2)
-    let start = runningSince.flatMap { now < deadline + ping ? $0 : nil } ?? now
-    runningSince = start
+    let (start, stalls) = (shard.turn.startedAt ?? now, shard.turn.stalls)
     var next = UInt64.max
     func hasPassed(_ limit: UInt64, since time: UInt64) -> Bool {
-      let end = max(time, start) + limit
+      let end = stalls.deadline(limit, after: max(time, start))
       if now < end { next = min(next, end) }
       return now >= end
     }
@@ -50,7 +47,7 @@ package struct CoreMonitor: Sendable {
       bad.append(.init(node: link.pointee.node, isFailed: isFailed, isRefused: health.isRefused, isSlow: isSlow))
     }
     if links.all.isEmpty, heartbeats.count < 2 {
-      (deadline, earliest, runningSince) = (.max, .max, nil)
+      (deadline, earliest) = (.max, .max)
     } else {
       let period = links.all.isEmpty ? CoreMonitor.idlePeriod : min(ping, CoreMonitor.idlePeriod)
       deadline = min(next, now + period)
@@ -58,7 +55,7 @@ package struct CoreMonitor: Sendable {
     }
     var found = LocalFaults(links: bad, stalledCores: stalled)
     // What happens right after this core was delayed says nothing about its links.
-    if now >= start + 3 * ping { found.traffic = CoreMonitor.traffic(of: links, shard) }
+    if stalls.total(since: now - min(now, 4 * ping)) < ping { found.traffic = CoreMonitor.traffic(of: links, shard) }
     defer { faults = found }
     return found != faults
   }
@@ -70,7 +67,7 @@ package struct CoreMonitor: Sendable {
     var hasDelay = false
     for link in links.all where link.pointee.isMonitored {
       let (node, health) = (link.pointee.node, link.pointee.health)
-      let lag = now - min(now, health.unansweredSince ?? now)
+      let lag = now - min(now, shard.deadline(0, after: health.unansweredSince ?? now))
       let isDelayed = isWithin(2 * ping, health.delayedAt)
       if isDelayed { traffic.delayed.append(node) }
       if isWithin(2 * ping, health.timedOutAt) { traffic.timedOut.append(node) }
