@@ -301,3 +301,12 @@ extension Limits {
     Limit("mailbox", \.mailbox, 1 << 18...1 << 28),
   ]
 }
+
+extension Limits {
+  /// Applies `--timeout-scale`. The timeout for stalled cores follows from `linkSilence`.
+  package mutating func scaleFailureTimeouts(by factor: Int) {
+    linkGreeting *= factor
+    linkSilence *= factor
+    clusterWait *= factor
+  }
+}

@@ -17,6 +17,8 @@ package struct ClusterSettings: Equatable, Sendable {
   package var electionSpread = 300 * millisecond
   /// How long a node may act as an owner after it last asked the leader: six heartbeats of a voter, three of a learner.
   package var lease = 600 * millisecond
+  /// How long the leader counts a member as responsive after its last reply: two heartbeats of a learner.
+  package var replyTimeout = 400 * millisecond
   /// How much faster or slower than true time any clock may run, in thousandths. Quartz has 0.1.
   package var drift: UInt64 = 10
   /// What the leader waits beyond a lease's end and the drift.
@@ -121,7 +123,27 @@ package struct ClusterSettings: Equatable, Sendable {
     package var mutation: Mutation?
   #endif
 
+  /// The factor that `scaled(by:)` has applied.
+  private(set) var timeoutScale: UInt64 = 1
+
   package init() {}
+
+  /// These settings with longer failure timeouts. The intervals between messages stay, because nodes with a smaller
+  /// factor rely on them.
+  func scaled(by factor: Int) -> ClusterSettings {
+    var scaled = self
+    let timeouts: [WritableKeyPath<ClusterSettings, UInt64>] = [
+      \.timeoutScale, \.electionTimeout, \.electionSpread, \.lease, \.replyTimeout, \.downGrace, \.reconnectGrace,
+      \.joinTimeout, \.orphanTimeout,
+    ]
+    for timeout in timeouts { scaled[keyPath: timeout] *= UInt64(factor) }
+    scaled.suspectedAfter *= factor
+    scaled.unhealthyAfter *= factor
+    return scaled
+  }
+
+  /// The value of one of these timeouts on a node with another factor.
+  func rescaled(_ timeout: UInt64, to factor: Int) -> UInt64 { timeout / timeoutScale * UInt64(factor) }
 
   /// Whether the bug is planted. Release builds have no bugs to plant.
   @inline(__always) func has(_ mutation: @autoclosure () -> Mutation) -> Bool {

@@ -103,6 +103,7 @@ package final class ControlPlane {
     _ identity: NodeIdentity, settings: ClusterSettings, key: BeaconKey? = nil, otherKeys: [BeaconKey?] = [],
     now: UInt64, wall: UInt64 = 0
   ) {
+    let settings = settings.scaled(by: identity.id.timeoutScale)
     self.identity = identity
     self.settings = settings
     keys = KeyRing([key] + otherKeys)
@@ -412,6 +413,7 @@ package final class ControlPlane {
     takeFounding(now)
     if parts.hasRaft {
       applyCommitted(now)
+      parts.raft.scalesLease = parts.hasTopology && parts.topology.permits(.scaledLeases)
       if parts.raft.role == .leader {
         if parts.hasTopology, parts.topology.level > 0 { clock.lead(cluster) }
         lead(now)

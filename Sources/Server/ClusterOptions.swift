@@ -30,6 +30,8 @@ struct ClusterFlags: ParsableArguments {
   var clusterKeyFile: [String] = []
   @Option(name: .customLong("exit-when-isolated"), help: "Exit after being cut off from the cluster for this long.")
   var exitWhenIsolated: String?
+  @Option(help: "Multiply the failure timeouts by 1 to 10, for noisy machines or distant zones. (default: 1)")
+  var timeoutScale: String?
 
   /// The words that were given, by name.
   var pairs: [(String, String?)] {
@@ -38,7 +40,7 @@ struct ClusterFlags: ParsableArguments {
       ("discovery", discovery), ("discovery-port", discoveryPort), ("multicast-group", multicastGroup),
       ("replicas", replicas), ("zone", zone), ("advertise", advertise), ("advertise-binary", advertiseBinary),
       ("cluster-key-file", clusterKeyFile.isEmpty ? nil : clusterKeyFile.joined(separator: "\n")),
-      ("exit-when-isolated", exitWhenIsolated),
+      ("exit-when-isolated", exitWhenIsolated), ("timeout-scale", timeoutScale),
     ]
   }
 }
@@ -65,10 +67,12 @@ struct ClusterOptions {
   private(set) var keyWarning: String?
   /// Milliseconds of being cut off after which the process ends; nil for never.
   let exitWhenIsolated: UInt64?
+  /// See `NodeID.timeoutScale`.
+  let timeoutScale: Int
 
   static let names =
-    ["join", "expect", "cluster", "replicas", "zone", "cluster-key-file", "exit-when-isolated"] + DiscoveryOptions.names
-    + AdvertiseOptions.names
+    ["join", "expect", "cluster", "replicas", "zone", "cluster-key-file", "exit-when-isolated", "timeout-scale"]
+    + DiscoveryOptions.names + AdvertiseOptions.names
 
   /// The most founders that one founding names.
   private static var maximumExpect: Int { 32 }
@@ -112,6 +116,15 @@ struct ClusterOptions {
         + "lacks it has a different key"
     }
     exitWhenIsolated = try ClusterOptions.exitWhenIsolated(values["exit-when-isolated"])
+    timeoutScale = try ClusterOptions.timeoutScale(values["timeout-scale"] ?? "1")
+  }
+
+  private static func timeoutScale(_ text: String) throws(SettingError) -> Int {
+    guard let scale = Int(text), NodeID.timeoutScales.contains(scale) else {
+      throw SettingError(
+        sentence: "--timeout-scale takes an integer from 1 to \(NodeID.timeoutScales.upperBound), not \"\(text)\".")
+    }
+    return scale
   }
 
   private static func expect(_ text: String?) throws(SettingError) -> Int {

@@ -61,6 +61,7 @@ package struct ServerSettings {
     threads = try ServerSettings.choice(
       values["threads"] ?? "auto", "threads", [("auto", .auto), ("all", .all)], others: [("stress", .stress)])
     cluster = try ClusterOptions(values, peer: peer)
+    limits.scaleFailureTimeouts(by: cluster.timeoutScale)
     access = try AccessOptions(values, keys: cluster.keys)
     tls = try TLSOptions(values, keys: cluster.keys)
     memory = try ServerSettings.memory(values["memory"], cores: cores)

@@ -70,7 +70,8 @@ final class SharedState: @unchecked Sendable {
     placement = CorePlacement(cores: settings.cores)
     transfers = ConnectionExchange(cores: settings.cores)
     var random = SystemRandomNumberGenerator()
-    nodeID = (random.next(), random.next())
+    let id = NodeID(high: random.next(), low: random.next()).withTimeoutScale(settings.cluster.timeoutScale)
+    nodeID = (id.high, id.low)
   }
 
   /// Makes wakers, mailboxes and the cores' configurations.

@@ -16,6 +16,8 @@ package enum Feature: CaseIterable, Sendable {
   case memberDetails
   /// Heartbeats and their replies carry the cluster time: a flag and a field of datagrams.
   case heartbeatTime
+  /// A node's lease grows with its `timeoutScale`. Older leaders would not wait for its end.
+  case scaledLeases
   /// Results of writes with an idempotency key are told under `Fingerprint.value`, not `released`.
   case exactFingerprints
   /// The number of copies can be changed.
@@ -74,7 +76,7 @@ package enum Feature: CaseIterable, Sendable {
     switch self {
     case .journals: 3
     case .encryptedLinks: 2
-    case .heartbeatTime: 4
+    case .heartbeatTime, .scaledLeases: 4
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1

@@ -13,10 +13,21 @@ import Wire
 // counts `lease` from c, which lies before. The leader takes nothing from a node before the time it noted, unless the
 // node has applied the fence itself. A new leader supposes that its predecessor granted leases until the moment it was
 // elected.
+//
+// Both durations depend on the `timeoutScale` of the node that observes them, which the leader reads from its id.
 
 extension Raft {
   /// How long a lease granted now may last by the leader's clock.
-  var leaseHorizon: UInt64 { settings.stretched(settings.lease) + settings.leaseMargin }
+  func leaseHorizon(of node: NodeID) -> UInt64 {
+    settings.stretched(settings.rescaled(settings.lease, to: node.timeoutScale)) + settings.leaseMargin
+  }
+
+  /// How long a majority's replies exclude another leader: the shortest election timeout of any voter.
+  private var leaderLease: UInt64 {
+    var scale = Int(settings.timeoutScale)
+    if scale > 1 { for voter in voters { scale = min(scale, voter.timeoutScale) } }
+    return settings.shrunk(settings.rescaled(settings.electionTimeout, to: scale))
+  }
 
   /// The latest time of sending that a majority has answered, the leader itself included.
   func quorumAcknowledged(_ now: UInt64) -> UInt64 { isOnlyVoter ? now : quorumSend }
@@ -38,7 +49,7 @@ extension Raft {
   package func leads(_ now: UInt64) -> Bool {
     guard role == .leader, !isAbdicating else { return false }
     let acknowledged = quorumAcknowledged(now)
-    return acknowledged >= max(electedAt, leasesFrom) && now < acknowledged + settings.shrunk(settings.electionTimeout)
+    return acknowledged >= max(electedAt, leasesFrom) && now < acknowledged + leaderLease
   }
 
   /// When `tick` wants to be called next, and `holdsLease`: asked for after every step, in place.
@@ -55,7 +66,7 @@ extension Raft {
   mutating func leaseBound(_ now: UInt64) -> UInt64 {
     guard leads(now), applied >= firstIndex else { return leaseEnd }
     if isOnlyVoter { return .max }
-    return max(leaseEnd, quorumAcknowledged(now) + settings.shrunk(settings.electionTimeout))
+    return max(leaseEnd, quorumAcknowledged(now) + leaderLease)
   }
 
   /// Whether the node can still hold a lease, as far as this leader knows; its own counts as long as it leads.
@@ -105,7 +116,7 @@ extension Raft {
     guard peers[position].applied >= peers[position].leaseAfter || settings.has(.fencesEarly) else { return }
     guard !peers[position].isBarred, leads(now) || settings.has(.grantsBlindly) else { return }
     peers[position].leaseFrom = clock
-    peers[position].leaseEnd = max(peers[position].leaseEnd, now + leaseHorizon)
+    peers[position].leaseEnd = max(peers[position].leaseEnd, now + leaseHorizon(of: peers[position].id))
   }
 
   /// Gives up this node's leases, because the clock that measures them may have been stopped. New ones begin after two
@@ -120,6 +131,6 @@ extension Raft {
   mutating func receiveLease(from clock: UInt64, _ now: UInt64) {
     // A reading of the future is none of ours.
     guard clock > leasesFrom, clock <= now else { return }
-    leaseEnd = max(leaseEnd, clock + settings.lease)
+    leaseEnd = max(leaseEnd, clock + (scalesLease ? settings.lease : settings.rescaled(settings.lease, to: 1)))
   }
 }

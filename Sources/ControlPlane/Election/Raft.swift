@@ -82,6 +82,8 @@ package struct Raft: Sendable {
 
   /// Until when, by its own clock, this node may act as an owner.
   var leaseEnd: UInt64 = 0
+  /// Whether every possible leader supports `Feature.scaledLeases`.
+  var scalesLease = false
   /// Earlier readings of this node's clock support no lease; see `dropLeases`.
   var leasesFrom: UInt64 = 0
   /// Entries of this term that came before those that precede them, at most a window of them.
@@ -384,7 +386,7 @@ package struct Raft: Sendable {
       var peer =
         peers.first { $0.id == id }
         ?? Peer(
-          id: id, isVoter: isVoter, next: log.lastIndex.next, leaseEnd: now + leaseHorizon,
+          id: id, isVoter: isVoter, next: log.lastIndex.next, leaseEnd: now + leaseHorizon(of: id),
           leaseAfter: max(firstIndex, log.lastIndex))
       peer.isVoter = isVoter
       updated.append(peer)

@@ -194,7 +194,7 @@ extension ControlPlane {
   }
 
   func isHeard(_ node: NodeID, _ now: UInt64) -> Bool {
-    parts.raft.heard(node).map { !hasRun(for: 4 * settings.heartbeat, since: $0, now) } ?? false
+    parts.raft.heard(node).map { !hasRun(for: settings.replyTimeout, since: $0, now) } ?? false
   }
 
   /// Whether a member answers and has applied what the leader has.

@@ -28,7 +28,8 @@ package struct CoreMonitor: Sendable {
     let (now, own) = (shard.monotonic, shard.index)
     let ping = UInt64(shard.limits.linkPing) * 1_000_000
     // A link that stays silent is reconnected first, which repairs a single bad connection.
-    let (suspectAfter, failAfter) = (2 * ping, UInt64(shard.limits.linkSilence) * 1_000_000 + ping)
+    let suspectAfter = 2 * ping * UInt64(shard.cluster.node.timeoutScale)
+    let failAfter = UInt64(shard.limits.linkSilence) * 1_000_000 + ping
     let stallAfter = max(failAfter, CoreMonitor.idlePeriod * 5 / 2)
     let (start, stalls) = (shard.turn.startedAt ?? now, shard.turn.stalls)
     var next = UInt64.max

@@ -39,7 +39,8 @@ struct JournalRestore {
   ) -> Progress {
     let count = topology.members.count { $0?.state == .active }
     if count != membership.count { membership = (count, context.now) }
-    let isGraceOver = context.now >= membership.since + Self.grace
+    // Missing members may still hold leases.
+    let isGraceOver = context.now >= membership.since + Self.grace * UInt64(manifest.topology.largestTimeoutScale)
     if topology.mayRestore(rank) { return claim(topology, isGraceOver: isGraceOver, &context) }
     guard topology.isFoundedFromJournals else { return topology.isRestoring || !topology.isWritten ? .waiting : .done }
     guard topology.isRestoring else { return conclude(topology, &context) }
