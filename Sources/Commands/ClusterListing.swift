@@ -41,6 +41,8 @@ struct ClusterReport {
   var nodeWarnings: [String] = []
   var stalledCopies: Int64 = 0
   var stalled: Int64 = 0
+  /// The checks that keep the node from being ready, each with its detail; empty before version 0.5.0.
+  var failedChecks: [String] = []
   /// Partitions that have no owner now, stalled or not.
   var ownerless: Int64 = 0
   /// Describes the snapshot that the node is waiting for, if any.
@@ -69,6 +71,16 @@ struct ClusterReport {
     if version == nil, let answer = try? NodeAddress(address).target("/").request("GET", patience: 1) {
       version = answer.body.withUnsafeBytes { (try? JSONValue(validating: $0))?["version"]?.plainText }
     }
+  }
+
+  private static func failures(among checks: JSONValue) -> [String] {
+    var failures: [String] = []
+    var elements = checks.elements()
+    while let check = elements.next() {
+      guard check["status"]?.plainText == "failed" else { continue }
+      failures.append("\(check["name"]?.plainText ?? "?") (\(check["detail"]?.plainText ?? "failed"))")
+    }
+    return failures
   }
 
   private mutating func read(_ object: JSONValue) {
@@ -103,6 +115,7 @@ struct ClusterReport {
       case "node_warnings":
         var elements = value.elements()
         while let element = elements.next() { nodeWarnings.append(element.plainText ?? "") }
+      case "checks": failedChecks = Self.failures(among: value)
       case "stalled_copies": stalledCopies = value.integer ?? 0
       default: break
       }
@@ -259,6 +272,10 @@ struct ClusterTable {
     var warnings = report.warnings + others.flatMap { answers[$0.id]?.nodeWarnings ?? [] }
     for member in others {
       if let failure = failures[member.id], !failure.isRefused { warnings.append("\(member.name): \(failure)") }
+    }
+    for member in report.members {
+      guard let checks = answers[member.id]?.failedChecks, !checks.isEmpty else { continue }
+      warnings.append("\(member.name) fails readiness checks: \(checks.joined(separator: ", ")).")
     }
     lines += warnings.isEmpty ? [] : [""] + warnings.map { "warning: \($0)" }
     return lines

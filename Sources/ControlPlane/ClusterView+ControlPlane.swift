@@ -9,7 +9,7 @@ extension ClusterView {
   /// - Parameter earlier: the previous view, if any.
   package convenience init(
     _ control: borrowing ControlPlane, after earlier: ClusterView? = nil, departure: Departure? = nil,
-    isStopping: Bool = false
+    isStopping: Bool = false, progress: NodeProgress = NodeProgress()
   ) {
     let topology = control.topology
     let health = (control.membership?.all ?? []).map {
@@ -27,7 +27,7 @@ extension ClusterView {
       remnants: control.remnants, waiting: control.waiting, outsider: control.outsider, ignored: control.ignored,
       isOutdated: isOutdated, snapshots: control.discovery.snapshots, saving: control.saving,
       restoreObstacle: control.restoreObstacle, clockError: reportsClock ? clockError : 0, isLeaving: isLeaving,
-      departure: departure, after: earlier)
+      departure: departure, progress: progress, after: earlier)
   }
 
   /// Whether a new view could differ decisively from this one. This is cheap, whereas making a view takes time for each
@@ -41,6 +41,14 @@ extension ClusterView {
 }
 
 extension ControlPlane {
+  /// Whether the active members should have more voters than they do, and this node could be one.
+  package var isVoteDue: Bool {
+    guard let topology, !topology.voters.contains(id) else { return false }
+    let active = topology.members.count { $0?.state == .active }
+    let voting = topology.voters.filter { topology.member($0)?.state == .active }
+    return voting.count < VoterZones(topology, fit: voting).voterCount(atMost: Planner.voterCount(active))
+  }
+
   /// Until when this node may act as an owner, by the clock of `receive` and `tick`: 0 for not at all, `.max` as long
   /// as nobody else votes. Whoever acts by it asks its own clock. See `holdsLease`, which is the same as a question.
   package func leaseEnd(_ now: UInt64) -> UInt64 {

@@ -65,12 +65,8 @@ extension EndpointState: EndpointService {
 
   func noteStalls(_ counts: StallCounts) -> Bool { stalledCopies.note(counts) }
 
-  func reviewHealth(_ core: inout Core) {
-    // Every core must notice that the node has become ready, not only those that happen to receive a probe.
-    var report = core.report
-    if report.view != nil { report.updateWasReady() }
-    core.setWasReady(report.wasReady)
-    guard core.index == 0 else { return }
+  func logWarnings(_ core: inout Core) {
+    let report = core.report
     for line in warningLog.lines(for: report.nodeWarnings, node: report.nodeName, now: core.monotonic) {
       core.log(line.level, line.text)
     }
@@ -112,7 +108,7 @@ extension Core {
 
   /// What `/readyz` and `/livez` would answer on this core.
   package var probes: (isReady: Bool, isLive: Bool) {
-    var report = report
-    return (report.checkReadiness() == nil, !report.needsRestart)
+    let report = report
+    return (report.status.problem == nil, !report.needsRestart)
   }
 }

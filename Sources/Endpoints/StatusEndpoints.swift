@@ -1,6 +1,7 @@
 import Basics
 import Engine
 import ServerWire
+import Topology
 import Wire
 
 extension Endpoint {
@@ -34,14 +35,13 @@ extension Endpoint {
       guard name.equals("verbose") else { throw core.unknownParameter(name, known: "verbose") }
       isVerbose = true
     }
-    var report = NodeReport(core, isVerbose: isVerbose)
-    let problem = report.checkReadiness()
-    core.setWasReady(report.wasReady)
+    let report = core.report
+    let problem = report.status.problem
     guard isVerbose else {
       if let problem { throw problem }
       return core.respond(request.entry, text: "ok\n")
     }
-    let text = report.readinessText(isReady: problem == nil)
+    let text = report.status.text(warnings: report.warnings)
     core.respond(request.entry, status: problem == nil ? .ok : .unavailable, text, ContentType.plainText)
   }
 
@@ -49,8 +49,7 @@ extension Endpoint {
   static let health = Endpoint(path: "health", route: .probe) { (core, request) throws(Problem) in
     let report = core.report
     let text = report.healthText(removed: core.state.removedMembers, now: core.monotonic)
-    let canServe = report.hasQuorum && report.fault == nil
-    core.respond(request.entry, status: canServe ? .ok : .unavailable, text, ContentType.json)
+    core.respond(request.entry, status: report.status.canServe ? .ok : .unavailable, text, ContentType.json)
   }
 
   /// The cluster's members and partitions. The query parameter `data` adds each partition's checksum.

@@ -48,6 +48,7 @@ package final class Node {
   private var random: Chance
   private var output = NodeOutput()
   private var publisher: ViewPublisher
+  private var publishedAt: UInt64 = 0
   private var opening: DirectoryOpening?
   private var storage: Storage?
   private var shutdown: Shutdown?
@@ -66,7 +67,7 @@ package final class Node {
     } else {
       storage = disk.map { Storage($0, control, settings: settings, now: now) }
     }
-    publisher = ViewPublisher(control)
+    publisher = ViewPublisher(control, readyCopies: settings.readyCopies)
   }
 
   /// What the cores were told last.
@@ -92,7 +93,11 @@ package final class Node {
   }
 
   /// What the driver has to do, apart from `control.effects`.
-  package func takeOutput() -> NodeOutput { exchange(&output, with: NodeOutput()) }
+  package func takeOutput() -> NodeOutput {
+    // A node that a signal has stopped gets no further tick.
+    if ending != nil, !view.progress.hasStopped { publish(publishedAt) }
+    return exchange(&output, with: NodeOutput())
+  }
 
   // MARK: Inputs
 
@@ -118,7 +123,9 @@ package final class Node {
     case .command(.restore(.abandon)): control.stopWaitingForData(now: now)
     case .command(let command): control.request(command, now: now)
     case .partitionRequests(let requests): control.setPartitionRequests(requests, now: now)
-    case .faults(let faults): control.setFaults(faults)
+    case .faults(let faults):
+      publisher.tracker.resources = faults.resources
+      control.setFaults(faults)
     }
     control.tick(now, &random)
   }
@@ -171,7 +178,7 @@ package final class Node {
     guard ending == nil, opening?.isSilent != true else { return }
     control.setWall(wall, now: now)
     if now >= control.deadline { control.tick(now, &random) }
-    publisher.update(control, departure: shutdown?.departure, isStopping: shutdown != nil, &output, now: now)
+    publish(now)
     for command in storage?.step(publisher.view, control, &output, now: now) ?? [] {
       control.request(command, now: now)
       control.tick(now, &random)
@@ -186,7 +193,13 @@ package final class Node {
       if let deadline = shutdown?.deadline, now >= deadline, ending == nil { advanceShutdown(now) }
     }
     // Steps since the first update may have changed the topology, and a lease must not be newer than the view.
-    publisher.update(control, departure: shutdown?.departure, isStopping: shutdown != nil, &output, now: now)
+    publish(now)
+  }
+
+  private func publish(_ now: UInt64) {
+    publishedAt = now
+    publisher.update(
+      control, phase: phase, departure: shutdown?.departure, isStopping: shutdown != nil, &output, now: now)
   }
 
   private func updatePhase() {

@@ -12,6 +12,8 @@ package struct NodeSettings: Sendable {
   /// How long a node that leaves waits for the others at most; nil for no limit.
   package var leaveTimeout: UInt64?
   package var exitWhenIsolated: UInt64?
+  /// `limits.readyCopies`.
+  package var readyCopies = Limits().readyCopies
   /// `--snapshot-every`, in milliseconds; nil for `off`.
   package var snapshotInterval: UInt64? = 300_000
   /// How long a disk job may make no progress before the cluster continues without this disk.

@@ -43,6 +43,7 @@ extension ServerSettings {
     settings.leaveDelay = limits.leaveDelay
     settings.leaveTimeout = limits.leaveTimeout > 0 ? UInt64(limits.leaveTimeout) * 1_000_000 : nil
     settings.exitWhenIsolated = cluster.exitWhenIsolated.map { $0 * 1_000_000 }
+    settings.readyCopies = limits.readyCopies
     settings.snapshotInterval = snapshotEvery
     return settings
   }

@@ -1,7 +1,6 @@
 import Basics
 import CommandSupport
 import Glibc
-import KVClientCore
 import Reactor
 import Synchronization
 import Topology
@@ -19,7 +18,9 @@ enum ServiceNotifier {
       var hasWarned = false
       while true {
         let isStarting = state.withLock { $0.isStarting }
-        if !report(shared.newestView()?.view, isReady: isStarting && isReady(shared)), !hasWarned {
+        let (hasLease, view) = (shared.clock.read().hasLease, shared.newestView()?.view)
+        let status = NodeStatus(view, hasLease: hasLease, hasStalledCore: view?.faults.stalledCores.isEmpty == false)
+        if !report(view, problem: status.problem), !hasWarned {
           shared.log.write(.warning, "can't notify the service manager", [("type", "SETTING"), ("socket", socketPath)])
           hasWarned = true
         }
@@ -32,29 +33,18 @@ enum ServiceNotifier {
   static func beginShutdown() {
     guard !socketPath.isEmpty else { return }
     state.withLock { $0.isStopping = true }
-    _ = report(nil, isReady: false)
+    _ = report(nil, problem: nil)
   }
 
   /// Sends what has changed. Returns false if that failed; the next report then repeats it.
-  private static func report(_ view: ClusterView?, isReady: Bool) -> Bool {
+  private static func report(_ view: ClusterView?, problem: Problem?) -> Bool {
     state.withLock { state in
       var next = state
-      let lines = next.update(view, isReady: isReady, now: Clock.monotonic())
+      let lines = next.update(view, problem: problem, now: Clock.monotonic())
       guard lines.isEmpty || send(lines.joined(separator: "\n"), to: socketPath) else { return false }
       state = next
       return true
     }
-  }
-
-  private static func isReady(_ shared: SharedState) -> Bool {
-    let request = HTTPRequest("GET", "/readyz", host: "localhost").bytes()
-    guard let connection = InternalConnection(shared, sending: request) else { return false }
-    var response = HTTPResponse()
-    while !response.isComplete {
-      let bytes = connection.receive()
-      guard !bytes.isEmpty, (try? response.receive(bytes)) != nil else { return false }
-    }
-    return response.status == 200
   }
 
   /// - Parameter path: of a datagram socket; a leading `@` stands for the abstract namespace.
@@ -96,9 +86,12 @@ private struct ServiceState {
   var isStarting: Bool { !hasSentReady && !isStopping }
 
   /// Returns the assignments to send.
-  mutating func update(_ view: ClusterView?, isReady: Bool, now: UInt64) -> [String] {
+  ///
+  /// - Parameter problem: see `NodeStatus.problem`.
+  mutating func update(_ view: ClusterView?, problem: Problem?, now: UInt64) -> [String] {
+    let isReady = view != nil && problem == nil
     var lines = isStopping ? stopping(view?.departure) : isStarting ? starting(view, isReady: isReady, now: now) : []
-    let current = String(describe(view).map { $0.isNewline ? " " : $0 })
+    let current = String(describe(view, problem).map { $0.isNewline ? " " : $0 })
     if exchange(&status, with: current) != current { lines.append("STATUS=\(current)") }
     return lines
   }
@@ -121,7 +114,7 @@ private struct ServiceState {
     return [Self.timeoutExtension]
   }
 
-  private func describe(_ view: ClusterView?) -> String {
+  private func describe(_ view: ClusterView?, _ problem: Problem?) -> String {
     if isStopping {
       guard let view, let departure = view.departure, !departure.isEmpty else { return "Stopping" }
       return "Stopping. \(departure.sentence(hasLeader: view.leader != nil))"
@@ -129,6 +122,8 @@ private struct ServiceState {
     if let reason = view?.waiting?.sentence ?? view?.awaitedData { return reason }
     guard let view, let topology = view.topology else { return "Starting" }
     if topology.isRestoring { return "Restoring data" }
-    return isStarting ? "Starting" : view.leader == nil ? "Waiting for a leader" : "Running"
+    guard let problem else { return "Running" }
+    if isStarting { return "Starting" }
+    return view.leader == nil ? "Waiting for a leader" : String(decoding: problem.message, as: UTF8.self)
   }
 }

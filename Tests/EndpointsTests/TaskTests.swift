@@ -49,9 +49,6 @@ private struct FakeContext: TaskContext, ~Copyable {
     false
   }
   func isOverloaded(_ core: Int) -> Bool { shard.isOverloaded(core) }
-  func liveBytes(of partition: Int) -> Int? {
-    shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil
-  }
   func checkMapName(_ name: RawSpan) throws(Problem) { try shard.checkMapName(name) }
   mutating func log(_ level: LogLevel, _ fields: [UInt8]) { shard.log(level, fields) }
 

@@ -32,10 +32,7 @@ import Testing
       guard let machine = world.hosts[host].machine else { return false }
       let core = machine.cores
       guard core[0].shard.cluster.view?.isForming == false, core[0].hasLease else { return false }
-      var report = core[0].report
-      let problem = report.checkReadiness()
-      core[0].shard.cluster.wasReady = report.wasReady
-      return problem == nil
+      return core[0].probes.isReady
     }
 
     /// Milliseconds until the node of a host is ready; nil if that takes longer than permitted.

@@ -4,24 +4,7 @@ import Topology
 
 // What the probes and status pages say about failed links and stalled cores.
 extension NodeReport {
-  /// The members that answer datagrams, but to which a link of any core has failed.
-  var unreachable: [Member] { (view?.faults.unreachable ?? []).compactMap { view?.topology?.member($0) } }
-
-  /// Why the node cannot serve although its process runs; nil if it can.
-  var fault: Problem? {
-    if !stalledCores.isEmpty { return .stalledCore }
-    guard let view, let topology = view.topology else { return nil }
-    if topology.member(node)?.state == .down, view.leader != nil {
-      return Problem(.unavailable, "The cluster has taken this node out of service: see /readyz?verbose.")
-    }
-    if view.faults.isDrained {
-      return Problem(.unavailable, "The node cannot reach the owner of some keys, and others can: see /readyz?verbose.")
-    }
-    // Otherwise the leader stays ready, so that bad links never make all nodes unready.
-    let others = topology.members.count { $0?.state == .active && $0?.id != node }
-    guard view.role != .leader, 2 * unreachable.count(where: { $0.state == .active }) > others else { return nil }
-    return Problem(.unavailable, "The node has no link to most other nodes: see /readyz?verbose.")
-  }
+  private var unreachable: [Member] { view?.unreachable ?? [] }
 
   /// Whether a restart is both necessary and safe: a core is stalled, the cluster has taken over, and this core reaches
   /// enough other members to replace this node's vote and each of its copies.
@@ -76,8 +59,4 @@ extension NodeReport {
     text.describe("kvd_stalled_cores", "gauge", "Cores of this node that have stopped making progress.")
     text.add("kvd_stalled_cores \(stalledCores.count)")
   }
-}
-
-extension Problem {
-  static var stalledCore: Problem { Problem(.unavailable, "A core of this node is not responding: restart the node.") }
 }

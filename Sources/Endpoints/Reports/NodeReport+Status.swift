@@ -41,8 +41,9 @@ extension NodeReport {
 
   /// The body of `/health`. Removed members don't affect the status: the cluster has recovered from their loss.
   func healthText(removed: RemovedMembers = RemovedMembers(), now: UInt64 = 0) -> [UInt8] {
+    let status = status
     let stalled = view?.topology?.stalledCount ?? 0
-    var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || isRestoring || !faultWarnings.isEmpty
+    var isDegraded = view?.rivals.isEmpty == false || stalled > 0 || !status.canServe || !faultWarnings.isEmpty
     var nodes: [(name: String, id: NodeID, health: HealthState, failedAttempts: Int, state: MemberState)] = []
     for health in view?.health ?? [] {
       guard let member = view?.topology?.member(health.id) else { continue }
@@ -70,6 +71,7 @@ extension NodeReport {
         }
         removed.append(to: &$0, now: now)
       }
+      status.append(to: &$0)
     }
     return json.finish()
   }
@@ -104,6 +106,7 @@ extension NodeReport {
       $0.array("warnings") { for warning in warnings { $0.add(nil, warning.text) } }
       $0.array("node_warnings") { for warning in nodeWarnings { $0.add(nil, warning.text) } }
       $0.add("stalled_copies", stalledCopies.count)
+      status.append(to: &$0)
     }
     return json.finish()
   }

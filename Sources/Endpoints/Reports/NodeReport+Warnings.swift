@@ -19,9 +19,10 @@ extension NodeReport {
 
   /// The warnings that only this node can detect.
   var nodeWarnings: [NodeWarning] {
-    let unready = wasReady || !hasQuorum ? nil : readiness?.warning(node: nodeName)
+    let unready =
+      view?.progress.wasReady == true || !hasQuorum ? nil : view?.progress.readiness?.warning(node: nodeName)
     return faultWarnings + stalledCopies.warnings(node: nodeName, members: members)
-      + (unready.map { [$0] } ?? [])
+      + (unready.map { [NodeWarning(kind: .unready, reason: $0.reason, text: $0.text)] } ?? [])
   }
 
   private func memoryWarnings() -> [Warning] {
@@ -78,7 +79,7 @@ extension NodeReport {
   }
 
   private func rivalWarnings(_ view: ClusterView) -> [Warning] {
-    let preferred = preferredRival
+    let preferred = view.preferredRival
     return view.rivals.map {
       let size = $0.size > 0 ? " of \($0.size) node\($0.size == 1 ? "" : "s")" : ""
       let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"

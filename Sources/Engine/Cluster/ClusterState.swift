@@ -35,10 +35,6 @@ package struct ClusterState: ~Copyable {
   var leaseLost: UInt64 = 0
   /// When the lease ends, as of this core's previous turn.
   var leaseEnd = UInt64.max
-  /// The node was ready once since it joined.
-  package var wasReady = false
-  /// The node was a member while its cluster restored its data.
-  package var hasSeenRestore = false
   /// The cluster was asked to note that it takes writes.
   var hasAskedForWrites = false
   /// The node leaves its cluster and stops then.

@@ -19,7 +19,6 @@ extension Core {
     // Its first lease is about to come.
     if wasForming, !view.isForming { shard.cluster.leaseLost = monotonic }
     shard.cluster.isRestoring = view.topology?.isRestoring == true
-    if shard.cluster.isRestoring { shard.cluster.hasSeenRestore = true }
     shard.cluster.isClosing = view.topology?.isClosing == true
     shard.store.keepsRestoreMargin = view.topology?.keepers.isEmpty == false && !shard.cluster.isRestoring
     shard.store.setRestoring(shard.cluster.isRestoring)

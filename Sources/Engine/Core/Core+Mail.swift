@@ -102,7 +102,6 @@ extension Core {
     case .copied: receiveCopied(payload)
     case .drained: links.drainedCores += 1
     case .usage: shard.usage.receive(payload.load(as: UsageRelay.Counts.self))
-    case .readiness: payload.load(as: ReadinessSample.self).store(in: &shard)
     case .full: shard.noteFull(payload.load(as: NodeID.self), isMail: true)
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)

@@ -16,10 +16,8 @@ package struct CoreMonitor: Sendable {
 
   package init() {}
 
-  /// Has a core without links or other cores check again, since it may have links now.
-  package mutating func resume() {
-    if deadline == .max { (deadline, earliest) = (0, 0) }
-  }
+  /// Has the core check in this turn, since a new view may have changed its links and its copies.
+  package mutating func resume() { earliest = 0 }
 
   /// Checks, and returns whether `faults` has changed.
   ///
@@ -47,6 +45,11 @@ package struct CoreMonitor: Sendable {
       let isSlow = isFailed && !hasPassed(failAfter, since: (health.unprovenSince ?? link.pointee.heard) * 1_000_000)
       bad.append(.init(node: link.pointee.node, isFailed: isFailed, isRefused: health.isRefused, isSlow: isSlow))
     }
+    let resources = CoreMonitor.resources(links, shard)
+    let monitored: Int = links.all.count { $0.pointee.isMonitored }
+    if shard.cluster.view?.progress.wasReady == false, resources.linked.count < monitored {
+      next = min(next, now + CoreMonitor.joiningPeriod)
+    }
     if links.all.isEmpty, heartbeats.count < 2 {
       (deadline, earliest) = (.max, .max)
     } else {
@@ -55,10 +58,28 @@ package struct CoreMonitor: Sendable {
       earliest = min(deadline, now + period / 2)
     }
     var found = LocalFaults(links: bad, stalledCores: stalled)
+    found.resources = resources
     // What happens right after this core was delayed says nothing about its links.
     if stalls.total(since: now - min(now, 4 * ping)) < ping { found.traffic = CoreMonitor.traffic(of: links, shard) }
     defer { faults = found }
     return found != faults
+  }
+
+  private static func resources(_ links: borrowing LinkTable, _ shard: borrowing Shard) -> LocalFaults.Resources {
+    var resources = LocalFaults.Resources()
+    for link in links.all where link.pointee.isWanted && link.pointee.state == .up {
+      resources.linked.insert(link.pointee.node)
+    }
+    guard shard.index == 0, let view = shard.cluster.view, !view.progress.wasReady, let topology = view.topology,
+      let own = topology.slot(of: view.identity.id)
+    else { return resources }
+    var sizes: [Int] = []
+    for partition in shard.partitions where topology.partitions[partition].synced.contains(own) {
+      sizes.append(shard.store.liveBytes(of: PartitionID(UInt16(partition))))
+    }
+    resources.partitionBytes = sizes.isEmpty ? nil : sizes.sorted()[sizes.count / 2]
+    resources.hasFullNode = !shard.fullNodes.current(now: shard.monotonicMilliseconds).isEmpty
+    return resources
   }
 
   private static func traffic(of links: borrowing LinkTable, _ shard: borrowing Shard) -> LocalFaults.Traffic {
@@ -85,6 +106,8 @@ package struct CoreMonitor: Sendable {
     return traffic
   }
 
+  /// Between the checks of a node that needs more links to become ready.
+  private static var joiningPeriod: UInt64 { 25_000_000 }
   /// Between the heartbeats of a node without links.
   private static var idlePeriod: UInt64 { 1_000_000_000 }
 }

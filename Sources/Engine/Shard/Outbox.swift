@@ -32,8 +32,6 @@ enum MailKind: UInt32 {
   case stalledCopies
   /// A record for one of the receiver's partitions could not be stored: `CopyFailure`.
   case copyFailed
-  /// From core 0 to the cores without partitions: `ReadinessSample`.
-  case readiness
 }
 
 /// The header of every message: its total length in bytes (a multiple of eight) and its kind.

@@ -121,9 +121,6 @@ extension Problem {
   package static var seeking: Problem {
     Problem(.unavailable, "This node is still looking for its cluster (see /readyz?verbose). Try again shortly.")
   }
-  package static var restoring: Problem {
-    Problem(.unavailable, "The cluster is restoring a snapshot (see /readyz?verbose). Try again shortly.")
-  }
   static var closing: Problem { Problem(.unavailable, "Not applied: the cluster is saving its data before it stops.") }
   static var readOnly: Problem {
     Problem(

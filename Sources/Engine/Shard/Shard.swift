@@ -21,7 +21,6 @@ package struct Shard: ~Copyable {
   var pages = PagePool()
   var fullNodes = FullNodes()
   var usage = UsageRelay()
-  var readiness = ReadinessSample()
   var logLevel: LogLevel
   /// The node is stopping: it accepts no connections, and nothing starts to wait.
   var isShuttingDown = false

@@ -124,8 +124,7 @@ extension Core {
     if endpoints.noteStalls(counts) {
       for core in 0..<shard.coreCount where core != index { shard.outboxes[core].post(.stalledCopies, counts) }
     }
-    endpoints.reviewHealth(&self)
-    if index == 0, let own = replicator.ownSlot { ReadinessSample.send(from: &shard, own: own) }
+    if index == 0 { endpoints.logWarnings(&self) }
   }
 }
 

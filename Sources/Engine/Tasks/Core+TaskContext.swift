@@ -30,11 +30,6 @@ extension Core: TaskContext {
   package func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) {
     shard.prefetchKeys(hashes, isWrite: isWrite)
   }
-  /// Bytes of a partition's live records; nil if another shard has it. A core without partitions gives an estimate.
-  package func liveBytes(of partition: Int) -> Int? {
-    if shard.partitions.isEmpty { return shard.readiness.partitionBytes }
-    return shard.partitions.contains(partition) ? shard.store.liveBytes(of: PartitionID(UInt16(partition))) : nil
-  }
   /// Throws if a name is not valid for a map.
   package func checkMapName(_ name: RawSpan) throws(Problem) { try shard.checkMapName(name) }
   /// Logs a line, given the members of its JSON object.
@@ -155,9 +150,6 @@ extension Core: TaskContext {
   package mutating func release(_ pin: Pin, of value: UnsafeRawBufferPointer) {
     connections.release(pin, of: value, &shard)
   }
-
-  /// Records whether the node has been ready, which decides how strict later readiness checks are.
-  package mutating func setWasReady(_ wasReady: Bool) { shard.cluster.wasReady = wasReady }
 
   /// Tells the control plane that a member is permanently lost.
   package mutating func giveUp(_ node: NodeID) { shard.effects.append(.giveUp(node)) }

@@ -35,8 +35,8 @@ package protocol EndpointService: AnyObject {
   func viewChanged(from old: ClusterView?, to new: ClusterView, now: UInt64)
   /// Records a core's stalled copies. Returns whether they differ from its previous report.
   func noteStalls(_ counts: StallCounts) -> Bool
-  /// Updates the node's readiness, and logs its warnings; called periodically.
-  func reviewHealth(_ core: inout Core)
+  /// Logs the node's warnings; called periodically on core 0.
+  func logWarnings(_ core: inout Core)
   /// Whether `/livez` would fail on this core.
   func needsRestart(_ core: borrowing Core) -> Bool
 

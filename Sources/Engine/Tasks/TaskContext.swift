@@ -40,8 +40,6 @@ package protocol TaskContext: ~Copyable {
   func isOverloaded(_ core: Int) -> Bool
   /// Loads the records of keys into the CPU cache, given their hashes. Keys of other cores are skipped.
   func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool)
-  /// Bytes of a partition's live records; nil if another shard has it. A core without partitions gives an estimate.
-  func liveBytes(of partition: Int) -> Int?
   /// Throws if a name is not valid for a map.
   func checkMapName(_ name: RawSpan) throws(Problem)
   /// Logs a line, given the members of its JSON object.

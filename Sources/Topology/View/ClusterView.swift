@@ -65,6 +65,8 @@ package final class ClusterView: Sendable {
   package let isLeaving: Bool
   /// What would be lost if it ended now, while it leaves.
   package let departure: Departure?
+  /// See `NodeStatus`.
+  package let progress: NodeProgress
   /// The node has no part in a cluster's work yet: it seeks, or follows the log without being active, or the cluster
   /// hasn't given its partitions owners.
   package let isForming: Bool
@@ -79,7 +81,7 @@ package final class ClusterView: Sendable {
     role: RaftRole, leader: NodeID?, health: [Health], faults: LocalFaults, rivals: [Rivals.Rival], remnants: [Remnant],
     waiting: Waiting?, outsider: PeerAddress?, ignored: IgnoredDatagrams, isOutdated: Bool, snapshots: SnapshotChoice,
     saving: SavingStatus?, restoreObstacle: String?, clockError: Int64, isLeaving: Bool, departure: Departure?,
-    after earlier: ClusterView?
+    progress: NodeProgress, after earlier: ClusterView?
   ) {
     self.identity = identity
     self.cluster = cluster
@@ -103,6 +105,7 @@ package final class ClusterView: Sendable {
     self.clockError = clockError
     self.isLeaving = isLeaving
     self.departure = departure
+    self.progress = progress
     isAlone = (topology?.memberCount ?? 1) < 2
     if let earlier, let topology, earlier.identity.id == identity.id, earlier.cluster == cluster,
       earlier.topologyVersion == topology.version
@@ -127,7 +130,7 @@ package final class ClusterView: Sendable {
     isDecisive(since: earlier) || health != earlier.health || rivals != earlier.rivals || ignored != earlier.ignored
       || departure != earlier.departure || saving != earlier.saving || restoreObstacle != earlier.restoreObstacle
       || waiting != earlier.waiting || outsider != earlier.outsider || clockError != earlier.clockError
-      || faults != earlier.faults
+      || faults != earlier.faults || progress != earlier.progress
   }
 }
 

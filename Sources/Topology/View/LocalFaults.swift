@@ -55,11 +55,23 @@ package struct LocalFaults: Equatable, Sendable {
     }
   }
 
+  /// What only the cores know about the node's readiness.
+  package struct Resources: Equatable, Sendable {
+    /// The members to which a link is up.
+    package var linked: Set<NodeID> = []
+    /// Until the node is ready: the median size of core 0's partitions in sync, and whether any member is full.
+    package var partitionBytes: Int?
+    package var hasFullNode = false
+
+    package init() {}
+  }
+
   /// In the order of the nodes' ids.
   package var links: [Link] = []
   /// Cores that have stopped taking turns.
   package var stalledCores: [Int] = []
   package var traffic = Traffic()
+  package var resources = Resources()
   /// Whether the leader keeps this node in service despite a failed link, and has asked it to turn clients away.
   package var isDrained = false
 
@@ -72,6 +84,8 @@ package struct LocalFaults: Equatable, Sendable {
   package init(merging cores: [LocalFaults]) {
     stalledCores = cores.first?.stalledCores ?? []
     let current = cores.indices.filter { !stalledCores.contains($0) }.map { cores[$0] }
+    resources = current.first?.resources ?? Resources()
+    for core in current.dropFirst() { resources.linked.formIntersection(core.resources.linked) }
     for core in current where !core.traffic.isEmpty { traffic.add(core.traffic) }
     for link in current.flatMap(\.links).sorted(by: { $0.node < $1.node }) {
       guard let last = links.last, last.node == link.node else {

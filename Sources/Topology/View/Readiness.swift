@@ -1,12 +1,11 @@
 import Basics
-import Topology
 import Wire
 
 /// Whether a node that has joined is ready: a load balancer may send it requests, and an orchestrator may stop the next
 /// node without endangering data.
-struct Readiness {
+package struct Readiness: Equatable, Sendable {
   /// Why the next node must not stop yet, although this one has the copies that are assigned to it.
-  enum Obstacle: Equatable {
+  enum Obstacle: Equatable, Sendable {
     /// So many partitions lack a copy because this node has no memory for it.
     case tooSmall(partitions: Int)
     /// The data would not fit on the other members if this one left.
@@ -15,6 +14,8 @@ struct Readiness {
     case missingCopies(partitions: Int, members: [String])
     /// The voters could not lose another one and keep a majority.
     case missingVoters
+    /// A vote is due to this node, but it is not a voter yet.
+    case missingVote
   }
 
   /// Partitions that the node should hold, and those whose synced set it is in.
@@ -25,14 +26,15 @@ struct Readiness {
   private(set) var reachable = 0
   /// Partitions that have no owner now, and those of them that cannot get one.
   private(set) var ownerless = 0
-  let stalled: Int
+  package let stalled: Int
   private(set) var obstacle: Obstacle?
 
   /// - Parameters:
   ///   - readyCopies: see `Limits.readyCopies`.
-  ///   - partitionBytes: the size of a partition that this node holds; nil if the caller doesn't know it.
-  init(
-    _ topology: Topology, own: MemberSlot, readyCopies: Int, isLinked: (Int) -> Bool, partitionBytes: (Int) -> Int?
+  ///   - partitionBytes: the median size of the partitions that this node holds; nil if it is unknown.
+  package init(
+    _ topology: Topology, own: MemberSlot, readyCopies: Int, isVoteDue: Bool, partitionBytes: Int?,
+    isLinked: (NodeID) -> Bool
   ) {
     stalled = topology.stalledCount
     var isOwner = [Bool](repeating: false, count: topology.members.count)
@@ -45,12 +47,12 @@ struct Readiness {
     }
     for slot in isOwner.indices where isOwner[slot] && slot != Int(own) {
       owners += 1
-      if isLinked(slot) { reachable += 1 }
+      if let owner = topology.members[slot], isLinked(owner.id) { reachable += 1 }
     }
     obstacle =
       Readiness.copyObstacle(topology, own, readyCopies)
       ?? (hasCopies ? Readiness.takeOverObstacle(topology, own, partitionBytes) : nil)
-      ?? (topology.hasBrittleMajority ? .missingVoters : nil)
+      ?? (topology.hasBrittleMajority ? .missingVoters : isVoteDue ? .missingVote : nil)
   }
 
   /// Every partition must have all its copies, unless placement gave it fewer because members are too small. That is
@@ -87,7 +89,7 @@ struct Readiness {
   /// If a larger member may be the next to stop, and it is the last large one or has the only copies, the others must
   /// have memory for everything.
   private static func takeOverObstacle(
-    _ topology: Topology, _ own: MemberSlot, _ partitionBytes: (Int) -> Int?
+    _ topology: Topology, _ own: MemberSlot, _ partitionBytes: Int?
   ) -> Obstacle? {
     let active = topology.members.compactMap { $0 }.filter { $0.state == .active }
     guard topology.copies == 1 || topology.smallMembers.count == active.count - 1,
@@ -95,21 +97,20 @@ struct Readiness {
       let memory = topology.members[Int(own)]?.memory, memory < largest.memory
     else { return nil }
     let rest = (active.reduce(0) { $0 + Int($1.memory) } - Int(largest.memory)) << 20
-    let sizes = topology.partitions.indices.filter { topology.partitions[$0].synced.contains(own) }
-      .compactMap(partitionBytes).sorted()
     // The median, because one atomic map or log says nothing about the other partitions. Without any sample, assume
     // that the largest member is full.
     let copies = min(Int(topology.copies), active.count - 1)
-    let needed = sizes.isEmpty ? Int(largest.memory) << 20 : sizes[sizes.count / 2] * partitionCount * copies * 4 / 3
+    let needed = partitionBytes.map { $0 * partitionCount * copies * 4 / 3 } ?? Int(largest.memory) << 20
     return needed <= rest ? nil : .cannotTakeOver(from: largest.label)
   }
 
   private var hasCopies: Bool { wanted > 0 && inSync == wanted }
   var reachesOwners: Bool { reachable == owners && ownerless == 0 }
-  var reachesPossibleOwners: Bool { reachable == owners && ownerless == stalled }
+  /// Whether the node reaches the owners of all partitions that are not stalled.
+  package var reachesPossibleOwners: Bool { reachable == owners && ownerless == stalled }
 
   /// The response of `/readyz`; nil if the node is ready.
-  var problem: Problem? {
+  package var problem: Problem? {
     switch obstacle {
     case .tooSmall, .cannotTakeOver:
       return Problem(
@@ -120,14 +121,15 @@ struct Readiness {
     case _ where !reachesOwners: return Problem(.unavailable, "The node can't reach the owners of all partitions yet.")
     case .missingCopies: return Problem(.unavailable, "Other nodes still lack copies of the data: see /readyz?verbose.")
     case .missingVoters: return Problem(.unavailable, "The cluster is still replacing a lost node.")
+    case .missingVote: return Problem(.unavailable, "The node is waiting to become a voter.")
     case nil: return nil
     }
   }
 
   /// Explains the obstacle; nil if there is none, or if the node is merely still receiving its copies.
-  func warning(node: String) -> NodeWarning? {
-    func warning(_ reason: String, _ text: String) -> NodeWarning {
-      NodeWarning(kind: .unready, reason: reason, text: "\(node) is not ready: \(text)")
+  package func warning(node: String) -> (reason: String, text: String)? {
+    func warning(_ reason: String, _ text: String) -> (String, String) {
+      (reason, "\(node) is not ready: \(text)")
     }
     let remedy = "Restart it with more --memory, or add nodes, before you stop another node."
     switch obstacle {
@@ -140,18 +142,21 @@ struct Readiness {
       return warning("copies", "copies are missing\(location) (partitions: \(count)). Do not stop another node.")
     case .missingVoters where hasCopies:
       return warning("voters", "the cluster would not tolerate the loss of another voter.")
+    case .missingVote where hasCopies: return warning("voters", "it is waiting to become a voter.")
     default: return nil
     }
   }
 
-  /// The lines of `/readyz?verbose`.
-  func text(wasReady: Bool) -> String {
-    func line(_ isGood: Bool, _ text: String) -> String { "[\(isGood ? "+" : wasReady ? "!" : "-")]\(text)\n" }
-    return line(hasCopies, "replicas: \(inSync) of \(wanted) in sync")
-      + line(
-        reachesOwners,
-        "owners: \(reachable) of \(owners) others reachable"
-          + (ownerless == 0 ? "" : ", \(ownerless) partitions without an owner"))
-      + (obstacle == nil || wasReady ? "" : line(false, "redundancy failed: no other node may stop yet"))
+  /// The checks of `NodeStatus`. Once the node has been ready, they only warn.
+  func checks(wasReady: Bool) -> [NodeStatus.Check] {
+    let failure: NodeStatus.Verdict = if !wasReady, let problem { .failed(problem) } else { .warning }
+    let unowned = ownerless == 0 ? "" : ", \(ownerless) partitions without an owner"
+    var checks: [NodeStatus.Check] = [
+      .init(.replicas, hasCopies ? .ok : failure, "\(inSync) of \(wanted) in sync"),
+      .init(
+        .owners, reachesOwners && stalled == 0 ? .ok : failure, "\(reachable) of \(owners) others reachable\(unowned)"),
+    ]
+    if obstacle != nil, !wasReady { checks.append(.init(.redundancy, failure, "no other node may stop yet")) }
+    return checks
   }
 }
