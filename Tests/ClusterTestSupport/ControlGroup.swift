@@ -11,6 +11,8 @@ struct ControlGroup {
   var wall: UInt64 = 1_800_000_000_000
   /// By how many milliseconds each node's clock is ahead of that.
   var ahead: [Int] = []
+  /// Nanoseconds that each node's monotonic clock has missed.
+  var missed: [UInt64] = []
   var chance = Chance(seed: 1)
   var nodes: [ControlPlane] = []
   var events: [[ClusterEvent]] = []
@@ -28,14 +30,15 @@ struct ControlGroup {
   /// for it, which nobody does here.
   mutating func start(
     level: UInt8 = FeatureLevel.current, ahead: Int = 0, on host: Int? = nil, hasData: Bool = false,
-    zone: String = ""
+    zone: String = "", timeoutScale: Int = 1
   ) {
     hosts.append(host ?? nodes.count)
     var settings = ClusterSettings()
     settings.level = level
     settings.standsInForData = !hasData
     self.ahead.append(ahead)
-    var identity = NodeIdentity(id: Self.id(nodes.count), name: "n\(nodes.count)")
+    missed.append(0)
+    var identity = NodeIdentity(id: Self.id(nodes.count).withTimeoutScale(timeoutScale), name: "n\(nodes.count)")
     identity.memory = 64
     identity.zone = zone
     identity.version = "1.\(nodes.count)"
@@ -45,17 +48,19 @@ struct ControlGroup {
   }
 
   /// What a node's machine says the time is.
-  func clock(_ node: Int) -> UInt64 { wall + now / ClusterSettings.millisecond + UInt64(ahead[node]) }
+  func clock(_ node: Int) -> UInt64 { UInt64(Int(wall + now / ClusterSettings.millisecond) + ahead[node]) }
+
+  func monotonic(_ node: Int) -> UInt64 { now - missed[node] }
 
   /// The cluster's time by a node.
-  func time(_ node: Int) -> UInt64 { nodes[node].clock.time(now) }
+  func time(_ node: Int) -> UInt64 { nodes[node].clock.time(monotonic(node)) }
 
   mutating func run(milliseconds: Int) {
     for _ in 0..<milliseconds / 10 {
       now += 10 * ClusterSettings.millisecond
       for number in nodes.indices where !dead.contains(number) {
-        nodes[number].setWall(clock(number), now: now)
-        nodes[number].tick(now, &chance)
+        nodes[number].setWall(clock(number), now: monotonic(number))
+        nodes[number].tick(monotonic(number), &chance)
         carryOut(number)
       }
     }
@@ -86,13 +91,13 @@ struct ControlGroup {
 
   mutating func deliver(_ datagram: [UInt8], _ from: Int, _ to: Int) {
     guard !dead.contains(to), !dead.contains(from) else { return }
-    nodes[to].receive(datagram, from: Self.address(hosts[from]), now, &chance)
+    nodes[to].receive(datagram, from: Self.address(hosts[from]), monotonic(to), &chance)
     observer(nodes[to])
     carryOut(to)
   }
 
   /// The numbers of those that are active members as node 0 knows it.
   func active(by node: Int = 0) -> [Int] {
-    nodes.indices.filter { nodes[node].topology?.member(Self.id($0))?.state == .active }
+    nodes.indices.filter { nodes[node].topology?.member(nodes[$0].id)?.state == .active }
   }
 }

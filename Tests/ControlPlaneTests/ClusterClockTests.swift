@@ -48,36 +48,22 @@ import Testing
     for node in rest { #expect(abs(Int(group.time(node) - before) - Int(passed)) <= 1000) }
   }
 
-  @Test("a time that came seconds late is put right; later on, no member leaps", arguments: [0, 12_000])
-  func delayed(after milliseconds: Int) {
-    var group = three()
-    group.run(milliseconds: milliseconds)
-    let node = group.nodes.firstIndex { $0.leader != $0.id }!
-    group.nodes[node].clock.follow(group.time(node) - 3000, now: group.now, atOnce: true)
-    #expect(!agree(group))
-    group.run(milliseconds: 2500)
-    #expect(agree(group) == (milliseconds == 0))
-  }
-
-  @Test("a newcomer that reads a backlog of HELLOs ends with the cluster's time", arguments: [0, 7_200_000])
+  @Test("a newcomer that reads a backlog of messages ends with the cluster's time", arguments: [0, 7_200_000])
   func backlog(ahead: UInt64) {
     let (time, now): (UInt64, UInt64) = (1_800_000_000_000, 5_000_000_000)
     var clock = ClusterClock(wall: time + ahead, now: now)
-    for age in [2711, 1642, 1711, 636, 3, 40] as [UInt64] { clock.follow(time - age, now: now, atOnce: true) }
-    // A correct clock of its own is better than any message. The time may also have been slewed by a millisecond.
-    #expect(time - clock.time(now) <= (ahead == 0 ? 1 : 4))
+    for age in [2711, 1642, 1711, 636, 3, 40] as [UInt64] {
+      clock.observe((time - age) * 1_000_000, of: ControlGroup.id(0), now: now)
+    }
+    #expect(clock.time(now) == time - 3)
   }
 
-  @Test("a member whose time came less than the tolerance late is corrected, too")
-  func slightlyDelayed() {
-    var group = three()
-    let leader = group.nodes.firstIndex { $0.leader == $0.id }!
-    let node = (leader + 1) % 3
-    for age in [3000, 700] as [UInt64] {
-      group.nodes[node].clock.follow(group.time(leader) - age, now: group.now, atOnce: true)
-    }
-    group.run(milliseconds: 2500)
-    #expect(abs(Int(group.time(node)) - Int(group.time(leader))) <= 2)
+  @Test("nodes do not push each other's time forward", arguments: [3, 4] as [UInt8])
+  func noFeedback(level: UInt8) {
+    var group = three(level: level)
+    let latest = group.nodes.map(\.clock.offset).max()
+    group.run(milliseconds: 20_000)
+    #expect(group.nodes.map(\.clock.offset).max() == latest)
   }
 
   @Test("beside nodes that don't know of it each goes by its own clock, as they do")
@@ -89,16 +75,10 @@ import Testing
     #expect(group.time(1) - group.time(0) == 5 && ClusterView(group.nodes[1]).clockError == 0)
   }
 
-  @Test("a member's time follows its leader's slowly, and any number does no harm")
-  func slewing() {
+  @Test("an impossible time is ignored")
+  func impossible() {
     var clock = ClusterClock(wall: 1_800_000_000_000, now: 0)
-    for second in 1...100 as ClosedRange<UInt64> {
-      clock.follow(1_800_000_000_000 + 1000 * second + 500, now: second * 1_000_000_000, atOnce: false)
-    }
-    #expect(clock.time(100_000_000_000) == 1_800_000_100_050)
-    for time in [0, 1, .max, .max / 2, .max / 2 + 1, 5] as [UInt64] {
-      for atOnce in [true, false] { clock.follow(time, now: 200_000_000_000, atOnce: atOnce) }
-    }
-    clock.note(wall: 1_800_000_000_000, now: .max, isOwn: true)
+    for time in [UInt64.max, UInt64.max / 2 + 1] { clock.observe(time, of: ControlGroup.id(0), now: 0) }
+    #expect(clock.time(0) == 1_800_000_000_000)
   }
 }

@@ -3,6 +3,7 @@
 import pytest
 
 from http1 import request
+from node import run_kvd, until
 
 PREFLIGHT = {"Origin": "https://app.example", "Access-Control-Request-Method": "GET"}
 
@@ -40,3 +41,18 @@ def test_a_preflight_succeeds_on_an_unready_node(unready):
         connection.send(request("OPTIONS", "/readyz", None, PREFLIGHT))
         response = connection.response()
     assert response.status == 204 and "GET" in response.header("access-control-allow-methods")
+
+
+def test_every_status_reports_a_restore_that_is_stuck(start, tmp_path):
+    source, file = start(), tmp_path / "large.kvd"
+    for number in range(100):
+        assert source.call("PUT", f"/{number}", bytes(500_000)).status == 201
+    assert run_kvd("snapshot", str(file), "--node", source.url).returncode == 0
+    node = start("--restore", str(file), "--cores", "1", memory="32MiB", is_ready=False)
+    until(lambda: b"[+]quorum ok" in node.call("GET", "/readyz?verbose").body, "the node has a cluster")
+    assert b"[-]data failed: restoring" in node.call("GET", "/readyz?verbose").body
+    assert [status(node, "GET", target) for target in ("/livez", "/readyz", "/health")] == [200, 503, 503]
+    for target in ("/health", "/v1/cluster"):
+        body = node.call("GET", target).json()
+        assert not body["ready"] and {"name": "data", "status": "failed", "detail": "restoring"} in body["checks"]
+    assert "fails readiness checks: data (restoring)" in run_kvd("ls", node.url).stdout

@@ -67,3 +67,10 @@ def test_a_handover_extends_the_timeout_while_it_progresses(start, manager):
     for _ in range(2):
         assert manager.until(EXTENSION)[-1].startswith("STATUS=Stopping. Other nodes have yet to receive")
     assert node.wait(60) == 0
+
+
+def test_the_notifier_sends_no_requests(start, manager):
+    node = start(is_ready=False, environment=manager.environment)
+    manager.until("STATUS=Running")
+    lines = node.call("GET", "/metrics").body.decode().splitlines()
+    assert not [line for line in lines if 'route="probe"' in line and float(line.split()[-1]) > 0]

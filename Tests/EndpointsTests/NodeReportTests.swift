@@ -18,16 +18,14 @@ struct NodeReportTests {
     #expect(string(lone.healthText()).hasPrefix(#"{"status":"healthy","role":"goose","quorum":true,"#))
   }
 
-  @Test("A node is ready until it shuts down")
-  func readiness() {
+  @Test("A stalled core fails the same check on every page")
+  func stalledCore() {
     var report = lone
-    let atFirst = report.checkReadiness()
-    #expect(atFirst == nil && report.wasReady)
-    report.isShuttingDown = true
-    let atShutdown = report.checkReadiness()
-    #expect(atShutdown?.status == .unavailable)
-    #expect(
-      string(report.readinessText(isReady: false)).hasSuffix("[-]lifetime failed: leaving\nreadyz check failed\n"))
+    #expect(report.status.problem == nil && report.status.canServe)
+    report.stalledCores = [2]
+    #expect(report.status.problem != nil && !report.status.canServe)
+    #expect(string(report.status.text(warnings: [])).hasSuffix("[-]service failed: faulty\nreadyz check failed\n"))
+    #expect(string(report.healthText()).contains(#"{"name":"service","status":"failed","detail":"faulty"}"#))
   }
 
   @Test("Full nodes appear in the warnings and the metrics")

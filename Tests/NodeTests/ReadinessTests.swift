@@ -1,8 +1,8 @@
 import Testing
 
 @testable import Basics
-@testable import Endpoints
-@testable import Engine
+@testable import ControlPlane
+@testable import Node
 @testable import ServerWire
 @testable import Topology
 @testable import Wire
@@ -30,8 +30,40 @@ struct ReadinessTests {
 
   private func readiness(_ topology: Topology, of slot: MemberSlot, bytes: Int = 0, readyCopies: Int = 2) -> Readiness {
     Readiness(
-      topology, own: slot, readyCopies: readyCopies, isLinked: { _ in true },
-      partitionBytes: { $0 == 2 ? 1 << 30 : bytes })
+      topology, own: slot, readyCopies: readyCopies, isVoteDue: false, partitionBytes: bytes, isLinked: { _ in true })
+  }
+
+  /// Whether a member is ready after it has seen these topologies.
+  private func isReady(after steps: [(Topology, Node.Phase)], slot: Int = 0) -> Bool {
+    let members = steps[0].0.members.compactMap { $0?.id }
+    let control = ControlPlane(NodeIdentity(id: members[slot], name: "n"), settings: ClusterSettings(), now: 0)
+    var tracker = ProgressTracker(readyCopies: 2)
+    tracker.resources.linked = Set(members)
+    for (topology, phase) in steps {
+      control.cluster = topology.cluster
+      control.topology = topology
+      tracker.update(control, phase: phase, hasLease: true)
+    }
+    let view = ClusterView(control, progress: tracker.progress)
+    return NodeStatus(view, hasLease: true, hasStalledCore: false).problem == nil
+  }
+
+  @Test("a node waits for a vote that is due to it, and for no other", arguments: [4, 5])
+  func vote(size: Int) {
+    var topology = topology(Array(repeating: 64, count: size)) { _ in [0, 1, 3] }
+    #expect(isReady(after: [(topology, .serving)], slot: 3))
+    topology.apply(voters: Array(topology.voters.prefix(3)), at: LogIndex(2))
+    #expect(isReady(after: [(topology, .serving)], slot: 3) == (size == 4))
+  }
+
+  @Test("a node stays ready when others fail, until it stops")
+  func staysReady() {
+    let whole = topology([64, 64, 64]) { _ in [0, 1, 2] }
+    var broken = whole
+    broken.apply(.fence([PartitionID(7)]), at: LogIndex(2))
+    #expect(!isReady(after: [(broken, .serving)]))
+    #expect(isReady(after: [(whole, .serving), (broken, .serving)]))
+    #expect(!isReady(after: [(whole, .serving), (whole, .stopped(.isolated))]))
   }
 
   @Test("a node whose memory leaves partitions short of copies is ready only beside enough large ones")
@@ -51,12 +83,8 @@ struct ReadinessTests {
     topology.partitions[7].replicationFactor = 1
     topology.apply(.markWritten, at: LogIndex(2))
     topology.apply(.fence([PartitionID(7)]), at: LogIndex(3))
-    var report = NodeReport(nodeName: "n0", node: NodeID(high: 1, low: 7), version: "1", coreCount: 1, uptime: 1)
-    report.readiness = readiness(topology, of: 0)
-    let inRunningCluster = report.checkReadiness()
-    report.hasSeenRestore = true
-    let afterColdStart = report.checkReadiness()
-    #expect(report.readiness?.stalled == 1 && inRunningCluster != nil && afterColdStart == nil)
+    #expect(readiness(topology, of: 0).stalled == 1 && !isReady(after: [(topology, .serving)]))
+    #expect(isReady(after: [(topology, .restoring), (topology, .serving)]))
   }
 
   @Test("small nodes beside the last large one are not ready, although each partition has two copies")

@@ -86,6 +86,19 @@ import Testing
     }
   }
 
+  @Test("a full APPEND has space for the time and a seal")
+  func timed() throws {
+    let payload = [UInt8](repeating: 1, count: AppendRequest.maximumEntries / 2 - LogEntry.overhead)
+    let entry = LogEntry(term: Term(1), kind: .command, payload: payload)
+    let append = AppendRequest(
+      term: Term(1), previousIndex: LogIndex(1), previousTerm: Term(1), commit: LogIndex(1), sentAt: 1, leaseFrom: 1,
+      entries: [entry, entry])
+    var timed = beacon(.election(.append(append)))
+    timed.time = 1_800_000_000_000_000_001
+    let key = BeaconSample.key([1])
+    #expect(try Beacon(decoding: timed.encoded(key: key), key: key) == timed)
+  }
+
   @Test("the largest bodies fit a datagram")
   func largest() {
     let ids = (1...32).map { NodeID(high: UInt64($0), low: 0) }

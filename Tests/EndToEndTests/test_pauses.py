@@ -1,0 +1,118 @@
+"""Paused processes and virtual machines, and --timeout-scale."""
+
+import shutil
+import signal
+import struct
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+from node import ROOT, lasts, run_kvd, until
+
+HOSTS = 3
+
+
+@contextmanager
+def paused(nodes, seconds):
+    """Stops the nodes. The body runs at the end of the pause."""
+    for node in nodes:
+        node.send_signal(signal.SIGSTOP)
+    try:
+        lasts(seconds)
+        yield
+    finally:
+        for node in nodes:
+            node.send_signal(signal.SIGCONT)
+
+
+def generations(cluster):
+    """The terms and topology versions, which any election or failover raises."""
+    views = [cluster.view(node) for node in cluster]
+    return max(view["term"] for view in views), max(view["epoch"] for view in views)
+
+
+@pytest.fixture
+def machines(cluster, tmp_path):
+    """Three nodes, each with the file that sets its clocks back."""
+    library = tmp_path / "stopped_clocks.so"
+    subprocess.run([shutil.which("cc") or "clang", "-shared", "-fPIC", "-o", library,
+                    ROOT / "Tests/Support/stopped_clocks.c"], check=True)
+    files = {}
+    for host in cluster.network.hosts:
+        file = tmp_path / host.port
+        file.write_bytes(bytes(16))
+        node, = cluster.start([host], "--expect", "3", is_ready=False,
+                              environment={"LD_PRELOAD": str(library), "STOPPED_CLOCKS": str(file)})
+        files[node] = file
+    cluster.until_one()
+    cluster.until_in_step(list(files))
+    return files
+
+
+def set_back(file, monotonic, wall):
+    with file.open("r+b") as opened:
+        opened.write(struct.pack("qq", monotonic, wall))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_leader, is_wall_stepped", [(True, True), (False, False)])
+def test_keys_expire_on_time_after_a_pause_that_stopped_the_clock(cluster, machines, is_leader, is_wall_stepped):
+    leader = cluster.goose()
+    node = next(node for node in machines if (node is leader) == is_leader)
+    lasts(11)  # the cluster is no longer new
+    assert node.call("PUT", "/old?ttl=60s", "v").status == 201
+    with paused([node], 6.05):
+        set_back(machines[node], 6, 0 if is_wall_stepped else 6)
+    cluster.until_one()
+    cluster.until_in_step(list(machines))
+    for number in range(30):
+        assert node.call("PUT", f"/lock{number}?ttl=5s", "v").status == 201
+        for other in machines:
+            until(lambda other=other, key=f"/lock{number}": other.call("GET", key).status == 200, "the lock exists", 2)
+
+
+def test_a_resumed_node_does_not_use_a_lease_from_before_its_pause(cluster, machines):
+    node = cluster.goose()
+    assert node.call("PUT", "/key", "v").status == 201
+    with paused([node], 2.01):
+        cluster.network.isolate(node.host)
+        set_back(machines[node], 2, 0)
+    assert node.call("GET", "/readyz").status == 503
+
+
+@pytest.mark.alone
+def test_a_pause_of_all_nodes_causes_no_failover(cluster):
+    cluster.cores = 2
+    nodes = cluster.start_in_step("--expect", "3")
+    assert nodes[0].call("PUT", "/key", "v").status == 201
+    before = generations(cluster)
+    for first in range(3):
+        with paused(nodes[first:] + nodes[:first], 3):
+            pass
+        lasts(1.5)
+        assert nodes[first].call("PUT", "/key", "v").status == 200
+    assert generations(cluster) == before
+
+
+@pytest.mark.extended
+def test_scaled_timeouts_tolerate_a_pause_and_still_detect_a_crash(cluster):
+    nodes = cluster.start_in_step("--expect", "3", "--timeout-scale", "8")
+    assert nodes[0].call("PUT", "/key", "v").status == 201
+    before, leader = generations(cluster), cluster.goose()
+    others = [node for node in nodes if node is not leader]
+    for node in (leader, others[0]):
+        with paused([node], 3):
+            assert others[1].is_ready()
+        lasts(1)
+    assert generations(cluster) == before
+    cluster.kill(leader)
+    until(lambda: "down" in [member["state"] for member in cluster.view(others[0])["members"]], "a failover", 30)
+    for number in range(20):
+        assert others[0].call("PUT", f"/{number}", "v").status == 201
+
+
+@pytest.mark.parametrize("value", ["0", "11", "1.5", "2s"])
+def test_an_invalid_scale_is_refused(value):
+    result = run_kvd("--http", "127.0.0.1:0", "--peer", "127.0.0.1:0", "--timeout-scale", value)
+    assert result.returncode != 0 and "--timeout-scale takes an integer from 1 to 10" in result.stderr
