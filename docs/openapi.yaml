@@ -1405,8 +1405,27 @@ paths:
                           type: string
                         removed_seconds_ago:
                           type: integer
+                  ready: &ready
+                    type: boolean
+                    description: Whether `/readyz` returns 200. Since version 0.5.0.
+                  checks: &checks
+                    type: array
+                    description: The checks of `/readyz?verbose`. Since version 0.5.0.
+                    items:
+                      type: object
+                      required: [name, status]
+                      properties:
+                        name:
+                          type: string
+                        status:
+                          type: string
+                          enum: [ok, warning, failed]
+                        detail:
+                          type: string
         '503':
-          description: The node is read-only. The body has the same format.
+          description: |
+            The node cannot serve: one of the checks `cluster`, `quorum`, `service` and `data` has failed. The body has
+            the same format.
           content: *health
   /livez:
     get:
@@ -1449,7 +1468,7 @@ paths:
             The node is discovering or joining its cluster, is still receiving replicas, can't reach all owners yet, has
             no majority, has failed links or a stuck thread, or is leaving; or another cluster with the same name has
             more members. A node that has joined also stays unready until another node can stop safely, that is, while
-            it lacks memory for its replicas or other nodes lack their replicas.
+            it lacks memory for its replicas or a vote that is due to it, or other nodes lack their replicas.
             With `verbose` the body is plain text.
           content:
             application/problem+json:
@@ -1607,6 +1626,8 @@ paths:
                     description: The `warnings` that only this node can detect, such as its stalled copies.
                     items:
                       type: string
+                  ready: *ready
+                  checks: *checks
                   stalled_copies:
                     type: integer
                     description: Copies on this node that have made no progress for 10 s.

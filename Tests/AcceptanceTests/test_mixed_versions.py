@@ -60,3 +60,19 @@ def test_released_nodes_recognise_the_saved_results_of_appends(start, released):
     until(lambda: [one["partitions"] > 300 for one in members(new).values()] == [True] * 2, "both are owners", 60)
     assert {(one.status, one.json().get("position")) for one in (append(new, log) for log in logs)} <= {
         (201, 1), (409, None)}
+
+
+@pytest.mark.timeout(300)
+def test_nodes_with_scaled_timeouts_serve_beside_a_released_leader(start, released):
+    common = "--cluster", own_cluster(), "--cores", "1"
+    old = Node(*common, "--name", "old", binary=released)
+    try:
+        nodes = [start(*common, "--name", name, "--timeout-scale", "5") for name in ("n1", "n2", "n3")]
+        for number in range(30):
+            assert nodes[number % 3].call("PUT", f"/{number}?ttl=60s&w=all", b"v").status == 201
+            assert old.call("GET", f"/{number}").status == 200
+    finally:
+        old.stop()
+    until(lambda: nodes[0].call("GET", "/v1/cluster").json()["level"] >= 4, "the cluster has level 4", 60)
+    for number in range(30):
+        assert nodes[number % 3].call("PUT", f"/{number}", b"w").status == 200
