@@ -15,7 +15,10 @@ HOSTS = 3
 def test_dead_join_addresses_cost_no_datagram(cluster, network, peer):
     dead = [f"{network.subnet}.{number}:3100-3109" for number in range(100, 112)]
     join = ",".join(dead + [host.address for host in network.hosts])
-    nodes = cluster.start(None, "--peer", peer, "--discovery", "off", "--expect", "3", "--join", join, is_ready=False)
+    options = "--peer", peer, "--discovery", "off"
+    # A node founds no cluster while most of its --join addresses are silent.
+    nodes = cluster.start(network.hosts[:1], *options)
+    nodes += cluster.start(network.hosts[1:], *options, "--join", join, is_ready=False)
     cluster.until_one(seconds=30)
     lasts(4)  # longer than the kernel waits for ARP
     for node in nodes:

@@ -4,6 +4,7 @@ import shutil
 import signal
 import struct
 import subprocess
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -75,8 +76,10 @@ def test_keys_expire_on_time_after_a_pause_that_stopped_the_clock(cluster, machi
 def test_a_resumed_node_does_not_use_a_lease_from_before_its_pause(cluster, machines):
     node = cluster.goose()
     assert node.call("PUT", "/key", "v").status == 201
-    with paused([node], 2.01):
+    with paused([node], 0.05):
+        began = time.monotonic()
         cluster.network.isolate(node.host)
+        lasts(max(0, began + 2 - time.monotonic()))
         set_back(machines[node], 2, 0)
     assert node.call("GET", "/readyz").status == 503
 
