@@ -25,6 +25,7 @@ extension ControlPlane {
     guard admit(beacon, address, now) else { return }
     noteAddress(of: beacon.source, address, now)
     timers.noteHeard(beacon.source)
+    observeTime(of: beacon, now)
     if isMember(beacon.source) { successors.note(participant: beacon.source) }
     switch beacon.body {
     case .election(.voteRequest) where hasYielded && !parts.raft.voters.contains(beacon.source): break
@@ -169,7 +170,7 @@ extension ControlPlane {
     }
     if beacon.cluster == cluster {
       noteLevel(hello, of: beacon.source)
-      follow(hello, from: beacon.source, now)
+      observeTime(of: beacon, now)
       if hello.isWritten { heardOfWrite = true }
       if hello.notes.isLeaving, isMember(beacon.source) { stopping.insert(beacon.source) }
       return correct(hello, beacon.source, address)

@@ -14,6 +14,10 @@ package enum FeatureLevel {
 package enum Feature: CaseIterable, Sendable {
   /// The topology has each member's memory, replicas and version.
   case memberDetails
+  /// Heartbeats and their replies carry the cluster time: a flag and a field of datagrams.
+  case heartbeatTime
+  /// A node's lease grows with its `timeoutScale`. Older leaders would not wait for its end.
+  case scaledLeases
   /// Results of writes with an idempotency key are told under `Fingerprint.value`, not `released`.
   case exactFingerprints
   /// The number of copies can be changed.
@@ -76,6 +80,7 @@ package enum Feature: CaseIterable, Sendable {
     switch self {
     case .journals: 3
     case .encryptedLinks: 2
+    case .heartbeatTime, .scaledLeases: 4
     case .memberDetails, .exactFingerprints, .copies, .messages, .bounds, .listings, .atomicBatches, .handlers,
       .snapshots, .skippedEpochs:
       1

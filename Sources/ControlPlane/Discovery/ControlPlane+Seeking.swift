@@ -42,9 +42,7 @@ extension ControlPlane {
       let before = discovery.outdatedBy?.level
       if beacon.cluster != .none, let choice = hello.notes.offer { discovery.snapshots.note(choice: choice, address) }
       discovery.receive(hello: hello, from: beacon.source, address, cluster: beacon.cluster, now, &chance)
-      if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster {
-        follow(hello, from: beacon.source, now)
-      }
+      if beacon.cluster != .none, discovery.target?.cluster == beacon.cluster { observeTime(of: beacon, now) }
       if let level = discovery.outdatedBy?.level, level != before {
         parts.news.effects.append(.event(.outdated(level)))
       }

@@ -53,6 +53,8 @@ package struct Raft: Sendable {
   var heardLeader: UInt64?
   /// The leader that was heard last, and its term; see `isUpToDate`.
   var followed: (leader: NodeID, term: Term)?
+  /// When this node did not run.
+  var stalls = StallHistory()
   /// When to campaign.
   var electionDeadline: UInt64
   var round: UInt32 = 0
@@ -82,6 +84,10 @@ package struct Raft: Sendable {
 
   /// Until when, by its own clock, this node may act as an owner.
   var leaseEnd: UInt64 = 0
+  /// Whether every possible leader supports `Feature.scaledLeases`.
+  var scalesLease = false
+  /// Earlier readings of this node's clock support no lease; see `dropLeases`.
+  var leasesFrom: UInt64 = 0
   /// Entries of this term that came before those that precede them, at most a window of them.
   var held: [AppendRequest] = []
   /// The snapshot that is being received.
@@ -252,7 +258,7 @@ package struct Raft: Sendable {
         transferTarget = nil
       }
       let silence = settings.electionTimeout + settings.electionSpread
-      if now > max(quorumAcknowledged(now), electedAt) + silence {
+      if now > stalls.deadline(silence, after: max(quorumAcknowledged(now), electedAt)) {
         if mayRetract { retract(now, &chance) } else { follow(term, leader: nil, now, &chance) }
       }
     } else if now >= electionDeadline {
@@ -383,7 +389,7 @@ package struct Raft: Sendable {
       var peer =
         peers.first { $0.id == id }
         ?? Peer(
-          id: id, isVoter: isVoter, next: log.lastIndex.next, leaseEnd: now + leaseHorizon,
+          id: id, isVoter: isVoter, next: log.lastIndex.next, leaseEnd: now + leaseHorizon(of: id),
           leaseAfter: max(firstIndex, log.lastIndex))
       peer.isVoter = isVoter
       updated.append(peer)

@@ -5,7 +5,7 @@ import Wire
 /// One core's check of its own links and of the other cores' progress. The core's driver owns it, and shares the time
 /// of each check with the other cores as this core's heartbeat. Times are monotonic nanoseconds.
 ///
-/// An observer that was delayed itself blames nobody for that time, as in Lifeguard (Dadgar et al., 2018).
+/// Only time in which this core ran counts; see `StallHistory`.
 package struct CoreMonitor: Sendable {
   /// When the next check is due.
   package private(set) var deadline: UInt64 = 0
@@ -13,15 +13,11 @@ package struct CoreMonitor: Sendable {
   package private(set) var earliest: UInt64 = 0
   /// The result of the last check.
   package private(set) var faults = LocalFaults()
-  /// Since when this core has been running without a long delay.
-  private var runningSince: UInt64?
 
   package init() {}
 
-  /// Has a core without links or other cores check again, since it may have links now.
-  package mutating func resume() {
-    if deadline == .max { (deadline, earliest) = (0, 0) }
-  }
+  /// Has the core check in this turn, since a new view may have changed its links and its copies.
+  package mutating func resume() { earliest = 0 }
 
   /// Checks, and returns whether `faults` has changed.
   ///
@@ -30,13 +26,13 @@ package struct CoreMonitor: Sendable {
     let (now, own) = (shard.monotonic, shard.index)
     let ping = UInt64(shard.limits.linkPing) * 1_000_000
     // A link that stays silent is reconnected first, which repairs a single bad connection.
-    let (suspectAfter, failAfter) = (2 * ping, UInt64(shard.limits.linkSilence) * 1_000_000 + ping)
+    let suspectAfter = 2 * ping * UInt64(shard.cluster.node.timeoutScale)
+    let failAfter = UInt64(shard.limits.linkSilence) * 1_000_000 + ping
     let stallAfter = max(failAfter, CoreMonitor.idlePeriod * 5 / 2)
-    let start = runningSince.flatMap { now < deadline + ping ? $0 : nil } ?? now
-    runningSince = start
+    let (start, stalls) = (shard.turn.startedAt ?? now, shard.turn.stalls)
     var next = UInt64.max
     func hasPassed(_ limit: UInt64, since time: UInt64) -> Bool {
-      let end = max(time, start) + limit
+      let end = stalls.deadline(limit, after: max(time, start))
       if now < end { next = min(next, end) }
       return now >= end
     }
@@ -49,18 +45,41 @@ package struct CoreMonitor: Sendable {
       let isSlow = isFailed && !hasPassed(failAfter, since: (health.unprovenSince ?? link.pointee.heard) * 1_000_000)
       bad.append(.init(node: link.pointee.node, isFailed: isFailed, isRefused: health.isRefused, isSlow: isSlow))
     }
+    let resources = CoreMonitor.resources(links, shard)
+    let monitored: Int = links.all.count { $0.pointee.isMonitored }
+    if shard.cluster.view?.progress.wasReady == false, resources.linked.count < monitored {
+      next = min(next, now + CoreMonitor.joiningPeriod)
+    }
     if links.all.isEmpty, heartbeats.count < 2 {
-      (deadline, earliest, runningSince) = (.max, .max, nil)
+      (deadline, earliest) = (.max, .max)
     } else {
       let period = links.all.isEmpty ? CoreMonitor.idlePeriod : min(ping, CoreMonitor.idlePeriod)
       deadline = min(next, now + period)
       earliest = min(deadline, now + period / 2)
     }
     var found = LocalFaults(links: bad, stalledCores: stalled)
+    found.resources = resources
     // What happens right after this core was delayed says nothing about its links.
-    if now >= start + 3 * ping { found.traffic = CoreMonitor.traffic(of: links, shard) }
+    if stalls.total(since: now - min(now, 4 * ping)) < ping { found.traffic = CoreMonitor.traffic(of: links, shard) }
     defer { faults = found }
     return found != faults
+  }
+
+  private static func resources(_ links: borrowing LinkTable, _ shard: borrowing Shard) -> LocalFaults.Resources {
+    var resources = LocalFaults.Resources()
+    for link in links.all where link.pointee.isWanted && link.pointee.state == .up {
+      resources.linked.insert(link.pointee.node)
+    }
+    guard shard.index == 0, let view = shard.cluster.view, !view.progress.wasReady, let topology = view.topology,
+      let own = topology.slot(of: view.identity.id)
+    else { return resources }
+    var sizes: [Int] = []
+    for partition in shard.partitions where topology.partitions[partition].synced.contains(own) {
+      sizes.append(shard.store.liveBytes(of: PartitionID(UInt16(partition))))
+    }
+    resources.partitionBytes = sizes.isEmpty ? nil : sizes.sorted()[sizes.count / 2]
+    resources.hasFullNode = !shard.fullNodes.current(now: shard.monotonicMilliseconds).isEmpty
+    return resources
   }
 
   private static func traffic(of links: borrowing LinkTable, _ shard: borrowing Shard) -> LocalFaults.Traffic {
@@ -70,7 +89,7 @@ package struct CoreMonitor: Sendable {
     var hasDelay = false
     for link in links.all where link.pointee.isMonitored {
       let (node, health) = (link.pointee.node, link.pointee.health)
-      let lag = now - min(now, health.unansweredSince ?? now)
+      let lag = now - min(now, shard.deadline(0, after: health.unansweredSince ?? now))
       let isDelayed = isWithin(2 * ping, health.delayedAt)
       if isDelayed { traffic.delayed.append(node) }
       if isWithin(2 * ping, health.timedOutAt) { traffic.timedOut.append(node) }
@@ -87,6 +106,8 @@ package struct CoreMonitor: Sendable {
     return traffic
   }
 
+  /// Between the checks of a node that needs more links to become ready.
+  private static var joiningPeriod: UInt64 { 25_000_000 }
   /// Between the heartbeats of a node without links.
   private static var idlePeriod: UInt64 { 1_000_000_000 }
 }

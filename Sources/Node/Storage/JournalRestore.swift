@@ -39,7 +39,8 @@ struct JournalRestore {
   ) -> Progress {
     let count = topology.members.count { $0?.state == .active }
     if count != membership.count { membership = (count, context.now) }
-    let isGraceOver = context.now >= membership.since + Self.grace
+    // Missing members may still hold leases.
+    let isGraceOver = context.now >= membership.since + Self.grace * UInt64(manifest.topology.largestTimeoutScale)
     if lacksFloor(topology) {
       context.commands.append(.setFloor(2))
       return .waiting
