@@ -50,7 +50,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} kvd partitions accept no writes"
-          description: Too few of their nodes are up. Restart them, start new nodes at their addresses, or run kvd recover.
+          description: Too few of their nodes are up. Restart them with their data directories. If their data is gone, run kvd recover.
 
       - alert: KvdDataLost
         expr: |

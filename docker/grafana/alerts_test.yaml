@@ -87,7 +87,7 @@ tests:
           - exp_labels: {severity: critical, job: kvd}
             exp_annotations:
               summary: 341 kvd partitions accept no writes
-              description: Too few of their nodes are up. Restart them, start new nodes at their addresses, or run kvd recover.
+              description: Too few of their nodes are up. Restart them with their data directories. If their data is gone, run kvd recover.
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 7m

@@ -34,7 +34,7 @@ extension NodeReport {
   /// The end of a warning about missing nodes: their names, and what the operator can do.
   private static func remedy(_ names: [String]) -> String {
     let nodes = names.isEmpty ? "their nodes" : names.sorted().joined(separator: ", ")
-    return "waiting for \(nodes). If they won't come back, start new nodes at their addresses, or run kvd recover."
+    return "waiting for \(nodes). Restart them with their data directories. If their data is gone, run kvd recover."
   }
 
   private func quorumWarnings(_ view: ClusterView) -> [Warning] {
