@@ -9,24 +9,21 @@ import Wire
 struct ClusterStop: Sendable {
   /// Since when no member stays, and the first entry at which this node is leaving as well.
   private var detected: (since: UInt64, index: LogIndex?)?
-  /// For how long each member has answered no pings while this leaver was running.
-  private var unreachableFor: [NodeID: UInt64] = [:]
-  private var lastCheck: UInt64?
+  /// Since when this leaver has seen that a member answers no pings.
+  private var unreachableSince: [NodeID: UInt64] = [:]
 
-  /// Call at least ten times a second.
   mutating func mayExit(_ control: ControlPlane, _ topology: Topology, isJournaled: Bool, now: UInt64) -> Bool {
     let settings: ClusterSettings = control.settings
     // With the data in a file, a member that is down is not worth waiting for.
     let isSaved: Bool = topology.isClosing && topology.hasFinalSnapshot
     let members: [Member] = topology.members.compactMap(\.self)
     let others: [Member] = members.filter { $0.id != control.id && !(isSaved && $0.state == .down) }
-    let step: UInt64 = min(now - (exchange(&lastCheck, with: now) ?? now), 2 * settings.ping)
     for member in others {
       let isUnreachable: Bool = control.health(of: member.id) == .unhealthy || settings.has(.abandonsRunningMembers)
-      unreachableFor[member.id] = isUnreachable ? unreachableFor[member.id, default: 0] + step : nil
+      unreachableSince[member.id] = isUnreachable ? unreachableSince[member.id] ?? now : nil
     }
     let isDispensable: Bool = isJournaled || topology.canRemove(control.id)
-    guard !others.contains(where: { mayStay($0, control, isDispensable: isDispensable) }) else {
+    guard !others.contains(where: { mayStay($0, control, isDispensable: isDispensable, now) }) else {
       detected = nil
       return false
     }
@@ -53,19 +50,19 @@ struct ClusterStop: Sendable {
   /// Whether a member may remain after this node.
   ///
   /// - Parameter isDispensable: whether no data ends with this node.
-  private func mayStay(_ member: Member, _ control: ControlPlane, isDispensable: Bool) -> Bool {
+  private func mayStay(_ member: Member, _ control: ControlPlane, isDispensable: Bool, _ now: UInt64) -> Bool {
     if member.hasAskedToLeave { return false }
     // A leader will record it if the member stops or fails.
     if member.state != .down, control.leader != nil { return true }
     if control.stopping.contains(member.id) { return false }
     let settings: ClusterSettings = control.settings
-    guard let unreachable: UInt64 = unreachableFor[member.id], !settings.has(.waitsForDownMembers) else { return true }
+    guard let since: UInt64 = unreachableSince[member.id], !settings.has(.waitsForDownMembers) else { return true }
     let hasExited: Bool = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
     guard member.state == .down else {
       // Without a leader, this node may be the one that is cut off, so silence says nothing.
-      return !hasExited || !isDispensable && unreachable < settings.evictAfter
+      return !hasExited || !isDispensable && !control.hasRun(for: settings.evictAfter, since: since, now)
     }
-    let silence: UInt64 = max(unreachable, control.timers.silence(of: member.id))
-    return silence < (hasExited ? settings.joinTimeout : settings.evictAfter)
+    let timeout: UInt64 = hasExited ? settings.joinTimeout : settings.evictAfter
+    return control.timers.silence(of: member.id) < timeout && !control.hasRun(for: timeout, since: since, now)
   }
 }

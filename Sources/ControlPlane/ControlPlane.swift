@@ -38,7 +38,7 @@ package final class ControlPlane {
 
   var planner = Planner()
   var failover = FailoverState()
-  var timers: MemberTimers = MemberTimers()
+  var timers: MemberTimers
   /// Members that are known to be stopping, even if the topology does not show it.
   var stopping: Set<NodeID> = []
   /// What others said of the feature levels that they understand.
@@ -116,6 +116,7 @@ package final class ControlPlane {
     discovery = Discovery(identity.id, nameHash: nameHash, settings: settings, now: now, wall: wall)
     successors = Successors(settings)
     strangers = Strangers(settings)
+    timers = MemberTimers(now: now)
     leaseHeld = now
   }
 
@@ -262,11 +263,11 @@ package final class ControlPlane {
   package func tick(_ now: UInt64, _ chance: inout Chance) {
     guard restart == nil else { return }
     resume(now)
+    timers.advance(to: now, hasLeader: leader != nil)
     if !parts.hasRaft {
       discovery.tick(now, join: join(discovery.target?.address ?? .none), &chance)
       tellWaiting(now)
     } else {
-      timers.advance(to: now, hasLeader: leader != nil, maximumStep: 2 * settings.ping)
       parts.raft.tick(now, &chance)
       if parts.hasMembership { parts.membership.tick(now, &chance) }
       reportFaults(now)

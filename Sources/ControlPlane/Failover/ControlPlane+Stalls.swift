@@ -7,7 +7,7 @@ extension ControlPlane {
     guard parts.hasRaft, let stall = parts.raft.stalls.resume(now: now) else { return }
     parts.raft.electionDeadline += stall
     leaderlessSince = leaderlessSince.map { min($0 + stall, now) }
-    for index in planner.downSince.indices { planner.downSince[index].time += stall }
+    timers.discount(stall: stall)
   }
 
   /// Whether this member has run for `timeout` since `start`.

@@ -16,12 +16,16 @@ struct MemberTimers: Sendable {
   private var timers: [NodeID: Timer] = [:]
   /// The time that has counted so far, and the node's clock at the last tick, in nanoseconds.
   private var elapsed: UInt64 = 0
-  private var lastTick: UInt64 = 0
+  private var lastTick: UInt64
 
-  /// Lets time pass. Of a longer step than `maximumStep`, the rest was a pause.
-  mutating func advance(to now: UInt64, hasLeader: Bool, maximumStep: UInt64) {
+  init(now: UInt64) { lastTick = now }
+
+  /// Leaves out a time in which this node did not run.
+  mutating func discount(stall: UInt64) { lastTick += stall }
+
+  mutating func advance(to now: UInt64, hasLeader: Bool) {
     guard now > lastTick else { return }
-    if hasLeader { elapsed += min(now - lastTick, maximumStep) }
+    if hasLeader { elapsed += now - lastTick }
     lastTick = now
   }
 
