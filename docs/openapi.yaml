@@ -1606,6 +1606,13 @@ paths:
                   partitions:
                     type: object
                     required: [total, active, fenced, stalled, lost, copies]
+                    properties:
+                      write_floor:
+                        type: integer
+                        description: The fewest copies that may confirm a majority write.
+                      below_floor:
+                        type: integer
+                        description: Partitions that reject majority writes until a second node is up.
                     additionalProperties:
                       type: integer
                   rivals:
