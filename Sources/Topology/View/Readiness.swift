@@ -24,8 +24,9 @@ package struct Readiness: Equatable, Sendable {
   /// Other members that own partitions, and those to which a link is up.
   private(set) var owners = 0
   private(set) var reachable = 0
-  /// Partitions that have no owner now, and those of them that cannot get one.
+  /// Partitions that have no owner now.
   private(set) var ownerless = 0
+  /// Those of them that cannot get one.
   package let stalled: Int
   private(set) var obstacle: Obstacle?
 
