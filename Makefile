@@ -28,7 +28,7 @@ PYTEST := cd Tests && ../.build/venv/bin/python -m pytest
 export SWIFT FUZZ_SECONDS
 
 .PHONY: help build install deb release publish-image publish run test test-all test-rest unit lint \
-  documentation format sanitize fuzz e2e conformance contract simulate soak histories joins faults acceptance null bench micro clean
+  documentation format sanitize fuzz e2e conformance contract simulate models soak histories joins faults acceptance null bench micro clean
 .DEFAULT_GOAL := help
 
 help: ## show this list
@@ -116,6 +116,10 @@ simulate: ## clusters under simulated faults: fresh seeds until Ctrl-C; ARGS="7"
 	@.ci/install build
 	@.ci/swift-build -c release --product simulate
 	@.build/release/simulate $(ARGS)
+
+models: ## check the TLA+ models, and that each fails without each of its rules; one model: ARGS=Survivors
+	@.ci/install models
+	@.ci/models $(ARGS)
 
 soak: build ## a long run of a real cluster under load and faults; options go into ARGS
 	@.ci/install test

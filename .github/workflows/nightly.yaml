@@ -15,6 +15,7 @@ jobs:
           - sanitize
           - soak
           - simulate ARGS="--time 1800"
+          - models
           - acceptance
           - joins MIB=1024
     runs-on: ubuntu-24.04

@@ -7,25 +7,27 @@
 \* majority holds the log up to here, as far as n knows; top: what a majority ever held. gone[n]: removals up to here may be gone.
 \* copy[n]: the stream that n takes began with an empty log. next[q], acked[q]: what the owner has sent q, and what q has taken of
 \* it; next[q] = 0: no stream. net[q]: the range that is on its way to q. That the owner hears late of what q has only has it do
-\* things later, so it isn't in the model.
+\* things later, so it isn't in the model. Puts, Removals: the numbers of the writes that may be of each kind.
 \*
-\* Actions: Write, Commit, Forget, Start, Send, Take, Expand, Shrink, Fence. Rules, each FALSE in a planted fault:
+\* Actions: Write, Commit, Forget, Start, Send, Take, Expand, Shrink, Fence. Rules, which Without switches off:
 \*   VictimRule  what a record replaced stays until a majority holds that record
 \*   FloorRule   a removal stays until each follower was sent it, and members of S have it
 \*   KeptRule    whoever ends before a removal that is gone begins with an empty log
 \*   ToldRule    a newcomer is told which removals are gone at the owner, and counts them as gone too
 \*   GapRule     if the owner is of a version that doesn't tell (Tells is FALSE), all gaps in what it sends count as such
 EXTENDS Naturals, Sequences, FiniteSets
-CONSTANTS Nodes, InitS, MaxEp, MaxOps, VictimRule, FloorRule, KeptRule, Tells, ToldRule, GapRule
+CONSTANTS Nodes, InitS, MaxEp, MaxOps, Puts, Removals, Tells, Without
 VARIABLES ep, own, S, log, has, com, gone, copy, next, acked, net, ops, top
 vars == <<ep, own, S, log, has, com, gone, copy, next, acked, net, ops, top>>
+View == vars
+Rule(name) == name \notin Without
 Greatest(I) == IF I = {} THEN 0 ELSE CHOOSE i \in I : \A j \in I : j <= i
 Least(I) == CHOOSE i \in I : \A j \in I : j >= i
 Quiet == [first |-> 0, end |-> 0, com |-> 0, recs |-> {}]
 Last(n) == Len(log[n])
 Majority(T) == (Cardinality(T) \div 2) + 1
 \* Of these records those that aren't dead: a value is, once a record that replaced it can't be taken back any more.
-Alive(h, l, c) == {i \in h : ~(l[i][3] /\ \E j \in h : j > i /\ (VictimRule => j <= c))}
+Alive(h, l, c) == {i \in h : ~(l[i][3] /\ \E j \in h : j > i /\ (Rule("VictimRule") => j <= c))}
 \* The key's value by the whole log, and by what is left of it; 0 if there is none.
 Value(n, I) == LET i == Greatest(I) IN IF i = 0 THEN 0 ELSE IF log[n][i][3] THEN log[n][i][2] ELSE 0
 Truth(n) == Value(n, 1..Last(n))
@@ -34,7 +36,7 @@ Shown(n) == Value(n, has[n])
 Init == /\ ep = 1 /\ own = 1 /\ S = InitS /\ log = [n \in Nodes |-> <<>>] /\ has = [n \in Nodes |-> {}]
         /\ com = [n \in Nodes |-> 0] /\ gone = [n \in Nodes |-> 0] /\ copy = [n \in Nodes |-> FALSE]
         /\ next = [n \in Nodes |-> 0] /\ acked = [n \in Nodes |-> 0] /\ net = [n \in Nodes |-> Quiet] /\ ops = 0 /\ top = 0
-Write(isPut) == /\ ops < MaxOps /\ ops' = ops + 1
+Write(isPut) == /\ ops < MaxOps /\ ops' = ops + 1 /\ ops' \in (IF isPut THEN Puts ELSE Removals)
                 /\ log' = [log EXCEPT ![own] = Append(@, <<ep, ops + 1, isPut>>)]
                 /\ has' = [has EXCEPT ![own] = Alive(@ \cup {Last(own) + 1}, log'[own], com[own])]
                 /\ UNCHANGED <<ep, own, S, com, gone, copy, next, acked, net, top>>
@@ -42,7 +44,7 @@ Commit(i) == /\ i \in (com[own] + 1)..Last(own) /\ Cardinality({q \in S : q = ow
              /\ com' = [com EXCEPT ![own] = i] /\ has' = [has EXCEPT ![own] = Alive(@, log[own], i)] /\ top' = Greatest({top, i})
              /\ UNCHANGED <<ep, own, S, log, gone, copy, next, acked, net, ops>>
 \* The owner forgets a removal, or another node one that a majority holds.
-Floor(n) == Least({com[n] + 1} \cup (IF n # own \/ ~FloorRule THEN {} ELSE
+Floor(n) == Least({com[n] + 1} \cup (IF n # own \/ ~Rule("FloorRule") THEN {} ELSE
             {acked[q] + 1 : q \in S \ {own}} \cup {next[q] : q \in {r \in Nodes \ S : next[r] > 0}}))
 Forget(n, i) == /\ i \in has[n] /\ ~log[n][i][3] /\ i < Floor(n)
                 /\ has' = [has EXCEPT ![n] = @ \ {i}] /\ gone' = [gone EXCEPT ![n] = Greatest({@, i})]
@@ -52,12 +54,12 @@ Forget(n, i) == /\ i \in has[n] /\ ~log[n][i][3] /\ i < Floor(n)
 \* behind that, or begins anew where a removal may be gone that it lacks. A member of S can't; it is left without a stream.
 Common(q) == Greatest({i \in 1..Last(q) : i <= Last(own) /\ SubSeq(log[q], 1, i) = SubSeq(log[own], 1, i)})
 Start(q) == LET c == Common(q)
-                fits == ~KeptRule \/ c = 0 \/ c >= gone[own]
+                fits == ~Rule("KeptRule") \/ c = 0 \/ c >= gone[own]
                 from == IF fits THEN c ELSE 0
             IN /\ q # own /\ (fits \/ q \notin S)
                /\ log' = [log EXCEPT ![q] = SubSeq(@, 1, from)] /\ has' = [has EXCEPT ![q] = @ \cap 1..from]
                /\ com' = [com EXCEPT ![q] = IF fits THEN @ ELSE 0]
-               /\ gone' = [gone EXCEPT ![q] = IF from > 0 THEN @ ELSE IF Tells /\ ToldRule THEN gone[own] ELSE 0]
+               /\ gone' = [gone EXCEPT ![q] = IF from > 0 THEN @ ELSE IF Tells /\ Rule("ToldRule") THEN gone[own] ELSE 0]
                /\ copy' = [copy EXCEPT ![q] = from = 0]
                /\ next' = [next EXCEPT ![q] = from + 1] /\ acked' = [acked EXCEPT ![q] = from] /\ net' = [net EXCEPT ![q] = Quiet]
                /\ UNCHANGED <<ep, own, S, ops, top>>
@@ -70,7 +72,7 @@ Take(q) == LET m == net[q] IN
            /\ log' = [log EXCEPT ![q] = @ \o SubSeq(log[own], m.first, m.end)]
            /\ com' = [com EXCEPT ![q] = Greatest({@, Least({m.com, m.end})})]
            /\ has' = [has EXCEPT ![q] = Alive(@ \cup m.recs, log'[q], com'[q])]
-           /\ gone' = [gone EXCEPT ![q] = IF copy[q] /\ ~Tells /\ GapRule THEN Greatest({@} \cup ((m.first..m.end) \ m.recs)) ELSE @]
+           /\ gone' = [gone EXCEPT ![q] = IF copy[q] /\ ~Tells /\ Rule("GapRule") THEN Greatest({@} \cup ((m.first..m.end) \ m.recs)) ELSE @]
            /\ UNCHANGED <<ep, own, S, copy, next, ops, top>>
 
 Expand(q) == /\ q \notin S /\ next[q] > 0 /\ acked[q] = Last(own) /\ S' = S \cup {q}

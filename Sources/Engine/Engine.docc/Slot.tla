@@ -1,210 +1,254 @@
 ---- MODULE Slot ----
-\* One partition of kvd: an owner (prim) replicates to a synced set S; the configuration is held by an abstract, linearizable
-\* control plane. log[n]: sequence of <<epoch, op>>. acks: <<epoch, node, length held>>. acked: what a client was told at w=majority.
-\* hand: hand-overs that owners asked for and that may be committed any time, <<epoch, version, successor>>; a later word of the owner
-\* doesn't take them back, since it may be lost or come too late.
-\* told: entries that a member of S may answer for by itself as soon as it has them, <<epoch, member, length>>; the owner and it
-\* are a majority. Nothing takes that back either, and the owner may be gone when it answers.
-\*
-\* Actions: Write, Repl, AckQ (reply), Grant, AckAt (a member replies), AskShrink, AskExpand, AskLower, CommitIsr, Learn, StopFor, GiveUp, AskHand, AskCancel,
-\* CommitHand, LearnHand, Fence, Promise, Choose, ChooseRest, Sync, Activate, Abandon, Forget, Crash. Rules, each FALSE (Amnesia: TRUE) in a
-\* planted fault:
-\*   FRule      enough members of S promise before a candidate is chosen
-\*   ShrinkRule all others hold everything acknowledged before one is removed, whose word counts no more
-\*   SyncRule   the new S holds only members that have the candidate's whole log
-\*   JointRule  while a change is under way a write satisfies the old pair (S, rf) and the new one
-\*   Amnesia    a process that starts anew is the same node
-\*   SuccessorRule  the successor of a hand-over has the whole log when it is asked for
-\*   StopRule   its owner takes no writes from then on until it has learned a later version of the entry
-\*   GrantRule  what a member may answer for counts as acknowledged where the owner shrinks S
-\*   LateRule   the successor counts all that it has as acknowledged, since its predecessor may answer for it later
-\*   AnewRule   a partition begins anew only in an epoch that a fence raised
-\*   DropRule   whoever learns that it began anew drops a log of the life before
-\*   KeepRule   and no other: it may hold records of the new life already
-\*   LeaseRule  the owner of the life before has no lease any more, so that it takes no writes
-\*   RestRule   where too few of S are left to promise, all that aren't dead do
-\*   MostRule   and the one whose log goes furthest is chosen
-\*
-\* Lives: where all that held the partition are gone, it begins anew with an empty log (Abandon). cfg.lost: the epochs in which
-\* it did so; whatever was written in an epoch before the last of them is declared lost. knows[n]: those that n has learned of.
-\* How long the control plane waits is not in the model: Abandon may come at any time, and those that are given up may all be
-\* there and go on; what they have is lost, but nothing else is. cfg.at: how many writes there had been.
-\*
-\* Rests: where too many of S are dead for a fence to end, and all others promise, the partition goes on with what these have
-\* (ChooseRest). rest: the last epoch in which it did, and what of all that was acknowledged before one of them had. All that must
-\* stay; the remainder only the dead had.
-EXTENDS Naturals, Sequences, FiniteSets, TLC
-CONSTANTS Nodes, InitS, InitRf, RF, MaxEp, MaxVer, MaxOps, MaxCrash,
-          FRule, ShrinkRule, SyncRule, JointRule, Amnesia, SuccessorRule, StopRule, LateRule, GrantRule,
-          MaxLosses, AnewRule, DropRule, KeepRule, LeaseRule, MaxRests, RestRule, MostRule
-VARIABLES cfg, log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest
-vars == <<cfg, log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-Wq(rf) == (rf \div 2) + 1
-\* A partition that moves has one member of S more than the factor that is wanted, and the factor with it.
-RFMax == RF + 1
-Off == [on |-> FALSE, ep |-> 0, ver |-> 0, S |-> {}, rem |-> {}, add |-> {}, rf |-> 0, nrf |-> 0, suc |-> 0, base |-> 0]
-\* base: the last entry that the predecessor may answer for.
-On(ep, ver, S, rf, base) == [on |-> TRUE, ep |-> ep, ver |-> ver, S |-> S, rem |-> {}, add |-> {}, rf |-> rf, nrf |-> 0,
-                             suc |-> 0, base |-> base]
-NoCand == [ep |-> 0, c |-> 0, R |-> {}, sy |-> {}]
-LE(n) == IF log[n] = <<>> THEN 0 ELSE log[n][Len(log[n])][1]
-Geq(a,b) == LE(a) > LE(b) \/ (LE(a) = LE(b) /\ Len(log[a]) >= Len(log[b]))
-Has(p, q, i) == \E a \in acks : a[1] = role[p].ep /\ a[2] = q /\ a[3] >= i
+\* One partition. Its owner replicates a log to the synced set S. A linearizable control plane holds the partition's
+\* entry, and nodes learn of its changes late. Any node may be silent for any time. Models.md describes the rules.
+EXTENDS Naturals, Sequences, FiniteSets
+CONSTANTS Nodes, InitS, InitRf, InitFloor,
+          Factors,   \* the replication factors that owners may ask for
+          MaxEp, MaxOps, MaxCrash,
+          Features,  \* optional actions: "resize", "grant", "hand", "floor", "timeout", "rewind"
+          Without    \* the rules that are switched off
+VARIABLES cfg,    \* the committed entry; E: the eligible members; lost: the epochs in which it restarted empty
+          log,    \* log[n]: a sequence of <<epoch, write>>
+          prom,   \* prom[n]: n accepts nothing from earlier epochs
+          role,   \* role[n]: the state of an owner, with its view of the entry
+          knows,  \* knows[n]: the part of cfg.lost that n has learned
+          cand,   \* the candidate c of a fence, and the members sy that have its log
+          hand,   \* requested handovers, <<version, successor>>, which may be committed at any time
+          told,   \* grants, <<member, offset, record>>: the member may confirm the write once it has the record
+          seen,   \* the last entry that would survive the control plane's only voter
+          dead, ops,
+          acked,  \* confirmed majority writes, <<offset, record>>
+          rest    \* the last epoch that began with too few promises, and the confirmed writes that were left then
+vars == <<cfg, log, prom, role, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+
+Rule(name) == name \notin Without
+Size(T) == Cardinality(T)
 Max(a, b) == IF a > b THEN a ELSE b
-MaxAcked(p) == LET I == {i \in 1..Len(log[p]) : <<i, log[p][i]>> \in acked} IN IF I = {} THEN 0 ELSE CHOOSE i \in I : \A j \in I : j <= i
-\* The epoch before which everything is lost; and the life to which an epoch belongs.
-LostBefore == IF cfg.lost = {} THEN 0 ELSE CHOOSE e \in cfg.lost : \A f \in cfg.lost : f <= e
-Life(ep) == {e \in cfg.lost : e <= ep}
-Init == /\ cfg = [ver |-> 1, ep |-> 1, st |-> "A", prim |-> 1, S |-> InitS, rf |-> InitRf, lost |-> {}, at |-> 0]
-        /\ log = [n \in Nodes |-> <<>>] /\ prom = [n \in Nodes |-> 1] /\ dead = {}
-        /\ role = [n \in Nodes |-> IF n = 1 THEN On(1, 1, InitS, InitRf, 0) ELSE Off]
-        /\ acks = {} /\ acked = {} /\ cand = NoCand /\ ops = 0 /\ crashes = 0 /\ hand = {} /\ told = {} /\ knows = [n \in Nodes |-> {}]
-        /\ rest = [ep |-> 0, kept |-> {}, n |-> 0]
-Live(n) == n \notin dead
-\* Nothing is asked of the control plane yet.
-Idle(p) == role[p].nrf = 0
-Write(p) == /\ Live(p) /\ role[p].on /\ role[p].suc = 0 /\ ops < MaxOps /\ ops' = ops + 1
-            /\ LeaseRule => role[p].ep >= LostBefore
-            /\ log' = [log EXCEPT ![p] = Append(@, <<role[p].ep, ops + 1>>)]
-            /\ acks' = acks \cup {<<role[p].ep, p, Len(log[p]) + 1>>}
-            /\ UNCHANGED <<cfg, prom, dead, role, acked, cand, crashes, hand, told, knows, rest>>
-Repl(p, q) == /\ p # q /\ Live(p) /\ Live(q) /\ role[p].on /\ ~role[q].on /\ prom[q] <= role[p].ep /\ log[q] # log[p]
-              /\ IF q \in role[p].S
-                 THEN /\ Len(log[q]) < Len(log[p]) /\ log' = [log EXCEPT ![q] = SubSeq(log[p], 1, Len(@) + 1)]
-                 ELSE log' = [log EXCEPT ![q] = log[p]]
-              /\ prom' = [prom EXCEPT ![q] = role[p].ep]
-              /\ acks' = acks \cup {<<role[p].ep, q, Len(log'[q])>>}
-              /\ UNCHANGED <<cfg, dead, role, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* A follower that has everything says so in the owner's epoch, too.
-Confirm(p, q) == /\ p # q /\ Live(p) /\ Live(q) /\ role[p].on /\ ~role[q].on /\ prom[q] <= role[p].ep /\ log[q] = log[p]
-                 /\ log[p] # <<>> /\ ~Has(p, q, Len(log[p]))
-                 /\ prom' = [prom EXCEPT ![q] = role[p].ep] /\ acks' = acks \cup {<<role[p].ep, q, Len(log[q])>>}
-                 /\ UNCHANGED <<cfg, log, dead, role, acked, cand, ops, crashes, hand, told, knows, rest>>
-AckQ(p, i) == /\ Live(p) /\ role[p].on /\ i \in 1..Len(log[p]) /\ <<i, log[p][i]>> \notin acked
-              /\ Cardinality({q \in role[p].S \ (IF ShrinkRule THEN role[p].rem ELSE {}) : Has(p, q, i)}) >= Wq(role[p].rf)
-              /\ (JointRule /\ role[p].nrf > 0) => Cardinality({q \in (role[p].S \ role[p].rem) \cup role[p].add : Has(p, q, i)}) >= Wq(role[p].nrf)
-              /\ acked' = acked \cup {<<i, log[p][i]>>}
-              /\ UNCHANGED <<cfg, log, prom, dead, role, acks, cand, ops, crashes, hand, told, knows, rest>>
-\* The owner sends a record on and permits a member to answer for it.
-MaxTold(p) == LET I == {t[3] : t \in {x \in told : x[1] = role[p].ep}} IN IF I = {} THEN 0 ELSE CHOOSE i \in I : \A j \in I : j <= i
-Grant(p, q, i) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc = 0 /\ q \in role[p].S \ {p} /\ Wq(role[p].rf) = 2
-                  /\ i \in 1..Len(log[p]) /\ log[p][i][1] = role[p].ep /\ ~Has(p, q, i) /\ <<role[p].ep, q, i>> \notin told
-                  /\ told' = told \cup {<<role[p].ep, q, i>>}
-                  /\ UNCHANGED <<cfg, log, prom, dead, role, acks, acked, cand, ops, crashes, hand, knows, rest>>
-\* The member has it, as the owner's follower in that epoch.
-AckAt(q, i) == /\ Live(q) /\ i \in 1..Len(log[q]) /\ <<i, log[q][i]>> \notin acked /\ prom[q] = log[q][i][1]
-               /\ <<log[q][i][1], q, i>> \in told /\ \E a \in acks : a[1] = log[q][i][1] /\ a[2] = q /\ a[3] >= i
-               /\ acked' = acked \cup {<<i, log[q][i]>>}
-               /\ UNCHANGED <<cfg, log, prom, dead, role, acks, cand, ops, crashes, hand, told, knows, rest>>
-AskShrink(p, q) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc = 0 /\ q \in role[p].S \ {p}
-                   /\ LET most == Max(Max(MaxAcked(p), role[p].base), IF GrantRule THEN MaxTold(p) ELSE 0) IN
-                      ShrinkRule => \A r \in role[p].S \ {q} : most = 0 \/ Has(p, r, most)
-                   /\ \E n \in {role[p].rf, role[p].rf - 1} \cap 1..RFMax : role' = [role EXCEPT ![p].rem = {q}, ![p].nrf = n]
-                   /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-AskExpand(p, q) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc = 0 /\ q \notin role[p].S /\ Live(q)
-                   /\ \/ log[p] = <<>> \/ Has(p, q, Len(log[p]))
-                   /\ \E n \in {role[p].rf, role[p].rf + 1} \cap 1..RFMax :
-                      n > Cardinality(role[p].S) /\ role' = [role EXCEPT ![p].add = {q}, ![p].nrf = n]
-                   /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* A lower factor for the same S, while that has fewer members than the factor.
-AskLower(p) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc = 0 /\ Cardinality(role[p].S) < role[p].rf
-               /\ role' = [role EXCEPT ![p].nrf = role[p].rf - 1]
-               /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-CommitIsr(p) == /\ role[p].on /\ ~Idle(p) /\ cfg.ver = role[p].ver /\ cfg.ep = role[p].ep /\ cfg.st = "A"
-                /\ cfg' = [cfg EXCEPT !.ver = @ + 1, !.S = (@ \ role[p].rem) \cup role[p].add, !.rf = role[p].nrf]
-                /\ UNCHANGED <<log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-Learn(p) == /\ Live(p) /\ role[p].on /\ cfg.ep = role[p].ep /\ cfg.st = "A" /\ cfg.ver > role[p].ver
-            /\ role' = [role EXCEPT ![p] = On(@.ep, cfg.ver, cfg.S, cfg.rf, @.base)]
-            /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* An owner stops for the member that is to be the next owner, and asks when that has its whole log.
-StopFor(p, q) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc = 0 /\ q \in role[p].S \ {p}
-                 /\ role' = [role EXCEPT ![p].suc = q]
-                 /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-HasAsked(p) == \E h \in hand : h[1] = role[p].ep /\ h[2] = role[p].ver
-AskHand(p) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc # 0 /\ ~HasAsked(p)
-              /\ SuccessorRule => (log[p] = <<>> \/ Has(p, role[p].suc, Len(log[p])))
-              /\ hand' = hand \cup {<<role[p].ep, role[p].ver, role[p].suc>>}
-              /\ UNCHANGED <<cfg, log, prom, dead, role, acks, acked, cand, ops, crashes, told, knows, rest>>
-\* It goes on by itself if it hasn't asked; if it has, it asks for a new version of the entry as it is, and goes on when that came.
-GiveUp(p) == /\ Live(p) /\ role[p].on /\ role[p].suc # 0 /\ (StopRule => ~HasAsked(p))
-             /\ role' = [role EXCEPT ![p].suc = 0]
-             /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-AskCancel(p) == /\ Live(p) /\ role[p].on /\ Idle(p) /\ role[p].suc # 0 /\ HasAsked(p)
-                /\ role' = [role EXCEPT ![p].nrf = role[p].rf]
-                /\ UNCHANGED <<cfg, log, prom, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-CommitHand(h) == /\ h \in hand /\ cfg.st = "A" /\ cfg.ep = h[1] /\ cfg.ver = h[2] /\ h[3] \in cfg.S /\ cfg.ep < MaxEp
-                 /\ cfg' = [cfg EXCEPT !.ver = @ + 1, !.ep = @ + 1, !.prim = h[3]]
-                 /\ UNCHANGED <<log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* The successor learns that it is the owner.
-LearnHand(q) == /\ Live(q) /\ cfg.st = "A" /\ cfg.prim = q /\ role[q].ep < cfg.ep /\ prom[q] <= cfg.ep /\ knows[q] = cfg.lost
-                /\ role' = [role EXCEPT ![q] = On(cfg.ep, cfg.ver, cfg.S, cfg.rf, IF LateRule THEN Len(log[q]) ELSE 0)]
-                /\ prom' = [prom EXCEPT ![q] = cfg.ep]
-                /\ acks' = acks \cup {<<cfg.ep, q, Len(log[q])>>}
-                /\ UNCHANGED <<cfg, log, dead, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* Any other node that learns of a later epoch is an owner no more.
-Depose(p) == /\ Live(p) /\ role[p].on /\ cfg.ep > role[p].ep /\ cfg.prim # p /\ knows[p] = cfg.lost
-             /\ role' = [role EXCEPT ![p] = Off] /\ prom' = [prom EXCEPT ![p] = cfg.ep]
-             /\ UNCHANGED <<cfg, log, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-Fence == /\ cfg.ep < MaxEp /\ cfg' = [cfg EXCEPT !.ep = @ + 1, !.ver = @ + 1, !.st = "F", !.prim = 0] /\ cand' = NoCand
-         /\ UNCHANGED <<log, prom, dead, role, acks, acked, ops, crashes, hand, told, knows, rest>>
-Promise(q) == /\ cfg.st = "F" /\ q \in cfg.S /\ Live(q) /\ prom[q] < cfg.ep /\ knows[q] = cfg.lost
-              /\ prom' = [prom EXCEPT ![q] = cfg.ep] /\ role' = [role EXCEPT ![q] = Off]
-              /\ UNCHANGED <<cfg, log, dead, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-F == IF FRule THEN IF Cardinality(cfg.S) < Wq(cfg.rf) THEN 1 ELSE (Cardinality(cfg.S) + 1) - Wq(cfg.rf) ELSE 1
-Choose(c, R) == /\ cfg.st = "F" /\ cand.ep # cfg.ep /\ c \in R /\ Live(c) /\ R \subseteq cfg.S /\ Cardinality(R) >= F
-                /\ \A q \in R : prom[q] = cfg.ep /\ Geq(c, q)
-                /\ cand' = [ep |-> cfg.ep, c |-> c, R |-> R, sy |-> {c}]
-                /\ UNCHANGED <<cfg, log, prom, dead, role, acks, acked, ops, crashes, hand, told, knows, rest>>
-\* Too few are left: all that aren't dead have promised, and the partition goes on with what they have.
+Min(a, b) == IF a < b THEN a ELSE b
+Greatest(I) == IF I = {} THEN 0 ELSE CHOOSE i \in I : \A j \in I : j <= i
+Wq(rf) == (rf \div 2) + 1
+Live == Nodes \ dead
+Copies == cfg.S \cup cfg.E
+LE(n) == IF log[n] = <<>> THEN 0 ELSE log[n][Len(log[n])][1]
+Geq(a, b) == LE(a) > LE(b) \/ (LE(a) = LE(b) /\ Len(log[a]) >= Len(log[b]))
 Holds(q, x) == x[1] <= Len(log[q]) /\ log[q][x[1]] = x[2]
-ChooseRest(c, R) == /\ cfg.st = "F" /\ cand.ep # cfg.ep /\ c \in R /\ Live(c) /\ R \subseteq cfg.S /\ Cardinality(R) < F
-                    /\ rest.n < MaxRests /\ (RestRule => cfg.S \ R \subseteq dead)
-                    /\ \A q \in R : Live(q) /\ prom[q] = cfg.ep /\ (MostRule => Geq(c, q))
-                    /\ cand' = [ep |-> cfg.ep, c |-> c, R |-> R, sy |-> {c}]
-                    /\ rest' = [ep |-> cfg.ep, n |-> rest.n + 1, kept |-> {x \in acked : \E q \in cfg.S \ dead : Holds(q, x)}]
-                    /\ UNCHANGED <<cfg, log, prom, dead, role, acks, acked, ops, crashes, hand, told, knows>>
-Sync(q) == /\ cfg.st = "F" /\ cand.ep = cfg.ep /\ q \in cand.R \ cand.sy /\ Live(cand.c) /\ Live(q)
-           /\ log' = [log EXCEPT ![q] = log[cand.c]] /\ cand' = [cand EXCEPT !.sy = @ \cup {q}]
-           /\ UNCHANGED <<cfg, prom, dead, role, acks, acked, ops, crashes, hand, told, knows, rest>>
-Activate == /\ cfg.st = "F" /\ cand.ep = cfg.ep /\ Live(cand.c)
-            /\ LET S2 == IF SyncRule THEN cand.sy ELSE cand.R IN \E n \in 1..RF :
-               /\ cfg' = [cfg EXCEPT !.ver = @ + 1, !.st = "A", !.prim = cand.c, !.S = S2, !.rf = n]
-               /\ role' = [role EXCEPT ![cand.c] = On(cfg.ep, cfg.ver + 1, S2, n, 0)]
-               /\ acks' = acks \cup {<<cfg.ep, q, Len(log[q])>> : q \in S2}
-            /\ UNCHANGED <<log, prom, dead, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* All that held it count as dead: another node begins with an empty log, in the epoch of the last fence.
-Abandon(h) == /\ (AnewRule => cfg.st = "F") /\ cand.ep # cfg.ep /\ h \notin cfg.S /\ Cardinality(cfg.lost) < MaxLosses
-              /\ \E n \in 1..RF : cfg' = [cfg EXCEPT !.ver = @ + 1, !.st = "A", !.prim = h, !.S = {h}, !.rf = n,
-                                                   !.lost = @ \cup {cfg.ep}, !.at = ops]
-              /\ UNCHANGED <<log, prom, dead, role, acks, acked, cand, ops, crashes, hand, told, knows, rest>>
-\* A node learns that it began anew. What follows in the topology it learns by other actions.
-Forget(q) == /\ Live(q) /\ knows[q] # cfg.lost /\ knows' = [knows EXCEPT ![q] = cfg.lost]
-             /\ log' = IF DropRule /\ ~(KeepRule /\ LE(q) >= LostBefore) THEN [log EXCEPT ![q] = <<>>] ELSE log
-             /\ prom' = [prom EXCEPT ![q] = Max(@, LostBefore)]
-             /\ role' = [role EXCEPT ![q] = Off]
-             /\ UNCHANGED <<cfg, dead, acks, acked, cand, ops, crashes, hand, told, rest>>
-Crash(q) == /\ Live(q) /\ crashes < MaxCrash /\ crashes' = crashes + 1
-            /\ IF Amnesia THEN /\ log' = [log EXCEPT ![q] = <<>>] /\ prom' = [prom EXCEPT ![q] = 0] /\ role' = [role EXCEPT ![q] = Off] /\ dead' = dead
-               ELSE /\ dead' = dead \cup {q} /\ UNCHANGED <<log, prom, role, knows, rest>>
-            /\ UNCHANGED <<cfg, acks, acked, cand, ops, hand, told, knows, rest>>
-Next == \/ Fence \/ Activate
-        \/ \E p \in Nodes : Write(p) \/ CommitIsr(p) \/ Learn(p) \/ Promise(p) \/ Sync(p) \/ Crash(p)
-                            \/ AskLower(p) \/ AskHand(p) \/ GiveUp(p) \/ AskCancel(p) \/ LearnHand(p) \/ Depose(p)
-                            \/ Abandon(p) \/ Forget(p)
-        \/ \E p, q \in Nodes : Repl(p, q) \/ Confirm(p, q) \/ AskShrink(p, q) \/ AskExpand(p, q) \/ StopFor(p, q)
+Common(p, q) == Greatest({i \in 1..Len(log[p]) : Holds(q, <<i, log[p][i]>>)})
+Committed(p) == Greatest({x[1] : x \in {y \in acked : Holds(p, y)}})
+LostBefore == Greatest(cfg.lost)
+Life(ep) == {e \in cfg.lost : e <= ep}
+
+\* rem, add, nrf: the pending resize. suc, asked: the pending handover. held: what each member has acknowledged.
+\* base: the last offset that the predecessor may still confirm.
+On(c, held, base) == [ep |-> c.ep, ver |-> c.ver, S |-> c.S, E |-> c.E, rf |-> c.rf, rem |-> {}, add |-> {}, nrf |-> 0,
+                      suc |-> 0, asked |-> FALSE, base |-> base,
+                      held |-> [q \in Nodes |-> IF q \in c.S THEN held[q] ELSE 0]]
+Off == [ep |-> 0, ver |-> 0]
+None == [ep |-> 0]
+Zero == [q \in Nodes |-> 0]
+Owners == {p \in Live : role[p].ep > 0}
+Idle(p) == role[p].nrf = 0 /\ role[p].suc = 0
+Has(p, q, i) == q = p \/ role[p].held[q] >= i
+NextS(p) == (role[p].S \ role[p].rem) \cup role[p].add
+Follows(q, p) == q \in Live /\ role[q].ep = 0 /\ prom[q] <= role[p].ep
+
+\* Versions are only compared for equality. Hiding their values makes the model finite for any number of resizes.
+View == <<[cfg EXCEPT !.ver = 0], [n \in Nodes |-> [role[n] EXCEPT !.ver = (@ = cfg.ver)]],
+          {h[2] : h \in {g \in hand : g[1] = cfg.ver}}, log, prom, knows, cand, told, seen, dead, ops, acked, rest>>
+
+\* Only the invariants read safe (the promise about one crash applies) and at (the writes before the last restart).
+\* known: the last epoch that survivors knew, until the partition is active again.
+Init == /\ cfg = [ver |-> 1, ep |-> 1, prim |-> 1, S |-> InitS, E |-> {}, rf |-> InitRf, floor |-> InitFloor,
+                  lost |-> {}, known |-> 0, at |-> 0, safe |-> InitFloor = 2]
+        /\ log = [n \in Nodes |-> <<>>] /\ prom = [n \in Nodes |-> 1] /\ knows = [n \in Nodes |-> {}]
+        /\ role = [n \in Nodes |-> IF n = 1 THEN On(cfg, Zero, 0) ELSE Off]
+        /\ cand = None /\ hand = {} /\ told = {} /\ seen = None /\ dead = {} /\ ops = 0 /\ acked = {}
+        /\ rest = [ep |-> 0, kept |-> {}]
+Fenced == cfg.prim = 0
+
+----
+\* Writes. An owner appends records even if S is too small to commit them.
+Write(p) == /\ role[p].suc = 0 /\ ops < MaxOps /\ (Rule("LeaseRule") => role[p].ep >= LostBefore)
+            /\ ops' = ops + 1 /\ log' = [log EXCEPT ![p] = Append(@, <<role[p].ep, ops + 1>>)]
+            /\ UNCHANGED <<cfg, prom, role, knows, cand, hand, told, seen, dead, acked, rest>>
+\* A member or learner truncates a divergent tail, takes at most one record, and acknowledges its log.
+Repl(p, q) == /\ Follows(q, p)
+              /\ LET common == Common(p, q) IN \E i \in {common, Min(common + 1, Len(log[p]))} :
+                 /\ log' = [log EXCEPT ![q] = SubSeq(log[p], 1, i)]
+                 /\ role' = IF q \in role[p].S \cup role[p].add THEN [role EXCEPT ![p].held[q] = i] ELSE role
+              /\ prom' = [prom EXCEPT ![q] = role[p].ep]
+              /\ UNCHANGED <<cfg, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+\* The owner makes a learner drop its copy.
+Reset(p, q) == /\ log[q] # <<>> /\ Follows(q, p) /\ q \notin role[p].S \cup role[p].add
+               /\ (Rule("ResetRule") /\ q \in role[p].E) => Common(p, q) < Committed(p)
+               /\ log' = [log EXCEPT ![q] = <<>>] /\ prom' = [prom EXCEPT ![q] = role[p].ep]
+               /\ UNCHANGED <<cfg, role, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+\* This includes records of earlier epochs: a retry with an idempotency key confirms those.
+AckQ(p, i) == LET r == role[p]
+                  Quorum(T, rf) == Size({q \in T : Has(p, q, i)}) >= Wq(rf) IN
+              /\ <<i, log[p][i]>> \notin acked /\ Quorum(r.S \ r.rem, r.rf)
+              /\ (Rule("JointRule") /\ r.nrf > 0) => Quorum(NextS(p), r.nrf)
+              /\ acked' = acked \cup {<<j, log[p][j]>> : j \in 1..i}
+              /\ UNCHANGED <<cfg, log, prom, role, knows, cand, hand, told, seen, dead, ops, rest>>
+Grant(p, q, i) == /\ "grant" \in Features /\ Idle(p) /\ q \in role[p].S /\ Wq(role[p].rf) = 2
+                  /\ log[p][i][1] = role[p].ep /\ ~Has(p, q, i) /\ \A t \in told : t[3] # log[p][i]
+                  /\ told' = told \cup {<<q, i, log[p][i]>>}
+                  /\ UNCHANGED <<cfg, log, prom, role, knows, cand, hand, seen, dead, ops, acked, rest>>
+AckAt(t) == /\ t[1] \in Live /\ Holds(t[1], Tail(t)) /\ prom[t[1]] = t[3][1] /\ acked' = acked \cup {Tail(t)}
+            /\ UNCHANGED <<cfg, log, prom, role, knows, cand, hand, told, seen, dead, ops, rest>>
+
+----
+\* Resizes. Owners ignore the floor, since their view may be stale; the topology enforces it.
+Dropped(new, rf) == IF Rule("EligibleRule") /\ Size(new) < Wq(rf) THEN Copies \ new ELSE {}
+Resized(new, wanted, least) ==
+  LET capped == IF Rule("RiseRule") /\ Dropped(new, wanted) # {} THEN Min(wanted, cfg.rf) ELSE wanted
+      rf == IF Rule("WriteFloorRule") THEN Max(capped, least) ELSE capped
+  IN [cfg EXCEPT !.ver = @ + 1, !.S = new, !.E = Dropped(new, rf), !.rf = rf,
+                 !.safe = @ \/ (cfg.floor = 2 /\ Size(new) >= 2 /\ dead = {})]
+Ask(p, new) == /\ role' = [role EXCEPT ![p] = new]
+               /\ UNCHANGED <<cfg, log, prom, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+AskShrink(p, q) ==
+  LET granted == IF Rule("GrantRule") THEN {t[2] : t \in {u \in told : u[3][1] = role[p].ep}} ELSE {}
+      most == Greatest({Committed(p), role[p].base} \cup granted) IN
+  /\ q \in role[p].S /\ (Rule("ShrinkRule") => \A r \in role[p].S \ {q} : Has(p, r, most))
+  /\ \E n \in {role[p].rf, role[p].rf - 1} \cap Factors : Ask(p, [role[p] EXCEPT !.rem = {q}, !.nrf = n])
+AskExpand(p, q) == /\ q \notin role[p].S /\ Follows(q, p) /\ prom[q] = role[p].ep /\ log[q] = log[p]
+                   /\ \E n \in {role[p].rf, role[p].rf + 1} \cap Factors :
+                      n > Size(role[p].S) /\ Ask(p, [role[p] EXCEPT !.add = {q}, !.nrf = n, !.held[q] = Len(log[p])])
+AskLower(p) == /\ Size(role[p].S) < role[p].rf /\ role[p].rf - 1 \in Factors
+               /\ Ask(p, [role[p] EXCEPT !.nrf = role[p].rf - 1])
+CommitIsr(p) == /\ role[p].nrf > 0 /\ role[p].ver = cfg.ver
+                /\ cfg' = Resized(NextS(p), role[p].nrf, Min(cfg.rf, cfg.floor))
+                /\ UNCHANGED <<log, prom, role, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+Learn(p) == cfg.ep = role[p].ep /\ cfg.ver # role[p].ver /\ Ask(p, On(cfg, role[p].held, role[p].base))
+\* Survivors.tla says when the floor changes. Here it may change at any time.
+SetFloor == /\ "floor" \in Features
+            /\ cfg' = [cfg EXCEPT !.floor = 3 - @, !.safe = (cfg.floor = 1 /\ Size(cfg.S) >= 2 /\ dead = {})]
+            /\ UNCHANGED <<log, prom, role, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+
+----
+\* Handovers. An owner that has asked can cancel only by committing a new version of the entry.
+StopFor(p, q) == /\ "hand" \in Features /\ cfg.ep < MaxEp /\ Idle(p) /\ q \in role[p].S
+                 /\ Ask(p, [role[p] EXCEPT !.suc = q])
+AskHand(p) == /\ ~role[p].asked /\ (Rule("SuccessorRule") => Has(p, role[p].suc, Len(log[p])))
+              /\ hand' = hand \cup {<<role[p].ver, role[p].suc>>} /\ role' = [role EXCEPT ![p].asked = TRUE]
+              /\ UNCHANGED <<cfg, log, prom, knows, cand, told, seen, dead, ops, acked, rest>>
+GiveUp(p) == (Rule("StopRule") => ~role[p].asked) /\ Ask(p, [role[p] EXCEPT !.suc = 0])
+AskCancel(p) == role[p].asked /\ Ask(p, [role[p] EXCEPT !.nrf = role[p].rf])
+CommitHand(h) == /\ h[1] = cfg.ver /\ cfg.ep < MaxEp
+                 /\ cfg' = [cfg EXCEPT !.ver = @ + 1, !.ep = @ + 1, !.prim = h[2]]
+                 /\ UNCHANGED <<log, prom, role, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+LearnHand(q) == /\ cfg.prim = q /\ role[q].ep < cfg.ep /\ knows[q] = cfg.lost
+                /\ role' = [role EXCEPT ![q] = On(cfg, Zero, IF Rule("LateRule") THEN Len(log[q]) ELSE 0)]
+                /\ prom' = [prom EXCEPT ![q] = cfg.ep]
+                /\ UNCHANGED <<cfg, log, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+
+----
+\* Failover.
+Fence == /\ cfg.ep < MaxEp /\ cfg' = [cfg EXCEPT !.ep = @ + 1, !.ver = @ + 1, !.prim = 0] /\ cand' = None
+         /\ UNCHANGED <<log, prom, role, knows, hand, told, seen, dead, ops, acked, rest>>
+\* A node learns of a later epoch, which also deposes an owner.
+Promise(q) == /\ prom[q] < cfg.ep /\ cfg.prim # q /\ knows[q] = cfg.lost
+              /\ prom' = [prom EXCEPT ![q] = cfg.ep] /\ role' = [role EXCEPT ![q] = Off]
+              /\ UNCHANGED <<cfg, log, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+Promised == {q \in Nodes : prom[q] = cfg.ep}
+Enough(R) == /\ R # {}
+             /\ \/ Size(R) + (cfg.rf \div 2) >= Size(Copies)
+                \/ cfg.E # {} /\ (Rule("EligibleQuorumRule") => R \cap cfg.S # {})
+                \/ ~Rule("FRule")
+Elect(c) == /\ cand' = [ep |-> cfg.ep, c |-> c, sy |-> {c}]
+            /\ UNCHANGED <<cfg, log, prom, role, knows, hand, told, seen, dead, ops, acked>>
+Choose(c) == /\ cfg.known = 0 /\ c \in Copies /\ Enough({q \in Copies \cap Promised : Geq(c, q)})
+             /\ Elect(c) /\ UNCHANGED rest
+\* The survey finds copies outside S and E. Silent outsiders are not modelled: the survey cannot save their writes.
+Outsiders == IF Rule("SurveyRule") THEN {q \in Live \ Copies : log[q] # <<>> /\ LE(q) >= LostBefore} ELSE {}
+Furthest(c, R) == c \in R /\ R \subseteq Promised /\ (Rule("MostRule") => \A q \in R : Geq(c, q))
+Remains == [ep |-> cfg.ep, kept |-> {x \in acked : x[2][1] >= LostBefore /\ \E q \in Live : Holds(q, x)}]
+ChooseRest(c) == LET R == IF Rule("RestRule") THEN Copies \cap Live ELSE Copies \cap Live \cap Promised IN
+                 /\ ~Enough(R) /\ Furthest(c, R \cup Outsiders) /\ Elect(c) /\ rest' = Remains
+\* If such a log is further than all logs of R, it contains the furthest of them.
+Extends(q, R) == Rule("ExtendRule") /\ Greatest({LE(r) : r \in R}) \in {0, LE(q)}
+\* After an election of survivors the entry may be outdated, so its quorum proves nothing.
+ChooseSurveyed(c) == /\ cfg.known > 0
+                     /\ LET R == Copies \cap Live IN
+                        Enough(R) /\ Furthest(c, R \cup {q \in Outsiders : LE(q) >= cfg.known \/ Extends(q, R)})
+                     /\ Elect(c) /\ UNCHANGED rest
+Sync(q) == /\ q \in (Copies \cap Promised) \ cand.sy /\ cand' = [cand EXCEPT !.sy = @ \cup {q}]
+           /\ log' = IF Rule("SyncRule") THEN [log EXCEPT ![q] = log[cand.c]] ELSE log
+           /\ UNCHANGED <<cfg, prom, role, knows, hand, told, seen, dead, ops, acked, rest>>
+Activate == /\ \E n \in Factors :
+               cfg' = [Resized(cand.sy, Max(n, Size(cand.sy)), cfg.floor) EXCEPT !.prim = cand.c, !.known = 0]
+            /\ role' = [role EXCEPT ![cand.c] = On(cfg', [q \in Nodes |-> Len(log[q])], 0)] /\ cand' = None
+            /\ UNCHANGED <<log, prom, knows, hand, told, seen, dead, ops, acked, rest>>
+\* The partition restarts empty. With "timeout", the members that are given up may all be running.
+Abandon(h) == /\ h \notin Copies /\ (Rule("AnewRule") => Fenced) /\ cand = None
+              /\ \/ "timeout" \in Features /\ rest' = [rest EXCEPT !.kept = {}]
+                 \/ Copies \subseteq dead /\ Outsiders = {} /\ rest' = Remains
+              /\ \E n \in Factors : cfg' = [cfg EXCEPT !.ver = @ + 1, !.prim = h, !.S = {h}, !.E = {}, !.known = 0,
+                                                       !.rf = Max(n, cfg.floor), !.lost = @ \cup {cfg.ep}, !.at = ops]
+              /\ UNCHANGED <<log, prom, role, knows, cand, hand, told, seen, dead, ops, acked>>
+Forget(q) == /\ knows[q] # cfg.lost /\ knows' = [knows EXCEPT ![q] = cfg.lost]
+             /\ log' = IF Rule("DropRule") /\ ~(Rule("KeepRule") /\ LE(q) >= LostBefore)
+                       THEN [log EXCEPT ![q] = <<>>] ELSE log
+             /\ prom' = [prom EXCEPT ![q] = Max(@, LostBefore)] /\ role' = [role EXCEPT ![q] = Off]
+             /\ UNCHANGED <<cfg, cand, hand, told, seen, dead, ops, acked, rest>>
+
+----
+\* Faults. A crashed node behaves like a silent one until a choice relies on its death, so crashes are deferred to then.
+Crash(q) == /\ Size(dead) < MaxCrash /\ "rewind" \notin Features
+            /\ log' = [log EXCEPT ![q] = <<>>] /\ prom' = [prom EXCEPT ![q] = 0] /\ role' = [role EXCEPT ![q] = Off]
+            /\ dead' = IF Rule("IdentityRule") THEN dead \cup {q} ELSE dead
+            /\ UNCHANGED <<cfg, knows, cand, hand, told, seen, ops, acked, rest>>
+\* From now on, node 1 commits changes as the only voter, and no other node's Raft log gets them.
+Detach == /\ "rewind" \in Features /\ seen = None /\ dead = {} /\ 1 \in cfg.S /\ cfg.ep < MaxEp
+          /\ seen' = [ep |-> cfg.ep, S |-> cfg.S, E |-> cfg.E, rf |-> cfg.rf]
+          /\ UNCHANGED <<cfg, log, prom, role, knows, cand, hand, told, dead, ops, acked, rest>>
+\* Node 1 crashes. The survivors continue from the older entry, and skip the epochs that they missed.
+Rewind == /\ seen # None /\ cfg.ep < MaxEp /\ seen' = None /\ cand' = None /\ dead' = {1}
+          /\ cfg' = [cfg EXCEPT !.ep = @ + 1, !.ver = @ + 1, !.prim = 0, !.S = seen.S, !.E = seen.E, !.rf = seen.rf,
+                                !.known = seen.ep]
+          /\ log' = [log EXCEPT ![1] = <<>>] /\ prom' = [n \in Nodes |-> IF n = 1 THEN 0 ELSE prom[n]]
+          /\ role' = [n \in Nodes |-> Off]
+          /\ UNCHANGED <<knows, hand, told, ops, acked, rest>>
+
+Next == \/ SetFloor \/ Detach \/ Rewind
+        \/ ("rewind" \in Features => cfg.ep + 1 < MaxEp /\ dead = {}) /\ Fence
+        \/ \E p \in Owners :
+           \/ Write(p) \/ CommitIsr(p) \/ Learn(p)
+           \/ \E q \in Nodes \ {p} : Repl(p, q) \/ Reset(p, q) \/ StopFor(p, q)
+           \/ \E i \in 1..Len(log[p]) : AckQ(p, i) \/ \E q \in Nodes : Grant(p, q, i)
+           \* A resize that can never be committed, or that no later epoch follows, cannot lose a write.
+           \/ /\ "resize" \in Features /\ Idle(p) /\ role[p].ver = cfg.ver
+              /\ cfg.ep < MaxEp \/ Size(cfg.S) < Wq(cfg.rf)
+              /\ AskLower(p) \/ \E q \in Nodes \ {p} : AskShrink(p, q) \/ AskExpand(p, q)
+           \/ role[p].suc # 0 /\ role[p].nrf = 0 /\ (AskHand(p) \/ GiveUp(p) \/ AskCancel(p))
+        \/ \E t \in told : AckAt(t)
         \/ \E h \in hand : CommitHand(h)
-        \/ \E p \in Nodes, i \in 1..MaxOps : AckQ(p, i) \/ AckAt(p, i)
-        \/ \E p, q \in Nodes, i \in 1..MaxOps : Grant(p, q, i)
-        \/ \E c \in Nodes, R \in SUBSET Nodes : Choose(c, R) \/ ChooseRest(c, R)
-Bound == cfg.ver <= MaxVer
+        \/ \E q \in Live : Promise(q) \/ LearnHand(q) \/ Abandon(q) \/ Forget(q)
+        \/ /\ Fenced /\ cand = None
+           /\ \/ \E q \in Live : Crash(q)
+              \/ \E c \in Promised : Choose(c) \/ ChooseRest(c) \/ ChooseSurveyed(c)
+        \/ cand # None /\ (Activate \/ \E q \in Live : Sync(q))
 Spec == Init /\ [][Next]_vars
-\* Nothing acknowledged is lost but what was declared lost, and what only the dead had.
+
+----
+\* Under a floor of two, one crash loses no confirmed write. There are no exceptions.
+OneCrash == (cfg.safe /\ Size(dead) <= 1 /\ ~Fenced) => \A x \in acked : Holds(cfg.prim, x)
+\* Otherwise, a write is lost only if a timeout gave it up, or if only dead nodes had it.
 Stays(x) == x[2][1] >= rest.ep \/ x \in rest.kept
-NoLoss == cfg.st = "A" => \A x \in acked : x[2][1] < LostBefore \/ ~Stays(x) \/ Holds(cfg.prim, x)
-\* No two are acknowledged for one place of one life.
-Agree == \A x, y \in acked : x[1] = y[1] /\ Life(x[2][1]) = Life(y[2][1]) /\ Stays(x) /\ Stays(y) => x = y
-\* No record of one life is in a log of another.
-Fresh == \A p \in Nodes : role[p].on => \A i \in 1..Len(log[p]) : Life(log[p][i][1]) = Life(role[p].ep)
-\* What was written after a partition began anew isn't acknowledged in the life before.
+Due == {x \in acked : x[2][1] >= Max(LostBefore, rest.ep)} \cup rest.kept
+NoLoss == ~Fenced => \A x \in Due : Holds(cfg.prim, x)
+\* No two confirmed writes have the same offset between two empty restarts.
+Agree == \A x, y \in acked : (x[1] = y[1] /\ Life(x[2][1]) = Life(y[2][1]) /\ Stays(x) /\ Stays(y)) => x = y
+\* No owner has records from before an empty restart.
+Fresh == \A p \in Owners : \A i \in 1..Len(log[p]) : Life(log[p][i][1]) = Life(role[p].ep)
+\* An old owner confirms no write that it took after an empty restart.
 NoneLate == \A x \in acked : x[2][2] > cfg.at => x[2][1] >= LostBefore
+\* An owner that can collect the confirmations for a linearizable read has every confirmed write, even without leases.
+MayRead(p) ==
+  LET r == role[p]
+      Quorum(T, all, rf) == Size({q \in T \cap Live : prom[q] <= r.ep})
+                              >= Min(Size(IF Rule("ReadRule") THEN all \cup r.E ELSE all), Wq(rf)) IN
+  /\ r.suc = 0 /\ r.ep >= LostBefore /\ Quorum(r.S \ r.rem, r.S, r.rf)
+  /\ (Rule("JointReadRule") /\ r.nrf > 0) => Quorum(NextS(p), r.S \cup r.add, r.nrf)
+NoStaleRead == \A p \in Owners : (\E x \in Due : ~Holds(p, x)) => ~MayRead(p)
 ====

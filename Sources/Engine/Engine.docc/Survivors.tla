@@ -1,68 +1,129 @@
 ---- MODULE Survivors ----
-\* Who leads where a majority of the voters is dead for good. The log of the control plane is reduced to what decides that: each
-\* entry has a term, and the members and voters from then on. An election and the copying of a log are one step each.
-\*
-\* Actions: Elect (Raft, by a majority of the voters), Rest (by all members that aren't dead, if no majority can be), Append, Copy,
-\* Commit, Crash. A process that starts again is another node; that it is at the address of the one before proves that one dead.
-\* Rules, each FALSE in a planted fault:
-\*   ProofRule   who takes no part is dead or has no log, and isn't merely silent
-\*   MemberRule  all members count, not only those that vote
-\*   LogRule     who has more than the candidate refuses
-\*   HearRule    a member that the candidate doesn't know is heard: it came while the candidate was cut off
-EXTENDS Naturals, Sequences, FiniteSets, TLC
-CONSTANTS Nodes, First, MaxTerm, MaxLog, MaxCrash, ProofRule, MemberRule, LogRule, HearRule
-VARIABLES term, log, leads, dead, committed
-vars == <<term, log, leads, dead, committed>>
-Live == Nodes \ dead
-Last(n) == log[n][Len(log[n])]
-Members(n) == Last(n).m
-Voters(n) == Last(n).v
-Has(n, i, e) == i <= Len(log[n]) /\ log[n][i] = e
-Geq(a, b) == \/ Last(a).t > Last(b).t
-             \/ Last(a).t = Last(b).t /\ Len(log[a]) >= Len(log[b])
-Start == [t |-> 1, m |-> First, v |-> First, k |-> 0]
-Init == /\ term = [n \in Nodes |-> 1] /\ log = [n \in Nodes |-> IF n \in First THEN <<Start>> ELSE <<>>]
-        /\ leads = [n \in Nodes |-> 0] /\ dead = {} /\ committed = {<<1, Start>>}
-In(n) == n \in Live /\ log[n] # <<>>
-\* The votes Q of one term: whoever gives one has given none in it, and gives no more in an earlier one.
-Win(n, Q, new) ==
-  LET t == term[n] + 1 IN
-  /\ t <= MaxTerm /\ \A q \in Q : In(q) /\ term[q] < t /\ (LogRule => Geq(n, q))
-  /\ term' = [q \in Nodes |-> IF q \in Q THEN t ELSE term[q]]
-  /\ leads' = [q \in Nodes |-> IF q = n THEN t ELSE IF q \in Q THEN 0 ELSE leads[q]]
-  /\ log' = [log EXCEPT ![n] = Append(@, new)]
-  /\ UNCHANGED <<dead, committed>>
-Elect(n, Q) == /\ In(n) /\ n \in Q /\ Q \subseteq Voters(n) /\ 2 * Cardinality(Q) > Cardinality(Voters(n)) /\ Len(log[n]) < MaxLog
-               /\ Win(n, Q, [t |-> term[n] + 1, m |-> Members(n), v |-> Voters(n), k |-> n])
-\* Those that take part are the new voters: some of them, in the code. A member that says that it has no log never heard that it is
-\* one, and needn't take part.
-Rest(n, Q) == /\ In(n) /\ n \in Q /\ Len(log[n]) < MaxLog
-              /\ LET all == IF MemberRule THEN Members(n) ELSE Voters(n) IN
-                 /\ Q \subseteq all /\ (ProofRule => \A q \in all \ Q : q \in dead \/ log[q] = <<>>)
-                 /\ 2 * Cardinality(Voters(n) \ (all \ Q)) <= Cardinality(Voters(n))
-              /\ HearRule => \A q \in Live : In(q) => q \in Members(n)
-              /\ \E v \in SUBSET Q : n \in v /\ Win(n, Q, [t |-> term[n] + 1, m |-> Members(n), v |-> v, k |-> n])
-\* The leader takes a node in, or changes the voters by one, or writes something else.
-Settled(n) == \E x \in committed : x[2].t = term[n] /\ Has(n, x[1], x[2]) /\ \A i \in x[1]..Len(log[n]) : log[n][i].v = x[2].v
-Add(n) == /\ In(n) /\ leads[n] = term[n] /\ Len(log[n]) < MaxLog
-          /\ \E m \in {Members(n) \cup {q} : q \in Nodes \ dead}, v \in SUBSET Members(n) :
-             /\ n \in v /\ Cardinality(v \ Voters(n)) + Cardinality(Voters(n) \ v) <= 1 /\ (v # Voters(n) => Settled(n))
-             /\ log' = [log EXCEPT ![n] = Append(@, [t |-> term[n], m |-> m, v |-> v, k |-> n])]
-          /\ UNCHANGED <<term, leads, dead, committed>>
-Copy(n, q) == /\ In(n) /\ leads[n] = term[n] /\ q \in Live \ {n} /\ q \in Members(n) /\ term[q] <= term[n] /\ log[q] # log[n]
-              /\ log' = [log EXCEPT ![q] = log[n]] /\ term' = [term EXCEPT ![q] = term[n]] /\ leads' = [leads EXCEPT ![q] = 0]
-              /\ UNCHANGED <<dead, committed>>
-Commit(n) == /\ In(n) /\ leads[n] = term[n] /\ Last(n).t = term[n]
-             /\ 2 * Cardinality({q \in Voters(n) : q \in Live /\ log[q] = log[n] /\ term[q] = term[n]}) > Cardinality(Voters(n))
-             /\ committed' = committed \cup {<<i, log[n][i]>> : i \in 1..Len(log[n])} /\ committed' # committed
-             /\ UNCHANGED <<term, log, leads, dead>>
-Crash(n) == /\ n \in Live /\ Cardinality(dead) < MaxCrash /\ dead' = dead \cup {n} /\ leads' = [leads EXCEPT ![n] = 0]
-            /\ log' = [log EXCEPT ![n] = <<>>] /\ term' = [term EXCEPT ![n] = 0] /\ UNCHANGED committed
-Next == \/ \E n \in Nodes : Add(n) \/ Commit(n) \/ Crash(n)
-        \/ \E n \in Nodes, Q \in SUBSET Nodes : Elect(n, Q) \/ Rest(n, Q)
-        \/ \E n, q \in Nodes : Copy(n, q)
+\* The control plane: Raft with changing members and voters, and elections of survivors. Each node acts on its own log,
+\* which may be stale. An election is one step. Any node may be silent for any time. Models.md describes the rules.
+EXTENDS Naturals, Sequences, FiniteSets
+CONSTANTS Nodes, InitMembers, InitVoters, InitLeaving, InitDown, InitFloor,
+          MayLeave,  \* the nodes that may ask to leave
+          MayFail,   \* the nodes that the leader may mark down, and up again
+          Reuse,     \* whether new processes take the addresses of departed members, which proves those dead
+          MaxTerm, MaxLog, MaxCrash,
+          Without    \* the rules that are switched off
+VARIABLES log,       \* log[n]: entries with a term t, their author, and the topology from then on
+          applied,   \* applied[n]: n has applied at least so many entries
+          term, leaders, dead,
+          committed  \* the longest committed logs; more than one if the history has forked
+vars == <<log, applied, term, leaders, dead, committed>>
+View == vars
+
+Rule(name) == name \notin Without
+Size(T) == Cardinality(T)
+Greatest(I) == CHOOSE i \in I : \A j \in I : j <= i
+Majority(Q, V) == 2 * Size(Q \cap V) > Size(V)
+End(l) == l[Len(l)]
+Last(n) == End(log[n])
+Same(a, b, i) == i <= Len(a) /\ i <= Len(b) /\ a[i].t = b[i].t /\ a[i].by = b[i].by
+IsPrefix(a, b) == a = <<>> \/ Same(a, b, Len(a))
+Geq(a, b) == Last(a).t > Last(b).t \/ (Last(a).t = Last(b).t /\ Len(log[a]) >= Len(log[b]))
+Running == {n \in Nodes : log[n] # <<>>}
+Staying(e) == e.m \ e.leaving
+CommitIndex(n) == Greatest({i \in 1..Len(log[n]) : \E c \in committed : Same(c, log[n], i)})
+
+\* m: the members. v: the voters. gone: the removed members.
+Start == [t |-> 1, by |-> 1, m |-> InitMembers, v |-> InitVoters, leaving |-> InitLeaving, down |-> InitDown,
+          gone |-> {}, floor |-> InitFloor]
+Init == /\ log = [n \in Nodes |-> IF n \in InitMembers THEN <<Start>> ELSE <<>>] /\ term = [n \in Nodes |-> 1]
+        /\ leaders = {1} /\ dead = {} /\ committed = {<<Start>>} /\ applied = [n \in Nodes |-> 1]
+
+----
+\* The leader n decides on its committed topology a, and appends to its last entry e.
+Extend(n, e) == log' = [log EXCEPT ![n] = Append(@, e)] /\ UNCHANGED <<term, leaders, dead, committed>>
+Put(n, e) == Extend(n, e) /\ UNCHANGED applied
+Admit(n, e) == \E q \in Nodes \ (e.m \cup e.gone \cup dead) : Put(n, [e EXCEPT !.m = @ \cup {q}])
+Leave(n, e) == \E q \in MayLeave \cap Staying(e) : Put(n, [e EXCEPT !.leaving = @ \cup {q}])
+Mark(n, e) == \E q \in ((MayFail \cup (dead \ e.down)) \cap e.m) \ {n} :
+              Put(n, [e EXCEPT !.down = IF q \in @ THEN @ \ {q} ELSE @ \cup {q}])
+Remove(n, a, e) == /\ Rule("SeatRule") => Size(a.v) >= a.floor
+                   /\ \E q \in ((a.leaving \cap e.m) \ dead) \ (a.v \cup e.v) :
+                      Put(n, [e EXCEPT !.m = @ \ {q}, !.leaving = @ \ {q}, !.down = @ \ {q}, !.gone = @ \cup {q}])
+\* These two allow any number of seats and any order, and so include the planner's choices.
+Promote(n, a, e) == \E q \in (IF Rule("KnownRule") THEN a.m \cap e.m ELSE e.m) \ (e.v \cup a.down) :
+                    /\ Same(log[n], log[q], CommitIndex(n))
+                    /\ Put(n, [e EXCEPT !.v = @ \cup {q}, !.floor = IF Size(e.v) >= 2 THEN 2 ELSE @])
+Demote(n, a, e) == \E q \in e.v \ {n} :
+                   /\ IF Size(e.v) > 2 THEN q \in a.leaving \cup a.down ELSE e.floor = 1 \/ ~Rule("PairRule")
+                   /\ Put(n, [e EXCEPT !.v = @ \ {q}])
+\* The second voter is leaving, and every other member is leaving or down. If all are leaving, this scales to one node.
+Yield(n, a, e) == /\ Size(e.v) = 2 /\ e.v \ {n} \subseteq a.leaving /\ Staying(a) \ a.down = {n}
+                  /\ Rule("QuietRule") => CommitIndex(n) = Len(log[n])
+                  /\ applied' = [q \in Nodes |-> IF Rule("AppliedRule") /\ q \in e.v THEN CommitIndex(q) ELSE applied[q]]
+                  /\ Extend(n, [e EXCEPT !.v = {n}, !.floor = IF Rule("FallRule") => Staying(a) = {n} THEN 1 ELSE @])
+Propose(n) == LET i == CommitIndex(n)  a == log[n][i]  e == Last(n) IN
+              /\ Len(log[n]) < MaxLog /\ Len(log[n]) < i + 2 /\ a.t = term[n]
+              /\ \/ Admit(n, e) \/ Leave(n, e) \/ Mark(n, e) \/ Remove(n, a, e)
+                 \/ (Rule("SingleRule") => a.v = e.v) /\ (Promote(n, a, e) \/ Demote(n, a, e) \/ Yield(n, a, e))
+\* A follower receives any prefix of the leader's log.
+Copy(n, q) == /\ q \notin dead /\ term[q] <= term[n]
+              /\ \E i \in 1..Len(log[n]) : /\ ~Same(log[n], log[q], i) /\ q \in log[n][i].m \cup log[n][i].gone
+                                           /\ log' = [log EXCEPT ![q] = SubSeq(log[n], 1, i)]
+              /\ term' = [term EXCEPT ![q] = term[n]] /\ leaders' = leaders \ {q} /\ UNCHANGED <<applied, dead, committed>>
+Commit(n) == \E i \in (CommitIndex(n) + 1)..Len(log[n]) :
+             /\ log[n][i].t = term[n] /\ Majority({q \in Nodes : Same(log[n], log[q], i)}, Last(n).v)
+             /\ committed' = {c \in committed : ~IsPrefix(c, log[n])} \cup {SubSeq(log[n], 1, i)}
+             /\ UNCHANGED <<log, applied, term, leaders, dead>>
+
+----
+\* Elections. A leaver may never learn that it lost its vote, so it yields as soon as its log makes that possible.
+\* It takes the voters from its last entry, and the rest from whichever entry it has applied.
+Yields(q) == \A i \in applied[q]..Len(log[q]) :
+             LET a == log[q][i]  v == Last(q).v IN
+             /\ q \in Last(q).leaving /\ a.floor = 2
+             /\ \/ Rule("EarlyRule") /\ Size(v) = 2 /\ q \in v /\ (Staying(a) \cap a.down) \ v # {}
+                \/ Size(v) = 1 /\ (Size(Staying(a)) >= 2 \/ Rule("SoleRule"))
+Grants(q, n) == /\ Rule("LogRule") => Geq(n, q)
+                /\ (Rule("IgnoreRule") /\ q # n /\ Yields(q)) => n \in Last(q).v
+Supporters(n) == {q \in Running : Grants(q, n)}
+\* Members that may have exited in order. They may also keep running, unaware of their removal.
+Departed == UNION {End(c).gone \cup (IF Rule("ExitRule") THEN {} ELSE End(c).leaving) : c \in committed}
+Crashes(D) == Size(IF Reuse THEN D \ Departed ELSE D)
+\* A crashed node behaves like a silent one until an election relies on its death, so deaths are deferred to then.
+Deaths == {D \in SUBSET Nodes : dead \subseteq D /\ Crashes(D) <= MaxCrash}
+\* Survivors wait neither for members without a log, nor for those whose removal is in the candidate's log.
+Party(n, D) == LET all == ((IF Rule("MemberRule") THEN Last(n).m ELSE Last(n).v \cup {n}) \cap Running) \ D
+               IN IF Rule("ProofRule") THEN all ELSE {n}
+MayRally(n, D) == LET Q == Party(n, D) IN
+                  /\ n \in Q \ D /\ ~Majority(Q, Last(n).v) /\ (Rule("YieldRule") => ~Yields(n))
+                  /\ \A q \in Q : Grants(q, n)
+                  /\ Rule("HearRule") => \A q \in Running \ D : q \in Last(n).m \cup Last(n).gone
+Win(n, Q, v, D) ==
+  LET t == Greatest({term[q] : q \in Q}) + 1 IN
+  /\ t <= MaxTerm /\ term' = [q \in Nodes |-> IF q \in Q THEN t ELSE term[q]]
+  /\ log' = [q \in Nodes |-> IF q \in D THEN <<>> ELSE IF q # n THEN log[q]
+                             ELSE Append(log[n], [Last(n) EXCEPT !.t = t, !.by = n, !.v = v])]
+  /\ leaders' = (leaders \ (Q \cup D)) \cup {n} /\ dead' = D /\ UNCHANGED <<applied, committed>>
+Elect(n) == \E Q \in SUBSET (Supporters(n) \cap Last(n).v) :
+            n \in Q /\ Size(Q) = (Size(Last(n).v) \div 2) + 1 /\ Win(n, Q, Last(n).v, dead)
+Rest(n) == \E D \in Deaths : /\ MayRally(n, D)
+                             /\ \E v \in SUBSET Party(n, D) : /\ n \in v /\ (Size(v) >= Last(n).floor \/ v = Party(n, D))
+                                                              /\ Win(n, Party(n, D), v, D)
+
+Next == \/ \E n \in leaders : Propose(n) \/ Commit(n) \/ \E q \in Nodes \ {n} : Copy(n, q)
+        \/ \E n \in Running : term[n] < MaxTerm /\ Len(log[n]) < MaxLog /\ (Elect(n) \/ Rest(n))
 Spec == Init /\ [][Next]_vars
-\* What was committed and a living node has is in the log of whoever commits later: no two groups go on, and nothing is taken back.
-Held == {x \in committed : \E q \in Live : Has(q, x[1], x[2])}
-OneGroup == \A x, y \in Held : x[1] = y[1] => x = y
+
+----
+\* The invariants also cover the next election, even if it would exceed MaxTerm or MaxLog.
+MayWin(n, D) == (n \in Last(n).v /\ Majority(Supporters(n), Last(n).v)) \/ MayRally(n, D)
+Behind(c) == {n \in Running : ~IsPrefix(c, log[n])}
+\* Under a floor of two, one crash loses no committed entry. So there is one history, as Slot.tla assumes.
+OneCrash == (Crashes(dead) <= 1 /\ \A c \in committed : End(c).floor = 2) =>
+            /\ Size(committed) = 1
+            /\ \A c \in committed : \A D \in Deaths : Crashes(D) <= 1 => \A n \in Behind(c) : ~MayWin(n, D)
+\* After any number of crashes, a new leader has every committed entry that a running member has.
+OneGroup == \A c \in committed : \A D \in Deaths : \A n \in Behind(c) :
+            MayWin(n, D) => \A q \in (End(c).m \cap Running) \ D : \A i \in 1..Len(c) :
+                            Same(c, log[q], i) => Same(c, log[n], i)
+\* Orderly exits leave a majority of the voters.
+VotesStay == \A c \in committed : dead = {} => Majority(Nodes \ Departed, End(c).v)
+\* Only scaling to one node lowers the floor.
+FloorStays == \A c \in committed : \A i \in 2..Len(c) : c[i].floor < c[i - 1].floor => Size(Staying(c[i])) = 1
 ====
