@@ -1,7 +1,6 @@
 """Three nodes with default options serve `kvd bench` through each kind of fault: `make faults`. See README.md."""
 
 import argparse
-import json
 import os
 import signal
 import subprocess
@@ -10,19 +9,17 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass
 
+from bench_runs import Second, start_bench
 from cluster import Cluster
 from http1 import Closed
 from namespaces import Host, Network, NotPermitted, refusal
 from node import BINARY, Node, lasts, until
 from partial_faults import FAULTS, LARGE_VALUE_BYTES, Roles, isolated_leader, lossy_follower, slow_follower, slow_links
-from writers import VALUE_BYTES, Writers, probe
+from writers import Writers, probe
 
 Fault = Callable[[Roles], AbstractContextManager[list[Node]]]
 
-# Writes per second through each node.
-RATE = 200
 RETURN_SECONDS = 60
 COLUMNS = ("fault", "ready nodes", "seconds with errors", "failed requests", "slowest, s", "writes lost", "return, s")
 WIDTHS = (33, 11, 19, 15, 10, 11, 9)
@@ -68,31 +65,6 @@ CASES: dict[str, Fault] = {
     "large-value-on-slow-links": large_value_on_slow_links,
     "isolated-leader": isolated_and_killed_leader,
 }
-
-
-@dataclass
-class Second:
-    """One run of `kvd bench`, which lasts a second and then waits for its responses."""
-
-    requests: int
-    failed: int
-    slowest: float
-
-    @classmethod
-    def of(cls, process: subprocess.Popen[str]) -> "Second":
-        output, _ = process.communicate(timeout=60)
-        if not output:
-            # It could not connect.
-            return cls(RATE, RATE, 0)
-        report = json.loads(output)
-        return cls(report["requests"] + report["unanswered"], report["refused"] + report["unanswered"],
-                   (report["latency"] or {"max": 0})["max"] / 1e9)
-
-
-def start_bench(client: Host, node: Node, seed: int) -> subprocess.Popen[str]:
-    return client.popen([BINARY, "bench", "--url", node.url, "--workload", "put", "--value-size", VALUE_BYTES,
-                         "--rate", RATE, "--connections", 32, "--duration", "1s", "--seed", seed, "--json"],
-                        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
 
 def run_benches(client: Host, roles: Roles, seconds: int) -> dict[Node, list[subprocess.Popen[str]]]:

@@ -10,7 +10,6 @@ import pytest
 
 import frames
 from certificates import Authority, https
-from http1 import Closed
 from load import Load
 from node import BINARY, Node, lasts, until
 from programs import Counter
@@ -57,13 +56,6 @@ class Upgrade:
         for number in range(KEYS):
             assert self.nodes[number % 3].call("PUT", f"/kept-{number}?ttl=1h", str(number)).status == 201
 
-    def is_ready(self, node):
-        """Whether it may get requests; nobody answers while a process begins anew, as one does that its leader lost."""
-        try:
-            return node.is_ready()
-        except (Closed, OSError):
-            return False
-
     def until_whole(self):
         """Until the next node may end, even by a crash."""
         until(self.is_whole, "every partition has all its copies, and all nodes vote", 60, every=0.1)
@@ -80,7 +72,7 @@ class Upgrade:
         try:
             started, = self.cluster.start([host], *self.options, *arguments, binary=binary, is_ready=False)
             prepare(started)
-            until(lambda: self.is_ready(started), "the new node is ready", 60, every=0.1)
+            until(lambda: self.cluster.is_ready(started), "the new node is ready", 60, every=0.1)
             self.until_whole()
         except Exception:
             print(self.cluster.report())

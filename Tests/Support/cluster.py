@@ -66,6 +66,13 @@ class Cluster:
             return None
         return answer.json() if answer.status == 200 else None
 
+    def is_ready(self, node):
+        """Whether `/readyz` returns 200; False if the node has exited or is restarting."""
+        try:
+            return node.is_ready()
+        except (Closed, OSError):
+            return False
+
     def view(self, node):
         return node.call("GET", "/v1/cluster").json()
 
@@ -122,12 +129,12 @@ class Cluster:
         """The one node that leads."""
         return until(lambda: (geese := self.geese(nodes)) and len(geese) == 1 and geese[0], "one goose", seconds)
 
-    def report(self):
+    def report(self, count=15):
         """What each node says and logged last, for a failure."""
         lines = []
         for host, node in self.nodes.items():
             lines.append(f"{host}: {node.process.poll()} {self.status(node) if node.process.poll() is None else ''}")
-            lines += node.lines[-15:]
+            lines += node.lines[-count:]
         return "\n".join(lines)
 
     def metric(self, node, name, **labels):
