@@ -15,6 +15,7 @@ jobs:
           - sanitize
           - soak
           - simulate ARGS="--time 1800"
+          - simulate ARGS="--all-modes --time 1800"
           - acceptance
           - joins MIB=1024
     runs-on: ubuntu-24.04

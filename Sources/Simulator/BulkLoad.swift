@@ -226,8 +226,8 @@ extension World {
   /// Starts to verify the keys, and says what is left of that; nil when it is done. All replicas are equal by now.
   mutating func missingBulk() -> String? {
     // Two clusters that took writes are two stores, and a partition that was declared lost promises nothing.
-    guard bulk != nil, let cluster = checker.writtenCluster else { return nil }
-    guard checker.lives.latest(of: BulkLoad.partition, cluster) == nil else { return nil }
+    guard bulk != nil, promisesData else { return nil }
+    if let cluster = checker.writtenCluster, declaredLoss(of: BulkLoad.partition, cluster) != nil { return nil }
     isVerifyingBulk = true
     bulk!.stopWriting()
     if let mismatch = bulk!.mismatch { checker.violate(.keepsAcknowledged, mismatch, now) }

@@ -149,9 +149,9 @@ extension Checker {
 
   /// No two nodes take writes of a partition at the same moment, each by its own clock and topology.
   mutating func checkCores(_ number: Int, _ hosts: [Host], _ now: UInt64) {
-    guard let own = hosts[number].machine else { return }
+    guard let own = hosts[number].machine, now >= hosts[number].staleLeaseUntil else { return }
     let ownCluster = hosts[number].control!.cluster
-    for other in hosts.indices where other != number {
+    for other in hosts.indices where other != number && now >= hosts[other].staleLeaseUntil {
       guard let machine = hosts[other].machine, hosts[other].control!.cluster == ownCluster else { continue }
       for partition in own.owned.all(sharedWith: machine.owned) {
         guard own.takesWrites(partition, hosts[number].clock(now)),

@@ -25,6 +25,11 @@ extension Checker {
     if case .append(let value) = request.kind { hops.asked.insert(HopRecords.Hop(operation: value, host: host)) }
   }
 
+  /// The same for a PUT without an idempotency key.
+  mutating func asked(toWrite value: String, _ host: Int) {
+    hops.asked.insert(HopRecords.Hop(operation: value, host: host))
+  }
+
   /// The same in a frame. Of one with a long value, only an idempotency key is there.
   mutating func asked(_ operation: OperationView, _ host: Int) {
     if let name = Checker.name(operation) { hops.asked.insert(HopRecords.Hop(operation: name, host: host)) }
@@ -52,9 +57,9 @@ extension Checker {
   }
 
   /// A host sends an operation on to another, which only those do that a client asked.
-  mutating func sentOn(_ operation: OperationView, by host: Int, _ now: UInt64) {
+  mutating func sentOn(_ operation: OperationView, by host: Int, isRestoring: Bool, _ now: UInt64) {
     // A node that restores a snapshot sends operations of its own.
-    guard let name = Checker.name(operation), !options.restartsCluster else { return }
+    guard let name = Checker.name(operation), !options.restartsCluster, !isRestoring else { return }
     hops.count += 1
     if !hops.asked.contains(HopRecords.Hop(operation: name, host: host)) {
       violate(.twoHops, "n\(host) sends \(name) on, which no client asked it for", now)

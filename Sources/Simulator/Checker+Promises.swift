@@ -43,7 +43,7 @@ extension World {
   }
 
   /// Whether a request that is sent to a host now must succeed.
-  func mustServe(_ number: Int) -> Bool { now >= partial.recoveredBy && isReady(number) }
+  func mustServe(_ number: Int) -> Bool { mixed == nil && now >= partial.recoveredBy && isReady(number) }
 
   /// A request has failed. That is a violation if it was sent while `mustServe` held.
   mutating func checkFailure(of client: Int, _ word: String) {

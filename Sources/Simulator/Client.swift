@@ -74,7 +74,7 @@ extension World {
     }
     let hasPipe = clients[number].pipe >= 0
     if !hasPipe || chance.permille(100) || clients[number].request!.isFinal {
-      var choices = isHealing ? core : Array(hosts.indices)
+      var choices = clientTargets
       // Most clients come through a load balancer.
       if options.partialFault != nil, chance.permille(900), choices.contains(where: isReady) {
         choices = choices.filter(isReady)
@@ -114,7 +114,7 @@ extension World {
   /// Whether the client's host is in a cluster that took a write. One that never did, founded by some that heard nobody
   /// else, has nothing to say of what is in another; what it said may arrive when its nodes are in that one.
   private func isInWritten(_ number: Int) -> Bool {
-    hosts[clients[number].host].control?.topology?.isWritten == true
+    mixed != nil || hosts[clients[number].host].control?.topology?.isWritten == true
   }
 
   /// Whether what a client reads counts: its host was in such a cluster from the question to the answer.
@@ -257,9 +257,9 @@ extension World {
   /// A read that names a revision shows nothing older.
   private mutating func checkMinimum(_ request: Workload.Request, _ answer: HTTPResponse, _ number: Int) {
     let key = workload.keys[request.key]
-    guard let minimum = request.minimum, !options.mayLoseMajority,
-      checker.writtenClusters < 2, hosts[clients[number].host].control?.cluster == clients[number].seenIn,
-      minimum.epoch.rawValue >= checker.lives.latest(of: key.partition, clients[number].seenIn)?.first ?? 0
+    guard let minimum = request.minimum, promisesData,
+      hosts[clients[number].host].control?.cluster == clients[number].seenIn,
+      minimum.epoch.rawValue >= declaredLoss(of: key.partition, clients[number].seenIn)?.first ?? 0
     else { return }
     if answer.status == 404, key.kind != .register {
       checker.violate(.minimumRevision, "c\(number) saw \(minimum) of \(key.name), and then nothing", now)
@@ -298,7 +298,9 @@ extension World {
   /// A node told a client that a revision is held by enough: the client's and the node's word may have met on the way,
   /// so what the node was is looked up among those that had the host.
   mutating func acknowledged(_ tag: String, _ host: Int) {
-    guard let cluster = hosts[host].control?.cluster, cluster != .none, !options.mayLoseMajority else { return }
+    guard let cluster = hosts[host].control?.cluster, cluster != .none, !options.mayLoseMajority,
+      mixed?.ledger.exceededAt == nil
+    else { return }
     checker.acknowledged(tag, cluster, now)
   }
 
@@ -367,26 +369,13 @@ extension World {
   // MARK: The end
 
   /// Hosts that must be whole in the second phase.
-  var core: [Int] { hosts.indices.filter { $0 != sacrificed && !hosts[$0].isRetired } }
-
-  /// Whether all nodes are leaving, and a key has too few copies left to confirm a read. No node takes a new copy then.
-  /// Real nodes stop (`LeaveWatch`), but `Fate.leave` tells only the control plane.
-  private var isDesertedWithoutMajority: Bool {
-    guard core.allSatisfy({ hosts[$0].control?.isLeaving == true }),
-      let topology = core.first.flatMap({ hosts[$0].control?.topology })
-    else { return false }
-    return workload.keys.contains { key in
-      let entry: PartitionEntry = topology.partitions[key.partition]
-      return entry.isActive && entry.synced.count <= Int(entry.replicationFactor) / 2
-    }
-  }
+  var core: [Int] { mixed?.deployment.desired ?? hosts.indices.filter { $0 != sacrificed && !hosts[$0].isRetired } }
 
   /// Whether all clients have read the truth at last, and all copies are equal; what is missing otherwise.
   mutating func missingAtEnd() -> String? {
     guard !clients.isEmpty else { return nil }
     // Too few to found a cluster have nothing that could be read.
     if core.count < options.settings.expect, core.allSatisfy({ hosts[$0].control?.raft == nil }) { return nil }
-    if isDesertedWithoutMajority { return nil }
     if !workload.isOver {
       // Reads count only in a cluster that took a write, and one that was founded after the faults has had no time to.
       guard core.contains(where: { hosts[$0].control?.topology?.isWritten == true }) else {
@@ -412,19 +401,19 @@ extension World {
   mutating func verifyHistory() {
     report.operations = history.operations.count
     verifyTransfers()
-    // Two clusters that took writes are two stores.
-    guard options.cores > 0, !options.mayLoseMajority, checker.writtenClusters < 2 else { return }
+    // The mixed mode has truncated its history to the time for which the promise held.
+    guard options.cores > 0, promisesData || mixed != nil else { return }
     // What was declared lost, since all that held it were gone for too long, isn't there any more.
     var begunAnew: Set<String> = []
     for key in workload.keys {
-      guard let cluster = checker.writtenCluster, let life = checker.lives.latest(of: key.partition, cluster) else {
+      guard let cluster = checker.writtenCluster, let life = declaredLoss(of: key.partition, cluster) else {
         continue
       }
       // What is counted up or appended to shows what was there before, and how much of it was left isn't known.
       if life.hasRest, key.kind != .register { history.weaken(key.name) } else { history.keep(life, of: key.name) }
       begunAnew.insert(key.name)
     }
-    verifySide(except: begunAnew)
+    if promisesData { verifySide(except: begunAnew) }
     let summary = history.verify()
     switch summary.verdict {
     case .linearizable: break

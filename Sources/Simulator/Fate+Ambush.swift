@@ -158,6 +158,7 @@ extension World {
 
   /// Kills a host's process, if the cluster as it is now can spare it.
   private mutating func strikeDown(_ number: Int) -> Bool {
+    if let mixed { return options.has(.crashes) && injectCrash(number, losesMachine: false, mixed) }
     guard hosts[number].control != nil, canSpare(number, byNewest: true) else { return false }
     kill(number)
     revive(number, within: 8 * World.second)

@@ -7,8 +7,7 @@ extension World {
   mutating func cut(kind: Int, for time: UInt64) {
     guard hosts.count > 1 else { return }
     let side = hosts.map { _ in chance.permille(500) }
-    let one = chance.below(hosts.count)
-    let other = (one + 1 + chance.below(hosts.count - 1)) % hosts.count
+    let (one, other): (Int, Int) = drawPair()
     var links: [(from: Int, to: Int)] = []
     func add(_ condition: (Int, Int) -> Bool) {
       for from in hosts.indices {
@@ -60,7 +59,8 @@ extension World {
     trace.add(
       now, "",
       "partition \(number)\(scope == .all ? "" : " of \(scope)"): "
-        + links.map { "\($0.from)→\($0.to)" }.joined(separator: " "))
+        + links.filter { max($0.from, $0.to) < mixed?.deployment.nextAddress ?? .max }.map { "\($0.from)→\($0.to)" }
+        .joined(separator: " "))
     return number
   }
 
@@ -79,8 +79,7 @@ extension World {
   mutating func clog() {
     guard hosts.count > 1 else { return }
     report.faults.clogs += 1
-    let one = chance.below(hosts.count)
-    let other = (one + 1 + chance.below(hosts.count - 1)) % hosts.count
+    let (one, other): (Int, Int) = drawPair()
     let until = now + chance.below(3 * World.second)
     let isWhole = chance.permille(300)
     for to in hosts.indices where to != one && (isWhole || to == other) { network.clog(one, to, until: until) }
@@ -101,7 +100,7 @@ extension World {
   /// leader can still be heard by one that no other leader can reach.
   mutating func strand() {
     guard hosts.count > 2, let leader else { return }
-    let other = (leader + 1 + chance.below(hosts.count - 1)) % hosts.count
+    let other: Int = drawPair(startingWith: leader).1
     report.faults.strandings += 1
     let rest = hosts.indices.filter { $0 != leader && $0 != other }
     let number = begin(rest.flatMap { [(from: other, to: $0), (from: $0, to: other)] })

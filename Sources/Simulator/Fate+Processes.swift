@@ -1,4 +1,5 @@
 import ControlPlane
+import Node
 import ServerWire
 import Topology
 import Wire
@@ -14,6 +15,9 @@ extension World {
     // What a leader is about to commit can't be seen yet: it may count on those that died a moment ago, and place
     // partitions on them, until it misses them.
     if now < lastKill + 2 * World.second { return false }
+    // Nodes that are all stopping discard the data.
+    let others: [Int] = hosts.indices.filter { $0 != victim && hosts[$0].control?.hasCluster == true }
+    if !others.isEmpty, others.allSatisfy({ hosts[$0].isSignalled }) { return false }
     let written = hosts.filter { $0.control?.isWritten == true }.map { $0.control!.cluster }
     // A member that doesn't know that its cluster took a write may give up any time.
     let alive = hosts.indices.filter { number in
@@ -133,13 +137,30 @@ extension World {
 
   // MARK: Leaves and writes
 
+  /// Stops a node, provided that another member of its cluster stays to take over the data.
   mutating func leave() {
     let number = victim()
-    guard let members = hosts[number].control?.topology?.memberCount, members > 1 else { return }
+    guard let topology: Topology = hosts[number].control?.topology, !hosts[number].isSignalled else { return }
+    let hasSuccessor: Bool = hosts.indices.contains { other in
+      other != number && !hosts[other].isSignalled && hosts[other].control.flatMap { topology.member($0.id) } != nil
+    }
+    if hasSuccessor { signal(number) }
+  }
+
+  /// Sends SIGTERM. A control plane without cores has no `Node`, and never leaves.
+  mutating func signal(_ number: Int) {
+    guard let node: Node = hosts[number].machine?.node else { return }
+    hosts[number].isSignalled = true
+    guard now >= hosts[number].pausedUntil else {
+      return queue.push(
+        .fate, at: hosts[number].pausedUntil, host: number, from: hosts[number].incarnation,
+        detail: Stroke.signal.rawValue)
+    }
+    trace.add(now, name(number), "is told to stop")
     report.faults.leaves += 1
     if isJoining { report.faults.leavesInJoins += 1 }
-    trace.add(now, name(number), "wants to leave")
-    hosts[number].control!.leave()
+    node.leave(now: hosts[number].clock(now))
+    afterStep(number)
   }
 
   mutating func write() {

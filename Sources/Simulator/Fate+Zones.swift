@@ -100,14 +100,12 @@ extension World {
     }
     let staying = running.filter {
       let control = hosts[$0].control!
-      return options.zones[$0] == options.zones[number] && !control.isLeaving
+      return options.zones[$0] == options.zones[number] && !hosts[$0].isSignalled
         && control.topology?.member(control.id)?.state == .active
     }
     guard staying.count > 1, staying.contains(number) else { return }
-    report.faults.leaves += 1
-    trace.add(now, name(number), "wants to leave")
     outages.lastLeave = now
-    hosts[number].control!.leave()
+    signal(number)
   }
 
   private mutating func loseZone(leader: Int, isMoving: Bool) {

@@ -11,6 +11,10 @@ enum Stroke: Int {
   case sample
   /// A node's names have addresses.
   case name
+  /// A paused process receives its signal.
+  case signal
+  /// The operator and the fault injector of the mixed mode act.
+  case tick
 }
 
 extension World {
@@ -53,6 +57,8 @@ extension World {
     guard let stroke = Stroke(rawValue: Int(event.detail)) else { return }
     if stroke == .sample { return sample() }
     if stroke == .name { return tellNames(Int(event.host)) }
+    if stroke == .tick { return tick(mixed!) }
+    if stroke == .signal, hosts[Int(event.host)].incarnation == Int(event.from) { return signal(Int(event.host)) }
     guard !isHealing else { return }
     checker.observe(hosts, network, now)
     switch stroke {
@@ -77,13 +83,21 @@ extension World {
     case .seclude: seclude()
     case .ambush: layAmbush()
     case .stepOut: stepOut(Int(event.host))
-    case .sample, .name: break
+    case .sample, .name, .signal, .tick: break
     }
     scheduleNext(stroke)
   }
 
   /// The host that leads, or thinks so.
   var leader: Int? { hosts.indices.first { hosts[$0].control?.standing.role == .leader } }
+
+  /// Two different hosts. Most addresses of the mixed mode are unused, so it draws running ones.
+  mutating func drawPair(startingWith first: Int? = nil) -> (Int, Int) {
+    let running: [Int] = mixed?.deployment.running ?? []
+    let choices: [Int] = running.count > 1 ? running : Array(hosts.indices)
+    let index: Int = first.flatMap(choices.firstIndex) ?? chance.below(choices.count)
+    return (choices[index], choices[(index + 1 + chance.below(choices.count - 1)) % choices.count])
+  }
 
   /// A host by chance, rather often the one that leads.
   mutating func victim() -> Int {
@@ -132,6 +146,7 @@ extension World {
     if options.cores > 0 { checker.lookAtLogs(hosts, workload.replicatedKeys, now) }
     if options.losesZones, !isHealing { advanceOutages() }
     if let kind = options.partialFault, !isHealing { advancePartialFault(kind) }
+    guard mixed == nil else { return }
     checkMajority()
     guard isHealing else { return }
     if let missing = checker.missing(core, hosts, now) ?? missingAtEnd() {

@@ -73,6 +73,23 @@ package struct FaultCounts: Equatable, Sendable {
   package var diskFaults = 0
   package var fullMemories = 0
 
+  // MARK: The mixed mode
+
+  /// See `named`.
+  package var fullSendBuffers: Int = 0
+  package var rejectedConnects: Int = 0
+  package var unreachableConnects: Int = 0
+  package var stoppedClocks: Int = 0
+  package var memoryPressures: Int = 0
+  package var scaleIns: Int = 0
+  package var drains: Int = 0
+  package var drainTimeouts: Int = 0
+  package var replacements: Int = 0
+  package var fullRestarts: Int = 0
+  package var recoveries: Int = 0
+  package var discardedRivals: Int = 0
+  package var exceededPromises: Int = 0
+
   /// Adds another run's.
   package static func += (a: inout FaultCounts, b: FaultCounts) {
     for path in FaultCounts.named { a[keyPath: path.path] += b[keyPath: path.path] }
@@ -136,6 +153,19 @@ package struct FaultCounts: Equatable, Sendable {
       ("lasting partial faults", \.partialFaults),
       ("slow, full or hung disks", \.diskFaults),
       ("clusters with full memory", \.fullMemories),
+      ("datagrams refused by a full send buffer", \.fullSendBuffers),
+      ("connects rejected by a firewall", \.rejectedConnects),
+      ("connects to unreachable hosts", \.unreachableConnects),
+      ("stopped monotonic clocks", \.stoppedClocks),
+      ("periods of memory pressure", \.memoryPressures),
+      ("scale-ins", \.scaleIns),
+      ("drains", \.drains),
+      ("drains ended by SIGKILL", \.drainTimeouts),
+      ("replacements at new addresses", \.replacements),
+      ("restarts of all nodes", \.fullRestarts),
+      ("runs of kvd recover", \.recoveries),
+      ("rival clusters discarded", \.discardedRivals),
+      ("runs with more crashes than promised", \.exceededPromises),
     ]
   }
 }

@@ -158,7 +158,7 @@ extension World {
     report.answers[answer.status, default: 0] += 1
     // One that never took a write has nothing to say of what is in another cluster.
     let isWritten = host.map { hosts[$0].control?.topology?.isWritten == true } ?? false
-    guard call.kind != .get || isWritten else { return .refused }
+    guard call.kind != .get || isWritten || mixed != nil else { return .refused }
     switch answer.status {
     case 200..<300: break
     case 404: return .absent
@@ -195,9 +195,9 @@ extension World {
     _ call: LibraryCall, _ outcome: History.Operation.Outcome, _ host: Int, _ number: Int
   ) {
     let key = workload.keys[call.key]
-    guard call.kind == .get, let known = call.known, !options.mayLoseMajority, checker.writtenClusters < 2,
+    guard call.kind == .get, let known = call.known, promisesData,
       let cluster = hosts[host].control?.cluster,
-      known.epoch.rawValue >= checker.lives.latest(of: key.partition, cluster)?.first ?? 0
+      known.epoch.rawValue >= declaredLoss(of: key.partition, cluster)?.first ?? 0
     else { return }
     let start = "client \(number) wrote \(known) of \(key.name), and then read"
     // Others may have removed a register.

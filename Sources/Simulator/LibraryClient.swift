@@ -44,12 +44,13 @@ extension World {
   private var firstLibrary: Int { clients.count + watchers.count }
 
   /// Whether somebody connects to a node's port for frames: another node, or a library client.
-  func speaksFrames(_ party: Int) -> Bool { party >= 0 || -1 - party >= firstLibrary }
+  func speaksFrames(_ party: Int) -> Bool { party >= 0 || -1 - party >= firstLibrary && party != Session.httpParty }
 
   mutating func startLibraries() {
     guard options.cores > 0 else { return }
     for number in 0..<options.libraries {
       var given = hosts.indices.filter { _ in chance.permille(500) }
+      if mixed != nil { given = Array(0..<options.hosts + 2) }
       if given.isEmpty { given = [chance.below(hosts.count)] }
       let id = chance.drawID()
       let core = ClientCore(

@@ -5,7 +5,15 @@ import Wire
 struct Network {
   /// What a partition holds back: everything, or UDP or TCP alone.
   enum Scope { case all, datagrams, streams }
+  /// How `connect` fails across a partition, if it does not time out.
+  enum Rejection {
+    /// A firewall responds as if no process were listening.
+    case refused
+    /// The system call fails immediately.
+    case noRoute
+  }
 
+  private var rejections: [(partition: Int, error: Rejection)] = []
   private let count: Int
   private var cuts: [UInt8]
   private var streamCuts: [UInt8]
@@ -54,6 +62,15 @@ struct Network {
     }
     partitions[number] = nil
   }
+
+  mutating func reject(_ partition: Int, with error: Rejection) { rejections.append((partition, error)) }
+
+  func rejection(from: Int, to: Int) -> Rejection? {
+    rejections.first { partitions[$0.partition]?.contains { $0 == (from, to) } == true }?.error
+  }
+
+  /// Whether any link is cut, flapping or clogged.
+  func hasFaults(at time: UInt64) -> Bool { partitions.contains { $0 != nil } || clogs.contains { $0 > time } }
 
   mutating func endAll() {
     for number in partitions.indices { end(number) }

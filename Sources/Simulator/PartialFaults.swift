@@ -53,6 +53,8 @@ package struct PartialFault: Sendable {
   }
 
   var phase = Phase.settling
+  /// The fault of links that the mixed mode has injected.
+  var injected: Kind?
   /// The host at fault, if the fault is one host's.
   var culprit: Int?
   /// From when requests through ready nodes must succeed.
@@ -301,7 +303,7 @@ extension World {
 
   /// Whether a fault of this kind is in force.
   func suffers(_ kind: PartialFault.Kind) -> Bool {
-    guard options.partialFault == kind, case .active = partial.phase else { return false }
+    guard options.partialFault == kind, case .active = partial.phase else { return partial.injected == kind }
     return true
   }
 

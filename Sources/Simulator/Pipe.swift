@@ -135,6 +135,10 @@ extension World {
     guard !pipe.directions[d].isEmpty else { return }
     let to = pipe.ends[1 - d].party
     let (from, segment) = (pipe.ends[d].party, pipe.directions[d].segments[pipe.directions[d].first])
+    if segment.kind == .synchronize, from >= 0, failsConnect(pipe, sentAt: segment.ready) {
+      pipe.directions[d].removeAll()
+      return tell(from, pipe.ends[d].core, .failed(pipe.ends[d].id))
+    }
     // What has queued up behind a lost segment is repaired without further timeouts.
     let isLost = (pipe.directions[d].patience > 0 || segment.ready >= now) && losesPacket(from: from, to: to)
     let isDark = to >= 0 && hosts[to].isDark
@@ -154,13 +158,29 @@ extension World {
     }
     pipe.directions[d].patience = 0
     if to < 0 {
-      arriveAtClient(place, d, pipe, -1 - to)
+      if isOrdinaryClient(to) { arriveAtClient(place, d, pipe, -1 - to) } else { arriveAtSession(pipe, d) }
       sentSome(place, d, pipe)
     } else if !arrive(place, d, pipe, at: to) {
       return
     }
     if pipes[place] === pipe { schedule(place, d) }
     retire(place)
+  }
+
+  /// Whether a node's `connect` fails without a response from the other host.
+  private mutating func failsConnect(_ pipe: Pipe, sentAt: UInt64) -> Bool {
+    guard pipe.ends[0].isOpen else { return false }
+    if network.rejection(from: pipe.ends[0].party, to: pipe.ends[1].party) != nil {
+      report.faults.rejectedConnects += 1
+      return true
+    }
+    // All packets that wait for a resolution fail together, so the error comes after any part of its duration.
+    guard isUnresolvable(pipe.ends[1].party), now / SendBuffer.resolutionTime > sentAt / SendBuffer.resolutionTime
+    else {
+      return false
+    }
+    report.faults.unreachableConnects += 1
+    return true
   }
 
   /// False if the receiver has no room for it yet.
@@ -230,9 +250,10 @@ extension World {
   private mutating func accept(_ place: Int, _ d: Int, _ pipe: Pipe, _ number: Int) {
     guard pipe.ends[d].isOpen else { return }
     guard let machine = hosts[number].machine, !machine.isStopping else { return push(place, 1 - d, .reset, []) }
+    if isOrdinaryClient(pipe.ends[d].party), !admitsClients(number) { return push(place, 1 - d, .reset, []) }
     var core = machine.count == 1 ? 0 : chance.below(machine.count)
     // The server steers a link to the core with the same number, so reconnecting does not avoid a stuck one.
-    if options.partialFault != nil, pipe.ends[d].party >= 0 { core = pipe.ends[d].core }
+    if options.partialFault != nil || mixed != nil, pipe.ends[d].party >= 0 { core = pipe.ends[d].core }
     let id = machine.occupy(core, pipe: place, side: 1 - d)
     pipe.ends[1 - d].incarnation = hosts[number].incarnation
     pipe.ends[1 - d].core = core

@@ -204,14 +204,6 @@ extension World {
     hosts[number].incarnation += 1
   }
 
-  mutating func signal(_ number: Int) {
-    guard let node = hosts[number].machine?.node else { return }
-    trace.add(now, name(number), "is told to stop")
-    report.faults.leaves += 1
-    node.leave(now: hosts[number].clock(now))
-    afterStep(number)
-  }
-
   mutating func stopCluster() {
     let isOrderly = chance.permille(550)
     if !isOrderly { hosts[chance.below(members.count)].disk!.operationsLeft = 1 + chance.below(12) }

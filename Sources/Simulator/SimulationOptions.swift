@@ -18,6 +18,8 @@ package struct SimulationOptions: Sendable {
   /// Simulated seconds of the phase with faults.
   package var seconds: UInt64 = 60
   package var settings = ClusterSettings()
+  /// What a seed of the mixed mode has enabled; nil in the focused modes.
+  package var features: Set<Feature>?
 
   // Chances in thousandths for each datagram.
   /// Lost.
@@ -254,25 +256,6 @@ package struct SimulationOptions: Sendable {
     if chance.permille(500) { storeGeometry = .tiny }
   }
 
-  /// A swarm with a bulk load, few other requests, and nodes that join and restart after it.
-  package static func bulk(_ seed: UInt64) -> SimulationOptions {
-    var options = wholeSwarm(seed)
-    var chance = Chance(seed: seed ^ 0xB16)
-    options.addBulkLoad(&chance)
-    (options.clients, options.think, options.seconds) = (1, 50, 20)
-    (options.latecomers, options.rolls, options.mayLoseMajority) = (max(options.latecomers, 1), 8000, false)
-    return options
-  }
-
-  /// The same with the simplest requests and faults only, as older seeds had them.
-  package var plain: SimulationOptions {
-    var options = self
-    (options.cachedKeys, options.mortalKeys, options.batches, options.stickiness) = (0, 0, 0, 0)
-    (options.ambushes, options.logs, options.watchers, options.transfers) = (0, 0, 0, 0)
-    (options.bulkKeys, options.storeGeometry) = (0, .standard)
-    return options
-  }
-
   /// Few keys, busy clients and short lives: what brings out faults of the data plane soon.
   package static func harsh(_ seed: UInt64) -> SimulationOptions {
     var options = calmWhole(hosts: 4, seconds: 20, clients: 5, seed: seed)
@@ -323,6 +306,13 @@ package struct SimulationOptions: Sendable {
     // So that some requests are still pending when their partition has moved.
     (options.tail, options.slowness) = (100_000, 1000)
     return options
+  }
+
+  /// The first line of a trace.
+  package var summary: String {
+    guard features != nil else { return "\(self)" }
+    return "\(hosts) nodes, \(cores) cores, \(settings.copies) copies, --expect \(settings.expect); "
+      + Feature.allCases.filter(has).map(\.rawValue).joined(separator: ",")
   }
 
   /// Whether datagrams may come that must be ignored.
@@ -402,53 +392,4 @@ package struct SimulationReport: Sendable {
   package var trace: [String] = []
 
   init(seed: UInt64) { self.seed = seed }
-}
-
-/// An invariant that didn't hold.
-package struct Violation: Equatable, Sendable, CustomStringConvertible {
-  /// What must hold in every run; see the article on the simulator.
-  package enum Invariant: String, CaseIterable, Sendable {
-    case oneLeaderPerTerm = "one leader per term"
-    case oneOwnerPerEpoch = "one owner per (partition, epoch)"
-    case oneOwnerAtATime = "one owner at a time"
-    case versionsGrow = "versions and epochs only grow"
-    case committedAgrees = "committed entries agree"
-    case topologiesAgree = "topologies agree"
-    case noLeaseWithoutQuorum = "no lease without quorum"
-    case boundedTraffic = "traffic is bounded"
-    case boundedQueues = "queues are bounded"
-    case oneFounding = "a node founds one cluster"
-    case ignoresStrangers = "a misdirected datagram changes nothing"
-    case takesOnce = "a datagram is taken once, and only from its sender"
-    case converges = "a healthy core converges"
-    case obeysReactor = "effects name what is there"
-    case answersMakeSense = "answers make sense"
-    case equalRecords = "equal (partition, epoch, offset) means equal bytes"
-    case keepsAcknowledged = "what was acknowledged stays"
-    case linearizable = "histories are linearizable"
-    case minimumRevision = "who names a revision reads nothing older"
-    case freshCopies = "a cached map shows nothing older than what was acknowledged"
-    case timesToLive = "a value is there as long as it lives, and no longer"
-    case watchersFollow = "who watches a map has what the map has"
-    case ownWrites = "who uses the client library reads what it wrote"
-    case wholeBatches = "an atomic batch is done as a whole or not at all"
-    case twoHops = "an operation takes two hops at most"
-    case dropsSurplus = "a settled node holds no data of partitions that it gave up"
-    case survivesZoneLoss = "the loss of a zone loses no write and stops none for longer than a failover"
-    case noLoneMajority = "silence never lets one node confirm writes alone"
-    case failsOver = "ready nodes serve within five seconds of a partial fault, and slowness causes no failover"
-    case joinsFailNothing = "no request to a ready node fails because another node joins"
-    case truthfulProbes = "probes tell whether a node can serve"
-    case stops = "nodes that are told to stop do so, and leave the data with one that stays"
-    case keepsSavedData = "a cluster with data directories stops, starts and keeps what it has saved"
-  }
-
-  /// Which one.
-  package let invariant: Invariant
-  /// Who and what, in words.
-  package let detail: String
-  /// Simulated nanoseconds.
-  package let time: UInt64
-
-  package var description: String { "\(invariant.rawValue): \(detail), at \(Trace.seconds(time))" }
 }

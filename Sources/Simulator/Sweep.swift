@@ -103,6 +103,10 @@ package struct Sweep: Sendable {
   package func summary(taken: Double) -> [String] {
     let names = list.isEmpty ? "seeds from \(first)" : "seeds that once found something"
     let last = failures.isEmpty ? "no violations" : "\(failures.count) violations, seeds \(failures.map(\.seed))"
-    return ["\(sum.seeds) \(names): \(sum.pace(taken: taken))"] + sum.lines(taken: taken) + [last]
+    let classes: [String] = Violation.Invariant.allCases.compactMap { invariant in
+      let seeds: [UInt64] = failures.filter { $0.violation.invariant == invariant }.map(\.seed)
+      return seeds.isEmpty ? nil : "class \(invariant): \(seeds.count), first seeds \(seeds.prefix(8))"
+    }
+    return ["\(sum.seeds) \(names): \(sum.pace(taken: taken))"] + sum.lines(taken: taken) + classes + [last]
   }
 }

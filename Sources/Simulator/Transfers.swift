@@ -85,8 +85,8 @@ extension World {
 
   /// Checks the sum of the accounts, unless their partition went on with what some copies had left.
   mutating func verifyTransfers() {
-    guard let brokenSum, !options.mayLoseMajority, checker.writtenClusters < 2 else { return }
-    if let cluster = checker.writtenCluster, checker.lives.latest(of: Transfer.partition, cluster)?.hasRest == true {
+    guard let brokenSum, promisesData else { return }
+    if let cluster = checker.writtenCluster, declaredLoss(of: Transfer.partition, cluster)?.hasRest == true {
       return
     }
     checker.violate(.wholeBatches, brokenSum, now)

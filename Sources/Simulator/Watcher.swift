@@ -44,7 +44,7 @@ extension World {
   mutating func moveWatcher(_ number: Int, _ detail: Int) {
     guard watchers[number].alarm == detail else { return }
     hangUpWatcher(number)
-    let choices = isHealing ? core : Array(hosts.indices)
+    let choices = clientTargets
     watchers[number].host = choices[chance.below(choices.count)]
     watchers[number].response = HTTPResponse()
     watchers[number].events = EventStream()
@@ -134,7 +134,7 @@ extension World {
   /// A mark says how far each partition's log was told. So the watcher has every key whose latest record is before it.
   /// The comparison at the end doesn't see a lost change, since the key is written again meanwhile.
   private mutating func checkMark(_ number: Int) {
-    guard !options.mayLoseMajority, checker.writtenClusters < 2, let mark = watchers[number].mark else { return }
+    guard promisesData, let mark = watchers[number].mark else { return }
     var digits = Array(String(mark.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }).utf8)
     while digits.count % 4 != 0 { digits.append(UInt8(ascii: "=")) }
     guard let count = digits.withUnsafeMutableBufferPointer({ Base64.decode($0.baseAddress!, $0.count) }), count > 4,
@@ -143,7 +143,7 @@ extension World {
     for key in workload.keys where key.name.hasPrefix(World.watched) {
       for host in hosts.indices {
         guard let machine = hosts[host].machine, machine.takesWrites(key.partition, hosts[host].clock(now)),
-          checker.lives.latest(of: key.partition, hosts[host].control!.cluster) == nil,
+          declaredLoss(of: key.partition, hosts[host].control!.cluster) == nil,
           let record = machine.cores[machine.core(of: key.partition)].lastingRecord(of: key.name),
           record.offset.rawValue <= offsets[key.partition],
           watchers[number].revisions[key.name].flatMap({ Revision(tag: $0) }) != record.revision
@@ -157,8 +157,7 @@ extension World {
 
   /// Sends all watchers on once more, when nothing changes any more; who is still to have a mark since.
   mutating func missingWatcher() -> String? {
-    // Two clusters that took writes are two stores.
-    guard !options.mayLoseMajority, checker.writtenClusters < 2 else { return nil }
+    guard promisesData else { return nil }
     for number in watchers.indices where !watchers[number].isLast {
       watchers[number].isLast = true
       alarmWatcher(number, at: now)

@@ -121,6 +121,7 @@ extension World {
       let disk = hosts[number].disk
     else { return }
     driver.wake = .max
+    guard now >= hosts[number].pausedUntil else { return wakeDisk(number, at: now) }
     guard !driver.hasEvents else {
       for event in driver.takeEvents() {
         if case .saved = event { restarts.noteSnapshot(began: driver.saveStart) }

@@ -40,7 +40,7 @@ extension World {
       let disk = hosts[number].disk
     else { return }
     driver.wake = .max
-    guard !disk.hung.contains(now) else { return wakeJournal(number, at: now) }
+    guard !disk.hung.contains(now), now >= hosts[number].pausedUntil else { return wakeJournal(number, at: now) }
     let clock = hosts[number].clock(now)
     let due = thread.worker.journal!.step(now: clock)
     if disk.hasLostPower { return failPower() }

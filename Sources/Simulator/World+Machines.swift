@@ -257,7 +257,9 @@ extension World {
       }
       machine.seats[core].sockets[Int(id.index)]!.isSending = true
       if pipe.ends[1 - side].party >= 0 {
-        pipe.directions[side].scan.take(bytes) { world.checker.sentOn($0, by: number, world.now) }
+        pipe.directions[side].scan.take(bytes) {
+          world.checker.sentOn($0, by: number, isRestoring: machine.view.topology?.isRestoring == true, world.now)
+        }
       }
       // Networks cut streams anywhere.
       if world.isSlow(number) {
@@ -285,6 +287,10 @@ extension World {
 
   private mutating func dial(_ number: Int, _ core: Int, _ machine: Machine, _ link: Int, _ address: PeerAddress) {
     guard let to = World.host(address), hosts.indices.contains(to) else { return machine.cores[core].dialFailed(link) }
+    guard network.rejection(from: number, to: to) != .noRoute else {
+      report.faults.unreachableConnects += 1
+      return machine.cores[core].dialFailed(link)
+    }
     checkDial(number)
     var end = Pipe.End(party: number, incarnation: hosts[number].incarnation, core: core)
     end.isOpen = true

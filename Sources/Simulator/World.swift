@@ -36,6 +36,13 @@ struct Host {
   var skew: UInt64 = 0
   /// It has no power: what is sent to it meets silence.
   var isDark = false
+  /// When its last process ended.
+  var stoppedAt: UInt64 = 0
+  var sendBuffer: SendBuffer = SendBuffer()
+  /// Its monotonic clock has missed a pause, so until this time it may believe in a lease that has expired.
+  var staleLeaseUntil: UInt64 = 0
+  /// Its process was sent SIGTERM.
+  var isSignalled: Bool = false
   /// Its next turn is followed by a pause of this length before anything of it is said.
   var pausesInTurn: UInt64 = 0
   /// No client reaches it before this time.
@@ -81,6 +88,8 @@ package struct World {
   var outages = ZoneOutages()
   var partial = PartialFault()
   var restarts = RestartRecord()
+  /// Nil in the focused modes.
+  let mixed: MixedRun?
   /// The version of each cluster's topology from which on it is promised never to depend on a single node.
   var replicatedSince: [ClusterID: UInt64] = [:]
   /// Datagrams of the past that may come again.
@@ -144,6 +153,7 @@ package struct World {
 
   init(_ options: SimulationOptions, pool: MemoryPool, trace: Bool) {
     self.pool = pool
+    mixed = options.features == nil ? nil : MixedRun(options)
     workload = Workload(options)
     if options.bulkKeys > 0 { bulk = BulkLoad(options) }
     self.options = options
@@ -166,7 +176,7 @@ package struct World {
       let start =
         number < options.hosts
         ? chance.below(20_000_000) : chance.below(options.seconds * World.second / 2) + World.second
-      queue.push(.start, at: now + start, host: number)
+      if mixed == nil { queue.push(.start, at: now + start, host: number) }
     }
     faultsEnd = now + options.seconds * World.second
     if options.onlyJoins { partial.recoveredBy = 0 }
@@ -188,6 +198,7 @@ package struct World {
   private mutating func run() {
     let start = now
     if options.restartsCluster { runRestarts() }
+    if let mixed { runMixed(mixed) }
     while checker.violation == nil, report.convergence == nil, let event = queue.pop() {
       if event.time > faultsEnd, !isHealing {
         now = faultsEnd
@@ -195,20 +206,20 @@ package struct World {
         if options.mayLoseMajority { break }
       }
       now = max(now, event.time)
-      report.events += 1
       carryOut(event)
     }
     report.nanoseconds = now - start
     if checker.violation == nil { verifyHistory() }
-    report.violation = checker.violation
+    report.violation = checker.violation ?? mixed?.orderViolation
     report.elections = checker.elections
     report.traffic = checker.traffic
     report.leader = leader
-    if let violation = checker.violation { trace.add(now, "", "VIOLATION: \(violation)") }
+    if let violation = report.violation { trace.add(now, "", "VIOLATION: \(violation)") }
     report.trace = trace.lines
   }
 
   mutating func carryOut(_ event: Event) {
+    report.events += 1
     let number = Int(event.host)
     switch event.kind {
     case .deliver:
@@ -272,6 +283,7 @@ package struct World {
     hosts[number].waiting = 0
     hosts[number].isDark = false
     hosts[number].pausesInTurn = 0
+    (hosts[number].isSignalled, hosts[number].sendBuffer) = (false, SendBuffer())
     chances[number] = Chance(seed: chance.next())
     let drawn = chance.drawID()
     var identity = NodeIdentity(
@@ -279,7 +291,8 @@ package struct World {
       http: PeerAddress(v4: 0x0A00_0000 + UInt32(number) + 1, port: 3000))
     // A leader with zones waits until a newcomer has described itself, as every real node does.
     if !options.zones.isEmpty { (identity.zone, identity.version) = (options.zones[number], "0.0.0") }
-    if options.hasJournals { identity.version = "0.0.0" }
+    if options.hasJournals || mixed != nil { identity.version = "0.0.0" }
+    if mixed != nil { (identity.memory, identity.evicts) = (UInt32(options.memory >> 20), options.eviction == .lru) }
     if hosts[number].incarnation > 1 { report.faults.restarts += 1 }
     if hosts[number].incarnation == 1, number >= options.hosts {
       report.faults.joins += 1
@@ -337,7 +350,7 @@ package struct World {
   mutating func stop(_ number: Int, silently: Bool = false) {
     hosts[number].control = nil
     hosts[number].machine = nil
-    hosts[number].isDark = silently
+    (hosts[number].isDark, hosts[number].stoppedAt) = (silently, now)
     dropPipes(of: number, silently: silently)
     hosts[number].isUp = false
     hosts[number].wake = .max
@@ -383,12 +396,12 @@ package struct World {
       switch effect {
       case .send(let address, let datagram):
         checker.sent(datagram, number)
-        if let to = World.host(address), hosts.indices.contains(to) { transmit(datagram, from: number, to: to) }
+        if let to = World.host(address), hosts.indices.contains(to) { send(datagram, from: number, to: to) }
       case .broadcast(let datagram):
         // The network makes as many of it as there are hosts; the sender makes one.
         checker.sent(datagram, number)
         checker.views[number].beacons += 1
-        for to in hosts.indices where to != number { transmit(datagram, from: number, to: to) }
+        broadcast(datagram, from: number)
       case .event(let event):
         note(event, number)
         if case .lease(true) = event { hasChanged = true }
@@ -426,6 +439,7 @@ package struct World {
   /// A node that stopped by itself is gone, or begins anew.
   mutating func end(_ number: Int, _ reason: RestartReason) {
     stop(number)
+    if let mixed { return noteExit(of: number, mixed) }
     if reason == .left, isHealing || options.partialFault != nil || options.restartsCluster || chance.permille(300) {
       hosts[number].isRetired = true
       return

@@ -8,30 +8,33 @@ import Topology
 /// Runs seeds of the simulator and says what came of them; see `usage`.
 @main struct Simulate {
   static let usage = """
-    simulate                    runs seeds from a fresh one on, for ever
-    simulate SEED               runs one seed and prints what happened
-    simulate SEED --seeds N     runs N seeds from SEED on
-    simulate --time S           runs fresh seeds for S seconds
-    simulate --kept             runs the seeds of all kinds that once found something, until one finds it again
-    simulate --harsh …          the same with few keys, busy clients and short lives
-    simulate --plain …          the same without batches, caches, times to live, least revisions and ambushes
-    simulate --atomic …         the same, or one of the next, with atomic batches as most of the requests
-    simulate --ambush K …       the same with ambushes of one kind, 0 to 4: see `Fate+Ambush`
-    simulate --bulk …           the same with thousands of keys in one partition, in hash order; then joins and restarts
-    simulate --library N …      any of the above, also with N programs that use the client library
-    simulate --control …        the same with control planes alone instead of whole nodes: faster, and larger clusters
-    simulate --zones …          any of the above with hosts in random zones
-    simulate --zone-outages …   whole zones fail while nodes join and leave
-    simulate --joins …          nodes join a healthy cluster, and no request may fail
-    simulate --partial [KIND] … a link, a core or a node fails partly for longer than the default timeouts
-    simulate --restarts …       clusters with data directories stop, crash and start again, under disk faults
-    simulate --power …          the same with journals: power failures, torn writes, flipped bits and failed syncs
-    simulate --shards …         any of the above with cores that have no partitions, and connections that move
-    simulate --all-modes …      the same with each seed in another of these modes
-    simulate --traffic          measures what a node sends in clusters of 5 to 200, and fails beyond the bounds
-    simulate --verify FILE      checks a recorded history (JSON lines; see the article on histories) for linearizability
-    simulate --jobs N …         any of these on N threads; without it on as many as there are processors
-    simulate --calm HOSTS S [N] runs S seconds of a calm cluster with N clients and prints its speed; with --trace, all
+    simulate [MODE]                 runs fresh seeds until it is stopped
+    simulate [MODE] SEED            runs one seed and prints its trace
+    simulate [MODE] SEED --seeds N  runs N seeds, from SEED on; fresh ones without SEED
+    simulate [MODE] --time S        runs fresh seeds for S seconds
+    simulate --kept                 runs the seeds that once found a bug
+    simulate --traffic              checks what a node sends in clusters of 5 to 200
+    simulate --verify FILE          checks a recorded history (JSON lines) for linearizability
+    simulate --calm HOSTS S [N]     runs a cluster without faults for S seconds with N clients, and prints its speed
+    --jobs N                        the number of threads (default: all processors)
+
+    The default mode mixes all features, faults and operator actions. Each seed enables some of them.
+      --with A,B       enables these features in every seed
+      --without A,B    disables them
+      Features: \(Feature.allCases.map(\.rawValue).joined(separator: ", "))
+
+    Focused modes:
+      --control        control planes without cores
+      --dense          frequent faults from the founding on, with short timeouts
+      --harsh          few keys, busy clients and short-lived processes
+      --ambush K       targeted faults of one kind, 0 to 4
+      --zone-outages   whole zones fail while nodes join and leave
+      --joins          nodes join a healthy cluster, and no request may fail
+      --partial [KIND] a link, a core or a node fails partly, and failover is timed
+      --restarts       clusters with snapshots stop, crash and restart, under disk faults
+      --power          the same with journals: torn writes, flipped bits and failed syncs
+      --shards MODE    a focused mode with cores that have no partitions
+      --all-modes      each seed in another focused mode
     """
 
   static func main() {
@@ -47,7 +50,7 @@ import Topology
     if words.count == 2, words[0] == "--verify" { exit(verify(words[1])) }
     if words == ["--traffic"] { exit(traffic() ? 0 : 1) }
     if words == ["--kept"] {
-      exit(runKept(form, jobs: jobs) ? 0 : 1)
+      exit(runKept(jobs: jobs) ? 0 : 1)
     }
     #if DEBUG
       if words.count >= 2, words[0] == "--mutation" {
@@ -75,33 +78,12 @@ import Topology
   }
 
   /// Runs what once found something: whether nothing does any more.
-  private static func runKept(_ form: Form, jobs: Int) -> Bool {
-    var (control, whole, harsh, plain, library) = (form, form, form, form, form)
-    control.isWhole = false
-    plain.isPlain = true
-    whole.isPlain = false
-    harsh.isHarsh = true
-    library.libraries = 4
-    var threeLibraries = form
-    threeLibraries.libraries = 3
-    var harshLibrary = harsh
-    harshLibrary.libraries = 3
-    var atomic = whole
-    atomic.isAtomic = true
-    var harshAtomic = harsh
-    harshAtomic.isAtomic = true
-    var bulk = whole
-    bulk.isBulk = true
-    return run(Sweep(of: SimulationOptions.kept), control, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptWhole), whole, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptHarsh), harsh, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptPlain), plain, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptLibrary), library, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptThreeLibraries), threeLibraries, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptHarshLibrary), harshLibrary, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptAtomic), atomic, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptHarshAtomic), harshAtomic, jobs: jobs, budget: nil)
-      && run(Sweep(of: SimulationOptions.keptBulk), bulk, jobs: jobs, budget: nil)
+  private static func runKept(jobs: Int) -> Bool {
+    let kept: [(flags: String, seeds: [UInt64])] = [
+      ("--control", SimulationOptions.kept), ("--dense", SimulationOptions.keptWhole),
+      ("--harsh", SimulationOptions.keptHarsh),
+    ]
+    return kept.allSatisfy { run(Sweep(of: $0.seeds), Form(flags: $0.flags), jobs: jobs, budget: nil) }
   }
 
   /// Takes a flag and its number out of the arguments.
@@ -175,8 +157,7 @@ import Topology
         return false
       }
       let options: @Sendable (UInt64) -> SimulationOptions = { seed in
-        var options =
-          data == nil && !form.losesZones && !form.isPartial ? SimulationOptions.swarm(seed) : form.options(seed)
+        var options = form.options(seed)
         options.settings.mutation = control
         options.replicationMutation = data
         return options
@@ -201,7 +182,7 @@ import Topology
   private static func replay(_ seed: UInt64, _ form: Form) -> Bool {
     let options = form.options(seed)
     let report = World.run(options, trace: true)
-    print("\(options)")
+    print(options.summary)
     for line in report.trace { print(line) }
     print(report.violation.map { "seed \(seed): \($0)" } ?? "seed \(seed): all invariants held")
     return report.violation == nil
@@ -214,8 +195,8 @@ import Topology
     let done = Team.run(sweep, jobs: jobs, budget: budget, options: form.options) { sweep, failures in
       for failure in failures {
         print(
-          "seed \(failure.seed): \(failure.violation)\n  replay it: swift run -c release simulate "
-            + "\(form.mode(of: failure.seed).flags)\(failure.seed)")
+          "seed \(failure.seed): \(failure.violation)\n  replay it: make simulate "
+            + "ARGS='\(form.mode(of: failure.seed).flags)\(failure.seed)'")
       }
       let isMilestone = isEndless && sweep.sum.seeds % 100 == 0
       if isMilestone { print("\(sweep.sum.seeds) seeds, \(sweep.failures.count) violations") }

@@ -114,7 +114,7 @@ import Testing
     if isJoining {
       cluster.world.start(4)
     } else {
-      cluster.world.hosts[cluster.follower].control!.leave()
+      cluster.world.signal(cluster.follower)
     }
     cluster.world.advance(50 + 100 * step)
     let leader = try #require(cluster.world.leader)

@@ -15,7 +15,7 @@ import Testing
   @Test("all invariants hold, and the cluster converges after the faults", arguments: 1...3 as ClosedRange<UInt64>)
   func seeds(_ seed: UInt64) {
     let report = World.run(short(seed))
-    #expect(report.violation == nil, "replay it: make simulate ARGS=\(seed)")
+    #expect(report.violation == nil, "seed \(seed)")
   }
 
   /// A swarm's options with whole nodes, cut to a length that a debug build runs in some seconds.

@@ -91,7 +91,17 @@ import Testing
       seen.insert(flags)
     }
     #expect(seen.isSuperset(of: (0..<SimulationOptions.ambushKinds).map { "--ambush \($0) " }))
-    #expect(seen.isSuperset(of: ["", "--control ", "--plain ", "--harsh ", "--atomic ", "--bulk ", "--library 3 "]))
+    #expect(seen.isSuperset(of: ["--control ", "--dense ", "--harsh ", "--partial ", "--shards --power "]))
+  }
+
+  @Test("the default mode is the mixed one, and an unknown feature is left for the usage message")
+  func features() {
+    let options: SimulationOptions = Form(flags: "--without crashes --with disks,zones").options(1)
+    #expect(options.has(.disks) && options.has(.zones) && !options.has(.crashes))
+    #expect(Form(flags: "").options(1).features != nil)
+    var words: [String] = ["--with", "nothing"]
+    _ = Form(&words)
+    #expect(words.count == 2)
   }
 
   @Test("seeds come to the same on one thread and on several")

@@ -16,7 +16,7 @@ package enum ResponseError: Error, Equatable, Sendable {
 /// (1xx) are left out. Responses to HEAD can't be read, since their heads don't tell that they have no body.
 package struct ResponseStream: Sendable {
   /// What a response consists of: a head, any number of pieces of its body, and its end.
-  enum Part: Equatable, Sendable {
+  package enum Part: Equatable, Sendable {
     case head
     /// Where the piece is in the received bytes.
     case body(Range<Int>)
@@ -39,7 +39,7 @@ package struct ResponseStream: Sendable {
   private var chunks: ChunkedDecoder?
 
   /// The status of the latest response, and its fields by their names in lower case.
-  private(set) var status: Int = 0
+  package private(set) var status: Int = 0
   private(set) var fields: [String: String] = [:]
 
   /// - Parameter keepsFields: whether `fields` is filled, which allocates memory.
@@ -49,7 +49,7 @@ package struct ResponseStream: Sendable {
   ///
   /// - Throws: `ResponseError` if the bytes are no response. The connection is of no more use.
   @inline(always)
-  mutating func next(_ bytes: UnsafeBufferPointer<UInt8>, _ offset: inout Int) throws(ResponseError) -> Part? {
+  package mutating func next(_ bytes: UnsafeBufferPointer<UInt8>, _ offset: inout Int) throws(ResponseError) -> Part? {
     switch phase {
     case .statusLine, .fields:
       return try readHead(bytes, &offset) ? .head : nil

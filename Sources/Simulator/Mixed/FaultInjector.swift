@@ -1,0 +1,204 @@
+import Basics
+import Engine
+import Wire
+
+/// A few overlapping faults. They begin one after the other, and the last one may be a crash.
+struct Incident {
+  /// The faults that have not begun, each with the time from its beginning to the next one or to the end.
+  var pending: [(fault: Feature, gap: UInt64)] = []
+  var nextAt: UInt64 = 0
+  /// If set, the incident begins once `Deployment.exits` has reached this number.
+  var awaitedExits: Int?
+  /// The hosts that it has hit.
+  var victims: [Int] = []
+  /// The bounds in milliseconds of the time until a lost machine is replaced.
+  var replacementDelays: [UInt64] = [200, 2000, 10_000]
+}
+
+/// Ends an injected fault.
+struct Repair {
+  let time: UInt64
+  let action: (inout World) -> Void
+}
+
+extension World {
+  mutating func drawIncident() -> Incident {
+    var lasting: [Feature] = [
+      .isolation, .isolation, .blockedTCP, .blockedTCP, .pauses, .pauses, .firewall, .blackout, .cutOffNewcomers,
+      .partitions, .stoppedClocks, .badLinks, .memoryPressure, .targetedFaults,
+    ]
+    if options.cores > 1 { lasting.append(.stuckCores) }
+    if options.hasJournals { lasting.append(.diskFaults) }
+    lasting = lasting.filter(options.has)
+    var incident: Incident = Incident()
+    for _ in 0..<(lasting.isEmpty ? 0 : chance.pick([0, 1, 1, 1, 2, 2, 3])) {
+      let gap: UInt64 = chance.duration(chance.permille(30) ? [60_000] : [400, 2000, 6000, 6000, 8000, 16_000])
+      incident.pending.append((chance.pick(lasting), gap))
+    }
+    let crashes: [Feature] = [.crashes, .lostMachines, .multipleCrashes].filter(options.has)
+    if !crashes.isEmpty, chance.permille(700) {
+      let index: Int = chance.permille(750) ? incident.pending.count : 0
+      incident.pending.insert((chance.pick(crashes), chance.duration([0, 200, 3000])), at: index)
+    }
+    return incident
+  }
+
+  /// Begins and ends the faults that are due.
+  mutating func injectFaults(_ run: MixedRun) {
+    while let index: Int = run.repairs.firstIndex(where: { $0.time <= now }) {
+      run.repairs.remove(at: index).action(&self)
+    }
+    if let exits: Int = run.incident.awaitedExits {
+      guard run.deployment.exits >= exits || run.steps.isEmpty && run.deployment.leavers.isEmpty else { return }
+      (run.incident.awaitedExits, run.incident.nextAt) = (nil, now + chance.duration([0, 200, 2000]))
+    }
+    guard now >= run.incident.nextAt, !run.incident.pending.isEmpty else { return }
+    let remaining: UInt64 = run.incident.pending.reduce(0) { $0 + $1.gap }
+    let (fault, gap): (Feature, UInt64) = run.incident.pending.removeFirst()
+    run.incident.nextAt = now + gap
+    guard !run.deployment.running.isEmpty else { return }
+    checker.observe(hosts, network, now)
+    run.faults += 1
+    let host: Int = drawVictim(run)
+    switch fault {
+    case .crashes, .lostMachines: injectCrash(host, losesMachine: fault == .lostMachines, run)
+    case .multipleCrashes:
+      let share: Int = chance.pick([500, 1000])
+      for victim in run.deployment.running where chance.permille(share) {
+        injectCrash(victim, losesMachine: options.has(.lostMachines) && chance.permille(200), run)
+      }
+    default:
+      let duration: UInt64 = chance.permille(800) ? remaining : chance.below(remaining)
+      trace.add(now, name(host), "fault: \(fault) for \(duration / 1_000_000) ms")
+      let undo: (inout World) -> Void = begin(fault, at: host, for: duration, run)
+      run.repairs.append(Repair(time: now + duration, action: undo))
+    }
+  }
+
+  /// The previous victim, the leader, or a node that the incident has spared so far.
+  private mutating func drawVictim(_ run: MixedRun) -> Int {
+    let spared: [Int] = run.deployment.running.filter { !run.incident.victims.contains($0) }
+    var host: Int = chance.pick(spared.isEmpty ? run.deployment.running : spared)
+    if let leader, chance.permille(200) { host = leader }
+    if let last: Int = run.incident.victims.last, hosts[last].isUp, chance.permille(300) { host = last }
+    run.incident.victims.append(host)
+    return host
+  }
+
+  /// Kills a process or cuts its power. Only seeds with `multipleCrashes` exceed what the cluster has to survive.
+  @discardableResult
+  mutating func injectCrash(_ host: Int, losesMachine: Bool, _ run: MixedRun) -> Bool {
+    guard hosts[host].isUp, run.ledger.toleratesCrash || options.has(.multipleCrashes) else { return false }
+    let losesPower: Bool = losesMachine || chance.permille(400)
+    run.ledger.recordCrash(staying: run.deployment.staying, now: now)
+    let remark: String = run.ledger.exceededAt == nil ? "" : ", which exceeds the promise"
+    trace.add(now, name(host), "fault: " + (losesPower ? "loses power" : "crashes") + remark)
+    report.faults.crashes += 1
+    if host == leader { report.faults.leaderCrashes += 1 }
+    if losesPower { report.faults.darkHosts += 1 }
+    // A dying process cleans up no files.
+    hosts[host].disk?.operationsLeft = 0
+    stop(host, silently: losesPower)
+    if losesPower { hosts[host].disk?.losePower(&chance) }
+    hosts[host].disk?.operationsLeft = .max
+    if losesMachine { replaceHost(host, after: chance.duration(run.incident.replacementDelays), run) }
+    noteEnd(of: host, wasOrderly: false, run)
+    return true
+  }
+
+  /// Returns what ends the fault, unless it ends by itself.
+  private mutating func begin(
+    _ fault: Feature, at host: Int, for duration: UInt64, _ run: MixedRun
+  ) -> (inout World) -> Void {
+    switch fault {
+    case .isolation, .blockedTCP, .firewall, .blackout, .cutOffNewcomers:
+      let cut: Int = cutLinks(fault, at: host, run)
+      return { $0.network.end(cut) }
+    case .partitions: if chance.permille(200) { strand() } else { cut(kind: chance.below(6), for: duration) }
+    case .pauses, .stoppedClocks:
+      for victim in chance.permille(100) ? run.deployment.running : [host] {
+        suspend(victim, for: duration, stopsClock: fault == .stoppedClocks)
+      }
+    case .badLinks: return degradeLinks(of: host, for: duration)
+    case .stuckCores where hosts[host].stuckCore == nil:
+      report.faults.partialFaults += 1
+      let core: Int = 1 + chance.below(options.cores - 1)
+      hosts[host].stuckCore = core
+      return { world in
+        world.hosts[host].stuckCore = nil
+        if world.hosts[host].isUp { world.wake(host, core, at: world.now) }
+      }
+    case .diskFaults:
+      report.faults.diskFaults += 1
+      let disk: SimulatedDisk = hosts[host].disk!
+      if chance.permille(500) { disk.isFull = true } else { disk.hung = now..<now + duration }
+      return { _ in disk.isFull = false }
+    case .memoryPressure:
+      report.faults.memoryPressures += 1
+      setResidentMemory(of: host, to: options.memory * 8 / 7 + chance.pick([40, 46, 60]) << 20)
+      return { $0.setResidentMemory(of: host, to: 0) }
+    case .targetedFaults: layAmbush()
+    default: break
+    }
+    return { _ in }
+  }
+
+  /// Returns the number of the network partition.
+  private mutating func cutLinks(_ fault: Feature, at host: Int, _ run: MixedRun) -> Int {
+    var group: [Int] = [host]
+    if fault == .cutOffNewcomers {
+      group = hosts.indices.filter { run.deployment.processes[$0]?.isEstablished != true }
+    } else if fault == .isolation, !options.zones.isEmpty, chance.permille(500) {
+      group = hosts.indices.filter { options.zones[$0] == options.zones[host] }
+    }
+    let links: [(from: Int, to: Int)] = hosts.indices.flatMap { from in
+      hosts.indices.filter { fault == .blackout ? $0 != from : group.contains($0) != group.contains(from) }
+        .map { (from: from, to: $0) }
+    }
+    let isTCPOnly: Bool = fault == .blockedTCP || fault == .firewall && chance.permille(300)
+    if isTCPOnly { report.faults.streamPartitions += 1 } else { report.faults.symmetricPartitions += 1 }
+    let cut: Int = network.begin(links, isTCPOnly ? .streams : .all)
+    if fault == .firewall { network.reject(cut, with: chance.pick([.refused, .refused, .noRoute])) }
+    return cut
+  }
+
+  private mutating func degradeLinks(of host: Int, for duration: UInt64) -> (inout World) -> Void {
+    switch chance.below(6) {
+    case 0: clog()
+    case 1: for _ in 0...chance.below(8) { breakPipe() }
+    case 2: hosts[host].clientsCutUntil = now + duration
+    case 3:
+      report.faults.slowHosts += 1
+      (hosts[host].slowUntil, hosts[host].slowness) = (now + duration, chance.duration([10, 120]))
+    default:
+      report.faults.partialFaults += 1
+      (partial.injected, partial.culprit) = (chance.pick([.blackHole, .lossyNode]), host)
+      partial.losesDatagrams = chance.permille(500)
+      return { $0.partial.injected = nil }
+    }
+    return { _ in }
+  }
+
+  /// Pauses a process, or its virtual machine, whose monotonic clock then misses the pause.
+  mutating func suspend(_ host: Int, for duration: UInt64, stopsClock: Bool) {
+    guard now >= hosts[host].pausedUntil, hosts[host].pausesInTurn == 0 else { return }
+    report.faults.pauses += 1
+    guard stopsClock else {
+      if chance.permille(300) { hosts[host].pausesInTurn = duration } else { hosts[host].pausedUntil = now + duration }
+      return
+    }
+    report.faults.stoppedClocks += 1
+    hosts[host].pausedUntil = now + duration
+    // The node does not read its clock until the pause ends.
+    hosts[host].offset -= hosts[host].clock(now + duration) - hosts[host].clock(now)
+    hosts[host].staleLeaseUntil = now + duration + 2 * options.settings.lease
+  }
+
+  private mutating func setResidentMemory(of host: Int, to bytes: Int) {
+    guard let machine: Machine = hosts[host].machine else { return }
+    for core in 0..<machine.count {
+      machine.seats[core].pressure = MemoryPressure(resident: bytes, memory: options.memory)
+      wake(host, core, at: now + 1_000)
+    }
+  }
+}

@@ -1,0 +1,76 @@
+/// Derives what the cluster still promises from the injected faults and the operator's actions.
+///
+/// It has no access to any node, so the cluster's own state can never excuse a loss or an outage.
+struct FaultLedger {
+  let copies: Int
+  let hasDisks: Bool
+  /// Three nodes have been ready, and the operator has not reduced the cluster to one node since.
+  private var isRedundant: Bool = false
+  /// The time of the last crash, until the cluster is at full strength again.
+  private var lastCrash: UInt64?
+  /// Whether at most two established nodes were staying at that crash.
+  private var crashedInPair: Bool = false
+  /// When a process last died without a successor at its address, while the cluster may still count it as a member.
+  private var lastUnprovenDeath: UInt64?
+  /// Whether a machine and its disk were removed since the cluster was last at full strength.
+  private var hasRemovedMachine: Bool = false
+  /// When the crashes exceeded what the cluster promises to survive.
+  private(set) var exceededAt: UInt64?
+
+  /// How long a healthy cluster of three may take to remove a silent member: `evictAfter` and a margin.
+  static let removalTime: UInt64 = 40 * World.second
+  /// How long a leaver beside a crashed member may take to yield: ten seconds and a margin.
+  static let yieldTime: UInt64 = 20 * World.second
+
+  init(copies: Int, hasDisks: Bool) { (self.copies, self.hasDisks) = (copies, hasDisks) }
+
+  /// Whether a crash at this moment must lose nothing.
+  var toleratesCrash: Bool { isRedundant && lastCrash == nil && exceededAt == nil }
+
+  /// Whether a confirmed write must still exist.
+  func promises(synced isSynced: Bool) -> Bool { exceededAt == nil || isSynced && !hasRemovedMachine }
+
+  /// Whether the cluster may wait for `kvd recover`: only if nothing proves the death of a node that it needs.
+  ///
+  /// - Parameter size: the number of nodes that the operator wants.
+  func permitsRecovery(size: Int) -> Bool {
+    guard exceededAt == nil else { return hasRemovedMachine || lastUnprovenDeath != nil }
+    return lastUnprovenDeath != nil && (crashedInPair || size <= 2)
+  }
+
+  /// All nodes that the operator wants are ready, no others are running, and no fault is active.
+  mutating func recordFullStrength(size: Int, now: UInt64) {
+    guard exceededAt == nil else { return }
+    (lastCrash, crashedInPair, hasRemovedMachine) = (nil, false, false)
+    if size >= 3, copies > 1 { isRedundant = true }
+    guard let death: UInt64 = lastUnprovenDeath else { return }
+    // A smaller cluster keeps its silent members.
+    lastUnprovenDeath = size < 3 ? now : now < death + FaultLedger.removalTime ? death : nil
+  }
+
+  /// - Parameter staying: the nodes that have been ready and were not told to stop.
+  mutating func recordSignal(staying: Int) { if staying <= 1 { isRedundant = false } }
+
+  /// `kvd recover` may lower the write floor.
+  mutating func recordRecovery() { isRedundant = false }
+
+  /// - Parameter staying: as for `recordSignal`, just before the crash.
+  mutating func recordCrash(staying: Int, now: UInt64) {
+    if !toleratesCrash { exceededAt = exceededAt ?? now }
+    (lastCrash, crashedInPair) = (now, staying <= 2)
+  }
+
+  /// SIGKILL ends a drain. That is a crash, unless the node has had the time to yield beside a crashed member.
+  ///
+  /// - Parameter quietSince: since when no other fault has been active.
+  mutating func recordDrainTimeout(staying: Int, quietSince: UInt64, now: UInt64) {
+    if let lastCrash, !hasDisks, !crashedInPair, now >= max(lastCrash, quietSince) + FaultLedger.yieldTime { return }
+    recordCrash(staying: staying, now: now)
+  }
+
+  /// No process will run at an address again.
+  mutating func recordRemoval(wasOrderly: Bool, now: UInt64) {
+    hasRemovedMachine = true
+    if !wasOrderly { lastUnprovenDeath = now }
+  }
+}

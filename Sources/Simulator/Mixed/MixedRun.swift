@@ -1,0 +1,201 @@
+import Basics
+import Wire
+
+/// The state of a run in the mixed mode: a few rounds, each with an operator action and an overlapping incident.
+final class MixedRun {
+  var deployment: Deployment = Deployment()
+  var ledger: FaultLedger
+  var audit: Audit = Audit()
+  var steps: [OperatorStep] = []
+  var drained: Int?
+  var incident: Incident = Incident()
+  var repairs: [Repair] = []
+  /// The faults that have begun since the cluster last settled.
+  var faults: Int = 0
+  /// When a fault other than a crash was last active.
+  var quietSince: UInt64 = 0
+  /// When the cluster last had an excuse for being incomplete: a fault, an operator's step, or a missing machine.
+  var unhinderedSince: UInt64 = 0
+  /// When the deployment was last incomplete.
+  var completeSince: UInt64 = 0
+  /// How often the operator has considered an intervention since `unhinderedSince`.
+  var interventions: UInt64 = 0
+  /// By the generation of their connection.
+  var sessions: [Int: Session] = [:]
+  /// A wrong order of pipelined requests. It is reported last, so that it does not hide a loss.
+  var orderViolation: Violation?
+
+  /// The interval of the operator's probes.
+  static let tick: UInt64 = 50_000_000
+  /// How long the operator waits before each intervention.
+  static let interventionDelay: UInt64 = 20 * World.second
+  /// How long an unhindered cluster may stay incomplete: `maximumReturnDelay`, `evictAfter` and a margin.
+  static let recoveryTimeout: UInt64 = 110 * World.second
+
+  init(_ options: SimulationOptions) {
+    ledger = FaultLedger(copies: Int(options.settings.copies), hasDisks: options.hasJournals)
+  }
+
+  /// Whether every node of the cluster must have the first confirmed key.
+  var checksOrigin: Bool { audit.hasBegun && ledger.exceededAt == nil }
+}
+
+extension World {
+  /// Starts the first nodes, and writes the first keys.
+  mutating func startMixed(_ run: MixedRun) {
+    for host in hosts.indices {
+      // A stopped clock falls behind by up to a few minutes.
+      hosts[host].offset += 1000 * World.second
+      hosts[host].isDark = true
+    }
+    run.deployment.usesDNS = chance.permille(600)
+    for _ in 0..<options.hosts { run.deployment.addHost(startingAt: now + chance.duration([0, 200])) }
+    queue.push(.fate, at: now, host: 0, detail: Stroke.tick.rawValue)
+    settle(run)
+    beginAudit(run)
+  }
+
+  mutating func runMixed(_ run: MixedRun) {
+    startMixed(run)
+    for _ in 0..<chance.pick([1, 2, 2, 3]) where isRunning && run.ledger.exceededAt == nil {
+      if options.has(.lostMachines), chance.permille(30) { loseMachinesInTurn(run) } else { runRound(run) }
+    }
+    settle(run)
+    auditReadyNodes(run)
+    finishWorkload(run)
+    if isRunning { report.convergence = now - run.unhinderedSince }
+  }
+
+  private mutating func runRound(_ run: MixedRun) {
+    run.steps = chance.permille(800) ? drawAction(run) : []
+    run.incident = drawIncident()
+    // A drain may meet a cluster that has lacked a machine for a long time.
+    if case .drain? = run.steps.first { run.incident.replacementDelays = [2000, 80_000] }
+    switch run.steps.isEmpty ? 0 : chance.below(4) {
+    case 0: run.steps.insert(.sleep(until: now + chance.duration([200, 2000, 12_000])), at: 0)
+    case 1: run.incident.awaitedExits = run.deployment.exits + 1
+    default: run.incident.nextAt = now + chance.duration([0, 100, 200, 400, 800, 1600, 3200, 6400])
+    }
+    guard chance.permille(800) else {
+      // The next round meets a cluster that is still recovering.
+      while isRunning, !run.steps.isEmpty || !run.incident.pending.isEmpty { advance(50) }
+      return
+    }
+    settle(run)
+    auditReadyNodes(run)
+  }
+
+  /// Replaces one failed machine after the other. The dead members must not disturb the others afterwards.
+  private mutating func loseMachinesInTurn(_ run: MixedRun) {
+    settle(run)
+    run.incident.replacementDelays = [200]
+    for _ in 0..<min(7, run.deployment.spareAddresses) where isRunning && run.ledger.toleratesCrash {
+      run.faults += 1
+      injectCrash(run.deployment.desired[0], losesMachine: true, run)
+      settle(run)
+    }
+    expectStability(run)
+  }
+
+  mutating func expectStability(_ run: MixedRun) {
+    advance(10_000)
+    guard wait(seconds: 30, until: { _ in !run.deployment.isComplete }) else { return }
+    checker.violate(.staysReady, "\(run.deployment.unready.map(name)) became unready without a fault", now)
+  }
+
+  /// Runs until the faults and the operator's action have ended, and the cluster is complete.
+  mutating func settle(_ run: MixedRun) {
+    repeat { advance(100) } while isRunning && !isSettled(run)
+    run.faults = 0
+  }
+
+  private func isSettled(_ run: MixedRun) -> Bool {
+    // Without the origin key, only time tells whether a ready node belongs to a rival that will step back.
+    let time: UInt64 = run.ledger.exceededAt == nil ? 0 : 10 * World.second
+    return run.steps.isEmpty && run.incident.pending.isEmpty && isAtFullStrength(run) && now >= run.quietSince + time
+  }
+
+  /// Readiness lags behind a fault by the time that the cluster takes to detect it.
+  private func isAtFullStrength(_ run: MixedRun) -> Bool {
+    now >= run.completeSince + World.second / 2 && now >= run.quietSince + 3 * World.second
+  }
+
+  private mutating func finishWorkload(_ run: MixedRun) {
+    let deadline: UInt64 = now + 60 * World.second
+    while isRunning, run.ledger.exceededAt == nil, let missing: String = missingAtEnd() {
+      if now > deadline { checker.violate(.converges, missing, now) }
+      advance(100)
+    }
+    // The history needs the operations that were in flight when the promise ended.
+    workload.isOver = true
+    guard let exceededAt: UInt64 = run.ledger.exceededAt else { return }
+    report.faults.exceededPromises += 1
+    _ = wait(seconds: 20) { world in
+      world.clients.allSatisfy { $0.phase != .waiting || $0.call > exceededAt }
+        && world.libraries.allSatisfy { $0.calls.allSatisfy { $0?.time ?? .max > exceededAt } }
+    }
+    history.truncate(at: exceededAt)
+  }
+
+  // MARK: Each tick
+
+  mutating func tick(_ run: MixedRun) {
+    queue.push(.fate, at: now + MixedRun.tick, host: 0, detail: Stroke.tick.rawValue)
+    let before: [Int] = [run.steps.count, run.faults]
+    supervise(run)
+    operate(run)
+    injectFaults(run)
+    let isDisturbed: Bool =
+      !run.repairs.isEmpty || network.hasFaults(at: now) || ambushes.contains { $0.stage >= 0 }
+      || hosts.indices.contains { now < hosts[$0].pausedUntil }
+    if isDisturbed { run.quietSince = now }
+    isHealing = !isDisturbed && run.incident.pending.isEmpty
+    if !run.deployment.isComplete { run.completeSince = now }
+    if isAtFullStrength(run) { run.ledger.recordFullStrength(size: run.deployment.desired.count, now: now) }
+    let lacksMachine: Bool = run.deployment.desired.contains { !hosts[$0].isUp && now < run.deployment.startAt[$0] }
+    if isDisturbed || lacksMachine || run.drained != nil || before != [run.steps.count, run.faults] {
+      (run.unhinderedSince, run.interventions) = (now, 0)
+    }
+    expireSessions(run)
+    if run.audit.hasBegun {
+      checkNewProcesses(isDisturbed: isDisturbed, run)
+      if !workload.isOver { generateLoad(run) }
+    }
+    if !run.deployment.isComplete { checkProgress(run) }
+  }
+
+  private mutating func checkProgress(_ run: MixedRun) {
+    if now >= run.unhinderedSince + (run.interventions + 1) * MixedRun.interventionDelay {
+      intervene(run)
+      run.interventions += 1
+    }
+    guard now >= run.unhinderedSince + MixedRun.recoveryTimeout else { return }
+    let leavers: [Int] = run.deployment.leavers
+    let unready: [Int] = run.deployment.unready.filter { !leavers.contains($0) && hosts[$0].isUp }
+    for host in run.deployment.running {
+      trace.add(now, name(host), "waits: \(hosts[host].machine!.view.waiting as Any)")
+    }
+    trace.add(now, "", "diagnosis: \(checker.missing(run.deployment.running, hosts, now) ?? "none")")
+    let detail: String =
+      "\(unready.map(name)) of \(run.deployment.desired.count) nodes are not ready, \(leavers.map(name)) have not exited"
+    let invariant: Violation.Invariant =
+      if run.ledger.permitsRecovery(size: run.deployment.desired.count) {
+        .recoversWithOperator
+      } else if run.ledger.exceededAt != nil {
+        .recoversFromMassCrash
+      } else {
+        unready.isEmpty ? .stops : .recoversUnaided
+      }
+    checker.violate(invariant, detail, now)
+  }
+}
+
+extension History {
+  /// Keeps only what clients knew at a time. Writes that were in flight then have an unknown result.
+  mutating func truncate(at time: UInt64) {
+    operations.removeAll { $0.call > time || $0.end > time && !$0.isWrite }
+    for index in operations.indices where operations[index].end > time {
+      (operations[index].outcome, operations[index].end) = (.unknown, .max)
+    }
+  }
+}

@@ -1,0 +1,129 @@
+import Basics
+import KVClientCore
+import Wire
+
+/// One step of an operator's action. The operator sees only `Deployment`.
+enum OperatorStep {
+  /// Waits until exactly the desired nodes are running and ready.
+  case awaitReady
+  case sleep(until: UInt64)
+  case add(count: Int)
+  /// SIGTERM, and a new process at the same address.
+  case restart(host: Int)
+  /// SIGTERM for as many nodes as exceed the size.
+  case shrink(size: Int)
+  /// SIGTERM, SIGKILL after 30 s, and a replacement at a new address. Maintenance does not wait for other nodes.
+  case drain
+  case restartAll
+}
+
+extension World {
+  /// Draws one of the actions that the seed has enabled and that suit the size of the cluster.
+  mutating func drawAction(_ run: MixedRun) -> [OperatorStep] {
+    let desired: [Int] = run.deployment.desired
+    let growth: Int = min(8 - desired.count, run.deployment.spareAddresses)
+    let actions: [(feature: Feature, isPossible: Bool)] = [
+      (.rollingRestart, desired.count > 1), (.scaleOut, growth > 0), (.scaleIn, desired.count > 1),
+      (.drain, desired.count > 2), (.replacement, growth > 0), (.fullRestart, options.hasJournals),
+    ]
+    let enabled: [Feature] = actions.filter { $0.isPossible && options.has($0.feature) }.map(\.feature)
+    switch enabled.randomElement(using: &chance) {
+    case .rollingRestart:
+      report.faults.rollingRestarts += 1
+      return desired.shuffled(using: &chance).prefix(3).flatMap { [.awaitReady, .restart(host: $0)] }
+    case .scaleOut: return [.add(count: min(growth, chance.pick([1, 2, desired.count + 1])))]
+    case .scaleIn: return [.awaitReady, .shrink(size: min(desired.count - 1, chance.pick([1, 2, 3, 3, 3, 5])))]
+    case .drain: return [.drain]
+    case .replacement:
+      return [.add(count: min(growth, chance.pick([1, desired.count]))), .awaitReady, .shrink(size: desired.count)]
+    case .fullRestart: return [.awaitReady, .restartAll]
+    default: return []
+    }
+  }
+
+  /// Executes the steps that are due.
+  mutating func operate(_ run: MixedRun) {
+    while let step: OperatorStep = run.steps.first {
+      if case .awaitReady = step, !run.deployment.isComplete { return }
+      if case .sleep(let time) = step, now < time { return }
+      run.steps.removeFirst()
+      trace.add(now, "", "operator: \(step)")
+      execute(step, run)
+    }
+  }
+
+  private mutating func execute(_ step: OperatorStep, _ run: MixedRun) {
+    switch step {
+    case .awaitReady, .sleep: break
+    case .add(let count):
+      let spread: UInt64 = chance.duration([0, 0, 2000])
+      for _ in 0..<min(count, run.deployment.spareAddresses) {
+        run.deployment.addHost(startingAt: now + chance.below(spread))
+      }
+    case .restart(let host): terminate(host, run)
+    case .shrink(let size):
+      report.faults.scaleIns += 1
+      let order: [Int] = chance.permille(700) ? run.deployment.desired : run.deployment.desired.shuffled(using: &chance)
+      run.deployment.desired = order.suffix(size).sorted()
+      for host in order.dropLast(size) { terminate(host, run) }
+    case .drain:
+      let established: [Int] = run.deployment.desired.filter { run.deployment.processes[$0]?.isEstablished == true }
+      guard established.count > 1, run.deployment.leavers.isEmpty else { return }
+      let host: Int = chance.pick(established)
+      report.faults.drains += 1
+      run.drained = host
+      run.deployment.processes[host]!.killAt = now + 30 * World.second
+      terminate(host, run)
+    case .restartAll:
+      report.faults.fullRestarts += 1
+      run.deployment.isStoppingAll = true
+      for host in run.deployment.desired { terminate(host, run) }
+    }
+  }
+
+  // MARK: Interventions
+
+  /// Helps a cluster that is still incomplete after the faults, but only where the design calls for an operator.
+  mutating func intervene(_ run: MixedRun) {
+    let permitsRecovery: Bool = run.ledger.permitsRecovery(size: run.deployment.desired.count)
+    let rivals: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.isRival }
+    if run.checksOrigin, !rivals.isEmpty {
+      // A rival may serve while the older cluster has no leader.
+      if !permitsRecovery, let host: Int = rivals.first(where: { run.deployment.processes[$0]!.isReady }) {
+        return checker.violate(.readyNodesHaveData, "\(name(host)) is ready in a cluster without the old keys", now)
+      }
+      return discard(run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }, run)
+    }
+    if permitsRecovery { runRecover(run) }
+    // After too many crashes, newcomers that were cut off may have left two histories. The operator keeps the ready one.
+    let unready: [Int] = run.deployment.running.filter { !run.deployment.processes[$0]!.isReady }
+    if !run.checksOrigin, run.interventions > 1, unready.count < run.deployment.running.count,
+      run.deployment.processes.contains(where: { $0?.mayBeRival == true })
+    {
+      discard(unready, run)
+    }
+  }
+
+  /// Restarts the nodes of an unwanted history with empty directories.
+  private mutating func discard(_ unwanted: [Int], _ run: MixedRun) {
+    report.faults.discardedRivals += 1
+    for host in unwanted {
+      trace.add(now, name(host), "operator: discards this rival")
+      stop(host)
+      hosts[host].disk = nil
+      noteEnd(of: host, wasOrderly: true, run)
+    }
+  }
+
+  /// Sends the requests of `kvd recover` to every node. They name only processes that have really ended.
+  private mutating func runRecover(_ run: MixedRun) {
+    trace.add(now, "", "operator: kvd recover")
+    report.faults.recoveries += 1
+    run.ledger.recordRecovery()
+    var queries: [String] = run.deployment.dead.map { "lost=\($0)" }
+    if options.hasJournals || run.interventions > 0 { queries.append("data=true") }
+    for host in run.deployment.running {
+      openSession(host, queries.map { Session.request("POST", "/v1/recover?\($0)") }) { _, _ in }
+    }
+  }
+}
