@@ -152,7 +152,7 @@ final class Machine {
   /// Runs a core's monitor.
   func checkHealth(_ core: Int, _ clock: UInt64) {
     seats[core].heartbeat = clock
-    let heartbeats = seats.map(\.heartbeat)
+    let heartbeats = seats.indices.map { seats[$0].heartbeat }
     if cores[core].check(with: &seats[core].monitor, heartbeats: heartbeats) { hasNewFaults = true }
   }
 

@@ -117,6 +117,8 @@ package struct SimulationOptions: Sendable {
   package var strictReads = true
   /// Nanoseconds until a core's turn at most, once there is something to do.
   package var turn: UInt64 = 20_000
+  /// Nanoseconds for which a core is busy after it has adopted a new view.
+  package var adoptionTime: UInt64 = 0
   /// Chance in thousandths of a value that is long, and of a piece of a stream between nodes that is changed or cut.
   package var longValues = 0
   package var streamCorruption = 0

@@ -53,6 +53,7 @@ extension World {
       machine.seats[core].adopted = machine.viewNumber
       machine.cores[core].adopt(machine.view)
       machine.seats[core].monitor.resume()
+      machine.seats[core].busyUntil = max(machine.seats[core].busyUntil, now + options.adoptionTime)
     }
     hear(machine, core)
     readMail(machine, core)

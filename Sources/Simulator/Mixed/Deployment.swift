@@ -136,7 +136,7 @@ extension World {
     run.deployment.dead.append(run.deployment.processes[host]!.id)
     run.deployment.processes[host] = nil
     hosts[host].stuckCore = nil
-    run.deployment.startAt[host] = now + chance.duration([100, 1000, 1000, 6000])
+    run.deployment.startAt[host] = now + chance.duration([100, 1000, 6000])
     if run.drained == host {
       run.drained = nil
       replaceHost(host, after: chance.duration([100, 4000]), run)

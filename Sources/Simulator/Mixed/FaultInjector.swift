@@ -2,19 +2,6 @@ import Basics
 import Engine
 import Wire
 
-/// A few overlapping faults. They begin one after the other, and the last one may be a crash.
-struct Incident {
-  /// The faults that have not begun, each with the time from its beginning to the next one or to the end.
-  var pending: [(fault: Feature, gap: UInt64)] = []
-  var nextAt: UInt64 = 0
-  /// If set, the incident begins once `Deployment.exits` has reached this number.
-  var awaitedExits: Int?
-  /// The hosts that it has hit.
-  var victims: [Int] = []
-  /// The bounds in milliseconds of the time until a lost machine is replaced.
-  var replacementDelays: [UInt64] = [200, 2000, 10_000]
-}
-
 /// Ends an injected fault.
 struct Repair {
   let time: UInt64
@@ -22,36 +9,12 @@ struct Repair {
 }
 
 extension World {
-  mutating func drawIncident() -> Incident {
-    var lasting: [Feature] = [
-      .isolation, .isolation, .blockedTCP, .blockedTCP, .pauses, .pauses, .firewall, .blackout, .cutOffNewcomers,
-      .partitions, .stoppedClocks, .badLinks, .memoryPressure, .targetedFaults,
-    ]
-    if options.cores > 1 { lasting.append(.stuckCores) }
-    if options.hasJournals { lasting.append(.diskFaults) }
-    lasting = lasting.filter(options.has)
-    var incident: Incident = Incident()
-    for _ in 0..<(lasting.isEmpty ? 0 : chance.pick([0, 1, 1, 1, 2, 2, 3])) {
-      let gap: UInt64 = chance.duration(chance.permille(30) ? [60_000] : [400, 2000, 6000, 6000, 8000, 16_000])
-      incident.pending.append((chance.pick(lasting), gap))
-    }
-    let crashes: [Feature] = [.crashes, .lostMachines, .multipleCrashes].filter(options.has)
-    if !crashes.isEmpty, chance.permille(700) {
-      let index: Int = chance.permille(750) ? incident.pending.count : 0
-      incident.pending.insert((chance.pick(crashes), chance.duration([0, 200, 3000])), at: index)
-    }
-    return incident
-  }
-
   /// Begins and ends the faults that are due.
   mutating func injectFaults(_ run: MixedRun) {
     while let index: Int = run.repairs.firstIndex(where: { $0.time <= now }) {
       run.repairs.remove(at: index).action(&self)
     }
-    if let exits: Int = run.incident.awaitedExits {
-      guard run.deployment.exits >= exits || run.steps.isEmpty && run.deployment.leavers.isEmpty else { return }
-      (run.incident.awaitedExits, run.incident.nextAt) = (nil, now + chance.duration([0, 200, 2000]))
-    }
+    guard isTriggered(run) else { return }
     guard now >= run.incident.nextAt, !run.incident.pending.isEmpty else { return }
     let remaining: UInt64 = run.incident.pending.reduce(0) { $0 + $1.gap }
     let (fault, gap): (Feature, UInt64) = run.incident.pending.removeFirst()
@@ -68,21 +31,11 @@ extension World {
         injectCrash(victim, losesMachine: options.has(.lostMachines) && chance.permille(200), run)
       }
     default:
-      let duration: UInt64 = chance.permille(800) ? remaining : chance.below(remaining)
+      let duration: UInt64 = run.incident.aim != .random || chance.permille(700) ? remaining : chance.below(remaining)
       trace.add(now, name(host), "fault: \(fault) for \(duration / 1_000_000) ms")
       let undo: (inout World) -> Void = begin(fault, at: host, for: duration, run)
       run.repairs.append(Repair(time: now + duration, action: undo))
     }
-  }
-
-  /// The previous victim, the leader, or a node that the incident has spared so far.
-  private mutating func drawVictim(_ run: MixedRun) -> Int {
-    let spared: [Int] = run.deployment.running.filter { !run.incident.victims.contains($0) }
-    var host: Int = chance.pick(spared.isEmpty ? run.deployment.running : spared)
-    if let leader, chance.permille(200) { host = leader }
-    if let last: Int = run.incident.victims.last, hosts[last].isUp, chance.permille(300) { host = last }
-    run.incident.victims.append(host)
-    return host
   }
 
   /// Kills a process or cuts its power. Only seeds with `multipleCrashes` exceed what the cluster has to survive.

@@ -96,7 +96,8 @@ extension SimulationOptions {
 
   private mutating func drawNetwork(_ random: inout Chance) {
     delay = random.pick([50...500, 200...2000, 1000...5000])
-    turn = random.pick([2_000, 20_000, 300_000])
+    // Slow turns take several changes of the topology at once, which is also cheaper to simulate.
+    (turn, adoptionTime) = (random.pick([2_000, 20_000, 300_000]), random.pick([0, 2_000_000, 5_000_000, 5_000_000]))
     (oddPartitions, pausesInTurns) = (400, 500)
     if has(.clockDrift) { (drift, skew) = (random.pick([200, 9000]), random.pick([50, 600_000])) }
     guard has(.packetFaults) else { return }

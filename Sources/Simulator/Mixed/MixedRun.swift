@@ -57,7 +57,7 @@ extension World {
 
   mutating func runMixed(_ run: MixedRun) {
     startMixed(run)
-    for _ in 0..<chance.pick([1, 2, 2, 3]) where isRunning && run.ledger.exceededAt == nil {
+    for _ in 0..<chance.pick([1, 1, 2, 2, 3]) where isRunning && run.ledger.exceededAt == nil {
       if options.has(.lostMachines), chance.permille(30) { loseMachinesInTurn(run) } else { runRound(run) }
     }
     settle(run)
@@ -68,14 +68,7 @@ extension World {
 
   private mutating func runRound(_ run: MixedRun) {
     run.steps = chance.permille(800) ? drawAction(run) : []
-    run.incident = drawIncident()
-    // A drain may meet a cluster that has lacked a machine for a long time.
-    if case .drain? = run.steps.first { run.incident.replacementDelays = [2000, 80_000] }
-    switch run.steps.isEmpty ? 0 : chance.below(4) {
-    case 0: run.steps.insert(.sleep(until: now + chance.duration([200, 2000, 12_000])), at: 0)
-    case 1: run.incident.awaitedExits = run.deployment.exits + 1
-    default: run.incident.nextAt = now + chance.duration([0, 100, 200, 400, 800, 1600, 3200, 6400])
-    }
+    planIncident(run)
     guard chance.permille(800) else {
       // The next round meets a cluster that is still recovering.
       while isRunning, !run.steps.isEmpty || !run.incident.pending.isEmpty { advance(50) }
@@ -140,7 +133,10 @@ extension World {
   // MARK: Each tick
 
   mutating func tick(_ run: MixedRun) {
-    queue.push(.fate, at: now + MixedRun.tick, host: 0, detail: Stroke.tick.rawValue)
+    // Between the end of a handover and the leaver's removal there are only a few round trips.
+    var interval: UInt64 = MixedRun.tick
+    if case .handover = run.incident.trigger, now < run.unhinderedSince + World.second { interval /= 10 }
+    queue.push(.fate, at: now + interval, host: 0, detail: Stroke.tick.rawValue)
     let before: [Int] = [run.steps.count, run.faults]
     supervise(run)
     operate(run)
@@ -159,7 +155,7 @@ extension World {
     expireSessions(run)
     if run.audit.hasBegun {
       checkNewProcesses(isDisturbed: isDisturbed, run)
-      if !workload.isOver { generateLoad(run) }
+      if !workload.isOver, chance.below(MixedRun.tick) < interval { generateLoad(run) }
     }
     if !run.deployment.isComplete { checkProgress(run) }
   }
