@@ -18,6 +18,8 @@ final class Machine {
     case sent(ConnectionID)
     case ended(ConnectionID)
     case failed(ConnectionID)
+    /// `connect` has failed with ECONNREFUSED.
+    case refused(ConnectionID)
     case closed(ConnectionID)
     case connected(ConnectionID)
   }

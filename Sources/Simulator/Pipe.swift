@@ -137,7 +137,9 @@ extension World {
     let (from, segment) = (pipe.ends[d].party, pipe.directions[d].segments[pipe.directions[d].first])
     if segment.kind == .synchronize, from >= 0, failsConnect(pipe, sentAt: segment.ready) {
       pipe.directions[d].removeAll()
-      return tell(from, pipe.ends[d].core, .failed(pipe.ends[d].id))
+      let id: ConnectionID = pipe.ends[d].id
+      let isRefused: Bool = network.rejection(from: from, to: to) == .refused
+      return tell(from, pipe.ends[d].core, isRefused ? .refused(id) : .failed(id))
     }
     // What has queued up behind a lost segment is repaired without further timeouts.
     let isLost = (pipe.directions[d].patience > 0 || segment.ready >= now) && losesPacket(from: from, to: to)
@@ -214,6 +216,8 @@ extension World {
       corruptOrTell(segment.bytes, place, d, pipe, number)
       sentSome(place, d, pipe)
     case .finish: tell(number, end.core, .ended(end.id))
+    // No process has ever accepted the connection.
+    case .reset where pipe.ends[1].incarnation == 0: tell(number, end.core, .refused(end.id))
     case .reset: tell(number, end.core, .failed(end.id))
     }
     return true

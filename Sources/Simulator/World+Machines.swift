@@ -144,6 +144,7 @@ extension World {
         beginMove(of: id, core, machine)
       case .ended(let id): if machine.socket(id, core) != nil { machine.cores[core].ended(id) }
       case .failed(let id): if machine.socket(id, core) != nil { machine.cores[core].failed(id) }
+      case .refused(let id): if machine.socket(id, core) != nil { machine.cores[core].failed(id) }
       case .connected(let id): if machine.socket(id, core) != nil { machine.cores[core].connected(id) }
       case .closed(let id):
         machine.cores[core].closed(id)
