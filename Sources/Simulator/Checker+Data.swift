@@ -26,6 +26,8 @@ struct DataRecords {
   var seen: [Int: (node: NodeID, state: Core.PartitionState)] = [:]
   /// Revisions that clients were told are held by a majority, by the same.
   var acknowledged: [Place: UInt32] = [:]
+  /// More crashes were injected than committed records have to survive.
+  var mayLoseCommits: Bool = false
 }
 
 extension Checker {
@@ -99,7 +101,7 @@ extension Checker {
       if let other = data.records.updateValue(digest, forKey: place), other != digest {
         problems.append((.equalRecords, "partition \(partition), epoch \(epoch.rawValue), offset \(offset.rawValue)"))
       }
-      guard offset <= state.committed else { return }
+      guard offset <= state.committed, !data.mayLoseCommits else { return }
       let life = lives.life(of: partition, cluster, in: epoch.rawValue)
       let anyEpoch = DataRecords.Place(
         cluster: cluster.low, partition: partition, epoch: life, offset: offset.rawValue)

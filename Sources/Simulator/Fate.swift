@@ -143,6 +143,7 @@ extension World {
   private mutating func sample() {
     queue.push(.fate, at: now + 100_000_000, host: 0, detail: Stroke.sample.rawValue)
     checker.sample(hosts, network, now)
+    if mixed?.ledger.exceededAt != nil { checker.data.mayLoseCommits = true }
     if options.cores > 0 { checker.lookAtLogs(hosts, workload.replicatedKeys, now) }
     if options.losesZones, !isHealing { advanceOutages() }
     if let kind = options.partialFault, !isHealing { advancePartialFault(kind) }

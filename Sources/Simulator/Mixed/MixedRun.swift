@@ -119,6 +119,8 @@ extension World {
       if now > deadline { checker.violate(.converges, missing, now) }
       advance(100)
     }
+    // A restart of all nodes may restore their final snapshot, which gives all keys new revisions.
+    defer { if report.faults.fullRestarts > 0, options.node.snapshotInterval != nil { history.removeRevisions() } }
     // The history needs the operations that were in flight when the promise ended.
     workload.isOver = true
     guard let exceededAt: UInt64 = run.ledger.exceededAt else { return }
@@ -173,7 +175,7 @@ extension World {
     }
     trace.add(now, "", "diagnosis: \(checker.missing(run.deployment.running, hosts, now) ?? "none")")
     let detail: String =
-      "\(unready.map(name)) of \(run.deployment.desired.count) nodes are not ready, \(leavers.map(name)) have not exited"
+      "\(unready.map(name)) of \(run.deployment.desired.count) nodes are unready, \(leavers.map(name)) have not exited"
     let invariant: Violation.Invariant =
       if run.ledger.permitsRecovery(size: run.deployment.desired.count) {
         .recoversWithOperator
@@ -187,6 +189,18 @@ extension World {
 }
 
 extension History {
+  /// Keeps the values and results, but nothing that depends on a revision.
+  mutating func removeRevisions() {
+    for index in operations.indices {
+      if case .done(let value, _) = operations[index].outcome {
+        operations[index].outcome = .done(value: value, tag: nil)
+      }
+      guard case .matches = operations[index].condition else { continue }
+      operations[index].condition = .exists
+      if operations[index].outcome == .conditionFailed { operations[index].outcome = .refused }
+    }
+  }
+
   /// Keeps only what clients knew at a time. Writes that were in flight then have an unknown result.
   mutating func truncate(at time: UInt64) {
     operations.removeAll { $0.call > time || $0.end > time && !$0.isWrite }

@@ -95,7 +95,7 @@ extension World {
       return discard(run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }, run)
     }
     if permitsRecovery { runRecover(run) }
-    // After too many crashes, newcomers that were cut off may have left two histories. The operator keeps the ready one.
+    // After too many crashes, newcomers that were cut off may have left two histories. The ready one is kept.
     let unready: [Int] = run.deployment.running.filter { !run.deployment.processes[$0]!.isReady }
     if !run.checksOrigin, run.interventions > 1, unready.count < run.deployment.running.count,
       run.deployment.processes.contains(where: { $0?.mayBeRival == true })
