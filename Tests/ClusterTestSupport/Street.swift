@@ -1,3 +1,4 @@
+import CoreStub
 import Wire
 
 @testable import Basics
@@ -81,6 +82,9 @@ struct Street {
   private mutating func carryOut(_ from: Int) {
     let effects = nodes[from].effects
     nodes[from].effects = []
+    if effects.contains(.topologyChanged), let topology = nodes[from].topology {
+      nodes[from].setPartitionRequests(CoreStub.requests(of: nodes[from].id, in: topology), now: now)
+    }
     for effect in effects {
       switch effect {
       case .send(let to, let datagram):

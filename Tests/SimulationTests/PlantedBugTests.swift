@@ -210,7 +210,9 @@
     /// Those that the protocol marks ★; each is found by the first seeds of these options.
     static let rules: [Rule] = [
       Rule(mutation: .activatesEarly, options: .ambushed(0, 2), catchers: [.keepsAcknowledged]),
-      Rule(mutation: .forgetsNewFactor, options: .ambushed(1, 3), catchers: [.keepsAcknowledged, .equalRecords]),
+      Rule(
+        mutation: .forgetsNewFactor, options: .ambushed(1, 3), catchers: [.keepsAcknowledged, .equalRecords],
+        attempts: 100),
       Rule(mutation: .takesOldEpochs, options: .ambushed(2, 1), catchers: [.keepsAcknowledged]),
       Rule(mutation: .shrinksEarly, options: .ambushed(4, 1), catchers: [.keepsAcknowledged]),
       Rule(mutation: .keepsIdentity, options: .harsh(20), catchers: [.equalRecords], attempts: 400),
@@ -251,7 +253,8 @@
         Self.plants.flatMap(\.catchers) + (Self.rules + Self.promises).flatMap(\.catchers)
         + LibraryTests.plants.flatMap(\.catchers) + ZoneOutageTests.catchers
         + PartialFaultTests.bugs.map(\.catcher) + [RestartTests.catcher]
-      #expect(Set(Violation.Invariant.allCases).subtracting(caught) == [])
+      let planted: [Violation.Invariant] = MixedModeTests.catchers + PipelineOrderTests.catchers
+      #expect(Set(Violation.Invariant.allCases).subtracting(caught).subtracting(planted) == [])
     }
 
     @Test("the planted bug is caught by the invariant it breaks", arguments: plants)

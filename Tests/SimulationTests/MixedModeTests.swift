@@ -1,0 +1,117 @@
+import Testing
+
+@testable import Simulator
+
+@Suite struct MixedModeTests {
+  /// The invariants for which `plantedViolation` breaks a cluster behind the back of the fault ledger.
+  static let catchers: [Violation.Invariant] = [
+    .keepsConfirmedWrites, .keepsSyncedWrites, .readyNodesHaveData, .readyNodesServe, .recoversUnaided,
+    .recoversFromMassCrash, .recoversWithOperator, .staysReady,
+  ]
+
+  /// Three ready nodes with some confirmed keys.
+  private func cluster(_ features: Set<Feature> = []) -> (World, MixedRun) {
+    var options: SimulationOptions = .mixed(1, with: features, without: Set(Feature.allCases).subtracting(features))
+    (options.hosts, options.latecomers) = (3, Deployment.addresses - 3)
+    var world: World = World(options, pool: MemoryPool(), trace: false)
+    let run: MixedRun = world.mixed!
+    world.startMixed(run)
+    return (world, run)
+  }
+
+  @Test("a crash within the promise passes the audit, and a second one is not injected")
+  func singleCrash() {
+    var (world, run): (World, MixedRun) = cluster()
+    let injected: [Bool] = (0..<2).map { world.injectCrash($0, losesMachine: true, run) }
+    world.settle(run)
+    world.auditReadyNodes(run)
+    #expect(injected == [true, false] && world.checker.violation == nil)
+    #expect(run.deployment.desired == [1, 2, 3] && run.ledger.toleratesCrash && run.audit.confirmed.count > 5)
+  }
+
+  @Test("the checker finds what the injected faults do not explain", arguments: catchers)
+  func plantedViolation(_ invariant: Violation.Invariant) {
+    var (world, run): (World, MixedRun) = cluster()
+    if [.keepsSyncedWrites, .recoversFromMassCrash, .recoversWithOperator].contains(invariant) {
+      for _ in 0..<2 { run.ledger.recordCrash(staying: 3, now: world.now) }
+    }
+    switch invariant {
+    case .keepsConfirmedWrites, .keepsSyncedWrites:
+      run.audit.confirmed.append(Audit.Write(key: "unwritten", isSynced: true, node: "n0.1", time: 0))
+      world.auditReadyNodes(run)
+    case .readyNodesHaveData:
+      run.deployment.processes[0]!.mayBeRival = true
+      run.deployment.processes[0]!.hasOrigin = false
+      world.intervene(run)
+    case .readyNodesServe:
+      world.hosts[0].stuckCore = 0
+      world.auditReadyNodes(run)
+    default:
+      if invariant == .recoversWithOperator { run.ledger.recordRemoval(wasOrderly: false, now: world.now) }
+      world.hosts[0].stuckCore = 0
+      if invariant == .staysReady { world.expectStability(run) } else { world.settle(run) }
+    }
+    #expect(world.checker.violation?.invariant == invariant)
+  }
+
+  @Test("a loss that the cluster itself declares is still a violation")
+  func declaredLoss() {
+    var (world, run): (World, MixedRun) = cluster()
+    for host in 0..<3 {
+      world.stop(host)
+      world.noteEnd(of: host, wasOrderly: false, run)
+    }
+    world.settle(run)
+    #expect(world.checker.violation != nil)
+  }
+
+  @Test("a stopped monotonic clock misses the pause")
+  func stoppedClock() {
+    var (world, _): (World, MixedRun) = cluster()
+    let before: UInt64 = world.hosts[0].clock(world.now)
+    world.suspend(0, for: 2 * World.second, stopsClock: true)
+    world.advance(2000)
+    #expect(world.hosts[0].clock(world.now) == before)
+  }
+
+  @Test("datagrams that wait for ARP fill the send buffer until the resolution fails")
+  func sendBuffer() {
+    var buffer: SendBuffer = SendBuffer()
+    for count in 0..<256 { buffer.hold(100, for: count % 4, now: 0) }
+    let capacities: [Bool] = [1, SendBuffer.resolutionTime].map { buffer.hasCapacity(now: $0) }
+    #expect(capacities == [false, true])
+  }
+
+  @Test("a seed gives the same run each time")
+  func determinism() {
+    let traces: [[String]] = (0..<2).map { _ in World.run(.mixed(1, with: [.pipelining]), trace: true).trace }
+    #expect(traces[0] == traces[1] && !traces[0].isEmpty)
+  }
+
+  @Test("every feature is on in some seeds and off in others")
+  func swarm() {
+    let seeds: [SimulationOptions] = (0..<200).map { .mixed($0) }
+    for feature in Feature.allCases { #expect(Set(seeds.map { $0.has(feature) }).count == 2, "\(feature)") }
+  }
+}
+
+@Suite struct PipelineOrderTests {
+  static let catchers: [Violation.Invariant] = [.httpOrder, .binaryOrder, .binaryReadsFollowWrites]
+
+  private func check(_ results: [(Int, String)], usesFrames: Bool) -> Violation.Invariant? {
+    let responses: [Session.Response] = results.map { Session.Response(status: $0, body: Array($1.utf8)) }
+    return Pipeline(keys: ["k"], usesFrames: usesFrames).violation(in: responses)?.invariant
+  }
+
+  @Test("each kind of reordering has its class", arguments: [false, true])
+  func reordering(usesFrames: Bool) {
+    let (read, write): (Violation.Invariant, Violation.Invariant) =
+      usesFrames ? (.binaryReadsFollowWrites, .binaryOrder) : (.httpOrder, .httpOrder)
+    #expect(check([(201, ""), (200, "1"), (200, ""), (200, "2")], usesFrames: usesFrames) == nil)
+    #expect(check([(504, ""), (404, ""), (201, ""), (200, "1")], usesFrames: usesFrames) == nil)
+    #expect(check([(201, ""), (404, ""), (200, ""), (200, "2")], usesFrames: usesFrames) == read)
+    #expect(check([(201, ""), (200, "1"), (200, ""), (200, "1")], usesFrames: usesFrames) == read)
+    #expect(check([(201, ""), (200, "2"), (200, ""), (200, "2")], usesFrames: usesFrames) == write)
+    #expect(check([(200, ""), (200, "1"), (201, ""), (200, "2")], usesFrames: usesFrames) == write)
+  }
+}
