@@ -127,7 +127,7 @@ package struct World {
 
   /// What a clock reads at a time of the world. Static, since asking a `Host` would copy it.
   static func clock(_ offset: UInt64, _ drift: Int64, _ time: UInt64) -> UInt64 {
-    UInt64(Int64(offset + time) + Int64(time) / 1_000_000 * drift)
+    UInt64(Int64(offset + time) + Int64(time) * drift / 1_000_000)
   }
 
   /// When a clock will read this, or a little later.

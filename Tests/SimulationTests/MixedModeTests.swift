@@ -74,6 +74,9 @@ import Testing
     #expect(world.hosts[0].clock(world.now) == before)
   }
 
+  @Test("a slow clock never runs backwards")
+  func slowClock() { #expect(World.clock(0, -9000, 999_999) <= World.clock(0, -9000, 1_000_000)) }
+
   @Test("datagrams that wait for ARP fill the send buffer until the resolution fails")
   func sendBuffer() {
     var buffer: SendBuffer = SendBuffer()
