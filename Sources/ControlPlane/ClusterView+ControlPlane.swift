@@ -46,7 +46,8 @@ extension ControlPlane {
     guard let topology, !topology.voters.contains(id) else { return false }
     let active = topology.members.count { $0?.state == .active }
     let voting = topology.voters.filter { topology.member($0)?.state == .active }
-    return voting.count < VoterZones(topology, fit: voting).voterCount(atMost: Planner.voterCount(active))
+    let seats: Int = VoterZones(topology, fit: voting).voterCount(atMost: Planner.voterCount(active))
+    return voting.count < max(seats, Int(topology.writeFloor))
   }
 
   /// Until when this node may act as an owner, by the clock of `receive` and `tick`: 0 for not at all, `.max` as long

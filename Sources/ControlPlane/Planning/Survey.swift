@@ -26,15 +26,15 @@ struct Survey {
   /// The unlisted member with the furthest log, if that is further than the holders' candidate.
   ///
   /// - Parameter hasQuorum: whether the candidate has everything that was committed in the known epochs. A log that
-  ///   ends before the last of them may then only be further by records that were rolled back.
+  ///   ends before the last of them may then contain records that were rolled back, so it wins only if it extends the
+  ///   candidate's log ★ (Slot.tla: `ExtendRule`).
   func copy(betterThan candidate: MemberSlot?, hasQuorum: Bool) -> MemberSlot? {
-    var best: (slot: MemberSlot?, end: LogEnd) = (nil, candidate.flatMap { ends[Int($0)] } ?? .empty)
+    let held: LogEnd = candidate.flatMap { ends[Int($0)] } ?? .empty
+    var best: (slot: MemberSlot?, end: LogEnd) = (nil, held)
     for case (let index, let end?) in ends.enumerated() where end > best.end {
       let slot: MemberSlot = MemberSlot(index)
-      guard view.isServing(slot), !entry.isHeld(by: slot), !hasQuorum || end.epoch >= entry.surveyEpoch else {
-        continue
-      }
-      best = (slot, end)
+      let isUsable: Bool = !hasQuorum || end.epoch >= entry.surveyEpoch || held == .empty || end.epoch == held.epoch
+      if isUsable, view.isServing(slot), !entry.isHeld(by: slot) { best = (slot, end) }
     }
     return best.slot
   }
