@@ -336,7 +336,7 @@ package struct World {
 
   /// Every process is another node ★, but for a planted bug.
   private mutating func identity(_ number: Int, _ drawn: (high: UInt64, low: UInt64)) -> NodeID {
-    let fresh = NodeID(high: drawn.high, low: drawn.low)
+    let fresh = NodeID(high: drawn.high, low: drawn.low).withTimeoutScale(1 + Int(drawn.low % options.timeoutScale))
     #if DEBUG
       if options.replicationMutation == .keepsIdentity {
         if hosts[number].incarnation == 1 { firstIDs[number] = fresh }

@@ -37,7 +37,10 @@ extension World {
         continue
       }
       guard version > since else { continue }
-      if topology.voters.count == 1 { checker.violate(.noLoneMajority, "\(name(number)) has a single voter", now) }
+      // A leaver beside a silent member yields its vote, but writes still need two copies.
+      if topology.voters.count == 1, options.partialFault != .departure {
+        checker.violate(.noLoneMajority, "\(name(number)) has a single voter", now)
+      }
       if let alone { checker.violate(.noLoneMajority, "partition \(alone) needs one copy at \(name(number))", now) }
     }
   }

@@ -73,6 +73,8 @@ extension Checker {
     /// last word of each such member.
     var heldUntil: UInt64 = 0
     var lastWords: [NodeID: UInt64] = [:]
+    /// Until when each member with data that it has heard forbids a founding, provided that the member is running.
+    var dataHolders: [NodeID: UInt64] = [:]
     /// Beacons that it has broadcast.
     var beacons = 0
     /// The highest sequence number that each sender has delivered while this node sought a cluster.

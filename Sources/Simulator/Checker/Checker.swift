@@ -77,7 +77,8 @@ struct Checker {
       }
       // The lowest proposes; others may have promised before they heard of another cluster.
       if founders.first == control.id {
-        if now < views[number].heldUntil {
+        let knowsData: Bool = views.contains { $0.cluster != nil && now < views[number].dataHolders[$0.id] ?? 0 }
+        if now < views[number].heldUntil || knowsData {
           violate(.oneFounding, "\(name(of: control.id)) founds a cluster beside one that it hears", now)
         }
         if views[number].beacons < 3 {
@@ -138,8 +139,8 @@ struct Checker {
       let running: Int = views.count { view in view.cluster.map { clusters[$0].id == beacon.cluster } == true }
       if 2 * running < hello.size { return }
     }
-    let silence = hello.isWritten ? options.settings.joinTimeout : options.settings.joinTimeout
-    views[number].heldUntil = max(views[number].heldUntil, now + silence * 2 / 3)
+    views[number].heldUntil = now + options.settings.joinTimeout * 2 / 3
+    if hello.isWritten { views[number].dataHolders[beacon.source] = now + options.settings.evictAfter * 2 / 3 }
   }
 
   /// A datagram meant for another node must have changed nothing, nor one that was taken before, nor an outsider's.
@@ -403,7 +404,9 @@ struct Checker {
 
   /// Whether a node has been without a majority for longer than any lease lasts.
   func lacksQuorum(_ number: Int, _ now: UInt64) -> Bool {
-    let bound = options.settings.lease * 2 + options.settings.electionTimeout + options.tail * 2000 + 500_000_000
+    let bound =
+      (options.settings.lease * 2 + options.settings.electionTimeout) * options.timeoutScale + options.tail * 2000
+      + 500_000_000
     return now > views[number].hadQuorum + bound
   }
 

@@ -153,7 +153,7 @@ package struct FaultCounts: Equatable, Sendable {
       ("lasting partial faults", \.partialFaults),
       ("slow, full or hung disks", \.diskFaults),
       ("clusters with full memory", \.fullMemories),
-      ("datagrams refused by a full send buffer", \.fullSendBuffers),
+      ("full send buffers", \.fullSendBuffers),
       ("connects rejected by a firewall", \.rejectedConnects),
       ("connects to unreachable hosts", \.unreachableConnects),
       ("stopped monotonic clocks", \.stoppedClocks),

@@ -110,9 +110,11 @@ final class Machine {
     seats = (0..<count).map { _ in Seat(mail: [[[UInt8]]](repeating: [], count: count)) }
     view = node.view
     reports = ReportInbox(cores: count)
+    var limits: Limits = options.limits
+    limits.scaleFailureTimeouts(by: control.id.timeoutScale)
     let engine: EngineConfiguration = EngineConfiguration(
       name: control.identity.name, version: "0.0.0", nodeID: (control.id.high, control.id.low), layout: layout,
-      limits: options.limits, memory: options.memory, eviction: options.eviction, logLevel: .error,
+      limits: limits, memory: options.memory, eviction: options.eviction, logLevel: .error,
       keys: KeyRing([key]), journal: disk?.journal)
     let configurations: [CoreConfiguration] = engine.cores(
       plan, base: memory.base, makeBudget: { SimulatedBudget(bytes: $0) },

@@ -46,8 +46,11 @@ extension World {
 
   private mutating func turn(_ number: Int, _ core: Int, _ machine: Machine) {
     let clock = World.clock(hosts[number].offset, hosts[number].drift, now)
+    // As in `SharedClock`, a jump of the wall clock voids the lease.
+    let hasJumped: Bool = Int64(bitPattern: wall(number) &* 1_000_000 &- clock) > machine.node.wallOffsetLimit
     machine.cores[core].beginTurn(
-      wall: hosts[number].control!.clock.time(clock), monotonic: clock, lease: machine.leaseEnd, date: wall(number))
+      wall: hosts[number].control!.clock.time(clock), monotonic: clock, lease: hasJumped ? 0 : machine.leaseEnd,
+      date: wall(number))
     let isNews = machine.seats[core].adopted != machine.viewNumber
     if isNews {
       machine.seats[core].adopted = machine.viewNumber
@@ -144,7 +147,7 @@ extension World {
         beginMove(of: id, core, machine)
       case .ended(let id): if machine.socket(id, core) != nil { machine.cores[core].ended(id) }
       case .failed(let id): if machine.socket(id, core) != nil { machine.cores[core].failed(id) }
-      case .refused(let id): if machine.socket(id, core) != nil { machine.cores[core].failed(id) }
+      case .refused(let id): if machine.socket(id, core) != nil { machine.cores[core].failed(id, isRefused: true) }
       case .connected(let id): if machine.socket(id, core) != nil { machine.cores[core].connected(id) }
       case .closed(let id):
         machine.cores[core].closed(id)

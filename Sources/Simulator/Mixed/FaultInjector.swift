@@ -144,7 +144,7 @@ extension World {
     hosts[host].pausedUntil = now + duration
     // The node does not read its clock until the pause ends.
     hosts[host].offset -= hosts[host].clock(now + duration) - hosts[host].clock(now)
-    hosts[host].staleLeaseUntil = now + duration + 2 * options.settings.lease
+    hosts[host].staleLeaseUntil = now + duration + 2 * options.timeoutScale * options.settings.lease
   }
 
   private mutating func setResidentMemory(of host: Int, to bytes: Int) {

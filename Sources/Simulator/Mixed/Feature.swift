@@ -17,12 +17,14 @@ package enum Feature: String, CaseIterable, Sendable {
   case stuckCores, diskFaults, memoryPressure, targetedFaults
   // Other faults.
   case crashes, lostMachines, multipleCrashes, packetFaults, clockDrift
+  /// Half of the processes run with `--timeout-scale 2`.
+  case timeoutScales
 
   /// The share of seeds that have it, in thousandths.
   private var probability: Int {
     switch self {
     case .eviction, .bulk: 40
-    case .multipleCrashes, .longValues, .leaveDelay: 150
+    case .multipleCrashes, .longValues, .leaveDelay, .timeoutScales: 150
     case .shards, .zones, .disks, .otherCopies, .watchers, .stoppedClocks, .memoryPressure, .targetedFaults: 200
     case .library, .atomicBatches, .pipelining, .caches, .expiry, .logs, .packetFaults, .badLinks, .firewall: 300
     case .crashes: 800
@@ -50,6 +52,9 @@ extension SimulationOptions {
     options.drawNetwork(&random)
     return options
   }
+
+  /// The largest `--timeout-scale` of any process.
+  var timeoutScale: UInt64 { has(.timeoutScales) ? 2 : 1 }
 
   func has(_ feature: Feature) -> Bool { features?.contains(feature) ?? false }
 

@@ -110,7 +110,7 @@ extension World {
 
   /// Readiness lags behind a fault by the time that the cluster takes to detect it.
   private func isAtFullStrength(_ run: MixedRun) -> Bool {
-    now >= run.completeSince + World.second / 2 && now >= run.quietSince + 3 * World.second
+    now >= run.completeSince + World.second / 2 && now >= run.quietSince + 3 * options.timeoutScale * World.second
   }
 
   private mutating func finishWorkload(_ run: MixedRun) {

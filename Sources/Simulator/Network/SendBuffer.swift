@@ -39,9 +39,10 @@ extension World {
 
   /// Passes a datagram to the sender's kernel.
   mutating func send(_ datagram: [UInt8], from: Int, to: Int) {
-    guard hosts[from].sendBuffer.hasCapacity(now: now) else {
+    if !hosts[from].sendBuffer.hasCapacity(now: now) {
+      // The reactor replaces a socket whose buffer is full (`DatagramState.send`).
       report.faults.fullSendBuffers += 1
-      return
+      hosts[from].sendBuffer = SendBuffer()
     }
     guard isUnresolvable(to) else { return transmit(datagram, from: from, to: to) }
     hosts[from].sendBuffer.hold(datagram.count, for: to, now: now)
