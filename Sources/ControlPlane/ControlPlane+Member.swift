@@ -179,7 +179,8 @@ extension ControlPlane {
     let isLed = hello.leader != .none
     if rivals.note(
       beacon.cluster, isWritten: hello.isWritten, isLed: isLed, size: max(1, Int(hello.size)),
-      hasOnlyRestoredData: hello.notes.hasOnlyRestoredData, origin: hello.notes.origin, address, now)
+      hasOnlyRestoredData: hello.notes.hasOnlyRestoredData,
+      seniority: Seniority(beacon.cluster, hello, time: clock.time(now)), address, now)
     {
       parts.news.effects.append(.event(.rival(beacon.cluster, address)))
     }

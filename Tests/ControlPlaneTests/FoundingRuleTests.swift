@@ -3,6 +3,7 @@ import Wire
 
 @testable import ClusterTestSupport
 @testable import ControlPlane
+@testable import ServerWire
 @testable import Topology
 
 /// What a starting node does, rule by rule: the first that applies counts.
@@ -68,7 +69,7 @@ import Wire
     #expect(street.foundings == 1)
   }
 
-  @Test("waits for them even if most of their beacons are lost, and no longer than they are there")
+  @Test("waits for them even if most of their beacons are lost, and for abandonAfter once they are silent")
   func silence() throws {
     var street = try leaderless(isWritten: true)
     street.start()
@@ -81,8 +82,9 @@ import Wire
     }
     #expect(street.foundings == 1)
     street.dead = [0, 1, 2]
-    let time = try street.run { $0.areOne([3]) }
-    #expect(time < 12_000)
+    street.run(milliseconds: 590_000)
+    #expect(!street.nodes[3].hasCluster)
+    #expect(try street.run { $0.areOne([3]) } < 12_000)
   }
 
   @Test("waits for them even if it hears another cluster, which then ends")
@@ -95,8 +97,8 @@ import Wire
     street.start()
     street.run(milliseconds: 5000)
     street.dead = [0, 1, 2, 3]
-    let time = try street.run { $0.nodes[4].hasCluster }
-    #expect((9000..<12_000).contains(time))
+    street.run(milliseconds: 60_000)
+    #expect(!street.nodes[4].hasCluster)
   }
 
   @Test("ends up in one cluster with members that have no data and lost their leader")
@@ -311,17 +313,21 @@ import Wire
     }
     var own = Topology(founding: cluster(5), copies: 3, members: [], voters: [], index: LogIndex(1))
     own.apply(.markWritten, at: LogIndex(2))
-    func prefers(_ other: ClusterID, origin: UInt64? = nil, isWritten: Bool = true, isLed: Bool = true) -> Bool {
+    func prefers(_ other: ClusterID, origin: UInt64? = nil, skew: Int64 = 0, isWritten: Bool = true, isLed: Bool = true)
+      -> Bool
+    {
       rivals = Rivals()
       _ = rivals.note(
         other, isWritten: isWritten, isLed: isLed, size: 9, hasOnlyRestoredData: false,
-        origin: origin.map { cluster($0).firstEpoch.rawValue } ?? 0, .none, 0)
+        seniority: Seniority(
+          other, isWritten: isWritten, hasOnlyRestoredData: false,
+          origin: origin.map { cluster($0).firstEpoch.rawValue } ?? 0, skew: skew), .none, 0)
       return Rivals.preferred(to: own, among: rivals.all) != nil
     }
     #expect(prefers(cluster(1)) && !prefers(cluster(9)))
     #expect(prefers(cluster(9), origin: 1), "it has restarted with older data")
     #expect(!prefers(cluster(9), origin: 5), "it is a later run of this history")
-    #expect(!prefers(ClusterID(level: 4, wall: 1000, random: (0, 0))), "its founder's clock was not set")
+    #expect(!prefers(cluster(1), skew: -60_000) && prefers(cluster(9), skew: 60_000), "its clock is wrong")
     #expect(!prefers(cluster(1), isWritten: false), "it dissolves into this one")
     #expect(!prefers(cluster(1), isLed: false), "it serves nobody")
     _ = prefers(cluster(1))

@@ -303,8 +303,9 @@ class TestRivals:
     def form_two(self, cluster):
         hosts = cluster.network.hosts
         cluster.network.split(hosts[:2], hosts[2:])
-        two, three = cluster.start(hosts[:2]), cluster.start(hosts[2:])
+        two = cluster.start(hosts[:2])
         cluster.until_one(two)
+        three = cluster.start(hosts[2:])
         cluster.until_one(three)
         return two, three
 
@@ -327,10 +328,10 @@ class TestRivals:
             assert "[!]rivals" in node.call("GET", "/readyz?verbose").body.decode()
             assert len(cluster.view(node)["rivals"]) == 1 and cluster.view(node)["warnings"]
             until(lambda: node.call("GET", "/health").json()["status"] == "degraded", "its health says so")
-        for node in two:
-            until(lambda: not node.is_ready(), "clients are to use the larger one")
+        for node in three:
+            until(lambda: not node.is_ready(), "clients are to use the older one")
             until(lambda: "another cluster" in node.call("GET", "/readyz").problem(503)["detail"], "it says why")
-        until(lambda: all(node.is_ready() for node in three), "the larger one is ready")
+        until(lambda: all(node.is_ready() for node in two), "the older one is ready")
         cluster.until_one(two)
         cluster.until_one(three)
 

@@ -35,8 +35,9 @@ import Wire
     #expect(answer.status == 200 && answer.text.contains("[!]key: A node at \(Street.address(1))"))
   }
 
-  @Test("say that clients should use the other one of two clusters, and the node isn't ready", arguments: [1, 2])
-  func rivals(size: Int) throws {
+  @Test(
+    "say that clients should use the other one of two clusters, and the node isn't ready", arguments: [false, true])
+  func rivals(hasData: Bool) throws {
     var street = Street()
     street.start()
     try street.run { $0.areOne([0]) }
@@ -44,12 +45,14 @@ import Wire
     node.adopt(ClusterView(street.nodes[0]))
     #expect(node.ask("GET", "/readyz").status == 200)
     let higher = ClusterID(high: .max, low: 0)
-    _ = street.nodes[0].rivals.note(higher, isWritten: false, isLed: true, size: size, Street.address(4), street.now)
+    let seniority = Seniority(higher, isWritten: hasData, hasOnlyRestoredData: false, origin: 0)
+    _ = street.nodes[0].rivals.note(
+      higher, isWritten: hasData, isLed: true, size: 2, seniority: seniority, Street.address(4), street.now)
     node.adopt(ClusterView(street.nodes[0]))
     let answer = node.ask("GET", "/readyz?verbose")
-    #expect(answer.status == (size == 1 ? 200 : 503))
-    #expect(answer.text.contains(size == 1 ? "should use this one" : "should use that one"))
+    #expect(answer.status == (hasData ? 503 : 200))
+    #expect(answer.text.contains(hasData ? "should use that one" : "should use this one"))
     #expect(node.ask("GET", "/readyz").status == answer.status)
-    #expect(node.ask("GET", "/v1/cluster").text.contains("\"members\":\(size)"))
+    #expect(node.ask("GET", "/v1/cluster").text.contains("\"members\":2"))
   }
 }

@@ -448,12 +448,10 @@ package struct Discovery: Sendable {
     if proposal != nil { abandon(now, &chance) }
     let leader = isLed ? hello.leader : from
     let leaderAddress = leader == from ? address : hello.leaderAddress
-    let seniority: Seniority = Seniority(
-      cluster, isWritten: hello.isWritten, hasOnlyRestoredData: hello.notes.hasOnlyRestoredData,
-      origin: hello.notes.origin)
+    let seniority: Seniority = Seniority(cluster, hello, time: epoch &+ now / ClusterSettings.millisecond)
     // A cluster gives way to a senior one, and to any other if it can't admit this node or hasn't for long.
     if let target, target.cluster != cluster, isLed,
-      !target.isLed || seniority < target.seniority || now >= target.since + settings.joinTimeout
+      !target.isLed || seniority.outranks(target.seniority) || now >= target.since + settings.joinTimeout
     {
       self.target = nil
     }

@@ -14,8 +14,8 @@ package struct Rivals: Sendable {
     package fileprivate(set) var isLed: Bool
     /// Whether it has nothing but what it restored from a file; nil if none of its members was heard.
     fileprivate var hasOnlyRestoredData: Bool?
-    /// See `Topology.origin`; 0 if it is unknown.
-    fileprivate var origin: UInt32 = 0
+    /// Nil if none of its members was heard.
+    fileprivate var seniority: Seniority?
     fileprivate var ledUntil: UInt64
     /// Where one of its members was heard last, and when.
     package fileprivate(set) var address: PeerAddress
@@ -40,7 +40,7 @@ package struct Rivals: Sendable {
   /// Takes news of a rival, and how many members it has if they are one of these; returns whether it is new.
   package mutating func note(
     _ cluster: ClusterID, isWritten: Bool, isLed: Bool, size: Int?, hasOnlyRestoredData: Bool? = nil,
-    origin: UInt32 = 0,
+    seniority: Seniority? = nil,
     _ address: PeerAddress, _ now: UInt64
   ) -> Bool {
     let known = all.firstIndex { $0.cluster == cluster }
@@ -54,7 +54,8 @@ package struct Rivals: Sendable {
     if isWritten { all[place].isWritten = true }
     if let hasOnlyRestoredData { all[place].hasOnlyRestoredData = hasOnlyRestoredData }
     if let size { all[place].size = size }
-    if origin > 0 { all[place].origin = origin }
+    // A member that lags may not know of the first write yet.
+    if let seniority, isWritten == all[place].isWritten { all[place].seniority = seniority }
     if isLed {
       all[place].isLed = true
       all[place].ledUntil = now + ClusterLimits.rivalLead
@@ -87,12 +88,6 @@ package struct Rivals: Sendable {
 
   /// A rival that has a leader and is senior to this cluster, so that clients should use it instead.
   package static func preferred(to topology: Topology, among rivals: [Rival]) -> Rival? {
-    rivals.first { rival in
-      guard rival.isLed, let isRestored: Bool = rival.hasOnlyRestoredData else { return false }
-      return Seniority(rival.cluster, isWritten: rival.isWritten, hasOnlyRestoredData: isRestored, origin: rival.origin)
-        < Seniority(
-          topology.cluster, isWritten: topology.isWritten, hasOnlyRestoredData: topology.hasOnlyRestoredData,
-          origin: topology.origin)
-    }
+    rivals.first { $0.isLed && $0.seniority?.outranks(topology.seniority) == true }
   }
 }
