@@ -14,12 +14,12 @@ struct ClusterStop: Sendable {
 
   mutating func mayExit(_ control: ControlPlane, _ topology: Topology, isJournaled: Bool, now: UInt64) -> Bool {
     let settings: ClusterSettings = control.settings
-    // With the data in a file, a member that is down is not worth waiting for.
+    // With the data in a file, the wait for a member that is down ends even if it answers pings.
     let isSaved: Bool = topology.isClosing && topology.hasFinalSnapshot
     let members: [Member] = topology.members.compactMap(\.self)
-    let others: [Member] = members.filter { $0.id != control.id && !(isSaved && $0.state == .down) }
+    let others: [Member] = members.filter { $0.id != control.id }
     for member in others {
-      let isUnreachable: Bool = control.health(of: member.id) == .unhealthy || settings.has(.abandonsRunningMembers)
+      let isUnreachable: Bool = control.health(of: member.id) == .unhealthy || isSaved
       unreachableSince[member.id] = isUnreachable ? unreachableSince[member.id] ?? now : nil
     }
     let isDispensable: Bool = isJournaled || topology.canRemove(control.id)
@@ -51,7 +51,7 @@ struct ClusterStop: Sendable {
   ///
   /// - Parameter isDispensable: whether no data ends with this node.
   private func mayStay(_ member: Member, _ control: ControlPlane, isDispensable: Bool, _ now: UInt64) -> Bool {
-    if member.hasAskedToLeave { return false }
+    if member.hasAskedToLeave || member.state == .down && control.settings.has(.abandonsRunningMembers) { return false }
     // A leader will record it if the member stops or fails.
     if member.state != .down, control.leader != nil { return true }
     if control.stopping.contains(member.id) { return false }

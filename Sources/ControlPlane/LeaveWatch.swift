@@ -36,8 +36,11 @@ package struct LeaveWatch: Sendable {
   }
 
   /// Whether it is time to ask the cluster to let the node go; true once.
-  package mutating func begins(now: UInt64) -> Bool {
-    let quiet = max(since, departure?.askedAt ?? 0) + delay
+  ///
+  /// Clients do not postpone this if the node cannot exit anyway: it must yield its vote before it is killed.
+  package mutating func begins(_ topology: Topology? = nil, now: UInt64) -> Bool {
+    let lastRequest: UInt64 = topology?.needsBothActiveMembers == true ? 0 : departure?.askedAt ?? 0
+    let quiet = max(since, lastRequest) + delay
     guard isStaying, now >= min(quiet, since + LeaveWatch.mostDelays * delay) else { return false }
     askedAt = now
     return true

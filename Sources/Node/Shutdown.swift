@@ -52,7 +52,7 @@ struct Shutdown {
     // If all members stop, only the final snapshot is worth an election.
     let leaderTimeout: UInt64 = awaitsSnapshot ? control.settings.joinTimeout : Self.leaderTimeout
     if isJournaled, let leaderlessSince, now >= leaderlessSince + leaderTimeout { return .stopWithJournal }
-    if watch.begins(now: now) {
+    if watch.begins(control.topology, now: now) {
       giveUpAt = timeout.map { now + $0 } ?? .max
       return .leaveCluster
     }

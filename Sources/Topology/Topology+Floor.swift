@@ -43,6 +43,22 @@ extension Topology {
     return !members[Int(slot)]!.hasAskedToLeave || voters.count >= writeFloor
   }
 
+  /// Whether only two members are active because others are down, so that neither can be removed.
+  package var needsBothActiveMembers: Bool {
+    members.count { $0?.state == .active } == 2 && absentMember != nil
+  }
+
+  /// A member that is down and has not asked to leave.
+  var absentMember: Member? { members.lazy.compactMap(\.self).first { $0.state == .down && !$0.hasAskedToLeave } }
+
+  /// The number of a leaver's partitions of which the active members have fewer copies than the floor.
+  func partitionsBelowFloor(without id: NodeID) -> Int {
+    guard let slot: MemberSlot = slot(of: id) else { return 0 }
+    return partitions.count { entry in
+      entry.synced.contains(slot) && entry.synced.count { members[Int($0)]?.state == .active } < writeFloor
+    }
+  }
+
   /// Whether a partition has an owner, but too few members are up to give it a write quorum.
   package func awaitsCopies(_ entry: PartitionEntry) -> Bool {
     entry.isActive && !entry.hasWriteQuorum && members.count { $0?.state == .active } < writeFloor
@@ -57,9 +73,13 @@ extension ClusterView {
       return "This node cannot leave while the cluster has no leader: bring the missing nodes back, or run kvd "
         + "recover. A second signal stops it at once."
     }
-    guard !topology.canRemove(identity.id), topology.members.count(where: { $0?.state == .active }) == 1,
-      let name: String = topology.members.first(where: { $0?.state == .down && $0?.hasAskedToLeave == false })??.label
-    else { return nil }
+    guard !topology.canRemove(identity.id) else { return nil }
+    let active: Int = topology.members.count { $0?.state == .active }
+    if active > 1, case let count = topology.partitionsBelowFloor(without: identity.id), count > 0 {
+      return "This node stays until \(count) partitions have a second copy on the other nodes. If those are out of "
+        + "memory, add a node."
+    }
+    guard active == 1, let name: String = topology.absentMember?.label else { return nil }
     return "This node is needed for a majority while \(name) is down: bring that node back, add one, or run "
       + "kvd recover --lost \(name)."
   }

@@ -43,7 +43,9 @@ struct LifecycleTests {
       $0.areOne([1 - crashed, 3]) && $0.nodes[3].topology?.memberCount == 2 && $0.nodes[3].voters.count == 2
     }
     let survivor = street.nodes[1 - crashed]
-    #expect(survivor.topology?.writeFloor == 2 && survivor.topology?.lossCount == 0 && survivor.remnants.isEmpty)
+    #expect(
+      survivor.topology?.writeFloor == 2 && survivor.topology!.partitions.allSatisfy { $0.losses == 0 }
+        && survivor.remnants.isEmpty)
   }
 
   @Test("the floor falls when the other node leaves or is given up", arguments: [true, false])
@@ -92,6 +94,19 @@ struct LifecycleTests {
     try street.run { $0.nodes[0].restart == .left }
   }
 
+  @Test("clients do not postpone the departure of a node that has to yield", arguments: [true, false])
+  func busyLeaver(isThirdDown: Bool) throws {
+    var street = try Street.written(3)
+    var watch = LeaveWatch(now: street.now, delay: 5000)
+    if isThirdDown { street.dead = [2] }
+    street.run(milliseconds: 6000)
+    var departure = Departure()
+    departure.askedAt = street.now
+    watch.note(departure, now: street.now)
+    let begins = watch.begins(street.nodes[0].topology, now: street.now)
+    #expect(begins == isThirdDown)
+  }
+
   @Test("a silent member is removed in time although the leader keeps changing")
   func evictsDespiteElections() throws {
     var street = try Street.written(4)
@@ -109,8 +124,8 @@ struct LifecycleTests {
     for seeker in 1...2 {
       street.start(expect: 2)
       street.cut.insert([seeker, 0])
+      street.run(milliseconds: 2000)
     }
-    street.run(milliseconds: 2000)
     street.dead = [0]
     street.run(milliseconds: 60_000)
     #expect(street.nodes[1].waiting == .silentMembers(street.nodes[0].cluster, Street.address(0)))

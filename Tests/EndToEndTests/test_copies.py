@@ -128,18 +128,30 @@ def test_a_copy_without_memory_is_reported_everywhere(io):
         assert metric(small, 'kvd_stalled_copies{reason="memory"}') == 0 and "stalled" not in listing(first)
 
 
-@pytest.mark.parametrize("in_kubernetes", [True, False])
-def test_a_rollout_to_too_little_memory_halts_and_can_be_undone(io, in_kubernetes):
-    """In Kubernetes it halts at the first small node, elsewhere before the last large one."""
-    with cluster_of(io, limits={"evictAfter": 1000, "leaveDelay": 0}) as nodes:
-        nodes.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"} if in_kubernetes else {}
+def test_a_node_stays_while_a_second_copy_fits_nowhere_else(io):
+    with cluster_of(io) as nodes:
         first, second, third = nodes.start_ready(3, "256MiB")
         keys = fill(first, 800)
         third.stop()
-        if not in_kubernetes:
-            tolerated, = nodes.start_ready(1, "32MiB")
-            second.stop()
-            second = tolerated
+        nodes.start_ready(1, "32MiB")
+        second.process.terminate()
+        until(lambda: any("add a node" in event["message"] for event in logged(second, "LEAVING")),
+              "the log says why the node stays", 30)
+        large, = nodes.start_ready(1, "256MiB")
+        assert second.wait(60) == 0
+        until(lambda: large.call("PUT", "/more", b"1").status < 300, "writes are accepted")
+        first.process.kill()
+        first.process.wait()
+        assert_readable(large, keys)
+
+
+def test_a_rollout_to_too_little_memory_halts_and_can_be_undone(io):
+    """In Kubernetes it halts at the first small node."""
+    with cluster_of(io, limits={"evictAfter": 1000, "leaveDelay": 0}) as nodes:
+        nodes.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"} 
+        first, second, third = nodes.start_ready(3, "256MiB")
+        keys = fill(first, 800)
+        third.stop()
         small = nodes.start("32MiB")
 
         def has_said_why():

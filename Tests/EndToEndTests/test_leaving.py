@@ -109,9 +109,13 @@ class TestData:
             victim, = until(lambda: [node for node in others if node.call("GET", "/").json()["status"] == role][:1],
                             "one that stays has the role")
             assert first.process.poll() is None
+            name = f"n{others.index(victim) + 2}"
             victim.process.kill()
             last, = (node for node in others if node is not victim)
-            assert first.wait(90) == 0
+            until(lambda: f"kvd recover --lost {name}" in "".join(leaving(first)), "it waits for the operator", 90)
+            for node in (first, last):
+                assert node.call("POST", f"/v1/recover?lost={name}").status < 300
+            assert first.wait(30) == 0
             until(lambda: lacks(last) == [], "the last one has all")
             assert last.call("PUT", "/more", b"1").status == 201
 

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Simulator
+@testable import enum Topology.Mutation
 
 @Suite struct MixedModeTests {
   /// The invariants for which `plantedViolation` breaks a cluster behind the back of the fault ledger.
@@ -64,6 +65,24 @@ import Testing
     world.settle(run)
     #expect(world.checker.violation != nil)
   }
+
+  #if DEBUG
+    @Test(
+      "one crash does harm without a membership rule", arguments: [Mutation.forgetsEligibleCopies, .lowersFactorToOne])
+    func plantedBug(_ mutation: Mutation) {
+      let features: Set<Feature> =
+        mutation == .lowersFactorToOne ? [.rollingRestart, .isolation, .crashes] : [.blockedTCP, .lostMachines]
+      expectCaught(
+        "\(mutation), mixed", by: [.keepsConfirmedWrites, .noLoneMajority, .recoversUnaided, .readyNodesServe],
+        seeds: 1..<60
+      ) { seed in
+        var options: SimulationOptions = .mixed(
+          seed, with: features, without: Set(Feature.allCases).subtracting(features))
+        options.settings.mutation = mutation
+        return options
+      }
+    }
+  #endif
 
   @Test("a stopped monotonic clock misses the pause")
   func stoppedClock() {

@@ -47,6 +47,8 @@ import Testing
     /// Has each node that is there take a write of the key within 5 s, and sees to it that no partition is left behind.
     /// A client may be asked to send it again, where a partition moves twice in a row.
     mutating func expectService(_ what: String) {
+      // A write that is relayed before the crashed node's connections are reset has an unknown result.
+      world.advance(50)
       for host in alive {
         let began = world.now
         var told = ""

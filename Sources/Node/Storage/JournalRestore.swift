@@ -41,7 +41,7 @@ struct JournalRestore {
     if count != membership.count { membership = (count, context.now) }
     // Missing members may still hold leases.
     let isGraceOver = context.now >= membership.since + Self.grace * UInt64(manifest.topology.largestTimeoutScale)
-    if lacksFloor(topology) {
+    if lacksFloor(topology), !bug.is(.forgetsAbsentMembers) {
       context.commands.append(.setFloor(2))
       return .waiting
     }

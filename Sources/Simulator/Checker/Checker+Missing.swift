@@ -145,7 +145,8 @@ extension Checker {
     }
     let active = topology.members.indices.filter { topology.members[$0]?.state == .active }
     let eligible = ZoneMap(topology).quorumSize(atMost: min(5, core.count - (1 - core.count % 2)), among: active)
-    let voters = eligible - (1 - eligible % 2)
+    // A cluster that has had three voters keeps as many of them as it can.
+    let voters = max(eligible - (1 - eligible % 2), topology.writeFloor > 1 ? min(3, core.count) : 1)
     if topology.voters.count != voters, !retains { return "\(topology.voters.count) voters" }
     let copies = topology.possibleCopies
     for (partition, entry) in topology.partitions.enumerated() where !waitsForOrphans(entry, topology) {

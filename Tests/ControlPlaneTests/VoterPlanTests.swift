@@ -1,0 +1,56 @@
+import Testing
+import Wire
+
+@testable import ClusterTestSupport
+@testable import ControlPlane
+@testable import ServerWire
+@testable import Topology
+
+@Suite("The plan for the voters")
+struct VoterPlanTests {
+  /// The steps of leader 0. Each letter is a member, in upper case if it votes: active, new without its copies, down,
+  /// leaving with data, or emptied and leaving.
+  private func steps(_ letters: String) -> String {
+    let claims: [String: VoterPlan.Claim] = [
+      "a": .active, "n": .active, "d": .down, "l": .leavingWithData, "e": .leaving,
+    ]
+    var all = letters.enumerated().map { number, letter in
+      VoterPlan.Contender(
+        member: Member(id: Street.id(number), peer: .none), claim: claims[letter.lowercased()]!,
+        isVoter: letter.isUppercase, isHeard: letter != "D", isEstablished: letter != "n")
+    }
+    let topology = Topology(
+      founding: ClusterID(level: 4, wall: 1_800_000_000_000, random: (0, 0)), copies: 3, members: all.map(\.member),
+      voters: all.filter(\.isVoter).map(\.member.id), index: LogIndex(1))
+    let ids = all.map(\.member.id)
+    var result = ""
+    while result.count < 40, let step = VoterPlan(topology, leader: ids[0], all, isSoleVoterDue: false).nextStep {
+      switch step {
+      case .add(let id), .remove(let id):
+        let index = ids.firstIndex(of: id)!
+        all[index].isVoter = step == .add(id)
+        result += (all[index].isVoter ? "+" : "-") + "\(index)"
+      case .transferLeadership(let id): return result + ">\(ids.firstIndex(of: id)!)"
+      }
+    }
+    return result
+  }
+
+  @Test("a replacement gets its vote before a leaver or a silent member loses one")
+  func replaces() {
+    #expect(steps("AALa") == "+3-2" && steps("AADn") == "+3-2")
+    #expect(steps("LLLaaa") == "+3>3")
+  }
+
+  @Test("leavers fill the seats until their data has moved, and a pair keeps two")
+  func leavers() {
+    #expect(steps("AAL") == "" && steps("AAD") == "" && steps("LLL") == "")
+    #expect(steps("AAE") == "-2" && steps("AEE") == "-2" && steps("AAEl") == "+3-2")
+  }
+
+  @Test("the seats grow only with members that hold their copies")
+  func grows() {
+    #expect(steps("Aan") == "" && steps("AAAan") == "")
+    #expect(steps("Aaa") == "+1+2" && steps("AAAaa") == "+3+4")
+  }
+}
