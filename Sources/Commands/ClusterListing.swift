@@ -205,6 +205,11 @@ struct ClusterTable {
     comparison.add(answers.values)
   }
 
+  /// Whether every node that answered was told to stop.
+  var areAllStopping: Bool {
+    !answers.isEmpty && answers.values.allSatisfy { $0.failedChecks.contains { $0.hasPrefix("lifetime ") } }
+  }
+
   /// Whether every node that answered has a checksum, or has had all its partitions compared.
   var isComplete: Bool { answers.values.allSatisfy { $0.checksum != nil || comparison.coverage(of: $0) == 100 } }
 

@@ -65,6 +65,9 @@ struct Recover: ClientCommand {
       - A lost node that is still running is excluded, and the writes it has accepted since are lost. If it is part of
         a majority, there will be two clusters. Make sure that no lost node is running.
       """)
+    if table.areAllStopping {
+      print("All remaining nodes are stopping. Start a new node first, or data without a --data-dir is lost.")
+    }
     guard yes || confirm(names) else { throw ClientFailure(description: "nothing was changed.") }
     try notify(table, of: chosen, via: node)
     let ids = chosen.map(\.id)

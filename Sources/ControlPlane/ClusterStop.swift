@@ -60,7 +60,7 @@ struct ClusterStop: Sendable {
     let hasExited: Bool = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
     guard member.state == .down else {
       // Without a leader, this node may be the one that is cut off, so silence says nothing.
-      return !hasExited || !isDispensable && !control.hasRun(for: settings.evictAfter, since: since, now)
+      return !hasExited || !isDispensable
     }
     let timeout: UInt64 = hasExited ? settings.joinTimeout : settings.evictAfter
     return control.timers.silence(of: member.id) < timeout && !control.hasRun(for: timeout, since: since, now)

@@ -70,8 +70,8 @@ extension ClusterView {
   package var departureAdvice: String? {
     guard let topology, topology.isWritten, !topology.isClosing else { return nil }
     guard leader != nil else {
-      return "This node cannot leave while the cluster has no leader: bring the missing nodes back, or run kvd "
-        + "recover. A second signal stops it at once."
+      return "This node cannot leave while the cluster has no leader: bring the missing nodes back, or start new nodes "
+        + "and then run kvd recover. A second signal stops it at once."
     }
     guard !topology.canRemove(identity.id) else { return nil }
     let active: Int = topology.members.count { $0?.state == .active }

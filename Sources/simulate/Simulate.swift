@@ -81,7 +81,7 @@ import Topology
   private static func runKept(jobs: Int) -> Bool {
     let kept: [(flags: String, seeds: [UInt64])] = [
       ("--control", SimulationOptions.kept), ("--dense", SimulationOptions.keptWhole),
-      ("--harsh", SimulationOptions.keptHarsh),
+      ("--harsh", SimulationOptions.keptHarsh), ("", SimulationOptions.keptMixed),
     ]
     return kept.allSatisfy { run(Sweep(of: $0.seeds), Form(flags: $0.flags), jobs: jobs, budget: nil) }
   }

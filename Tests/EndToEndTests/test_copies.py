@@ -148,7 +148,7 @@ def test_a_node_stays_while_a_second_copy_fits_nowhere_else(io):
 def test_a_rollout_to_too_little_memory_halts_and_can_be_undone(io):
     """In Kubernetes it halts at the first small node."""
     with cluster_of(io, limits={"evictAfter": 1000, "leaveDelay": 0}) as nodes:
-        nodes.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"} 
+        nodes.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}
         first, second, third = nodes.start_ready(3, "256MiB")
         keys = fill(first, 800)
         third.stop()

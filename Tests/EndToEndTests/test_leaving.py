@@ -113,6 +113,8 @@ class TestData:
             victim.process.kill()
             last, = (node for node in others if node is not victim)
             until(lambda: f"kvd recover --lost {name}" in "".join(leaving(first)), "it waits for the operator", 90)
+            until(lambda: all(last.call("PUT", f"/new{number}?timeout=1s", b"1").status < 300 for number in range(50)),
+                  "the leaver has the second copy of every partition", 60)
             for node in (first, last):
                 assert node.call("POST", f"/v1/recover?lost={name}").status < 300
             assert first.wait(30) == 0

@@ -120,6 +120,7 @@ extension ControlPlane {
     }
     var assignment = planner.ring!.assignment
     if !placing.room.isEmpty { raiseToFloor(&assignment, topology) }
+    placeOnLeaver(&assignment, topology)
     let cut = settings.has(.bridgesWithoutStandIns) ? nil : planner.bridgedCut
     if let cut {
       for partition in assignment.indices {
@@ -187,6 +188,18 @@ extension ControlPlane {
     where assignment[partition].count < min(topology.writeFloor, entry.replicationFactor) {
       let others: [MemberSlot] = active.filter { !assignment[partition].contains($0) }
       if !others.isEmpty { assignment[partition].append(others[partition % others.count]) }
+    }
+  }
+
+  /// If too few members are active for the write floor, a leaver receives the second copy of partitions that have lost
+  /// theirs. It cannot exit before another member is active anyway.
+  private func placeOnLeaver(_ assignment: inout [SlotList], _ topology: Topology) {
+    guard topology.members.count(where: { $0?.state == .active }) == 1, topology.writeFloor > 1,
+      let leaver: Int = topology.members.firstIndex(where: { $0?.state == .leaving })
+    else { return }
+    for (partition, entry) in topology.partitions.enumerated()
+    where entry.isActive && !entry.synced.contains(where: { topology.members[Int($0)]?.state == .leaving }) {
+      if !assignment[partition].isFull { assignment[partition].append(MemberSlot(leaver)) }
     }
   }
 

@@ -53,7 +53,9 @@ extension NodeReport {
     var missing: [MemberSlot] = []
     for entry in topology.partitions where topology.isStalled(entry) || topology.awaitsCopies(entry) {
       count += 1
-      for slot in entry.holders where topology.members[Int(slot)]?.state == .down && !missing.contains(slot) {
+      // The floor falls only when all missing members are given up, not just the holders.
+      for slot in entry.isActive ? topology.members.indices.map(MemberSlot.init) : Array(entry.holders)
+      where topology.members[Int(slot)]?.state == .down && !missing.contains(slot) {
         missing.append(slot)
       }
     }
@@ -63,7 +65,8 @@ extension NodeReport {
     return [
       Warning(
         name: "stalled",
-        text: "\(subject) no writes, since too few of the nodes that hold them are up: \(Self.remedy(names))")
+        text: "\(subject) no writes, since too few of the nodes that hold them are up: \(Self.remedy(names))"
+          + (topology.stalledCount == 0 ? " Adding a node also helps." : ""))
     ]
   }
 

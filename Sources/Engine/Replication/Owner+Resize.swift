@@ -145,8 +145,12 @@ extension Owner {
     let late = synced.filter { isStuck($0, last: last, now: now) }
     for member in late where pending == nil { shrink(member, around, last: last, keepsFactor: true) }
     if !late.isEmpty { return }
-    // An eligible copy restores the quorum soonest, even if it is leaving.
-    if let ready = around.eligible.first(where: { around.isUp($0) && isReady($0, last: last) }) {
+    // Any copy may restore the write quorum, even a leaver's. An eligible one does so soonest.
+    func mayJoin(_ copy: MemberSlot) -> Bool {
+      around.isUp(copy) && !synced.contains(copy) && isReady(copy, last: last)
+    }
+    let leavers: SlotList = synced.count == 1 ? around.replicas.filter { !around.isActive($0) } : []
+    if let ready = around.eligible.first(where: mayJoin) ?? leavers.first(where: mayJoin) {
       return expand(ready, around)
     }
     let steps = MoveSteps(self, wanted: wanted, around)

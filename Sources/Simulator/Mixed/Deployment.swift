@@ -10,6 +10,8 @@ struct Deployment {
     var signalledAt: UInt64?
     /// When a drain ends with SIGKILL.
     var killAt: UInt64 = .max
+    /// Since when faults have separated this leaver from all staying nodes, and whether one refused its connections.
+    var separation: (since: UInt64, wasRefused: Bool)?
     var isReady: Bool = false
     /// It has been ready with the cluster's data.
     var isEstablished: Bool = false
@@ -79,6 +81,7 @@ extension World {
         noteEnd(of: host, wasOrderly: false, run)
         continue
       }
+      if process.signalledAt != nil { noteSeparation(of: host, run) }
       if run.deployment.usesDNS { resolveJoinList(host, run) }
       let isReady: Bool = now >= hosts[host].pausedUntil && isReady(host)
       if isReady != process.isReady { trace.add(now, name(host), isReady ? "is ready" : "is not ready") }
@@ -87,6 +90,16 @@ extension World {
         run.deployment.processes[host]!.isEstablished = true
       }
     }
+  }
+
+  private func noteSeparation(of leaver: Int, _ run: MixedRun) {
+    let staying: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.signalledAt == nil }
+    let isSeparated: Bool =
+      !staying.isEmpty
+      && staying.allSatisfy { network.isCut(leaver, $0) || network.isCut($0, leaver) || now < hosts[$0].pausedUntil }
+    let (since, wasRefused): (UInt64, Bool) = run.deployment.processes[leaver]!.separation ?? (now, false)
+    let isRefused: Bool = staying.contains { network.rejection(from: leaver, to: $0) == .refused }
+    run.deployment.processes[leaver]!.separation = isSeparated ? (since, wasRefused || isRefused) : nil
   }
 
   private mutating func startProcess(_ host: Int, _ run: MixedRun) {
@@ -123,9 +136,13 @@ extension World {
       return
     }
     run.deployment.exits += 1
-    // After 30 s, a leaver with a journal may exit and remain a member. Removing its disk then equals a crash.
-    let mayBeMember: Bool = options.hasJournals && now >= signalledAt + 30 * World.second
-    if mayBeMember, !run.deployment.desired.contains(host) || run.drained == host {
+    // A leaver may exit as a member if all nodes that it can reach are stopping, or after 30 s if it has a journal.
+    // That equals a crash, unless it restarts with its disk.
+    let isStopOfReachable: Bool =
+      run.deployment.processes[host]!.separation.map { now >= $0.since + ($0.wasRefused ? 3 : 30) * World.second }
+      ?? false
+    let mayBeMember: Bool = isStopOfReachable || options.hasJournals && now >= signalledAt + 30 * World.second
+    if mayBeMember, !options.hasJournals || !run.deployment.desired.contains(host) || run.drained == host {
       run.ledger.recordCrash(staying: run.deployment.staying, now: now)
     }
     noteEnd(of: host, wasOrderly: !mayBeMember, run)

@@ -68,4 +68,12 @@ extension SimulationOptions {
     // Two of four copies, one more than wanted, were no majority, and a failover dropped what `w=2` had been told.
     179_776_759_000_048
   ]
+
+  /// The same for the mixed mode.
+  package static let keptMixed: [UInt64] = [
+    // A wrong wall clock made the younger rival appear older.
+    33, 245, 479,
+    // Clients postponed a leaver's yield until it was killed.
+    313,
+  ]
 }

@@ -60,7 +60,8 @@ package struct Rivals: Sendable {
       all[place].isLed = true
       all[place].ledUntil = now + ClusterLimits.rivalLead
     }
-    all[place].address = address
+    // A report from a member of this cluster has that member's address.
+    if size != nil { all[place].address = address }
     all[place].heard = now
     return known == nil
   }

@@ -87,7 +87,8 @@ package enum Waiting: Equatable, Sendable {
     case .nodes(let heard, let count):
       "\(heard) of \(count) nodes found: start the others, or start this one with a lower --expect."
     case .hearsay(let address):
-      "The node at \(address) sees a cluster that this node can't reach: allow UDP between this node and all others."
+      "The node at \(address) waits for a cluster that this node can't reach: see its /readyz?verbose, and allow UDP "
+        + "between this node and all others."
     case .turn(let address):
       "Waiting for the node at \(address) to found the cluster: see its /readyz?verbose."
     case .keepers(let names):
