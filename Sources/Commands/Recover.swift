@@ -124,9 +124,13 @@ struct Recover: ClientCommand {
 
   /// Returns the node's first report that satisfies the condition.
   private func poll(_ node: NodeAddress, until isDone: (ClusterReport) -> Bool) throws -> ClusterReport {
+    var failures: Int = 0
     for _ in 0..<(4 * Recover.patience) {
       usleep(250_000)
-      if let report = try? ClusterReport(asking: node.description), isDone(report) { return report }
+      let report: ClusterReport? = try? ClusterReport(asking: node.description)
+      if let report, isDone(report) { return report }
+      failures = report == nil ? failures + 1 : 0
+      if failures == 20 { throw ClientFailure(description: "\(node) has stopped responding: see its log.") }
     }
     throw ClientFailure(
       description: "the cluster is still waiting. More nodes may be missing, or the others cannot reach each other."

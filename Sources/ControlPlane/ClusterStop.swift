@@ -36,6 +36,10 @@ struct ClusterStop: Sendable {
     if !isLate, control.hasNewcomers(now) || others.contains(where: { $0.state == .active || $0.state == .joining }) {
       return false
     }
+    // A yielder may have been waiting to restart. It exits first, so that its successor can take over the data.
+    if topology.lacksVotersForFloor, topology.isWritten, !isJournaled {
+      return topology.voters != [control.id] || now >= since + 2 * settings.joinTimeout
+    }
     guard !others.isEmpty else { return true }
     guard control.parts.raft.role == .leader else {
       let heard: UInt64 = control.parts.raft.heardLeader ?? 0

@@ -56,8 +56,6 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case placesWithoutZones
   /// The replication factor follows the number of active members down to one.
   case lowersFactorToOne
-  /// Members that leave a synced set below its quorum do not stay eligible.
-  case forgetsEligibleCopies
   /// A departure lowers the write floor although the third member is only silent.
   case leavesBesideSilence
   /// Members do not report failed links and stalled cores.

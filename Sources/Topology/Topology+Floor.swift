@@ -40,7 +40,15 @@ extension Topology {
   /// Whether the cluster has enough copies and voters without a member.
   package func canRemove(_ id: NodeID) -> Bool {
     guard let slot = slot(of: id), !voters.contains(id), !holdsPartitions(slot) else { return false }
-    return !members[Int(slot)]!.hasAskedToLeave || voters.count >= writeFloor
+    return !members[Int(slot)]!.hasAskedToLeave || !lacksVotersForFloor
+  }
+
+  /// Whether a sole voter remains under a floor of two, as after a yield.
+  package var lacksVotersForFloor: Bool { voters.count < writeFloor }
+
+  /// Whether that voter is also the only member in service, so that no majority write can be confirmed.
+  var isBelowFloor: Bool {
+    lacksVotersForFloor && members.count { $0?.state == .active || $0?.state == .leaving } < writeFloor
   }
 
   /// Whether only two members are active because others are down, so that neither can be removed.

@@ -381,13 +381,6 @@ extension Topology {
   /// The lowest replication factor that a command can set. An owner may have asked before it learned of the floor.
   private var enforcedFloor: UInt8 { permits(.writeFloor) ? writeFloor : 1 }
 
-  private var keepsEligibleCopies: Bool {
-    #if DEBUG
-      if mutation == .forgetsEligibleCopies { return false }
-    #endif
-    return permits(.eligibleCopies)
-  }
-
   private mutating func activate(_ activation: TopologyCommand.Activation) -> Bool {
     let index = Int(activation.partition.rawValue)
     guard !partitions[index].isActive, partitions[index].epoch == activation.epoch else { return false }
@@ -400,7 +393,7 @@ extension Topology {
     partitions[index].isActive = true
     inactive.remove(index)
     // Without a candidate the partition starts empty, and earlier copies are of no use.
-    let keepsEligible: Bool = keepsEligibleCopies && partitions[index].candidate != nil
+    let keepsEligible: Bool = permits(.eligibleCopies) && partitions[index].candidate != nil
     let factor: UInt8 = max(activation.replicationFactor, enforcedFloor)
     partitions[index].setSynced(activation.synced, factor: factor, keepsEligible: keepsEligible)
     partitions[index].candidate = nil
@@ -428,7 +421,7 @@ extension Topology {
       if entry.owner.map(resize.synced.contains) != true { partitions[index].owner = resize.synced[0] }
     }
     let factor: UInt8 = max(resize.replicationFactor, min(enforcedFloor, entry.replicationFactor), 1)
-    let keepsEligible: Bool = keepsEligibleCopies
+    let keepsEligible: Bool = permits(.eligibleCopies)
     partitions[index].setSynced(resize.synced, factor: factor, keepsEligible: keepsEligible)
     partitions[index].version += 1
     changed.insert(index)

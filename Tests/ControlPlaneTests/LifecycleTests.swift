@@ -67,6 +67,7 @@ struct LifecycleTests {
     street.dead.insert(1)
     street.run(milliseconds: 40_000)
     #expect(street.nodes[0].topology!.partitions.allSatisfy { $0.isActive && !$0.hasWriteQuorum })
+    #expect(!NodeStatus(ClusterView(street.nodes[0]), hasLease: true, hasStalledCore: false).canServe)
     for _ in 0..<2 { street.start() }
     try street.run { $0.areOne([0, 3, 4]) && $0.nodes[0].topology?.memberCount == 3 && $0.nodes[0].voters.count == 3 }
   }

@@ -97,6 +97,18 @@ def test_copies_outside_the_synced_set_survive_a_crash_of_its_last_member(cluste
 
 
 @pytest.mark.extended
+def test_staggered_restarts_beside_a_crashed_node_keep_the_data(cluster):
+    (crashed, first, second), keys = found(cluster)
+    cluster.kill(crashed)
+    first.send_signal(signal.SIGTERM)
+    wait(cluster, lambda: not member(cluster, second, first)["voter"], "the leaver yields")
+    second.send_signal(signal.SIGTERM)
+    assert first.wait(30) == 0
+    assert_serving(cluster, start(cluster, first.host, crashed.host), keys)
+    assert second.wait(30) == 0
+
+
+@pytest.mark.extended
 def test_an_isolated_leader_confirms_nothing_alone_during_a_rolling_restart(cluster):
     (stopped, *pair), keys = found(cluster)
     stopped.stop()

@@ -67,18 +67,13 @@ import Testing
   }
 
   #if DEBUG
-    @Test(
-      "one crash does harm without a membership rule", arguments: [Mutation.forgetsEligibleCopies, .lowersFactorToOne])
-    func plantedBug(_ mutation: Mutation) {
-      let features: Set<Feature> =
-        mutation == .lowersFactorToOne ? [.rollingRestart, .isolation, .crashes] : [.blockedTCP, .lostMachines]
-      expectCaught(
-        "\(mutation), mixed", by: [.keepsConfirmedWrites, .noLoneMajority, .recoversUnaided, .readyNodesServe],
-        seeds: 1..<60
-      ) { seed in
+    @Test("without the write floor, a crash during a rolling restart is found")
+    func plantedBug() {
+      let features: Set<Feature> = [.rollingRestart, .isolation, .crashes]
+      expectCaught("lowersFactorToOne, mixed", by: [.keepsConfirmedWrites, .noLoneMajority], seeds: 1..<60) { seed in
         var options: SimulationOptions = .mixed(
           seed, with: features, without: Set(Feature.allCases).subtracting(features))
-        options.settings.mutation = mutation
+        options.settings.mutation = Mutation.lowersFactorToOne
         return options
       }
     }

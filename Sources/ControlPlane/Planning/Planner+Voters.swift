@@ -31,13 +31,18 @@ extension ControlPlane {
   }
 
   /// If this leader is the only active member and holds every partition: the other members that have neither asked to
-  /// leave nor been given up by an operator. Otherwise nil.
+  /// leave, nor been given up by an operator, nor restarted as another member. Otherwise nil.
   private func absentPeersOfSoleHolder(_ members: [Member], _ topology: Topology) -> [Member]? {
     guard !isLeaving, members.allSatisfy({ ($0.state == .active) == ($0.id == id) }), let own = topology.slot(of: id),
       topology.partitions.allSatisfy({ $0.synced.contains(own) || $0.synced.isEmpty })
     else { return nil }
     guard !settings.has(.leavesBesideSilence) else { return [] }
-    return members.filter { $0.id != id && !$0.hasAskedToLeave && !successors.givenUp.contains($0.id) }
+    return members.filter { member in
+      let hasRestarted: Bool =
+        isDead(member, topology)
+        && members.contains { $0.id != member.id && $0.state != .down && $0.peer == member.peer }
+      return member.id != id && !member.hasAskedToLeave && !hasRestarted && !successors.givenUp.contains(member.id)
+    }
   }
 
   /// Whether the leavers give up their votes because the absent members are silent. The leader can then admit

@@ -87,11 +87,13 @@ extension NodeReport {
     return view.rivals.map {
       let size = $0.size > 0 ? " of \($0.size) node\($0.size == 1 ? "" : "s")" : ""
       let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"
+      let junior: String =
+        view.topology.flatMap($0.outranks).map { $0 ? "this cluster" : "that cluster" } ?? "the newer one"
       return Warning(
         name: "rivals",
         text:
           "Another cluster with the same name, \($0.cluster)\(size), is at \($0.address): \(use). Back up what you "
-          + "need from the unready one, then restart its nodes so that they join the other.")
+          + "need from \(junior), then restart its nodes so that they join the other.")
     }
   }
 }

@@ -75,5 +75,7 @@ extension SimulationOptions {
     33, 245, 479,
     // Clients postponed a leaver's yield until it was killed.
     313,
+    // A leaver waited for the dead process that it had replaced.
+    1036,
   ]
 }

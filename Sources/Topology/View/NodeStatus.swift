@@ -92,7 +92,9 @@ package struct NodeStatus {
       return fail(.cluster, view.state, "The node is joining its cluster.")
     }
     checks.append(Check(.cluster, .ok, "\(count) node\(count == 1 ? "" : "s")"))
-    if hasLease {
+    if view.topology?.isBelowFloor == true {
+      fail(.quorum, "below the write floor", "Writes need a second node: start one, or run kvd recover.")
+    } else if hasLease {
       checks.append(Check(.quorum, .ok, "leader \(view.leaderName ?? "none")"))
     } else {
       fail(.quorum, "read-only", "The node is read-only: it can't reach a majority of its cluster.")

@@ -20,6 +20,9 @@ package struct Rivals: Sendable {
     /// Where one of its members was heard last, and when.
     package fileprivate(set) var address: PeerAddress
     package fileprivate(set) var heard: UInt64
+
+    /// Whether it is senior to a cluster; nil if none of its members was heard.
+    package func outranks(_ topology: Topology) -> Bool? { seniority?.outranks(topology.seniority) }
   }
 
   /// Those that were heard within `ClusterLimits.rivalMemory`, at most `ClusterLimits.rivals`.
@@ -89,6 +92,6 @@ package struct Rivals: Sendable {
 
   /// A rival that has a leader and is senior to this cluster, so that clients should use it instead.
   package static func preferred(to topology: Topology, among rivals: [Rival]) -> Rival? {
-    rivals.first { $0.isLed && $0.seniority?.outranks(topology.seniority) == true }
+    rivals.first { $0.isLed && $0.outranks(topology) == true }
   }
 }
