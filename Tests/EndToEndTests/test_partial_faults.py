@@ -323,10 +323,9 @@ def test_a_node_that_is_needed_for_a_majority_leaves_once_the_silent_one_is_back
         until(lambda: any(member["state"] == "down" for member in cluster.view(roles.leader)["members"]), "a failover")
         roles.other.send_signal(signal.SIGTERM)
         until(lambda: f"kvd recover --lost {name_of(roles.follower)}" in str(roles.other.lines), "it says why it stays")
-        # Longer than a node waits to be removed if the others have its data.
-        lasts(11)
+        until(lambda: sum(member["voter"] for member in cluster.view(roles.leader)["members"]) == 1, "it yields", 30)
         assert roles.leader.call("PUT", "/key", b"w").status == 200
-        assert all(member["voter"] for member in cluster.view(roles.leader)["members"])
+        assert roles.other.process.poll() is None
     assert roles.other.wait(30) == 0
 
 

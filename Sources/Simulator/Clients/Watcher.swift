@@ -141,7 +141,8 @@ extension World {
       let offsets = ChangePage.offsets(digits[4..<count])
     else { return checker.violate(.answersMakeSense, "the mark \(mark.prefix(80))", now) }
     for key in workload.keys where key.name.hasPrefix(World.watched) {
-      for host in hosts.indices {
+      // A paused machine whose clock has stopped may have been deposed, so its records may be outdated.
+      for host in hosts.indices where now >= hosts[host].staleLeaseUntil {
         guard let machine = hosts[host].machine, machine.takesWrites(key.partition, hosts[host].clock(now)),
           declaredLoss(of: key.partition, hosts[host].control!.cluster) == nil,
           let record = machine.cores[machine.core(of: key.partition)].lastingRecord(of: key.name),

@@ -123,7 +123,8 @@ extension World {
     var queries: [String] = run.deployment.dead.map { "lost=\($0)" }
     if options.hasJournals || run.interventions > 0 { queries.append("data=true") }
     for host in run.deployment.running {
-      openSession(host, queries.map { Session.request("POST", "/v1/recover?\($0)") }) { _, _ in }
+      // A leaver closes each connection after one response.
+      for query in queries { openSession(host, [Session.request("POST", "/v1/recover?\(query)")]) { _, _ in } }
     }
   }
 }
