@@ -253,9 +253,14 @@ def test_a_kustomization_is_scaled_changed_and_rolled_back(cluster, way, kind):
     with clients.during(f"{kind}: roll back"):
         run(examples("Rolling back")[1])
     assert settings(cluster, "KVD_EVICT") == [None] * 3
+    if kind == "deployment":
+        with clients.during(f"{kind}: delete all pods, no volumes", is_outage=True):
+            delete_all_pods(cluster)
     # The manual warns of this loss. It also shows that the clients detect one.
-    with clients.during(f"{kind}: delete all pods, no volumes", is_outage=True, loses_data=kind == "statefulset"):
-        delete_all_pods(cluster)
+    with clients.during(f"{kind}: scale to 0, no volumes", is_outage=True, loses_data=True):
+        run("kubectl -n kvd scale statefulset/kvd --replicas 0; "
+            "kubectl -n kvd wait pods --all --for delete --timeout 2m; "
+            "kubectl -n kvd scale statefulset/kvd --replicas 3")
 
 
 def test_pods_get_their_zone_from_a_list_of_machines_or_from_their_label(cluster):

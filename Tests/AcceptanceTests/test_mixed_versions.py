@@ -69,7 +69,8 @@ def test_nodes_with_scaled_timeouts_serve_beside_a_released_leader(start, releas
     try:
         nodes = [start(*common, "--name", name, "--timeout-scale", "5") for name in ("n1", "n2", "n3")]
         for number in range(30):
-            assert nodes[number % 3].call("PUT", f"/{number}?ttl=60s&w=all", b"v").status == 201
+            # 0.2.0 refuses w=all while a partition moves.
+            until(lambda: nodes[number % 3].call("PUT", f"/{number}?ttl=60s&w=all", b"v").status == 201, "a write")
             assert old.call("GET", f"/{number}").status == 200
     finally:
         old.stop()
