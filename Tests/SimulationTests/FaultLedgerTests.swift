@@ -20,6 +20,15 @@ import Testing
     #expect(!ledger.toleratesCrash && ledger.promises(synced: false))
   }
 
+  @Test("a rival may count as older only after a standstill as long as the cluster's age")
+  func standstill() {
+    var ledger: FaultLedger = healthy()
+    ledger.recordStandstill(for: 5 * World.second, age: 10 * World.second)
+    #expect(!ledger.mayRivalBeOlder)
+    ledger.recordStandstill(for: 5 * World.second, age: 15 * World.second)
+    #expect(ledger.mayRivalBeOlder)
+  }
+
   @Test("after two crashes only synced writes are promised, and only while the disks exist")
   func secondCrash() {
     var ledger: FaultLedger = healthy(hasDisks: true)

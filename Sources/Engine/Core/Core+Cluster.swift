@@ -77,6 +77,8 @@ extension Core {
   @inline(never)
   private mutating func changeLease(_ hasLease: Bool) {
     shard.cluster.hasLease = hasLease
+    // The machine may have been paused with the clock that limits the age of cached copies.
+    keyspace.cachedCopies.invalidateAll(now: monotonicMilliseconds)
     // After a stall that was long ago. The writes that have queued up since must be refused, not applied minutes late.
     if !hasLease { shard.cluster.leaseLost = min(monotonic, shard.cluster.leaseEnd) }
     // Those who wait for news would hear none from now on.

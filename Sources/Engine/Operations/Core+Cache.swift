@@ -37,7 +37,7 @@ extension Core {
     let record = RecordView(prefix.baseAddress!)
     let (partition, since) = (answer.pointee.partition, answer.pointee.since)
     guard answer.pointee.kind == .get, KeyRef.isCache(record.map), PartitionID(hash: record.hash) == partition,
-      shard.core(of: partition) == index
+      shard.core(of: partition) == index, shard.cluster.hasLease
     else { return }
     let lease = UInt64(limits.cacheLease) * 1_000_000
     let share = BufferLedger.allowance(memory: shard.configuration.nodeMemory) / shard.configuration.shardCount

@@ -18,6 +18,8 @@ struct CopyTable: ~Copyable {
   private var number: UInt64 = 0
   /// When a partition was told last that a key of it was written (monotonic milliseconds).
   private var written: [UInt16: UInt64] = [:]
+  /// When all copies were last dropped (monotonic milliseconds).
+  private var cleared: UInt64?
   /// Bytes of all copies.
   private(set) var bytes = 0
 
@@ -46,6 +48,7 @@ struct CopyTable: ~Copyable {
   ) {
     let count = prefix.count + value.count
     if let last = written[PartitionID(hash: hash).rawValue], asked <= last { return }
+    if let cleared, asked <= cleared { return }
     guard count <= limit / 8 else { return }
     drop(hash)
     // The oldest go: those that are no good any more, and more while there is no room.
@@ -74,6 +77,12 @@ struct CopyTable: ~Copyable {
   mutating func invalidate(_ hash: UInt64, now: UInt64) {
     written[PartitionID(hash: hash).rawValue] = now
     drop(hash)
+  }
+
+  /// Drops all copies, and keeps none that was asked for until now.
+  mutating func invalidateAll(now: UInt64) {
+    self = CopyTable()
+    cleared = now
   }
 
   private mutating func drop(_ hash: UInt64) {

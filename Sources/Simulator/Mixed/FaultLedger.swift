@@ -16,6 +16,8 @@ struct FaultLedger {
   private var hasRemovedMachine: Bool = false
   /// When the crashes exceeded what the cluster promises to survive.
   private(set) var exceededAt: UInt64?
+  /// The cluster's age when all its clocks first stood still, and for how long they have stood still in total.
+  private var standstill: (age: UInt64, duration: UInt64)?
 
   /// How long a healthy cluster of three may take to remove a silent member: `evictAfter` and a margin.
   static let removalTime: UInt64 = 40 * World.second
@@ -36,6 +38,15 @@ struct FaultLedger {
   func permitsRecovery(size: Int) -> Bool {
     guard exceededAt == nil else { return hasRemovedMachine || lastUnprovenDeath != nil }
     return lastUnprovenDeath != nil && (crashedInPair || size <= 2)
+  }
+
+  /// Whether a rival may have run for longer than the cluster, within the second to which ages are compared. Nodes
+  /// cannot tell a pause of all their machines from a step of the wall clock.
+  var mayRivalBeOlder: Bool { standstill.map { $0.duration + World.second >= $0.age } ?? false }
+
+  /// The monotonic clock of every staying node with the data has stood still for `duration` more.
+  mutating func recordStandstill(for duration: UInt64, age: UInt64) {
+    standstill = (standstill?.age ?? age, (standstill?.duration ?? 0) + duration)
   }
 
   /// All nodes that the operator wants are ready, no others are running, and no fault is active.

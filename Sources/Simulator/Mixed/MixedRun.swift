@@ -156,6 +156,12 @@ extension World {
     }
     expireSessions(run)
     if run.audit.hasBegun {
+      let holders: [Int] = run.deployment.running.filter {
+        run.deployment.processes[$0]!.isEstablished && run.deployment.processes[$0]!.signalledAt == nil
+      }
+      if !holders.isEmpty, holders.allSatisfy({ now < min(hosts[$0].pausedUntil, hosts[$0].staleLeaseUntil) }) {
+        run.ledger.recordStandstill(for: interval, age: now - run.audit.confirmed[0].time)
+      }
       checkNewProcesses(isDisturbed: isDisturbed, run)
       if !workload.isOver, chance.below(MixedRun.tick) < interval { generateLoad(run) }
     }

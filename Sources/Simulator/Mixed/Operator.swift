@@ -89,7 +89,9 @@ extension World {
     let rivals: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.isRival }
     if run.checksOrigin, !rivals.isEmpty {
       // A rival may serve while the older cluster has no leader.
-      if !permitsRecovery, let host: Int = rivals.first(where: { run.deployment.processes[$0]!.isReady }) {
+      if !permitsRecovery, !run.ledger.mayRivalBeOlder,
+        let host: Int = rivals.first(where: { run.deployment.processes[$0]!.isReady })
+      {
         return checker.violate(.readyNodesHaveData, "\(name(host)) is ready in a cluster without the old keys", now)
       }
       return discard(run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }, run)

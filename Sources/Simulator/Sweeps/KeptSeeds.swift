@@ -77,5 +77,7 @@ extension SimulationOptions {
     313,
     // A leaver waited for the dead process that it had replaced.
     1036,
+    // A cached copy outlived a pause that stopped the monotonic clock.
+    10316,
   ]
 }
