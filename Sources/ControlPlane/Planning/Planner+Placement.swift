@@ -156,7 +156,10 @@ extension ControlPlane {
   /// Reckons how much data there is from what this leader has of it, and has partitions placed anew where that matters.
   func measureData(_ topology: Topology) {
     guard storedBytes > 0, let own = topology.slot(of: id) else { return }
-    let held = topology.partitions.count { $0.synced.contains(own) }
+    if planner.held.version != topology.version {
+      planner.held = (topology.partitions.count { $0.synced.contains(own) }, topology.version)
+    }
+    let held: Int = planner.held.count
     var size = 0
     if held >= partitionCount / 32 {
       size = (storedBytes / held * partitionCount) >> 20

@@ -24,6 +24,8 @@ struct Planner: Sendable {
   var ring: (placing: Placing, assignment: [SlotList])?
   /// How much data the cluster has, by what this leader holds.
   var data = DataSize()
+  /// The number of partitions that this leader holds, at a version of the topology.
+  var held: (count: Int, version: UInt64) = (0, 0)
   /// The topology's version at which everything was placed by that ring.
   var placedVersion: UInt64 = 0
   /// Members with some that the ring doesn't know yet, since when there are some, and since when it is these.
