@@ -26,7 +26,8 @@ struct RecoveryRequest {
     }
     guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
     guard let view = core.cluster.view else { throw .nothingToRecover }
-    guard let topology = view.topology, !view.isForming else { throw core.noCluster }
+    // A member that is still joining may have the longest log, so that it has to lead the survivors.
+    guard let topology = view.topology else { throw core.noCluster }
     let hasDownMember = topology.members.contains { $0?.state == .down }
     guard topology.stalledCount > 0 || !core.cluster.hasLease || hasDownMember else { throw .nothingToRecover }
     let own = core.cluster.node

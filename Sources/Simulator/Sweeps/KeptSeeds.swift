@@ -79,5 +79,7 @@ extension SimulationOptions {
     1036,
     // A cached copy outlived a pause that stopped the monotonic clock.
     10316,
+    // A joining member had the longest log, but refused `kvd recover`.
+    20087,
   ]
 }
