@@ -48,6 +48,9 @@ struct VoterPlanTests {
     #expect(steps("AAE") == "-2" && steps("AEE") == "-2" && steps("AAEl") == "+3-2")
   }
 
+  @Test("a member that is out of service but heard takes a leaver's seat")
+  func outOfService() { #expect(steps("AAEd") == "+3-2" && steps("AAAd") == "" && steps("AADd") == "") }
+
   @Test("the seats grow only with members that hold their copies")
   func grows() {
     #expect(steps("Aan") == "" && steps("AAAan") == "")

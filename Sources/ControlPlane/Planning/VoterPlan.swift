@@ -35,6 +35,9 @@ struct VoterPlan {
     var isEstablished: Bool = true
     /// Whether it has been down for `evictAfter`.
     var isExpired: Bool = false
+
+    /// Whether it may become a voter. A member that is out of service can vote as long as it is heard.
+    var mayTakeSeat: Bool { claim == .down ? isHeard : claim <= .leavingWithData }
   }
 
   private let leader: NodeID
@@ -69,7 +72,7 @@ struct VoterPlan {
     guard floor > 1 || voters.count > 1 || topology.lacksVoters else { return 1 }
     let available: Int =
       voters.count { $0.claim <= .leavingWithData }
-      + others.count { $0.claim == .active || $0.claim == .leavingWithData }
+      + others.count(where: \.mayTakeSeat)
     return available >= 3 ? 3 : topology.lacksVoters ? 2 : floor
   }
 
@@ -97,7 +100,7 @@ struct VoterPlan {
   }
 
   private var addition: NodeID? {
-    let claim: Claim = others.contains { $0.claim == .active } ? .active : .leavingWithData
+    guard let claim: Claim = others.filter(\.mayTakeSeat).map(\.claim).min() else { return nil }
     let healthy: [Contender] = others.filter { $0.claim == claim && $0.isHeard }
     let preferred: Set<NodeID> = Set(zones.preferred(healthy.map(\.member)).map(\.id))
     let ready: [Contender] = healthy.filter { $0.isCaughtUp && preferred.contains($0.member.id) }

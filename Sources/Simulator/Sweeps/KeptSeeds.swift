@@ -81,5 +81,7 @@ extension SimulationOptions {
     10316,
     // A joining member had the longest log, but refused `kvd recover`.
     20087,
+    // A leaver exited although a member that was out of service had not taken its vote.
+    31580,
   ]
 }
