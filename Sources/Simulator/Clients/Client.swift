@@ -434,7 +434,11 @@ extension World {
           checker.violate(.freshCopies, "\(key.name): \(sentence)", now)
         }
       case .mortal:
-        if let sentence = side.overdueRead(of: key.name, skew: skew) ?? side.missedRead(of: key.name, skew: skew) {
+        // The cluster time omits a pause of all machines. The ledger samples such a pause once per tick.
+        let pause: UInt64 = mixed?.ledger.standstill.map { $0.duration + MixedRun.tick } ?? 0
+        if let sentence = side.overdueRead(of: key.name, skew: skew + pause)
+          ?? side.missedRead(of: key.name, skew: skew)
+        {
           checker.violate(.timesToLive, "\(key.name): \(sentence)", now)
         }
       default: break

@@ -44,6 +44,9 @@ extension World {
     guard hosts[host].isUp, run.ledger.toleratesCrash || options.has(.multipleCrashes) else { return false }
     let losesPower: Bool = losesMachine || chance.permille(400)
     run.ledger.recordCrash(staying: run.deployment.staying, now: now)
+    if !run.deployment.leavers.isEmpty, !run.deployment.leavers.contains(host) {
+      run.ledger.recordLeaverAtCrash(faultDuration: now - run.disturbedSince)
+    }
     let remark: String = run.ledger.exceededAt == nil ? "" : ", which exceeds the promise"
     trace.add(now, name(host), "fault: " + (losesPower ? "loses power" : "crashes") + remark)
     report.faults.crashes += 1

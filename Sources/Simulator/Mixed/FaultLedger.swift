@@ -12,12 +12,14 @@ struct FaultLedger {
   private var crashedInPair: Bool = false
   /// When a process last died without a successor at its address, while the cluster may still count it as a member.
   private var lastUnprovenDeath: UInt64?
+  /// Whether a leaver may have yielded before that crash. It then refuses an election of survivors.
+  private var crashedAfterYield: Bool = false
   /// Whether a machine and its disk were removed since the cluster was last at full strength.
   private var hasRemovedMachine: Bool = false
   /// When the crashes exceeded what the cluster promises to survive.
   private(set) var exceededAt: UInt64?
   /// The cluster's age when all its clocks first stood still, and for how long they have stood still in total.
-  private var standstill: (age: UInt64, duration: UInt64)?
+  private(set) var standstill: (age: UInt64, duration: UInt64)?
 
   /// How long a healthy cluster of three may take to remove a silent member: `evictAfter` and a margin.
   static let removalTime: UInt64 = 40 * World.second
@@ -32,10 +34,12 @@ struct FaultLedger {
   /// Whether a confirmed write must still exist.
   func promises(synced isSynced: Bool) -> Bool { exceededAt == nil || isSynced && !hasRemovedMachine }
 
-  /// Whether the cluster may wait for `kvd recover`: only if nothing proves the death of a node that it needs.
+  /// Whether the cluster may wait for `kvd recover`: if nothing proves the death of a node that it needs, or if a
+  /// node crashed after a yield.
   ///
   /// - Parameter size: the number of nodes that the operator wants.
   func permitsRecovery(size: Int) -> Bool {
+    if crashedAfterYield { return true }
     guard exceededAt == nil else { return hasRemovedMachine || lastUnprovenDeath != nil }
     return lastUnprovenDeath != nil && (crashedInPair || size <= 2)
   }
@@ -52,7 +56,7 @@ struct FaultLedger {
   /// All nodes that the operator wants are ready, no others are running, and no fault is active.
   mutating func recordFullStrength(size: Int, now: UInt64) {
     guard exceededAt == nil else { return }
-    (lastCrash, crashedInPair, hasRemovedMachine) = (nil, false, false)
+    (lastCrash, crashedInPair, crashedAfterYield, hasRemovedMachine) = (nil, false, false, false)
     if size >= 3, copies > 1 { isRedundant = true }
     guard let death: UInt64 = lastUnprovenDeath else { return }
     // A smaller cluster keeps its silent members.
@@ -69,6 +73,13 @@ struct FaultLedger {
   mutating func recordCrash(staying: Int, now: UInt64) {
     if !toleratesCrash { exceededAt = exceededAt ?? now }
     (lastCrash, crashedInPair) = (now, staying <= 2)
+  }
+
+  /// The last crash hit a staying node while another node was leaving.
+  ///
+  /// - Parameter faultDuration: for how long other faults had been active without a break.
+  mutating func recordLeaverAtCrash(faultDuration: UInt64) {
+    if !hasDisks, crashedInPair, faultDuration >= 10 * World.second { crashedAfterYield = true }
   }
 
   /// SIGKILL ends a drain. That is a crash, unless the node has had the time to yield beside a crashed member.

@@ -14,6 +14,8 @@ final class MixedRun {
   var faults: Int = 0
   /// When a fault other than a crash was last active.
   var quietSince: UInt64 = 0
+  /// When no such fault was last active.
+  var disturbedSince: UInt64 = 0
   /// When the cluster last had an excuse for being incomplete: a fault, an operator's step, or a missing machine.
   var unhinderedSince: UInt64 = 0
   /// When the deployment was last incomplete.
@@ -146,7 +148,7 @@ extension World {
     let isDisturbed: Bool =
       !run.repairs.isEmpty || network.hasFaults(at: now) || ambushes.contains { $0.stage >= 0 }
       || hosts.indices.contains { now < hosts[$0].pausedUntil }
-    if isDisturbed { run.quietSince = now }
+    if isDisturbed { run.quietSince = now } else { run.disturbedSince = now }
     isHealing = !isDisturbed && run.incident.pending.isEmpty
     if !run.deployment.isComplete { run.completeSince = now }
     if isAtFullStrength(run) { run.ledger.recordFullStrength(size: run.deployment.desired.count, now: now) }
