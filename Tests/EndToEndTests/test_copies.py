@@ -3,8 +3,6 @@
 import itertools
 from contextlib import contextmanager
 
-import pytest
-
 from node import Node, own_cluster, run_kvd, until
 
 VALUE = 50_000
