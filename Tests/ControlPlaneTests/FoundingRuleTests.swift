@@ -327,6 +327,7 @@ import Wire
     #expect(prefers(cluster(1)) && !prefers(cluster(9)))
     #expect(prefers(cluster(9), origin: 1), "it has restarted with older data")
     #expect(!prefers(cluster(9), origin: 5), "it is a later run of this history")
+    #expect(!prefers(ClusterID(level: 4, wall: 1000, random: (0, 0))), "its founder's clock was not set")
     #expect(!prefers(cluster(1), skew: -60_000) && prefers(cluster(9), skew: 60_000), "its clock is wrong")
     #expect(!prefers(cluster(1), isWritten: false), "it dissolves into this one")
     #expect(!prefers(cluster(1), isLed: false), "it serves nobody")

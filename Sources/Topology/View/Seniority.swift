@@ -13,12 +13,15 @@ package struct Seniority: Equatable, Sendable {
   private let originTime: Int64
   private let foundingTime: Int64
   private let cluster: ClusterID
+  /// False if the founder's clock was not set. The generation is then random and proves no age.
+  private let isDated: Bool
 
   /// - Parameters:
   ///   - origin: see `Topology.origin`; 0 for versions that do not announce it.
   ///   - skew: the milliseconds by which the cluster's time is ahead of the observer's.
   init(_ cluster: ClusterID, isWritten: Bool, hasOnlyRestoredData: Bool, origin: UInt32, skew: Int64 = 0) {
     self.cluster = cluster
+    isDated = cluster.foundingTime.map { Epoch(at: $0) != nil } ?? true
     contents = !isWritten ? .empty : hasOnlyRestoredData ? .restored : .written
     self.origin = origin > 0 ? origin : cluster.firstEpoch.rawValue
     // In whole seconds, so that both clusters reach the same result despite network delays.
@@ -41,7 +44,9 @@ package struct Seniority: Equatable, Sendable {
   package func outranks(_ other: Seniority) -> Bool {
     guard contents == other.contents else { return contents < other.contents }
     return switch contents {
-    case .written where origin == other.origin: (foundingTime, cluster) < (other.foundingTime, other.cluster)
+    case .written where origin == other.origin || !isDated && !other.isDated:
+      (foundingTime, cluster) < (other.foundingTime, other.cluster)
+    case .written where isDated != other.isDated: isDated
     case .written: (originTime, cluster) < (other.originTime, other.cluster)
     case .restored: (cluster.low, cluster.high) < (other.cluster.low, other.cluster.high)
     case .empty: cluster < other.cluster
