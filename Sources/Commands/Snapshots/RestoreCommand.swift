@@ -16,7 +16,15 @@ struct RestoreCommand: ClientCommand {
     String
   @Option(help: ArgumentHelp("Same as --node.", valueName: "address")) var to: String?
   @Flag(help: "Overwrite existing keys, logs and settings.") var replace = false
+  @Option(help: ArgumentHelp("Restore only the keys and settings of this map.", valueName: "name")) var map: String?
+  @Option(help: "Restore only the keys of --map that start with this prefix, and no settings.") var prefix: String?
   @OptionGroup var connection: NodeOptions
+
+  func validate() throws {
+    guard map != "", prefix == nil || map != nil else {
+      throw ValidationError("Name the map to restore, as in --map default.")
+    }
+  }
 
   func execute() throws {
     let node = try connection.address(or: to)
@@ -27,7 +35,9 @@ struct RestoreCommand: ClientCommand {
       progress.clear()
       printNotice("\(snapshot.info.name) is a partial snapshot: it may lack keys and recent writes.")
     }
-    var loader = try SnapshotLoader(snapshot, above: snapshot.info.highestEpoch, replaces: replace, isFounding: false)
+    var loader = try SnapshotLoader(
+      snapshot, above: snapshot.info.highestEpoch, replaces: replace, isFounding: false,
+      filter: SnapshotFilter(map: map, prefix: prefix ?? ""))
     var wasReached = false
     while let request = try loader.request(now: Clock.realtime() / 1_000_000) {
       let target = try node.target(request.target)
@@ -47,6 +57,11 @@ struct RestoreCommand: ClientCommand {
       progress.show("restoring: \(loader.percent) %")
     }
     progress.clear()
+    if let map, loader.count == 0 {
+      let condition: String = prefix.map { " that start with \"\($0)\"" } ?? ""
+      throw ClientFailure(
+        description: "\(snapshot.info.name) has no keys in map \"\(map)\"\(condition). Try an older snapshot.")
+    }
     try StandardOutput.write(loader.summary + "\n")
     guard loader.failed == 0 else { throw ExitCode.failure }
   }

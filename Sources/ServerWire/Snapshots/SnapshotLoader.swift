@@ -36,6 +36,7 @@ package struct SnapshotLoader {
   private let file: SnapshotFile
   private let replaces: Bool
   private let isFounding: Bool
+  private let filter: SnapshotFilter
   private var cursor: SnapshotFile.Cursor?
   /// A long value is an ordinary PUT, which workers would have to check once its map has the mode `checked`. So those
   /// of such maps are written in a pass of their own, before all settings.
@@ -78,7 +79,11 @@ package struct SnapshotLoader {
   /// - Parameters:
   ///   - epoch: new revisions are to be higher than those of this epoch.
   ///   - isFounding: whether the cluster was founded with the file. Only then are idempotency results restored.
-  package init(_ file: SnapshotFile, above epoch: Epoch, replaces: Bool, isFounding: Bool) throws(StorageError) {
+  package init(
+    _ file: SnapshotFile, above epoch: Epoch, replaces: Bool, isFounding: Bool,
+    filter: SnapshotFilter = SnapshotFilter()
+  ) throws(StorageError) {
+    self.filter = filter
     self.file = file
     self.replaces = replaces
     self.isFounding = isFounding
@@ -86,6 +91,9 @@ package struct SnapshotLoader {
     isFirstPass = file.info.modes.values.contains("checked")
     queue = [.epoch(epoch)]
   }
+
+  /// The keys and messages that were selected so far, whatever became of them.
+  package var count: Int { written + kept + expired + failed }
 
   /// The counts so far, in words.
   package var summary: String {
@@ -246,9 +254,10 @@ package struct SnapshotLoader {
       return flushResults()
     }
     if !isFirstPass { percent = cursor!.percent }
+    guard filter.selects(block) else { return }
     switch block {
     case .records(var records):
-      while let record = records.next() { add(record) }
+      while let record = records.next() { if filter.selects(record) { add(record) } }
     case _ where isFirstPass: break
     case .map(let name, let settings):
       let timeToLive = JSONValue.string("ttl", in: settings) ?? "0"
@@ -296,7 +305,7 @@ private func quoted(_ name: some Collection<UInt8>) -> String {
 
 extension RecordView {
   /// The name of its map as clients write it, without the mark of a mode.
-  fileprivate var mapName: String { map.isEmpty ? "default" : String(decoding: map.drop { $0 < 32 }, as: UTF8.self) }
+  package var mapName: String { map.isEmpty ? "default" : String(decoding: map.drop { $0 < 32 }, as: UTF8.self) }
 
   fileprivate var label: String { "key \(quoted(key)) in map \(quoted(mapName.utf8))" }
 
