@@ -35,6 +35,8 @@ struct Serve: ParsableCommand {
   var dataDirectory: String?
   @Option(name: .customLong("snapshot-every"), help: "Interval between backups in --data-dir, or off. (default: 5m)")
   var snapshotEvery: String?
+  @Option(name: .customLong("snapshot-keep"), help: "Number of backups to keep in --data-dir. (default: 2)")
+  var snapshotKeep: String?
   @OptionGroup var cluster: ClusterFlags
   @OptionGroup var access: AccessFlags
   @OptionGroup var tls: TLSFlags
@@ -82,7 +84,7 @@ struct Serve: ParsableCommand {
       ("http", http), ("peer", peer), ("name", name), ("cores", cores), ("io", io), ("memory", memory),
       ("evict", evict), ("huge-pages", hugePages), ("log-level", logLevel), ("log", log), ("config", config),
       ("restore", restore), ("data-dir", dataDirectory), ("snapshot-every", snapshotEvery), ("shards", shards),
-      ("threads", threads),
+      ("threads", threads), ("snapshot-keep", snapshotKeep),
     ]
     return (pairs + cluster.pairs + access.pairs + tls.pairs).reduce(into: [:]) { flags, pair in flags[pair.0] = pair.1
     }

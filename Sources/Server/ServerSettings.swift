@@ -29,13 +29,15 @@ package struct ServerSettings {
   /// Where snapshots are kept, and the milliseconds between two.
   var dataDirectory: String?
   var snapshotEvery: UInt64?
+  /// How many snapshots are kept; nil for the default.
+  var snapshotKeep: Int?
   /// What the operator should know of how they were given, a sentence each.
   var warnings: [String]
 
   /// The settings' names, as on the command line and in the file.
   static let names =
     ["http", "peer", "name", "cores", "io", "memory", "evict", "huge-pages", "log-level", "log", "restore"]
-    + ["data-dir", "snapshot-every", "shards", "threads"]
+    + ["data-dir", "snapshot-every", "snapshot-keep", "shards", "threads"]
     + ClusterOptions.names
     + AccessOptions.names
     + TLSOptions.names
@@ -68,6 +70,7 @@ package struct ServerSettings {
     restore = values["restore"]
     dataDirectory = values["data-dir"].flatMap { $0.isEmpty ? nil : $0 }
     snapshotEvery = try ServerSettings.snapshotEvery(values["snapshot-every"], hasDirectory: dataDirectory != nil)
+    snapshotKeep = try ServerSettings.snapshotKeep(values["snapshot-keep"], hasDirectory: dataDirectory != nil)
     io = try ServerSettings.choice(
       values["io"] ?? "auto", "io", [("auto", .auto), ("io_uring", .ioUring), ("epoll", .epoll)],
       others: [("io-uring", .ioUring), ("iouring", .ioUring), ("uring", .ioUring)])
@@ -132,6 +135,15 @@ package struct ServerSettings {
         sentence: "--snapshot-every takes a duration such as 30s or 5m, at least 1s, or off, not \"\(text)\".")
     }
     return milliseconds
+  }
+
+  private static func snapshotKeep(_ text: String?, hasDirectory: Bool) throws(SettingError) -> Int? {
+    guard let text else { return nil }
+    guard hasDirectory else { throw SettingError(sentence: "--snapshot-keep needs --data-dir.") }
+    guard let count = Int(text), 1...1000 ~= count else {
+      throw SettingError(sentence: "--snapshot-keep takes a number from 1 to 1000, not \"\(text)\".")
+    }
+    return count
   }
 
   private static func name(_ text: String) throws(SettingError) -> String { try label(text, "name") }

@@ -145,7 +145,12 @@ def test_a_harmless_crash_of_a_majority_sets_no_file_aside(site):
     crash(nodes, nodes[1:])
     old = set(site.files(0))
     site.start(1, 2, every="1s")
-    until(lambda: not old & set(site.files(0)), "the old snapshots are replaced", 30)
+
+    def are_replaced():
+        nodes[0].call("PUT", "/changing", b"v")
+        return not old & set(site.files(0))
+
+    until(are_replaced, "the old snapshots are replaced", 30)
     assert values(nodes[0]) == {"v"} and [path for n in range(3) for path in site.files(n, "*.before-loss")] == []
 
 

@@ -202,7 +202,9 @@ def test_snapshots_with_lost_partitions_are_never_deleted(site):
     kill([each for number, each in enumerate(nodes) if number not in survivors])
     until(lambda: not is_serving(node), "it has lost its majority")
     until(lambda: run_kvd("recover", node.url, "--yes").returncode == 0 and is_serving(node), "it continues", 60)
-    until(lambda: len(site.files(survivors[0], "*.before-loss")) >= 2, "both files are set aside", 60)
+    for _ in range(2):
+        put(node, "/changing", b"v")
+        until_saved(node)
     until_saved(node)
     assert 404 in {get(node, f"/{key}") for key in keys}
     kept = b"".join(path.read_bytes() for path in site.files(survivors[0], "*.before-loss"))

@@ -77,9 +77,9 @@ def awaited(node):
 
 
 def until_saved(node):
-    """Until the node has saved a snapshot that began after now."""
+    """Until the node has saved a snapshot that began after now, or has found its newest one up to date."""
     def count():
-        return sum(event["message"].startswith("saved a") for event in node.events)
+        return sum(event["message"].startswith(("saved a", "the data is unchanged")) for event in node.events)
 
     before = count()
     until(lambda: count() >= before + 2, "two more snapshots", 30)

@@ -43,7 +43,7 @@ extension ClusterView {
     text.describe("kvd_journal_lag_seconds", "gauge", "How long the oldest unsynced change has waited for the disk.")
     text.add("kvd_journal_lag_seconds \(Double(journal.lag) / 1000)")
     guard let saving else { return }
-    gauge("kvd_snapshot_timestamp_seconds", "When this node's newest snapshot began.", (saving.newest ?? 0) / 1000)
+    gauge("kvd_snapshot_timestamp_seconds", "When this node's backup was last current.", (saving.newest ?? 0) / 1000)
   }
 }
 

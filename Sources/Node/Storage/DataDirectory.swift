@@ -5,7 +5,7 @@ import ServerWire
 import Topology
 import Wire
 
-/// The files of `--data-dir`: the two newest snapshots, `state` and `lineage`.
+/// The files of `--data-dir`: the newest snapshots, `state` and `lineage`.
 ///
 /// A snapshot is deleted only when a newer one is known to contain its data. Any other is renamed, and left to the
 /// operator: `.damaged`, `.ignored` if the cluster does not descend from it, or `.before-loss`.
@@ -24,6 +24,7 @@ final class DataDirectory {
   private let path: String
   private let files: any FileSystem
   private let clusterName: UInt64
+  private let keptSnapshots: Int
   private let bug: StorageBug?
   private let log: (LogLine) -> Void
   private var state = DirectoryState()
@@ -47,9 +48,10 @@ final class DataDirectory {
   {
     (self.path, self.files, self.log, bug) = (path, files, log, options.bug)
     clusterName = Array(options.clusterName.utf8).withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: 0) }
+    keptSnapshots = options.keptSnapshots
     state.directory = options.newDirectoryID
     names = try files.open(directory: path)
-    entries = names.compactMap(Entry.init).sorted { ($0.rank, $0.time) > ($1.rank, $1.time) }
+    entries = Self.entries(named: names)
     if names.contains(Lineage.name) {
       lineage = files.read("\(path)/\(Lineage.name)").flatMap(Lineage.init) ?? Lineage()
       if lineage.history.runs.isEmpty { warn("\(path)/\(Lineage.name) is damaged, and will be replaced.") }
@@ -64,11 +66,16 @@ final class DataDirectory {
     }
   }
 
+  /// The snapshots among some files, the newest first.
+  static func entries(named names: [String]) -> [Entry] {
+    names.compactMap(Entry.init).sorted { ($0.rank, $0.time) > ($1.rank, $1.time) }
+  }
+
   private func warn(_ message: String, file: String? = nil) {
     log(LogLine(level: .error, message: message, type: "SNAPSHOT", fields: file.map { [("file", $0)] } ?? []))
   }
 
-  private func path(of entry: Entry) -> String { "\(path)/\(entry.name)" }
+  func path(of entry: Entry) -> String { "\(path)/\(entry.name)" }
 
   // MARK: Starting
 
@@ -117,7 +124,7 @@ final class DataDirectory {
       damaged.removeLast()
     }
     let history = record.history.extended(by: lineage.history)
-    let known: [Entry] = entries.prefix(2).filter { $0.rank <= state.newest }
+    let known: [Entry] = entries.prefix(max(2, keptSnapshots)).filter { $0.rank <= state.newest }
     // The others were applied in an earlier run, and may have grown by merging since.
     let rollbacks: [Rollback] = record.rollbacks.filter { $0.end.generation >= state.known.generation }
     for entry in entries {
@@ -198,14 +205,25 @@ final class DataDirectory {
     try store(&state) { $0.newest = entries.first?.rank ?? .none }
   }
 
+  /// Whether a snapshot can stand in for a periodic one of this run that has the same data.
+  func isCurrent(_ entry: Entry, generation: UInt32) -> Bool {
+    entry.generation == generation && !entry.isFinal && entry.began > lineage.history.lastLoss
+  }
+
   /// Makes a verified draft the newest snapshot, and only then retires the oldest one.
-  func commit(_ draft: any Draft, as entry: Entry) throws(StorageError) {
+  ///
+  /// - Parameter duplicate: a snapshot with the same data, which is retired instead.
+  func commit(_ draft: any Draft, as entry: Entry, replacing duplicate: Entry? = nil) throws(StorageError) {
     if !bug.is(.skipsSync) { try draft.sync() }
     try files.rename(draft.path, to: path(of: entry))
     entries.removeAll { $0 == entry }
     entries.insert(entry, at: 0)
     try store(&state) { $0.newest = entry.rank }
-    while entries.count > 2, let oldest = entries.last {
+    if let duplicate, duplicate != entry {
+      files.remove(path(of: duplicate))
+      entries.removeAll { $0 == duplicate }
+    }
+    while entries.count > keptSnapshots, let oldest = entries.last {
       if oldest.began > lineage.history.lastLoss || bug.is(.rotatesAfterLoss) {
         files.remove(path(of: entries.removeLast()))
       } else {

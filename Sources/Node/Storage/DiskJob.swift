@@ -34,6 +34,8 @@ package struct RunRecord: Equatable, Sendable {
   /// `rollbacks` tell whether a later snapshot has more.
   var journalGeneration: UInt32 = 0
   var rollbacks: [Rollback] = []
+  /// Whether some member has no journal. A start then needs the time of the latest snapshot, even of unchanged data.
+  var reliesOnSnapshots: Bool = false
 
   var run: DataHistory.Run { history.runs[0] }
 }
@@ -61,7 +63,7 @@ package enum DiskCommand: Equatable, Sendable {
   case cancel
 }
 
-/// What the `DiskWorker` tells its node. Each job ends with exactly one of the last five cases.
+/// What the `DiskWorker` tells its node. Each job ends with exactly one of the last six cases.
 package enum DiskEvent: Sendable {
   /// The worker is not blocked on the disk. A restore has come this far. Only the latest such event matters.
   case progress(percent: Int)
@@ -73,6 +75,8 @@ package enum DiskEvent: Sendable {
   case verified(SavedState, SnapshotInfo?, isOwn: Bool, hasStoredID: Bool)
   case restored(summary: String, isComplete: Bool)
   case saved(SnapshotInfo)
+  /// The newest snapshot still had all data at this time of the machine, so no other was saved.
+  case unchanged(time: UInt64)
   case done
   case failed(String)
 }

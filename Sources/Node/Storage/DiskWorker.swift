@@ -19,6 +19,8 @@ package final class DiskWorker {
     /// The file of `--restore`.
     package var restore: String?
     package var clusterName = ""
+    /// `--snapshot-keep`; at least 1.
+    package var keptSnapshots: Int = 2
     /// A random number other than 0, for a directory that has no id yet.
     package var newDirectoryID: UInt64
     /// An admin token, if the node requires tokens.
@@ -42,8 +44,17 @@ package final class DiskWorker {
     case sleep(UInt64)
   }
 
+  private struct Save {
+    let generation: UInt32
+    let isFinal: Bool
+    /// Whether the newest snapshot will do if the data is unchanged.
+    let isOptional: Bool
+    let startedAt: UInt64
+  }
+
   private enum Transfer {
-    case save(any Draft, generation: UInt32, isFinal: Bool)
+    /// Without a draft, the data is only compared with the newest snapshot.
+    case save(Save, (any Draft)?)
     case restore
   }
 
@@ -59,6 +70,11 @@ package final class DiskWorker {
   private var loader: SnapshotLoader?
   private var response = HTTPResponse()
   private var framing = SnapshotFraming()
+  private var fingerprint = SnapshotFingerprint()
+  /// The snapshot that this process saved last.
+  private var lastSaved: (entry: DataDirectory.Entry, fingerprint: UInt64)?
+  /// Whether the last save found no changes. The next one then compares before it writes.
+  private var wasUnchanged: Bool = false
   private var unsyncedBytes = 0
   /// Nanoseconds for which the current request of a restore has been retried.
   private var retriedFor: UInt64 = 0
@@ -107,7 +123,7 @@ package final class DiskWorker {
     heartbeat()
     let isIntact = (try? bytes.isEmpty ? response.receiveEnd() : response.receive(bytes)) != nil
     return attempt { () throws(StorageError) in
-      guard case .save(let draft, let generation, let isFinal) = transfer else {
+      guard case .save(let save, let draft) = transfer else {
         return isIntact && !response.isComplete ? .receive : try continueRestore(hasResponse: isIntact, wall: wall)
       }
       guard isIntact else { throw StorageError("the transfer from the cluster was interrupted") }
@@ -115,9 +131,7 @@ package final class DiskWorker {
       guard response.isComplete else { return .receive }
       guard response.status == 200 else { throw StorageError(problemDetail(response.body)) }
       guard framing.isComplete else { throw StorageError("the transfer from the cluster was interrupted") }
-      let info = try verify(draft.path, wall: wall).info
-      try directory!.commit(draft, as: .init(generation: generation, time: info.origin.time, isFinal: isFinal))
-      return finish(.saved(info))
+      return try complete(save, draft, wall: wall)
     }
   }
 
@@ -147,9 +161,10 @@ package final class DiskWorker {
     case .record(let record, let time): try directory!.follow(record, time: time)
     case .save(let record, let time, let isFinal):
       try directory!.follow(record, time: time)
-      transfer = .save(try directory!.createDraft(), generation: record.run.generation, isFinal: isFinal)
-      (framing, unsyncedBytes) = (SnapshotFraming(), 0)
-      return send("GET", "/v1/snapshot")
+      let generation: UInt32 = record.run.generation
+      let hasCurrent: Bool = directory!.entries.first.map { directory!.isCurrent($0, generation: generation) } ?? false
+      let isOptional: Bool = hasCurrent && !isFinal && !record.reliesOnSnapshots
+      return try begin(Save(generation: generation, isFinal: isFinal, isOptional: isOptional, startedAt: wall))
     case .restore:
       let info = snapshot!.info
       // The previous cluster cannot have used more epochs than its time allowed, even for keys that it had deleted.
@@ -190,11 +205,44 @@ package final class DiskWorker {
     return .send(request.bytes(body: body))
   }
 
-  private func write(to draft: any Draft) throws(StorageError) {
+  // MARK: Saving
+
+  private func begin(_ save: Save) throws(StorageError) -> Step {
+    transfer = .save(save, save.isOptional && wasUnchanged ? nil : try directory!.createDraft())
+    (framing, fingerprint, unsyncedBytes) = (SnapshotFraming(), SnapshotFingerprint(), 0)
+    return send("GET", "/v1/snapshot")
+  }
+
+  private func complete(_ save: Save, _ draft: (any Draft)?, wall: UInt64) throws(StorageError) -> Step {
+    let duplicate: (entry: DataDirectory.Entry, isIntact: Bool)? = findDuplicate(wall: wall)
+    wasUnchanged = duplicate?.isIntact == true
+    if wasUnchanged, save.isOptional { return finish(.unchanged(time: save.startedAt)) }
+    guard let draft else { return try begin(save) }
+    let info: SnapshotInfo = try verify(draft.path, wall: wall).info
+    let entry = DataDirectory.Entry(generation: save.generation, time: info.origin.time, isFinal: save.isFinal)
+    try directory!.commit(draft, as: entry, replacing: duplicate?.entry)
+    lastSaved = (entry, fingerprint.value)
+    return finish(.saved(info))
+  }
+
+  /// The newest snapshot, if it was saved with the data that was just received.
+  private func findDuplicate(wall: UInt64) -> (entry: DataDirectory.Entry, isIntact: Bool)? {
+    guard let newest = directory!.entries.first else { return nil }
+    let known: UInt64? = lastSaved?.entry == newest ? lastSaved?.fingerprint : nil
+    guard known == nil || known == fingerprint.value else { return nil }
+    guard let file = try? verify(directory!.path(of: newest), wall: wall) else {
+      return known == nil ? nil : (newest, false)
+    }
+    return file.fingerprint(progress: heartbeat) == fingerprint.value ? (newest, true) : nil
+  }
+
+  private func write(to draft: (any Draft)?) throws(StorageError) {
+    defer { response.body.removeAll(keepingCapacity: true) }
     framing.consume(response.body)
+    response.body.withUnsafeBytes { fingerprint.consume($0) }
+    guard let draft else { return }
     try draft.write(response.body)
     unsyncedBytes += response.body.count
-    response.body.removeAll(keepingCapacity: true)
     guard unsyncedBytes >= Self.syncBytes else { return }
     try draft.sync()
     unsyncedBytes = 0

@@ -185,7 +185,8 @@ struct SnapshotKeeper {
       losses: UInt64(topology.lossCount) + remnants + (isIncomplete ? 1 : 0), directory: directory,
       revokesFinal: mustRevokeFinal || !topology.isClosing,
       journalGeneration: context.journal?.isAncestor == true ? context.journal!.contents!.rank.generation : 0,
-      rollbacks: topology.recovery.rollbacks)
+      rollbacks: topology.recovery.rollbacks,
+      reliesOnSnapshots: topology.hasVolatileMembers || !topology.permits(.journals))
   }
 
   /// Gives the directory a new id if it is a copy of another member's. Otherwise one could stand in for the other at
@@ -224,6 +225,10 @@ struct SnapshotKeeper {
       output.log(
         isFinal ? .notice : .info, "saved \(isFinal ? "the final" : "a") snapshot: \(snapshot.summary)",
         type: "SNAPSHOT", [("milliseconds", "\((now - startedAt) / 1_000_000)")])
+    case (.save(let record, _, _), .unchanged(let time)):
+      didRecord(record)
+      (status.newest, status.failure, saveRetryAt) = (time, nil, nil)
+      output.log(.info, "the data is unchanged since the last snapshot", type: "SNAPSHOT")
     case (.save(_, _, let isFinal), .failed(let reason)):
       guard !wasCancelled else {
         saveRetryAt = now

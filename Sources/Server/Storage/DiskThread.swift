@@ -31,6 +31,7 @@ final class DiskThread: @unchecked Sendable {
     guard settings.restore != nil || settings.dataDirectory != nil else { return nil }
     var options = DiskWorker.Options(node: node)
     (options.dataDirectory, options.restore) = (settings.dataDirectory, settings.restore)
+    if let count = settings.snapshotKeep { options.keptSnapshots = count }
     options.clusterName = settings.cluster.name
     options.token = settings.access.tokenFile == nil ? [] : settings.access.ownToken
     if let directory = settings.dataDirectory, let journal = shared.journal {

@@ -87,6 +87,18 @@ package final class SnapshotFile {
     }
   }
 
+  /// Reads the file again. See `SnapshotFingerprint`.
+  package func fingerprint(progress: () -> Void) -> UInt64 {
+    var fingerprint = SnapshotFingerprint()
+    let step: Int = 1 << 20
+    for offset in stride(from: 0, to: size, by: step) {
+      fingerprint.consume(UnsafeRawBufferPointer(rebasing: contents.bytes[offset...].prefix(step)))
+      contents.release(upTo: offset)
+      progress()
+    }
+    return fingerprint.value
+  }
+
   private func describe(_ error: SnapshotError) -> StorageError { StorageError("\(info.name): \(error.sentence).") }
 
   private func count(now machineTime: UInt64, _ progress: (Int) -> Void) throws(StorageError) -> SnapshotChanges {
