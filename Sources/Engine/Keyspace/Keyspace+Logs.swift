@@ -149,7 +149,7 @@ extension Keyspace {
       #if DEBUG
         if shard.configuration.mutation == .showsUncommitted { end = max(log.pointee.end, settings.first) }
       #endif
-      first = firstKept(log, settings, end: end, shard)
+      first = shard.store.firstKept(log, settings, end: end, now: shard.wall)
     }
     page.first = first - settings.base
     page.last = end - 1 - settings.base
@@ -188,19 +188,6 @@ extension Keyspace {
     let settings = logSettings(poll.key, shard)
     poll.options.range?.from = end(of: poll.key, settings, shard) - settings.base
     return poll
-  }
-
-  /// The first position retained under the log's limits.
-  func firstKept(
-    _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, _ shard: borrowing Shard
-  ) -> UInt64 {
-    var first = max(settings.first, log.pointee.first)
-    if settings.messages > 0, end > settings.messages { first = max(first, end - settings.messages) }
-    if settings.age > 0, shard.wall > settings.age {
-      let oldest = shard.wall - settings.age
-      first = max(first, shard.store.firstPosition(of: log) { $0.time >= oldest })
-    }
-    return min(first, end)
   }
 
   // MARK: Settings
@@ -250,7 +237,7 @@ extension Keyspace {
   /// Advances the log's first position to enforce its limits, if enough messages are dropped to justify a record.
   mutating func trim(_ key: KeyRef, _ old: LogSettings, _ shard: inout Shard) {
     guard let log = shard.store.messageLog(key.name, in: key.partition) else { return }
-    var first = firstKept(log, old, end: log.pointee.end, shard)
+    var first = shard.store.firstKept(log, old, end: log.pointee.end, now: shard.wall)
     if old.bytes > 0, log.pointee.bytes > Int(clamping: old.bytes) {
       let surplus = log.pointee.bytes - Int(clamping: old.bytes)
       let average = max(1, log.pointee.bytes / max(1, log.pointee.count))

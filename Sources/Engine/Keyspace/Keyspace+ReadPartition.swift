@@ -173,7 +173,7 @@ extension Keyspace {
   private mutating func readLog(
     behind last: UnsafeRawBufferPointer, _ page: inout PartitionPage, into bytes: inout [UInt8], _ shard: inout Shard
   ) {
-    guard let name = nextLog(in: PartitionID(page.listing.partition), behind: last, &shard) else {
+    guard let name = shard.store.nextLog(in: PartitionID(page.listing.partition), behind: last, now: shard.wall) else {
       page.listing.partition += 1
       return
     }
@@ -183,30 +183,6 @@ extension Keyspace {
     chunk.limits = (settings.messages, settings.age, settings.bytes)
     bytes += chunk.bytes
     page.listing.keys = 1
-  }
-
-  /// The name of the partition's first log that sorts after `last`.
-  private mutating func nextLog(in id: PartitionID, behind last: UnsafeRawBufferPointer, _ shard: inout Shard)
-    -> [UInt8]?
-  {
-    var next: UnsafeRawBufferPointer?
-    func look(at name: UnsafeRawBufferPointer) {
-      guard last.lexicographicallyPrecedes(name), next.map(name.lexicographicallyPrecedes) ?? true else { return }
-      next = name
-    }
-    var log = shard.store.firstLog(in: id)
-    while let some = log {
-      look(at: UnsafeRawBufferPointer(some.pointee.name))
-      log = some.pointee.next
-    }
-    // A log without messages may still have settings.
-    var records = RecordList()
-    _ = shard.store.list(
-      map: UnsafeRawBufferPointer(start: KeyRef.logMark.utf8Start, count: 1),
-      prefix: UnsafeRawBufferPointer(start: nil, count: 0), from: ListCursor(partition: id, tag: 0), maximumKeys: .max,
-      maximumSlots: .max, before: id.rawValue + 1, now: shard.wall, into: &records)
-    for index in 0..<records.count { look(at: records[index].key) }
-    return next.map { [UInt8]($0) }
   }
 }
 

@@ -126,7 +126,7 @@ extension Keyspace {
     var (first, end, bytes) = (settings.first, settings.first, 0)
     if let log = shard.store.messageLog(key.name, in: key.partition) {
       end = max(shard.store.committedEnd(of: log, in: key.partition), settings.first)
-      first = firstKept(log, settings, end: end, shard)
+      first = shard.store.firstKept(log, settings, end: end, now: shard.wall)
       if first < end { bytes = log.pointee.bytes }
     }
     let last = end - 1 - settings.base
