@@ -132,8 +132,13 @@ let rest: [Target] = [
       argumentParser, .product(name: "Logging", package: "swift-log"),
     ],
     swiftSettings: threadSettings),
+  .target(
+    name: "DataTools",
+    dependencies: foundation + ["CommandSupport", "Endpoints", "Engine", "Journal", "Node", "Reactor", argumentParser],
+    swiftSettings: settings + cold),
   .executableTarget(
-    name: "kvd", dependencies: ["CommandSupport", "Commands", "Endpoints", "Reactor", "Server", argumentParser],
+    name: "kvd",
+    dependencies: ["CommandSupport", "Commands", "DataTools", "Endpoints", "Reactor", "Server", argumentParser],
     swiftSettings: settings),
   .executableTarget(
     name: "micro", dependencies: foundation + ["Endpoints", "Engine"], path: "Benchmarks/Micro", swiftSettings: settings

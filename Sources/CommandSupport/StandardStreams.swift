@@ -80,7 +80,7 @@ func reserveClosedStreams() {
 }
 
 /// Replaces control characters other than line ends and tabs with escapes such as `\u001b`.
-func escapingControlCharacters(_ original: String) -> String {
+package func escapingControlCharacters(_ original: String) -> String {
   var text = ""
   for character in original {
     guard !["\n", "\r\n", "\t"].contains(character), let scalar = character.unicodeScalars.first,

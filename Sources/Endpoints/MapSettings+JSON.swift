@@ -85,7 +85,7 @@ extension MapSettings {
   }
 
   /// The settings as a JSON object.
-  var json: [UInt8] {
+  package var json: [UInt8] {
     let duration = [UInt8](unsafeUninitializedCapacity: 32) { $1 = Text.writeDuration(timeToLive, to: $0.baseAddress!) }
     var json = JSONWriter()
     json.object {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import CommandSupport
 import Commands
+import DataTools
 import Endpoints
 import Reactor
 import Server
@@ -11,7 +12,8 @@ import Server
     commandName: "kvd",
     abstract: "A self-clustering, in-memory key-value server that speaks HTTP.",
     version: productVersion,
-    subcommands: [ServerCommands.serve] + ClientCommands.all(health: ServerCommands.health),
+    subcommands: [ServerCommands.serve]
+      + ClientCommands.all(health: ServerCommands.health, dataCommands: DataCommands.all),
     defaultSubcommand: ServerCommands.serve)
 
   static func main() {

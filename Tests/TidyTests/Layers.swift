@@ -48,7 +48,11 @@ let permittedImports: [String: Set<String>] = [
     "Wire", "ArgumentParser", "Logging", "Glibc",
     "Synchronization", "TLS",
   ],
-  "kvd": ["CommandSupport", "Commands", "Endpoints", "Reactor", "Server", "ArgumentParser"],
+  "DataTools": [
+    "Basics", "CommandSupport", "Endpoints", "Engine", "Journal", "Node", "Reactor", "ServerWire", "Topology", "Wire",
+    "ArgumentParser", "Glibc",
+  ],
+  "kvd": ["CommandSupport", "Commands", "DataTools", "Endpoints", "Reactor", "Server", "ArgumentParser"],
 ]
 
 /// The folders of the engine, in their order, with the members of `Core` that hold their state. A file names only types

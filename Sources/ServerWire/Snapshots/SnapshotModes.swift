@@ -2,7 +2,7 @@ import Wire
 
 /// The modes of a snapshot's maps. A map that has changed its mode may still store values of the former one, which no
 /// client could see.
-struct SnapshotModes: Sendable {
+package struct SnapshotModes: Sendable {
   /// By the hash of a map's name: the byte in front of that name in records of its mode, or 0 for none.
   private var marks: [UInt64: UInt8] = [:]
 
@@ -10,13 +10,16 @@ struct SnapshotModes: Sendable {
   private static var cacheMark: UInt8 { 1 }
   private static var atomicMark: UInt8 { 4 }
 
-  mutating func note(map name: UnsafeRawBufferPointer, settings: UnsafeRawBufferPointer) {
+  package init() {}
+
+  /// Takes the settings of a map, in JSON.
+  package mutating func note(map name: UnsafeRawBufferPointer, settings: UnsafeRawBufferPointer) {
     let mode = JSONValue.string("mode", in: settings)
     marks[Self.hash(name)] = mode == "cache" ? Self.cacheMark : mode == "atomic" ? Self.atomicMark : 0
   }
 
   /// Whether a record belongs to its map's mode, as far as the snapshot names one.
-  func shows(_ record: RecordView) -> Bool {
+  package func shows(_ record: RecordView) -> Bool {
     guard !marks.isEmpty, let first = record.map.first else { return true }
     let mark = first == Self.cacheMark || first == Self.atomicMark ? first : 0
     let name = UnsafeRawBufferPointer(rebasing: record.map.dropFirst(mark == 0 ? 0 : 1))

@@ -1,4 +1,3 @@
-import CommandSupport
 import ServerWire
 import Wire
 
@@ -6,7 +5,7 @@ extension Target {
   /// Gets a snapshot piece by piece, to its end.
   ///
   /// - Throws: `ReactorError` or `ClientFailure`, also if the snapshot breaks off, and what `receive` throws.
-  func downloadSnapshot(_ receive: ([UInt8]) throws -> Void) throws {
+  package func downloadSnapshot(_ receive: ([UInt8]) throws -> Void) throws {
     var framing = SnapshotFraming()
     let response = try withoutActuallyEscaping(receive) { receive in
       // Longer than a node looks for the owner of a partition.
