@@ -53,7 +53,10 @@ package struct DraftFile: ~Copyable {
   /// Makes a new file, and locks it. Whatever has the name is never written to: it may be a link to something else.
   private static func create(_ path: String) throws(ClientFailure) -> Int32 {
     let busy = ClientFailure(description: "another process is writing \(path)")
-    let old = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
+    // On NFS, an exclusive lock needs a descriptor that is open for writing (flock(2)).
+    let flags: Int32 = O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC
+    let writable: Int32 = open(path, O_RDWR | flags)
+    let old: Int32 = writable >= 0 ? writable : open(path, O_RDONLY | flags)
     defer { if old >= 0 { close(old) } }
     guard old < 0 || flock(old, LOCK_EX | LOCK_NB) == 0 && isNamed(old, path) else { throw busy }
     if old >= 0 || errno != ENOENT, unlink(path) != 0, errno != ENOENT { throw failure(path) }
