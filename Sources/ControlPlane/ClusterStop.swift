@@ -41,6 +41,7 @@ struct ClusterStop: Sendable {
       return topology.voters != [control.id] || now >= since + 2 * settings.joinTimeout
     }
     guard !others.isEmpty else { return true }
+    if !isLate, control.mayBeRestartingInTurn(topology) { return false }
     guard control.parts.raft.role == .leader else {
       let heard: UInt64 = control.parts.raft.heardLeader ?? 0
       return now >= max(since, heard) + 3 * settings.heartbeat || now >= since + 2 * settings.joinTimeout

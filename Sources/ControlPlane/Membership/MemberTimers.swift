@@ -2,7 +2,7 @@ import ServerWire
 import Topology
 import Wire
 
-/// Measures how long members have been down, joining or silent.
+/// Measures how long members have been down, joining, leaving or silent.
 ///
 /// Every node keeps these timers, so an election does not restart them. They run only while the node runs and has a
 /// leader, because a node that is paused or cut off learns nothing about the others.
@@ -32,7 +32,7 @@ struct MemberTimers: Sendable {
   /// Starts and stops timers after a change of the topology.
   mutating func update(_ members: [Member]) {
     let previous: [NodeID: Timer] = exchange(&timers, with: [:])
-    for member in members where member.state == .down || member.state == .joining {
+    for member in members where member.state != .active {
       let isUnchanged: Bool = previous[member.id]?.state == member.state
       timers[member.id] = isUnchanged ? previous[member.id] : Timer(state: member.state, since: elapsed, heard: elapsed)
     }
@@ -41,7 +41,7 @@ struct MemberTimers: Sendable {
   /// Records a datagram from a member.
   mutating func noteHeard(_ node: NodeID) { if !timers.isEmpty { timers[node]?.heard = elapsed } }
 
-  /// How long a member has been down or joining; 0 in any other state.
+  /// How long a member has been down, joining or leaving; 0 if it is active.
   func timeInState(of node: NodeID) -> UInt64 { timers[node].map { elapsed - $0.since } ?? 0 }
 
   /// How much of that time has passed since its last datagram.

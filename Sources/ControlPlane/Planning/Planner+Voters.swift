@@ -15,11 +15,16 @@ extension ControlPlane {
     // Signals arrive unevenly, so the last member may be about to stop as well.
     planner.loneSince = absent?.isEmpty == true ? planner.loneSince ?? now : nil
     let isScaledToOne: Bool = planner.loneSince.map { now >= $0 + settings.loneVoterDelay } ?? false
-    let isSoleVoterDue: Bool = isScaledToOne || absent.map { leaversYield(to: $0, members, topology, now) } == true
+    let isRestartingInTurn: Bool = mayBeRestartingInTurn(topology)
+    let isSoleVoterDue: Bool =
+      isScaledToOne || isRestartingInTurn || absent.map { leaversYield(to: $0, members, topology, now) } == true
     noteEstablished(members, topology)
     // A member without bad links may have to lead, if it alone reaches both sides of a cut.
-    let contenders: [VoterPlan.Contender] = members.map { contender($0, voters, topology, now) }
+    var contenders: [VoterPlan.Contender] = members.map { contender($0, voters, topology, now) }
       .sorted { failover.reports[$0.member.id] == nil && failover.reports[$1.member.id] != nil }
+    if isRestartingInTurn, let own: Int = contenders.firstIndex(where: { $0.member.id == id }) {
+      contenders[own].claim = .active
+    }
     switch VoterPlan(topology, leader: id, contenders, isSoleVoterDue: isSoleVoterDue).nextStep {
     case .add(let node): change(voters: voters + [node], now)
     case .remove(let node): change(voters: voters.filter { $0 != node }, now)
@@ -52,6 +57,22 @@ extension ControlPlane {
     return topology.permits(.writeFloor) && !absent.isEmpty && !leavers.isEmpty
       && leavers.allSatisfy { $0.journal == .none }
       && absent.allSatisfy { $0.state == .down && isSilent($0.id, for: settings.yieldAfter, now) }
+  }
+
+  /// Whether all running members are leaving, but one had already been waiting beside a member that is down. That looks
+  /// like restarts in turn rather than a stop, so the others yield to this leader, which can admit their successors.
+  func mayBeRestartingInTurn(_ topology: Topology) -> Bool {
+    guard isLeaving, leader == id, topology.isWritten, topology.permits(.writeFloor), topology.writeFloor > 1 else {
+      return false
+    }
+    let members: [Member] = topology.members.compactMap(\.self)
+    let waits: [UInt64] = members.filter { $0.state == .leaving }.map { timers.timeInState(of: $0.id) }
+    guard let (shortest, longest) = waits.min().map({ ($0, waits.max()!) }),
+      longest >= shortest + settings.loneVoterDelay,
+      members.allSatisfy({ $0.journal == .none && ($0.state == .leaving || $0.state == .down) }),
+      members.contains(where: { !$0.hasAskedToLeave }), let own: MemberSlot = topology.slot(of: id)
+    else { return false }
+    return topology.partitions.allSatisfy { $0.synced.contains(own) }
   }
 
   /// Records the members that have received all copies that the ring assigns to them.

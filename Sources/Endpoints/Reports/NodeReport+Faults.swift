@@ -39,7 +39,8 @@ extension NodeReport {
 
   /// Warns while the cluster keeps members that are down, because it would depend on one node without them.
   var retainedMemberWarnings: [Warning] {
-    guard let topology = view?.topology, topology.voters.count > 1, topology.stalledCount == 0, hasLease,
+    guard let topology = view?.topology, topology.voters.count > 1 || topology.lacksVotersForFloor,
+      topology.stalledCount == 0, hasLease,
       topology.members.count(where: { $0?.state == .active }) < 3
     else { return [] }
     let names = topology.members.compactMap { $0?.state == .down ? $0?.label : nil }.sorted()
