@@ -21,8 +21,9 @@ extension ControlPlane {
       return ignore(.foreign, address, now)
     }
     if case .join(let join) = beacon.body { return receive(join, beacon.source, address, now) }
-    if case .evicted(let eviction) = beacon.body { return receive(eviction, now) }
-    guard admit(beacon, address, now) else { return }
+    let isDistrusted: Bool = distrusts(beacon, isMember: isMember(beacon.source))
+    if case .evicted(let eviction) = beacon.body { return isDistrusted ? () : receive(eviction, now) }
+    guard admit(beacon, address, now), !isDistrusted else { return }
     noteAddress(of: beacon.source, address, now)
     timers.noteHeard(beacon.source)
     observeTime(of: beacon, now)
@@ -160,6 +161,9 @@ extension ControlPlane {
   }
 
   private func receive(_ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64) {
+    if beacon.cluster == cluster, hello.isMember, let other: ClusterID = branch(of: hello) {
+      return noteRival(other, hello, beacon, address, now)
+    }
     if beacon.cluster == cluster, !successors.isEmpty { successors.forget(beacon.source) }
     witness(hello, beacon, address, now)
     if !hello.isMember {
@@ -176,13 +180,17 @@ extension ControlPlane {
       return correct(hello, beacon.source, address)
     }
     guard beacon.cluster != .none, !evictsPredecessor(hello, beacon, address, now) else { return }
+    noteRival(beacon.cluster, hello, beacon, address, now)
+  }
+
+  private func noteRival(_ rival: ClusterID, _ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64) {
     let isLed = hello.leader != .none
     if rivals.note(
-      beacon.cluster, isWritten: hello.isWritten, isLed: isLed, size: max(1, Int(hello.size)),
+      rival, isWritten: hello.isWritten, isLed: isLed, size: max(1, Int(hello.size)),
       hasOnlyRestoredData: hello.notes.hasOnlyRestoredData,
-      seniority: Seniority(beacon.cluster, hello, time: clock.time(now)), address, now)
+      seniority: Seniority(rival, hello, time: clock.time(now)), address, now)
     {
-      parts.news.effects.append(.event(.rival(beacon.cluster, address)))
+      parts.news.effects.append(.event(.rival(rival, address)))
     }
     // It may hear nothing of what this cluster sends to everybody. An answer isn't answered.
     if beacon.destination == .none, answers(beacon.source), let own = ownHello(now) {
@@ -192,7 +200,7 @@ extension ControlPlane {
     guard isLed || hello.isWritten, let leader = self.leader, leader != id,
       let leaderAddress = self.address(of: leader)
     else { return }
-    let request = LeaderRequest.rival(beacon.cluster, isWritten: hello.isWritten)
+    let request = LeaderRequest.rival(rival, isWritten: hello.isWritten)
     send(.request(request), cluster: cluster, to: leader, at: leaderAddress)
   }
 

@@ -18,10 +18,10 @@ extension ControlPlane {
 
 // A node that was cut off or paused while the others restarted from their journals. Its cluster is over.
 extension ControlPlane {
-  /// Whether an eviction applies. One from a later cluster has the superseded generation as the complement of its
-  /// index. Survivors that have served since, as after `kvd recover`, have writes of their own and ignore it.
+  /// Whether an eviction applies. Survivors that have served since the superseded generation, as after `kvd recover`,
+  /// have writes of their own and ignore it.
   func accepts(_ eviction: EvictionNotice) -> Bool {
-    guard let superseded = UInt32(exactly: ~eviction.index.rawValue) else { return true }
+    guard let superseded = eviction.supersededGeneration else { return true }
     let generation: UInt32 = parts.topology.generation
     if generation <= superseded { return leader == nil }
     return generation - 1 == superseded && parts.topology.recovery.partitions == .all
@@ -37,4 +37,9 @@ extension ControlPlane {
     send(.evicted(notice), cluster: beacon.cluster, to: beacon.source, at: address)
     return hello.leader == .none || !rivals.noteLedPredecessor(now, timeout: settings.joinTimeout)
   }
+}
+
+extension EvictionNotice {
+  /// A notice from a later cluster has this as the complement of its index; nil for any other.
+  var supersededGeneration: UInt32? { UInt32(exactly: ~index.rawValue) }
 }
