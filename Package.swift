@@ -152,6 +152,7 @@ let rest: [Target] = [
   .testTarget(name: "TLSTests", dependencies: ["TLS"], swiftSettings: settings),
   .testTarget(name: "CommandSupportTests", dependencies: ["CommandSupport"], swiftSettings: settings),
   .testTarget(name: "CommandsTests", dependencies: ["Commands"], swiftSettings: settings),
+  .testTarget(name: "JournalTests", dependencies: ["Journal", "Simulator"], swiftSettings: settings),
   .testTarget(name: "NodeTests", dependencies: ["Node"], swiftSettings: settings),
   .testTarget(name: "ServerTests", dependencies: ["Server"], swiftSettings: settings),
   .testTarget(name: "ClusterTestSupport", dependencies: ["ControlPlane", "CoreStub"], swiftSettings: settings),

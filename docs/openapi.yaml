@@ -665,6 +665,8 @@ paths:
         In `mode` `cache`, a value is stored only on its owner, and briefly on nodes that read it. In `atomic`, all keys
         are in one partition, which allows atomic batches. Switching to or from these two modes hides the values written
         in another mode. In `checked`, a worker must accept each write. The map `default` is always replicated.
+      parameters:
+        - $ref: '#/components/parameters/sync'
       requestBody:
         required: true
         content:
@@ -977,6 +979,8 @@ paths:
       operationId: putLogSettings
       tags: [logs]
       summary: Set the log's retention limits
+      parameters:
+        - $ref: '#/components/parameters/sync'
       requestBody:
         required: true
         content:
@@ -1013,6 +1017,8 @@ paths:
           $ref: '#/components/responses/Unauthorized'
         '403':
           $ref: '#/components/responses/Forbidden'
+        '409':
+          $ref: '#/components/responses/Conflict'
         '503':
           $ref: '#/components/responses/Unavailable'
         '504':
@@ -1023,6 +1029,8 @@ paths:
       operationId: deleteLog
       tags: [logs]
       summary: Delete the log
+      parameters:
+        - $ref: '#/components/parameters/sync'
       responses:
         '204':
           description: The log was deleted; the next message gets position 1.
@@ -1034,6 +1042,8 @@ paths:
           $ref: '#/components/responses/Forbidden'
         '404':
           $ref: '#/components/responses/NotFound'
+        '409':
+          $ref: '#/components/responses/Conflict'
         '503':
           $ref: '#/components/responses/Unavailable'
         '504':
@@ -1525,6 +1535,17 @@ paths:
                   awaited_data:
                     type: [string, 'null']
                     description: The snapshot that the node is waiting for; `kvd recover` can skip it.
+                  saved_data:
+                    type: array
+                    description: What the starting nodes have saved, the newest run first. Only while they wait for data.
+                    items:
+                      type: object
+                      required: [node, run]
+                      properties:
+                        node: {type: string, description: This node's name or another node's peer address.}
+                        run: {type: string, description: Identifies the run of the cluster that wrote the data.}
+                        time: {type: integer, description: Time of the last change in milliseconds since 1970.}
+                        keys: {type: integer, description: The approximate number of keys in the journal.}
                   commits:
                     type: integer
                     description: Writes in this node's logs.
@@ -1988,6 +2009,11 @@ paths:
         - name: data
           in: query
           description: Continue without the snapshot that the node is waiting for (`awaited_data` in `/v1/cluster`).
+          schema:
+            type: boolean
+        - name: keep
+          in: query
+          description: Start with this node's data, although other starting nodes have a different history.
           schema:
             type: boolean
       responses:

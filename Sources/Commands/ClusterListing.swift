@@ -49,6 +49,8 @@ struct ClusterReport {
   var ownerless: Int64 = 0
   /// Describes the snapshot that the node is waiting for, if any.
   var awaitedData: String?
+  /// What the starting nodes have saved, the newest first.
+  var savedData: [SavedData] = []
 
   /// Whether writes wait for nodes that are away.
   var isStalled: Bool { stalled > 0 || belowFloor > 0 || !hasQuorum }
@@ -96,6 +98,7 @@ struct ClusterReport {
       case "version": version = value.plainText
       case "level": level = value.integer ?? 0
       case "awaited_data": awaitedData = value.plainText
+      case "saved_data": savedData = SavedData.list(value)
       case "leader": leader = value.plainText
       case "epoch": epoch = value.integer ?? 0
       case "quorum": hasQuorum = value.boolean ?? false

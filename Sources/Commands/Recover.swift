@@ -14,12 +14,14 @@ struct Recover: ClientCommand {
       had are lost. Make sure that those nodes are no longer running.
 
       With --lost, it removes a node that a cluster of three keeps as a member although it is down. It also starts a \
-      cluster that is waiting for a node with a newer snapshot.
+      cluster that is waiting for saved data, and first lists what each starting node has.
       """)
   @Argument(help: ArgumentHelp("Same as --node.", valueName: "node")) var address: String?
   @Option(name: .long, help: "Name or ID of a lost node; repeatable. (default: all unreachable nodes)") var lost:
     [String] = []
   @Flag(help: "Do not ask for confirmation.") var yes = false
+  @Flag(help: "Show what would be kept and lost, and change nothing.") var dryRun: Bool = false
+  @Flag(help: "Of several histories, keep this node's and set the others aside.") var keep: Bool = false
   @OptionGroup var connection: NodeOptions
 
   /// Seconds that the cluster has to go on.
@@ -29,6 +31,7 @@ struct Recover: ClientCommand {
     let node = try connection.address(or: address)
     let table = try ClusterTable(asking: node.description)
     if let awaited = table.report.awaitedData { return try stopWaiting(node, for: awaited, table) }
+    guard !keep else { throw ClientFailure(description: "--keep applies only to a node that waits for saved data.") }
     print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
     guard table.report.isStalled else {
       guard !lost.isEmpty else { return print("The cluster is not waiting for lost nodes.") }
@@ -68,7 +71,7 @@ struct Recover: ClientCommand {
     if table.areAllStopping {
       print("All remaining nodes are stopping. Start a new node first, or data without a --data-dir is lost.")
     }
-    guard yes || confirm(names) else { throw ClientFailure(description: "nothing was changed.") }
+    try confirm(names)
     try notify(table, of: chosen, via: node)
     let ids = chosen.map(\.id)
     return try poll(node) { report in
@@ -79,12 +82,20 @@ struct Recover: ClientCommand {
 
   /// Lets a cluster go on that waits for a snapshot, or for the rest of one.
   private func stopWaiting(_ node: NodeAddress, for awaited: String, _ table: ClusterTable) throws {
-    print("\(awaited)\n\nIf the cluster continues, writes that exist only in the missing data are lost.")
-    guard yes || confirm("that data") else { throw ClientFailure(description: "nothing was changed.") }
+    print(awaited + "\n")
+    if !table.report.savedData.isEmpty {
+      print("The starting nodes have this data, the newest run first:")
+      print(table.report.savedData.map { "  \($0)\n" }.joined())
+    }
+    print(
+      keep
+        ? "The cluster keeps this node's data. Writes of other histories are lost, and their files are set aside."
+        : "If the cluster continues, writes that exist only in the missing data are lost.")
+    try confirm("that data")
     // A node also lacks a quorum during an election, which needs no help.
     let lacksMajority = !table.report.hasQuorum && table.silent.count >= max(1, table.addresses.count)
     if lacksMajority || table.report.stalled > 0 { try giveUpLostNodes(table, via: node) }
-    let answer = try? node.target("/v1/recover?data=true").request("POST", patience: 2)
+    let answer = try? node.target("/v1/recover?\(keep ? "keep" : "data")=true").request("POST", patience: 2)
     guard answer?.status == 204 else {
       throw answer?.failure(from: node.authority) ?? ClientFailure(description: "\(node) is not responding.")
     }
@@ -95,7 +106,16 @@ struct Recover: ClientCommand {
   /// How long so many pings without an answer took: ten a second.
   private static func time(_ attempts: Int64) -> String { attempts < 10 ? "" : " for \(attempts / 10) s" }
 
-  private func confirm(_ names: String) -> Bool {
+  /// Ends the command unless the operator agrees.
+  private func confirm(_ names: String) throws {
+    if dryRun {
+      print("Dry run: nothing was changed.")
+      Glibc.exit(0)
+    }
+    guard yes || ask(names) else { throw ClientFailure(description: "nothing was changed.") }
+  }
+
+  private func ask(_ names: String) -> Bool {
     guard isatty(0) == 1 else {
       writeError("kvd: cannot ask for confirmation without a terminal. Use --yes.\n")
       return false

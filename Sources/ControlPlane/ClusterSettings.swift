@@ -57,6 +57,8 @@ package struct ClusterSettings: Equatable, Sendable {
   package var memberHello = 1000 * millisecond
   /// Seekers that must see each other before one founds a cluster.
   package var expect = 1
+  /// Whether the operator has given that number.
+  package var isExpectExplicit: Bool = false
   /// How long they must have seen each other, unchanged: several beacons, so that a node started at the same instant is
   /// heard even when some are lost.
   package var settle = 600 * millisecond

@@ -30,6 +30,7 @@ extension ControlPlane {
         tell(command)
         if case .choose(let choices) = command, let previous { noteRemnants(choices, previous: previous) }
         if case .setState(let node, let state) = command { failover.history.note(state, of: node, settings, now) }
+        if case .setState(_, .active) = command { mayServeAlone = false }
         // Whatever follows, this node has been removed, and others have taken over what it had.
         if command == .removeMember(id) { return begin(anew: isLeaving ? .left : .evicted) }
         if case .removeMember(let node) = command, parts.raft.role == .leader { dismiss(node) }
@@ -128,7 +129,7 @@ extension ControlPlane {
     case .raiseEpochs: parts.news.effects.append(.event(.partitions(.fenced, partitionCount)))
     case .recover(.resolve(_, let resolution)): noteRemnants(resolution)
     case .markWritten, .dissolve, .setMap, .describe, .restore, .recover, .setStorage, .setFloor, .requestLeave,
-      .survey:
+      .survey, .disks:
       break
     }
   }

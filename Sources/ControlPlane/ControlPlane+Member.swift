@@ -323,7 +323,7 @@ extension ControlPlane {
         return ignore(.malformed, address, now)
       }
       switch command {
-      case .markWritten, .raiseEpochs, .restore, .recover, .setStorage(source, _), .setFloor(2):
+      case .markWritten, .raiseEpochs, .restore, .recover, .disks, .setStorage(source, _), .setFloor(2):
         var changed = topology
         if changed.change(command) { propose(command, now) }
       case .setMap(let entry):

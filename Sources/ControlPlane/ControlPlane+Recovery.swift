@@ -8,6 +8,7 @@ extension ControlPlane {
   package func giveUp(_ node: NodeID, now: UInt64) {
     guard node != id, parts.hasTopology, parts.topology.slot(of: node) != nil else { return }
     successors.giveUp(node)
+    mayServeAlone = true
     // Operators can name only the members of the topology.
     strangers.giveUp()
     if leader == nil { for member in pendingMembers { successors.giveUp(member.id) } }

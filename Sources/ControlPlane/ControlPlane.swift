@@ -62,6 +62,8 @@ package final class ControlPlane {
   package internal(set) var isLeaving = false
   var wantsWritten = false
   var abandonsRestore = false
+  /// Whether an operator has told this member to continue without others, since one last joined.
+  package internal(set) var mayServeAlone: Bool = false
   var pendingCommand: [UInt8]?
   var partitionRequests: [PartitionRequest] = []
   var mapRequests: [MapEntry] = []
@@ -361,7 +363,9 @@ package final class ControlPlane {
     let topology = Topology(
       founding: founding.cluster, copies: founding.copies, members: members, voters: voters, index: LogIndex(1))
     cluster = founding.cluster
-    if let time = cluster.foundingTime { clock.found(cluster, at: time, isProposer: isProposer, now: now) }
+    if let time = cluster.foundingTime {
+      clock.found(cluster, at: time, proposersError: isProposer ? discovery.clockError ?? 0 : nil, now: now)
+    }
     parts.place(Raft(founding: id, topology: topology, isProposer: isProposer, settings: settings, now: now))
     parts.place(topology)
     parts.place(Membership(id, cluster: cluster, settings: settings))

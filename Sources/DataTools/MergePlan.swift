@@ -95,13 +95,19 @@ struct MergePlan {
     return best
   }
 
-  /// Whether the intact copies intersect every majority of the partition's holders.
+  /// Whether the intact copies intersect every majority of the partition's disk set, or in 0.4.0 of its holders.
   private func hasQuorum(_ partition: Int) -> Bool {
     guard let topology = manifest?.topology else { return false }
     let intact: [NodeID] = directories.filter { copy(of: partition, in: $0)?.isCurrent == true }.compactMap(
       \.journal.id)
-    let entry: PartitionEntry = topology.partitions[partition]
-    return entry.holders.count { intact.contains(topology.members[Int($0)]?.journal ?? .none) } >= entry.holdersNeeded
+    func isIntact(_ slot: MemberSlot) -> Bool { intact.contains(topology.members[Int(slot)]?.journal ?? .none) }
+    let (entry, set): (PartitionEntry, SlotList) = (topology.partitions[partition], topology.disks[partition].members)
+    guard !set.isEmpty else { return entry.holders.count(where: isIntact) >= entry.holdersNeeded }
+    // Without a quorum of the roster, a later manifest may name other disks.
+    let isNewest: Bool = topology.disks.roster.isQuorum { seat in
+      directories.contains { $0.journal.id == seat.journal && $0.journal.contents.manifest != nil }
+    }
+    return isNewest && !set.hasMajority { !isIntact($0) }
   }
 
   /// A snapshot has no tombstones, so only its time shows that it has later deletions.
@@ -136,7 +142,8 @@ struct MergePlan {
     switch gap {
     case .missing: "are missing: they are in no journal and no snapshot"
     case .fromSnapshot:
-      "have no intact journal copy, and come from \(snapshot!.file.info.name) of \(timestamp(snapshot!.origin.machineTime))"
+      "have no intact journal copy, and come from \(snapshot!.file.info.name) "
+        + "of \(timestamp(snapshot!.origin.machineTime))"
     case .damaged: "have only damaged or outdated copies, which may lack later writes"
     case .behindSnapshot: "have later writes in \(snapshot!.file.info.name) than in the journals"
     case .unconfirmed: "may lack recent writes: too few of their copies are known to be complete"

@@ -100,6 +100,7 @@ final class ReadOnlyFiles: FileSystem {
   func createDraft(_ path: String) throws(StorageError) -> any Draft { throw Self.refusal }
   func rename(_ path: String, to name: String) throws(StorageError) { throw Self.refusal }
   func remove(_ path: String) {}
+  func isMissing(_ path: String) -> Bool { access(path, F_OK) != 0 && errno == ENOENT }
   func freeBytes(in directory: String) -> Int? { nil }
 }
 

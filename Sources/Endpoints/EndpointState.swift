@@ -22,8 +22,10 @@ extension EndpointState: EndpointService {
     try ListingTask(name, ListingQuery(request.head, request.bytes, &core), request.entry, &core).start(&core)
   }
 
-  func configureMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem) {
-    let task = try MapSettingsTask(name, MapSettings(core.turn.scratch.plainJSON(request.body)), &core)
+  func configureMap(_ name: UnsafeRawBufferPointer, sync: SyncMode, _ request: Endpoint.Request, _ core: inout Core)
+    throws(Problem)
+  {
+    let task = try MapSettingsTask(name, MapSettings(core.turn.scratch.plainJSON(request.body)), sync: sync, &core)
     task.replyTo = core.openGap(request.entry)
     task.start(&core)
   }

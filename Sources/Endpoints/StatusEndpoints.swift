@@ -103,7 +103,12 @@ extension Endpoint {
         recovery.concernsData = recovery.concernsData || flag
         return
       }
-      guard word.equals("lost") else { throw core.unknownParameter(word, known: "lost and data") }
+      if word.equals("keep") {
+        guard let flag = value.asBoolean else { throw Problem(.invalid, "keep must be true or false.") }
+        recovery.keepsOwnData = recovery.keepsOwnData || flag
+        return
+      }
+      guard word.equals("lost") else { throw core.unknownParameter(word, known: "lost, data and keep") }
       recovery.names += String(decoding: value, as: UTF8.self).split(separator: ",").map(String.init)
     }
     guard let text = try recovery.apply(to: &core) else {

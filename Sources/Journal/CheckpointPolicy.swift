@@ -16,6 +16,14 @@ struct CheckpointPolicy {
   /// The disk space that the journal may need.
   var peakBytes: Int { liveBytes * 5 / 2 + 2 * slack }
 
+  /// Whether the volume has little more space than a checkpoint and the changes during it need.
+  private func isShortOfSpace(_ freeBytes: Int) -> Bool { freeBytes < liveBytes * 3 / 2 + 2 * slack }
+
+  /// Whether changes have outpaced the current checkpoint for so long that they must yield to it.
+  func isUrgent(journalBytes: Int, freeBytes: Int) -> Bool {
+    !pending.isEmpty && (journalBytes > peakBytes || isShortOfSpace(freeBytes))
+  }
+
   /// Returns whether a checkpoint begins.
   mutating func review(_ index: CopyIndex, _ segments: [JournalSegment]) -> Bool {
     pending.removeAll { [sizes] in sizes[$0.partition] == nil || index.copies[$0.partition]?.id != $0.image }

@@ -13,6 +13,8 @@ struct CopyIndex {
     var sequence: UInt32 = 0
     var marker: UInt32 = 0
     var lastSegment: UInt32 = 0
+    /// The journal's time at its last marker.
+    var time: UInt64 = 0
   }
 
   /// By partition: the newest image with a marker, and a later one that has none yet.
@@ -27,6 +29,8 @@ struct CopyIndex {
   /// The time up to which the journal has all changes; 0 if no sync point has one.
   private(set) var stamp: UInt64 = 0
   private(set) var highestEpoch = Epoch(0)
+  /// The number of the node's keys at the last commit; nil if no sync point has it.
+  private(set) var keys: UInt64?
 
   /// - Parameter payload: nil if it is damaged.
   mutating func apply(_ header: EntryHeader, _ payload: UnsafeRawBufferPointer?, at position: JournalPosition) {
@@ -45,7 +49,9 @@ struct CopyIndex {
       drafts[header.partition] = nil
     case .manifest: if let payload { (manifest, time) = (Array(payload), header.time) }
     case .inventory: if let payload { restrict(to: payload) }
-    case .syncPoint: if header.time > 0 { stamp = header.time }
+    case .syncPoint:
+      if header.time > 0 { stamp = header.time }
+      if header.end.offset > .none { keys = header.end.offset.rawValue - 1 }
     }
   }
 
@@ -65,7 +71,7 @@ struct CopyIndex {
       if isCopy { copies[partition] = image } else { drafts[partition] = image }
       return true
     }
-    image.marker = header.sequence
+    (image.marker, image.time) = (header.sequence, max(time, stamp))
     copies[partition] = image
     if !isCopy { drafts[partition] = nil }
     held.insert(partition)

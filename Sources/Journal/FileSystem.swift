@@ -12,6 +12,8 @@ package protocol FileSystem: AnyObject {
   /// Renames a file within its directory, durably.
   func rename(_ path: String, to name: String) throws(StorageError)
   func remove(_ path: String)
+  /// Whether a file is known not to exist.
+  func isMissing(_ path: String) -> Bool
   /// Opens a file, or creates an empty one. A new name is durable after the next `rename` in its directory.
   func open(file path: String, create: Bool) throws(StorageError) -> any RandomAccessFile
   /// The bytes that can still be written to a directory; nil if that is unknown.

@@ -28,10 +28,18 @@ final class JournalFiles {
   private var isListUrgent = false
   /// Files that were renamed instead of deleted.
   var setAside: [String] = []
+  /// The number of the node's keys, which is saved for `kvd recover`.
+  var keys: Int?
   private var openFile: (any RandomAccessFile)?
+  private let blockSize: Int
+  /// Why a segment could not be opened or read.
+  private var readError: StorageError?
+  /// The segments that have disappeared while the process was running.
+  private var missing: [UInt32] = []
 
   init(_ options: JournalWorker.Options, _ files: any FileSystem, names: [String]) {
     (directory, self.files, bug, random) = (options.directory, files, options.bug, Chance(seed: options.seed))
+    blockSize = options.blockSize
     let stored = files.read("\(directory)/\(SegmentList.name)").flatMap(SegmentList.init)
     (list, hasLostList) = (stored ?? SegmentList(id: options.node), stored == nil)
     let last = list.segments.last?.number ?? 0
@@ -53,7 +61,8 @@ final class JournalFiles {
   // MARK: Reading
 
   func reader(of segment: JournalSegment) -> SegmentReader {
-    let file = try? files.open(file: path(segment), create: false)
+    var file: (any RandomAccessFile)?
+    do { file = try files.open(file: path(segment), create: false) } catch { readError = readError ?? error }
     // After a crash of the process, the tail may be only in the page cache. It must not be loaded and then vanish.
     if segment.isOpen, segment.number < firstOwn { try? file?.sync() }
     var segment = segment
@@ -76,6 +85,7 @@ final class JournalFiles {
       case nil:
         list.segments[scanned] = reader.segment
         list.segments[scanned].isOpen = false
+        readError = readError ?? reader.readError
         (scanner, scanned) = (nil, scanned + 1)
       }
     }
@@ -86,7 +96,9 @@ final class JournalFiles {
     return JournalContents(
       manifest: manifest, rank: list.rank, savedUntil: index.stamp > 0 ? index.stamp : index.time,
       isSealed: list.isSealed,
-      damagedFile: list.segments.first(where: \.isDamaged).map(path) ?? lostList, hasLostID: lostList != nil)
+      damagedFile: list.segments.first(where: \.isDamaged).map(path) ?? lostList, hasLostID: lostList != nil,
+      promise: list.promise, readError: readError?.description, keys: index.keys,
+      copyTimes: index.copies.map { $0?.time ?? 0 })
   }
 
   // MARK: Writing
@@ -103,6 +115,7 @@ final class JournalFiles {
   private func commit(_ buffers: inout [[UInt8]], to file: any RandomAccessFile, keepsTimes: Bool) throws(StorageError)
   {
     let segment = list.segments.last!
+    assert(segment.isOpen && segment.length.isMultiple(of: blockSize), "a commit begins with a new block")
     var end = segment.length
     do {
       for position in buffers.indices where !buffers[position].isEmpty {
@@ -110,6 +123,10 @@ final class JournalFiles {
         try file.append(buffers[position])
         end += buffers[position].count
       }
+      var padding: [UInt8] = padding(after: end)
+      Self.seal(&padding, at: end, of: segment, keepsTimes: false)
+      try file.append(padding)
+      end += padding.count
       if bug.is(.retriesFailedSync) { try? file.sync() }
       if !bug.is(.skipsJournalSync) { try file.sync() }
     } catch {
@@ -131,6 +148,17 @@ final class JournalFiles {
       }
     }
     list.segments[list.segments.count - 1].length = end
+  }
+
+  /// An entry that fills the last block, so that a torn write of the next commit cannot damage this one.
+  private func padding(after end: Int) -> [UInt8] {
+    var bytes: [UInt8] = []
+    guard !end.isMultiple(of: blockSize) else { return bytes }
+    let count: Int = (blockSize - (end + EntryHeader.size) % blockSize) % blockSize
+    var header: EntryHeader = EntryHeader(.syncPoint)
+    if let keys { header.end = LogEnd(epoch: Epoch(0), offset: Offset(UInt64(keys) + 1)) }
+    header.append([UInt8](repeating: 0, count: count), to: &bytes)
+    return bytes
   }
 
   private static func seal(_ buffer: inout [UInt8], at offset: Int, of segment: JournalSegment, keepsTimes: Bool) {
@@ -181,7 +209,7 @@ final class JournalFiles {
       files.remove(path(list.segments.removeLast()))
       throw error
     }
-    preambleLength = preamble[0].count
+    preambleLength = list.segments.last!.length
     if let unused {
       list.segments.removeAll { $0 == unused }
       list.obsolete.append(unused)
@@ -211,6 +239,30 @@ final class JournalFiles {
     for segment in exchange(&list.obsolete, with: []) { files.remove(path(segment)) }
     for segment in exchange(&strays, with: []) { remove(segment, suffix: ".ignored") }
     (storedList, isListUrgent) = (list.bytes, false)
+  }
+
+  /// Stores a promise. A file holds the space for that, so that a node can restart on a full volume.
+  func store(_ promise: RunPromise) throws(StorageError) {
+    let reserve: String = "\(directory)/reserve"
+    list.promise = promise
+    do { try storeList() } catch {
+      files.remove(reserve)
+      try storeList()
+    }
+    // Random bytes, since a file system may compress zeros.
+    if files.isMissing(reserve) {
+      try? files.replace(reserve, with: (0..<4 * blockSize).map { _ in UInt8(truncatingIfNeeded: random.next()) })
+    }
+  }
+
+  /// Returns a segment that has disappeared since the last call. The next commit then begins a new one.
+  func findMissingSegment() -> String? {
+    if files.isMissing("\(directory)/\(SegmentList.name)") { storedList = [] }
+    let gone: [JournalSegment] = list.segments.filter { !$0.isDamaged && files.isMissing(path($0)) }
+    let known: [UInt32] = exchange(&missing, with: gone.map(\.number))
+    guard let segment: JournalSegment = gone.first(where: { !known.contains($0.number) }) else { return nil }
+    closeSegment()
+    return path(segment)
   }
 
   // MARK: Deleting

@@ -1,3 +1,4 @@
+import ServerWire
 import Topology
 import Wire
 
@@ -45,6 +46,12 @@ package struct JournalQueue: Sendable {
     /// The copies that it has loaded; nil until it has finished.
     package var loaded: PartitionSet?
     package var ranOutOfMemory = false
+    /// Whether files have disappeared, so that it must write all its copies again.
+    package var hasLostImages: Bool = false
+    /// The number of its keys.
+    package var keys: Int = 0
+    /// The changes of disk sets that it asks for.
+    package var diskChanges: [DiskSet.Change] = []
   }
 
   /// What the node tells the worker.
@@ -54,6 +61,7 @@ package struct JournalQueue: Sendable {
     /// The files of earlier processes may have data that the cluster has lost, and must not be deleted.
     case keepInherited
     case setID(NodeID)
+    case promise(RunPromise)
     case load(PartitionSet)
     /// The process is about to end.
     case close
@@ -68,6 +76,11 @@ package struct JournalQueue: Sendable {
     package internal(set) var failure: String?
     /// Whether a manifest of this process is synced. Until then, the next start would not use what is written.
     package internal(set) var hasManifest = false
+    /// The index of that manifest, and the last promise that this process has synced.
+    package internal(set) var manifestIndex: LogIndex = LogIndex(0)
+    package internal(set) var promise: RunPromise?
+    /// Whether the checkpoint must get its share of the disk even if changes fall behind.
+    package internal(set) var isCheckpointUrgent: Bool = false
     package internal(set) var isSealed = false
     package internal(set) var isClosed = false
     package internal(set) var isCheckpointing = false
@@ -98,6 +111,10 @@ package struct JournalQueue: Sendable {
   /// The result of the scan, and the files that were set aside, until the node takes them.
   package var contents: JournalContents?
   package var setAside: [String] = []
+  /// A file that has disappeared, until the node takes it.
+  package var missingFile: String?
+  /// Whether a client has asked for a synced write.
+  package var usesSync: Bool = false
   /// The version of the topology that shards must have before they submit; nil until the journal is opened.
   private var openVersion: UInt64?
   /// A version of the topology; see `isBarrierSynced`.
@@ -140,6 +157,9 @@ package struct JournalQueue: Sendable {
   /// Whether a shard with a version of the topology may submit.
   package func isOpen(at version: UInt64) -> Bool { openVersion.map { version >= $0 } ?? false }
 
+  /// How many more bytes may be submitted. On a volume that is nearly full, they must leave space for a checkpoint.
+  package var freeCapacity: Int { min(capacity, max(status.freeBytes / 16, 1 << 20)) - unsyncedBytes }
+
   /// How many more bytes of images may be submitted.
   package var roomForImages: Int { imageLimit - unsyncedBytes }
 
@@ -161,7 +181,7 @@ package struct JournalQueue: Sendable {
       batch.bytes = spareBuffers.popLast() ?? []
     }
     if queuedSince == nil { (queuedSince, wakesWorker) = (now, true) }
-    if unsyncedBytes >= min(capacity / 4, imageLimit / 2) { expedite() }
+    if unsyncedBytes >= min(capacity / 4, imageLimit / 2, freeCapacity) { expedite() }
   }
 
   /// Has what was submitted synced without delay.
@@ -192,7 +212,9 @@ package struct JournalQueue: Sendable {
   /// Has a manifest written with the next entries, in place of any that still waits.
   package mutating func record(_ new: Manifest, time: UInt64, now: UInt64) {
     (manifest, queuedSince, wakesWorker) = ((new, time), queuedSince ?? now, true)
-    if !status.hasManifest || new.topology.isClosing { isUrgent = true }
+    if !status.hasManifest || new.topology.isClosing || new.topology.disks.requiredIndex > status.manifestIndex {
+      isUrgent = true
+    }
   }
 
   /// Has the journal record up to when it has all changes: the cluster's `time`, unless a shard is behind.

@@ -13,6 +13,8 @@ package final class JournalWorker {
     let seed: UInt64
     /// See `CheckpointPolicy`.
     package var slack = 8 << 20
+    /// Commits are padded to a multiple of so many bytes.
+    package var blockSize: Int = 4096
     package var bug: StorageBug?
 
     /// - Parameter seed: a random number that no client can guess.
@@ -49,10 +51,15 @@ package final class JournalWorker {
   private var (retryAt, nextReview): (UInt64, UInt64) = (0, 0)
   /// When an entry is due that proves the last sync.
   private var syncPointAt = UInt64.max
+  /// The promise that has to be on the disk before any further entry.
+  private var promise: RunPromise?
+  private var nextFileCheck: UInt64 = 0
 
   /// Nanoseconds for which entries wait for others, and between two attempts after a failure.
   private static var syncDelay: UInt64 { 200_000_000 }
   private static var retryDelay: UInt64 { 250_000_000 }
+  /// Nanoseconds between two checks that all files still exist.
+  private static var fileCheckInterval: UInt64 { 2_000_000_000 }
   /// With fewer free bytes, a full volume is the likely cause of a failure.
   private static var lowSpace: Int { 16 << 20 }
 
@@ -97,6 +104,7 @@ package final class JournalWorker {
     case .clear(let suffix): files.clear(suffix: suffix)
     case .keepInherited: files.keepInherited()
     case .setID(let id): files.list.id = id
+    case .promise(let run): promise = run
     case .load(let partitions): loader = CopyLoader(partitions, files)
     case .close: (isProcessEnding, loader, retryAt) = (true, nil, 0)
     }
@@ -117,6 +125,11 @@ package final class JournalWorker {
     guard now >= retryAt else { return retryAt }
     if pending == nil, now >= due || due != .max && (isProcessEnding || isQuiescent) { pending = takeCommit() }
     do {
+      if let promise, promise != status.promise {
+        try files.store(promise)
+        status.promise = promise
+      }
+      if status.hasManifest, now >= nextFileCheck { try checkFiles(now) }
       if pending != nil {
         try commit(now)
         status.failure = nil
@@ -124,7 +137,7 @@ package final class JournalWorker {
       }
       try settle(seals: isQuiescent && (isClusterClosing || isProcessEnding), isIdle: due == .max, now)
       (status.failure, status.isClosed) = (nil, isProcessEnding)
-      return due == .max ? syncPointAt : due
+      return min(due == .max ? syncPointAt : due, status.hasManifest ? nextFileCheck : .max)
     } catch {
       (status.failure, status.isClosed, retryAt) = (error.description, isProcessEnding, now + Self.retryDelay)
       measureSpace()
@@ -132,6 +145,21 @@ package final class JournalWorker {
       if status.freeBytes < Self.lowSpace { status.failure! += "; free space on the volume, or enlarge it" }
       return retryAt
     }
+  }
+
+  /// Has all copies written again if a segment has disappeared.
+  private func checkFiles(_ now: UInt64) throws(StorageError) {
+    nextFileCheck = now + Self.fileCheckInterval
+    if let file: String = files.findMissingSegment() {
+      channel.update { queue in
+        queue.missingFile = file
+        for shard in queue.lanes.indices {
+          (queue.lanes[shard].hasLostImages, queue.lanes[shard].isQuiescent) = (true, false)
+          queue.wake(shard: shard)
+        }
+      }
+    }
+    try files.storeList()
   }
 
   private func takeCommit() -> Commit {
@@ -142,6 +170,7 @@ package final class JournalWorker {
     channel.update { queue in
       (batches, manifest) = (exchange(&queue.batches, with: []), queue.manifest.take())
       stamp = queue.stamp.take()
+      if status.hasManifest || manifest != nil { files.keys = queue.lanes.reduce(0) { $0 + $1.keys } }
       (commit.batches, commit.submittedBytes) = (queue.lanes.map(\.submitted), queue.unsyncedBytes)
       (queue.writingSince, queue.isUrgent) = (queue.queuedSince.take(), false)
     }
@@ -164,7 +193,8 @@ package final class JournalWorker {
     lastCommit = (now, commit.submittedBytes)
     (status.hasManifest, syncPointAt) = (hasManifest, now + Self.syncDelay)
     if let topology = commit.manifest?.topology {
-      isClusterClosing = topology.isClosing
+      assert(topology.index >= status.manifestIndex, "manifests are saved in order")
+      (isClusterClosing, status.manifestIndex) = (topology.isClosing, topology.index)
       if files.list.rank.generation != topology.generation {
         (files.list.rank, nextReview) = (SnapshotRank(generation: topology.generation, time: files.index.time), 0)
       }
@@ -172,6 +202,7 @@ package final class JournalWorker {
     channel.update { queue in
       (queue.writingSince, queue.status.hasManifest) = (nil, hasManifest)
       queue.unsyncedBytes -= commit.submittedBytes
+      assert(queue.unsyncedBytes >= 0, "more bytes were synced than submitted")
       for (shard, batch) in commit.batches.enumerated() {
         queue.lanes[shard].synced = batch
         if exchange(&queue.lanes[shard].isWaiting, with: false) { queue.wake(shard: shard) }
@@ -192,10 +223,11 @@ package final class JournalWorker {
     nextReview = now + Self.syncDelay / 2
     // The loader may still need segments whose copies were replaced meanwhile.
     if loader == nil { try files.collect() }
+    measureSpace()
     let begins = policy.review(files.index, files.list.segments)
     if begins || files.openLength >= policy.segmentSize { files.closeSegment() }
     status.isCheckpointing = !policy.pending.isEmpty
-    measureSpace()
+    status.isCheckpointUrgent = policy.isUrgent(journalBytes: files.bytes, freeBytes: status.freeBytes)
     guard begins else { return }
     channel.update { queue in
       for rewrite in policy.pending {

@@ -21,6 +21,11 @@ package struct Manifest: Sendable {
     }
   }
 
+  /// Orders manifests by generation and index; nil without a roster.
+  package var rank: SnapshotRank? {
+    topology.disks.roster.isEmpty ? nil : SnapshotRank(generation: topology.generation, manifest: topology.index)
+  }
+
   var bytes: [UInt8] {
     var writer = BeaconWriter()
     writer.block(clusterName.utf8)
@@ -43,4 +48,12 @@ package struct JournalContents: Sendable {
   package var damagedFile: String?
   /// Whether the file with the journal's id is among those.
   package var hasLostID = false
+  /// Nil if the journal has only served clusters below `Feature.diskSets`.
+  package var promise: RunPromise?
+  /// Why the damaged file could not be read; nil if only its contents are wrong.
+  package var readError: String?
+  /// About how many keys it has; nil for a journal of 0.4.0.
+  package var keys: UInt64?
+  /// By partition, the time up to which its copy is known to have all changes.
+  package var copyTimes: [UInt64] = []
 }

@@ -17,8 +17,11 @@ final class SegmentReader {
   private var buffered: Range<Int> = 0..<0
   /// The bytes that are known to have been synced.
   private var synced: Int
+  /// Why the disk could not read some bytes.
+  private(set) var readError: StorageError?
 
   private static var readSize: Int { 1 << 20 }
+  private static var blockSize: Int { 4096 }
 
   /// - Parameter file: nil if it is missing.
   init(_ segment: JournalSegment, _ file: (any RandomAccessFile)?) {
@@ -80,11 +83,21 @@ final class SegmentReader {
         buffer = .allocate(byteCount: buffered.count, alignment: 8)
       }
       let target = UnsafeMutableRawBufferPointer(rebasing: buffer.prefix(buffered.count))
-      if (try? file.read(into: target, at: start)) == nil {
-        target.initializeMemory(as: UInt8.self, repeating: 0)
-        synced = max(synced, end)
-      }
+      if (try? file.read(into: target, at: start)) == nil { readBlocks(of: file) }
     }
     return UnsafeRawBufferPointer(rebasing: buffer[(start - buffered.lowerBound)...].prefix(count))
+  }
+
+  /// Fills the buffer block by block, so that a bad block damages no other one.
+  private func readBlocks(of file: any RandomAccessFile) {
+    let start: Int = buffered.lowerBound
+    for first in stride(from: start - start % Self.blockSize, to: buffered.upperBound, by: Self.blockSize) {
+      let block: Range<Int> = (first..<first + Self.blockSize).clamped(to: buffered)
+      let target = UnsafeMutableRawBufferPointer(rebasing: buffer[(block.lowerBound - start)...].prefix(block.count))
+      do { try file.read(into: target, at: block.lowerBound) } catch {
+        target.initializeMemory(as: UInt8.self, repeating: 0)
+        (synced, readError) = (max(synced, block.upperBound), error)
+      }
+    }
   }
 }

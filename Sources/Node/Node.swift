@@ -117,10 +117,11 @@ package final class Node {
       shutdown?.note(departure, now: now)
       return
     case .command where opening != nil: return
-    case .firstWrite: control.markWritten()
+    case .firstWrite, .command(.markWritten): control.markWritten()
     case .command(.setMap(let entry)): control.setMap(entry, now: now)
     case .command(.removeMember(let node)): control.giveUp(node, now: now)
     case .command(.restore(.abandon)): control.stopWaitingForData(now: now)
+    case .command(.restore(.claim)): control.keepOwnHistory()
     case .command(let command): control.request(command, now: now)
     case .partitionRequests(let requests): control.setPartitionRequests(requests, now: now)
     case .faults(let faults):

@@ -1,7 +1,7 @@
 import ControlPlane
 import Topology
 
-/// Decides when a node has its share of the copies and votes, and so becomes ready.
+/// Decides when a node has its share of the copies, votes and disk sets, and so becomes ready.
 struct ProgressTracker {
   private(set) var progress = NodeProgress()
   /// As the cores last reported them.
@@ -14,10 +14,14 @@ struct ProgressTracker {
   init(readyCopies: Int) { self.readyCopies = readyCopies }
 
   mutating func update(_ control: ControlPlane, phase: Node.Phase, hasLease: Bool) {
-    if exchange(&version, with: control.topologyVersion) != version { progress.readiness = readiness(control) }
+    if exchange(&version, with: control.topologyVersion) != version {
+      progress.readiness = readiness(control)
+      let own: MemberSlot? = progress.wasReady ? nil : control.topology?.slot(of: control.id)
+      progress.awaitsDisk = own.map { !control.topology!.hasDiskShare($0) } ?? false
+    }
     switch phase {
     case .restoring: hasSeenRestore = true
-    case .serving: if hasLease, !progress.wasReady { progress.wasReady = hasShare }
+    case .serving: if hasLease, !progress.wasReady { progress.wasReady = hasShare && !progress.awaitsDisk }
     case .stopped: progress.hasStopped = true
     case .seeking, .leaving, .saving: break
     }

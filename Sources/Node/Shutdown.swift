@@ -11,7 +11,7 @@ struct Shutdown {
     /// No more clients are sent to the node, so it asks its cluster to remove it.
     case leaveCluster
     case stop
-    /// No leader can remove the node, so it seals its journal and exits as a member.
+    /// No leader can remove the node, or no other disk takes its data, so it seals its journal and exits as a member.
     case stopWithJournal
     /// `leaveTimeout` has passed, or the members that should take over have stopped.
     case giveUp
@@ -21,6 +21,8 @@ struct Shutdown {
   private let timeout: UInt64?
   private var giveUpAt = UInt64.max
   private var leaderlessSince: UInt64?
+  /// Since when the node has only waited for other disks, and how far those had come.
+  private var diskWait: (since: UInt64, durable: LogIndex)?
   private var nextLogLine: UInt64
   /// When `advance` is due.
   private(set) var deadline: UInt64
@@ -29,7 +31,7 @@ struct Shutdown {
   private static var checkInterval: UInt64 { 50_000_000 }
   private static var logDelay: UInt64 { 2_000_000_000 }
   private static var logInterval: UInt64 { 10_000_000_000 }
-  /// Nanoseconds for which a node with a journal waits for a leader.
+  /// Nanoseconds for which a node with a journal waits for a leader, or for progress of other disks.
   private static var leaderTimeout: UInt64 { 30_000_000_000 }
 
   init(_ settings: NodeSettings, now: UInt64) {
@@ -52,6 +54,7 @@ struct Shutdown {
     // If all members stop, only the final snapshot is worth an election.
     let leaderTimeout: UInt64 = awaitsSnapshot ? control.settings.joinTimeout : Self.leaderTimeout
     if isJournaled, let leaderlessSince, now >= leaderlessSince + leaderTimeout { return .stopWithJournal }
+    if haveDisksStalled(control, now: now) { return isJournaled ? .stopWithJournal : .stop }
     if watch.begins(control.topology, now: now) {
       giveUpAt = timeout.map { now + $0 } ?? .max
       return .leaveCluster
@@ -77,6 +80,17 @@ struct Shutdown {
       output.log(.warning, text, type: "LEAVING")
     }
     return .wait
+  }
+
+  private mutating func haveDisksStalled(_ control: ControlPlane, now: UInt64) -> Bool {
+    guard control.isLeaving, control.leader != nil, let topology: Topology = control.topology,
+      topology.awaitsOnlyDisks(control.id)
+    else {
+      diskWait = nil
+      return false
+    }
+    if diskWait?.durable != topology.disks.durableIndex { diskWait = (now, topology.disks.durableIndex) }
+    return now >= diskWait!.since + Self.leaderTimeout
   }
 }
 

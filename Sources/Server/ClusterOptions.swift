@@ -52,6 +52,7 @@ struct ClusterOptions {
   let discovery: DiscoveryOptions
   /// Nodes that must see each other before they found a cluster.
   let expect: Int
+  let isExpectExplicit: Bool
   /// Only nodes of one name form a cluster.
   let name: String
   /// Nodes that hold each partition; 255 for all.
@@ -102,6 +103,7 @@ struct ClusterOptions {
     }
     discovery = try DiscoveryOptions(values, peer: peer)
     expect = try ClusterOptions.expect(values["expect"])
+    isExpectExplicit = values["expect"] != nil
     name = try ServerSettings.label(values["cluster"] ?? "kvd", "cluster")
     replicas = try ClusterOptions.replicas(values["replicas"])
     setsReplicas = values["replicas"] != nil

@@ -14,7 +14,7 @@ extension ServerSettings {
   /// - Parameter http: where clients reach this node.
   func controlPlane(id: NodeID, http: SocketAddress, peer: SocketAddress) -> ControlPlane {
     var settings = ClusterSettings()
-    settings.expect = cluster.expect
+    (settings.expect, settings.isExpectExplicit) = (cluster.expect, cluster.isExpectExplicit)
     settings.copies = cluster.replicas
     settings.evictAfter = UInt64(limits.evictAfter) * ClusterSettings.millisecond
     settings.abandonAfter = UInt64(limits.abandonAfter) * ClusterSettings.millisecond

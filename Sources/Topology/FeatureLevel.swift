@@ -74,6 +74,8 @@ package enum Feature: CaseIterable, Sendable {
   case writeFloor
   /// Eligible copies and surveys: fields of a partition's entry, and a command.
   case eligibleCopies
+  /// Rosters, disk sets and promised generations: a command and a field of the topology.
+  case diskSets
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -87,7 +89,7 @@ package enum Feature: CaseIterable, Sendable {
     case .restarts, .summaries, .zones, .confirmedSettings: 2
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
-    case .writeFloor, .eligibleCopies: 4
+    case .writeFloor, .eligibleCopies, .diskSets: 4
     }
   }
 }

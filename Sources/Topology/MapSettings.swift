@@ -79,6 +79,7 @@ extension Topology {
       guard maps.count < Topology.maximumMaps else { return false }
       maps.append(new)
     }
+    requireDurableSettings()
     return true
   }
 }

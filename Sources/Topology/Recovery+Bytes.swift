@@ -23,7 +23,7 @@ extension BeaconWriter {
     u64(offer.savedUntil)
   }
 
-  private mutating func point(_ rank: SnapshotRank) {
+  mutating func point(_ rank: SnapshotRank) {
     u32(rank.generation)
     u64(rank.time)
   }
@@ -111,7 +111,7 @@ extension BeaconReader {
     return offer
   }
 
-  private mutating func point() throws(BeaconError) -> SnapshotRank {
+  mutating func point() throws(BeaconError) -> SnapshotRank {
     SnapshotRank(generation: try u32(), time: try u64())
   }
 

@@ -100,9 +100,9 @@ extension Topology {
   /// Whether the cluster's data was loaded from journals.
   package var isFoundedFromJournals: Bool { recovery.base != 0 }
   /// The logs in journals of earlier generations are not those of this cluster.
-  package var journalBase: UInt32 {
-    isFoundedFromJournals ? recovery.base : foundingHistory(DataHistory()).runs[0].generation
-  }
+  package var journalBase: UInt32 { isFoundedFromJournals ? recovery.base : foundingGeneration }
+  /// The generation of the cluster's first run.
+  package var foundingGeneration: UInt32 { foundingHistory(DataHistory()).runs[0].generation }
 
   /// Whether a cold start has a single voter only because a member is missing. It must not continue like that.
   package var lacksVoters: Bool {
@@ -231,14 +231,19 @@ extension Topology {
     guard recovery.isColdStart, var source = restoration?.source else { return }
     (recovery.isColdStart, recovery.obstacle) = (false, "")
     source.isLossless = source.isLossless && resolution.interrupted.isEmpty
+    var times: [UInt64] = offers.map(\.rank).filter { $0.generation == source.rank.generation }.map(\.time)
+    if !source.rank.isManifest { times.append(source.rank.time) }
+    let end: UInt64 = times.max() ?? 0
     // The data is as old as its oldest partition.
+    let newest: UInt64 = source.rank.isManifest ? end : source.rank.time
     if let saved = resolution.rollbacks.last?.start, saved.generation == source.rank.generation, !source.rank.isFinal,
-      saved.time + Recovery.timeMargin < source.rank.time
+      saved.time + Recovery.timeMargin < newest
     {
-      source.time -= min(source.time, source.rank.time - saved.time)
+      source.time -= min(source.time, newest - saved.time)
     }
     restoration?.source = source
-    let end = offers.map(\.rank).filter { $0.generation == source.rank.generation }.reduce(source.rank, max).time
+    // A quorum of the roster continues the whole previous run. Any other start is a branch of it.
+    guard disks.roster.isEmpty else { return }
     let margin = offers.count > 1 ? min(Recovery.timeMargin, .max - end) : 0
     recordedHistory.setEnd(end + margin, of: source.rank.generation)
   }

@@ -1,12 +1,12 @@
 import ServerWire
 import Wire
 
-/// Counts what has become of the members of a partition's synced set.
+/// Counts what has become of a partition's holders, and of its disk set.
 package struct RecoveryTally {
   /// What is known about one former member.
   package enum Holder: Equatable {
-    /// It is running, with its data in memory.
-    case running
+    /// It is running. It has loaded those saved copies that it does not hold in memory.
+    case running(Recovery.Offer?)
     /// Its journal was loaded.
     case offered(Recovery.Offer)
     /// Its data is gone for good.
@@ -15,56 +15,82 @@ package struct RecoveryTally {
     case absent
   }
 
-  /// Members that have every write that they synced, and those that have every write that they acknowledged.
+  /// Members of the disk set that have every write that they synced.
   package private(set) var witnesses = 0
+  /// Holders that have every write that they acknowledged.
   private var complete = 0
-  /// Members whose copy may still come.
+  /// Members of the disk set whose copy may still come.
   package private(set) var absent = 0
-  /// Members whose copy is gone or could not be loaded.
+  /// Those whose copy is gone or could not be loaded.
   package private(set) var lost = 0
   /// How far the two furthest journals of the witnesses reach.
   private var (furthest, second): (SnapshotRank, SnapshotRank) = (.none, .none)
   private let partition: Int
-  private let needed: Int
+  private let witnessesNeeded: Int
+  private let holdersNeeded: Int
+  /// Without a disk set, as in 0.4.0, the holders stand in for one.
+  package let hasDiskSet: Bool
 
   /// - Parameter holders: by slot.
-  package init(_ partition: Int, _ entry: PartitionEntry, _ holders: [Holder]) {
-    (self.partition, needed) = (partition, entry.holdersNeeded)
-    for slot in entry.holders {
+  package init(_ partition: Int, in topology: Topology, _ holders: [Holder]) {
+    let (entry, set): (PartitionEntry, DiskSet) = (topology.partitions[partition], topology.disks[partition])
+    (self.partition, holdersNeeded, hasDiskSet) = (partition, entry.holdersNeeded, !set.members.isEmpty)
+    witnessesNeeded = hasDiskSet ? set.witnessesNeeded : holdersNeeded
+    complete = entry.holders.count { slot in
       switch holders[Int(slot)] {
-      case .running: (witnesses, complete) = (witnesses + 1, complete + 1)
-      case .offered(let offer) where offer.current.contains(partition):
-        witnesses += 1
-        if offer.condition == .sealed { complete += 1 }
-        let saved = SnapshotRank(generation: offer.rank.generation, time: offer.savedUntil)
-        (furthest, second) = (max(furthest, saved), max(second, min(furthest, saved)))
-      case .offered(let offer):
-        if offer.condition == .damaged { lost += 1 }
-        if offer.condition == .outOfMemory { absent += 1 }
-      case .lost: lost += 1
+      case .running: true
+      case .offered(let offer): offer.condition == .sealed && offer.current.contains(partition)
+      case .lost, .absent: false
+      }
+    }
+    var counted: [NodeID] = []
+    for slot in hasDiskSet ? set.members : entry.holders {
+      switch holders[Int(slot)] {
+      case .running where entry.isHeld(by: slot): witnesses += 1
+      case .offered(let offer), .running(let offer?):
+        // One directory may stand for several members, if it was cloned.
+        if !counted.contains(offer.node) { count(offer) }
+        counted.append(offer.node)
+      case .lost, .running(nil): lost += 1
       case .absent: absent += 1
       }
     }
   }
 
-  /// Whether waiting would gain nothing: the witnesses intersect every majority, or nobody else can come.
-  package var isSettled: Bool { witnesses >= needed || absent == 0 }
+  private mutating func count(_ offer: Recovery.Offer) {
+    if offer.current.contains(partition) {
+      witnesses += 1
+      let saved = SnapshotRank(generation: offer.rank.generation, time: offer.savedUntil)
+      (furthest, second) = (max(furthest, saved), max(second, min(furthest, saved)))
+    } else if offer.condition == .outOfMemory || offer.condition == .unresponsive {
+      absent += 1
+    } else if offer.condition == .damaged || hasDiskSet {
+      lost += 1
+    }
+  }
+
+  /// Whether some copy is certain to have every synced write ★ (Disks.tla).
+  package var hasSyncedWrites: Bool { witnesses >= witnessesNeeded || complete >= holdersNeeded }
+
+  /// Whether waiting would gain nothing.
+  package var isSettled: Bool { hasSyncedWrites || absent == 0 }
 
   /// Adds the partition, with what it may have lost.
   package func add(to resolution: inout Recovery.Resolution) {
     resolution.partitions.insert(partition)
-    if complete < needed { resolution.interrupted.insert(partition) }
+    if complete < holdersNeeded { resolution.interrupted.insert(partition) }
     if isUncertain { resolution.uncertain.insert(partition) }
     // The fence must wait for a holder whose journal is far ahead of all others.
     let isOneAhead: Bool = complete == 0 && furthest.time > second.time + Self.tolerance
-    if (complete < needed ? witnesses : complete) > needed, !isOneAhead { resolution.redundant.insert(partition) }
+    let hasSpare: Bool = complete < holdersNeeded ? witnesses > witnessesNeeded : complete > holdersNeeded
+    if hasSpare, !isOneAhead { resolution.redundant.insert(partition) }
   }
 
   /// The point to which the partition returns, if only the journals of crashed nodes have it. An uncertain partition
   /// has none: it counts as a loss, which keeps all earlier files.
   package var rollbackStart: SnapshotRank? { complete == 0 && !isUncertain ? furthest : nil }
 
-  private var isUncertain: Bool { witnesses < needed && lost + absent > 0 }
+  private var isUncertain: Bool { !hasSyncedWrites && lost + absent > 0 }
 
   /// Milliseconds by which the journals on healthy disks differ.
   private static var tolerance: UInt64 { 2000 }

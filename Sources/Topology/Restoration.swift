@@ -112,6 +112,7 @@ extension Topology {
       return recovery.isColdStart && !exchange(&recovery.isForced, with: true)
     case .abandon:
       (recovery.isColdStart, recovery.obstacle) = (false, "")
+      disks.roster = Roster()
       restoration?.phase = .written
     }
     return restoration != before
@@ -122,6 +123,7 @@ extension Topology {
     guard !takesWrites, !isRestoring else { return false }
     if !isWritten { writtenAt = index }
     restoration?.phase = .written
+    requireDurableSettings()
     return true
   }
 }

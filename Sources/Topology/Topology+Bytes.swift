@@ -33,6 +33,7 @@ import Wire
 //    24 setFloor      floor 1
 //    25 requestLeave  id 16
 //    26 survey        count 2; partition 2
+//    27 disks         step; see `DiskLayout+Bytes.swift`
 //   history     see `BeaconWriter.history`
 //   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
@@ -50,7 +51,7 @@ import Wire
 //               if its bit 0x40 is set (level 3, and some member advertises an address): of each member advertised
 //               from level 3 on: history, remnants 4, recovery
 //               from level 4 on: floor 1; of each member leaving while down 1; count 2, and for each partition that has
-//               either, in order: partition 2, survey epoch 4, eligible slots
+//               either, in order: partition 2, survey epoch 4, eligible slots; disk layout
 
 extension BeaconWriter {
   mutating func member(_ member: Member) {
@@ -162,6 +163,9 @@ extension TopologyCommand {
     case .recover(let step):
       writer.u8(23)
       writer.recoveryStep(step)
+    case .disks(let step):
+      writer.u8(27)
+      writer.diskStep(step)
     case .setStorage(let id, let storage):
       writer.u8(19)
       writer.id(id)
@@ -248,6 +252,7 @@ extension TopologyCommand {
       case 23: return .recover(try reader.recoveryStep())
       case 24: return .setFloor(try reader.u8())
       case 25: return .requestLeave(try reader.id())
+      case 27: return .disks(try reader.diskStep())
       case 19: return .setStorage(try reader.id(), try reader.storage())
       case let kind where kind == 20 || kind == 21:
         let id = try reader.id()

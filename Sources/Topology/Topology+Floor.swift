@@ -37,9 +37,11 @@ extension Topology {
     return !exchange(&members[Int(slot)]!.isLeavingWhileDown, with: true)
   }
 
-  /// Whether the cluster has enough copies and voters without a member.
+  /// Whether the cluster has enough copies, disks and voters without a member.
   package func canRemove(_ id: NodeID) -> Bool {
-    guard let slot = slot(of: id), !voters.contains(id), !holdsPartitions(slot) else { return false }
+    guard let slot = slot(of: id), !voters.contains(id), !holdsPartitions(slot), !needsDisk(of: slot) else {
+      return false
+    }
     return !members[Int(slot)]!.hasAskedToLeave || !lacksVotersForFloor
   }
 
@@ -67,6 +69,16 @@ extension Topology {
     }
   }
 
+  /// Whether other members have a leaver's data in memory, so that it only waits for their disks.
+  package func awaitsOnlyDisks(_ id: NodeID) -> Bool {
+    guard let slot: MemberSlot = slot(of: id), needsDisk(of: slot), !voters.contains(id), !isStopped else {
+      return false
+    }
+    return partitions.allSatisfy { entry in
+      !entry.isHeld(by: slot) || !entry.replicas.contains(slot) && entry.replicas.allSatisfy(entry.synced.contains)
+    } && partitionsBelowFloor(without: id) == 0
+  }
+
   /// Whether a partition has an owner, but too few members are up to give it a write quorum.
   package func awaitsCopies(_ entry: PartitionEntry) -> Bool {
     entry.isActive && !entry.hasWriteQuorum && members.count { $0?.state == .active } < writeFloor
@@ -82,6 +94,10 @@ extension ClusterView {
         + "and then run kvd recover. A second signal stops it at once."
     }
     guard !topology.canRemove(identity.id) else { return nil }
+    if topology.awaitsOnlyDisks(identity.id) {
+      return "This node stays until the other nodes have saved its data. If their disks make no progress for 30 s, it "
+        + "exits: keep its --data-dir in that case."
+    }
     let active: Int = topology.members.count { $0?.state == .active }
     if active > 1, case let count = topology.partitionsBelowFloor(without: identity.id), count > 0 {
       return "This node stays until \(count) partitions have a second copy on the other nodes. If those are out of "

@@ -18,17 +18,11 @@ extension Topology {
       .followed(by: Self.run(generation, seed: cluster.low), at: source.time)
   }
 
-  /// Whether the cluster was founded empty, and is so small that its nodes may be those of a larger one that have lost
-  /// their disks.
-  package var mayBeBlankMinority: Bool {
-    isWritten && restoration?.source == nil && memberCount <= 2 && permits(.journals) && history.runs.count <= 2
-  }
-
   /// Whether every member is leaving or down, so that keepers may have saved a final snapshot.
   var isStopped: Bool { isWritten && members.allSatisfy { $0?.state != .active && $0?.state != .joining } }
 
   /// A stopped cluster continues. Its final snapshots, also those on nodes that are down, must rank below later ones.
-  mutating func resumeHistory() { beginRun(after: .max, seed: 0) }
+  mutating func resumeHistory() { beginRun(after: .max) }
 
   /// Survivors continue with the data that they had at `time`. The other members may have continued too.
   mutating func forkHistory(at time: UInt64) {
@@ -43,13 +37,13 @@ extension Topology {
     recordedHistory.lastLoss = SnapshotRank(generation: generation, time: 0)
   }
 
-  private mutating func beginRun(after time: UInt64, seed: UInt64) {
+  mutating func beginRun(after time: UInt64, seed: UInt64 = 0, above promised: UInt32 = 0) {
     guard permits(.dataHistory) else { return }
     let history = history
     let unique = [UInt64(history.runs[0].id), index.rawValue, seed].withUnsafeBytes {
       xxh3($0.baseAddress, count: $0.count, seed: 0)
     }
-    recordedHistory = history.followed(by: Self.run(generation &+ 1, seed: unique), at: time)
+    recordedHistory = history.followed(by: Self.run(max(generation, promised) &+ 1, seed: unique), at: time)
   }
 
   private static func run(_ generation: UInt32, seed: UInt64) -> DataHistory.Run {

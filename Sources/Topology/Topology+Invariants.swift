@@ -8,6 +8,7 @@ extension Topology {
         precondition(
           Int(slot) < members.count && members[Int(slot)] != nil, "partition \(partition) names the empty slot \(slot)")
       }
+      precondition(isSound(disks[partition].members), "the disk set of partition \(partition) names an empty slot")
       var alone = PartitionSet()
       alone.insert(partition)
       precondition(

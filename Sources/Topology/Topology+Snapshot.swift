@@ -161,6 +161,7 @@ extension Topology {
       writer.u32(partitions[index].surveyEpoch.rawValue)
       writer.slots(partitions[index].eligible)
     }
+    writer.diskLayout(disks)
   }
 
   private mutating func readLevel4(from reader: inout BeaconReader) throws(BeaconError) {
@@ -177,6 +178,8 @@ extension Topology {
       else { throw .malformed }
       (partitions[index], previous) = (entry, index)
     }
+    disks = try reader.diskLayout()
+    guard disks.sets.allSatisfy({ isSound($0.members) && isSound($0.former) }) else { throw .malformed }
   }
 
   private static func entry(_ reader: inout BeaconReader, _ members: [Member?]) throws(BeaconError) -> PartitionEntry {

@@ -166,6 +166,8 @@ package struct Topology: Equatable, Sendable {
   package internal(set) var remnantCount: UInt32 = 0
   /// From `Feature.journals` on.
   package internal(set) var recovery = Recovery()
+  /// From `Feature.diskSets` on.
+  package internal(set) var disks: DiskLayout = DiskLayout()
   /// By slot; nil where nobody is.
   package internal(set) var members: [Member?]
   /// The maps that have settings.
@@ -277,7 +279,7 @@ package struct Topology: Equatable, Sendable {
       && dissolved == other.dissolved && restoration == other.restoration
       && recordedHistory == other.recordedHistory && remnantCount == other.remnantCount
       && members == other.members && maps == other.maps && recovery == other.recovery
-      && recordedFloor == other.recordedFloor
+      && recordedFloor == other.recordedFloor && disks == other.disks
   }
 
   // MARK: Changing
@@ -287,6 +289,7 @@ package struct Topology: Equatable, Sendable {
     advance(to: index)
     self.voters = voters
     raiseFloorForVoters()
+    settleDisks()
     version += 1
   }
 
@@ -303,8 +306,10 @@ package struct Topology: Equatable, Sendable {
     let wasStopped = isStopped
     let changed = change(command)
     if wasStopped, !isStopped { resumeHistory() }
-    if changed { version += 1 }
-    return changed
+    guard changed else { return false }
+    settleDisks()
+    version += 1
+    return true
   }
 
   private mutating func advance(to index: LogIndex) {

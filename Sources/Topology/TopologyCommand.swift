@@ -50,6 +50,8 @@ package enum TopologyCommand: Equatable, Sendable {
   case requestLeave(NodeID)
   /// Asks every member for its copies of fenced partitions. Needs `Feature.eligibleCopies`.
   case survey([PartitionID])
+  /// Needs `Feature.diskSets`.
+  case disks(DiskLayout.Step)
 
   /// What a member tells of itself besides what its JOIN has; see `Member`.
   package struct Details: Equatable, Sendable {
@@ -206,6 +208,7 @@ extension Topology {
     case .raiseEpochs(let epoch): return raiseEpochs(to: epoch)
     case .restore(let step): return take(step)
     case .recover(let step): return take(step)
+    case .disks(let step): return take(step)
     case .setStorage(let id, let storage): return setStorage(id, storage)
     case .markWritten: return markWritten()
     case .dissolve(let other):
@@ -271,6 +274,7 @@ extension Topology {
 
   private mutating func remove(_ id: NodeID) -> Bool {
     guard let slot = slot(of: id), !voters.contains(id), !holdsPartitions(slot) else { return false }
+    guard !disks.sets.contains(where: { $0.names(slot) }) else { return false }
     for partition in partitions.indices where partitions[partition].names(slot) {
       changed.insert(partition)
       if partitions[partition].owner == slot { partitions[partition].owner = nil }

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from data_directories import awaited, get, is_serving, kill, put, restored, stop, until_saved
+from data_directories import awaited, get, is_serving, join_other_data, kill, put, restored, stop, until_saved
 from http1 import Closed
 from node import BINARY, lasts, own_cluster, run_kvd, until
 
@@ -50,7 +50,7 @@ def test_a_stop_of_all_nodes_under_load_loses_nothing(site, before, after):
     for writer in writers:
         writer.join(30)
     assert not any(event.get("type") == "DISCARDED" for node in nodes for event in node.events)
-    node = site.start(*reversed(range(after)))[0]
+    node = site.start(*reversed(range(after)), arguments=("--expect", str(after)))[0]
     for first in range(0, len(acknowledged), 1000):
         batch = [{"op": "get", "map": "busy", "key": key} for key in acknowledged[first:first + 1000]]
         results = node.call("POST", "/v1/batch?read=linearizable", json.dumps(batch)).json()
@@ -287,7 +287,8 @@ def test_a_file_never_overrules_a_living_cluster(site):
     stop([node])
     living, = site.start(1)
     put(living, "/new", b"v")
-    node, = site.start(0)
+    node, = site.start(0, is_ready=False)
+    join_other_data(node)
     assert (get(node, "/old"), get(node, "/new")) == (404, b"v")
     until(lambda: site.files(0, "*-final.kvd.ignored"), "the file is set aside")
 

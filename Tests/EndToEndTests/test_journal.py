@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from data_directories import awaited, get, is_serving, kill, put, restored, stop
+from data_directories import awaited, get, is_serving, join_other_data, kill, put, restored, stop
 from node import lasts, run_kvd, until
 
 
@@ -175,7 +175,8 @@ def test_a_journal_that_was_set_aside_can_be_brought_back(site):
     crash([node])
     other, = start(site, 1)
     put(other, "/new", b"v")
-    node, = start(site, 0)
+    node, = start(site, 0, is_ready=False)
+    join_other_data(node)
     ignored = until(lambda: site.files(0, "journal-*.ignored"), "the journal is set aside")
     kill([node, other])
     (site.folder / "2").mkdir()

@@ -133,30 +133,32 @@ def test_a_snapshot_that_is_ahead_of_the_journal_is_set_aside(site):
 
 @pytest.mark.extended
 def test_a_hung_disk_blocks_no_other_node_and_is_reported(site):
-    nodes = site.start(0, 1)
+    nodes = site.start(0, 1, 2)
     put(nodes[0], "/k", b"v")
-    site.until_keepers(0, 1)
+    site.until_keepers(0, 1, 2)
     stop(nodes)
-    site.drop_journals(0, 1)
-    hung, = site.start(0, is_ready=False, binary=with_slow_files(site, 0, seconds=25))
-    sound, = site.start(1)
+    site.drop_journals(0, 1, 2)
+    three = ("--expect", "3")
+    hung, = site.start(0, is_ready=False, binary=with_slow_files(site, 0, seconds=25), arguments=three)
+    sound, _ = site.start(1, 2, arguments=three)
     assert get(sound, "/k") == b"v"
     until(lambda: is_serving(hung) and b"disk does not respond" in hung.call("GET", "/readyz?verbose").body,
           "the disk is reported", 20)
 
 
 def test_a_full_disk_blocks_no_other_node_and_is_reported(site):
-    nodes = site.start(0, 1)
-    put(nodes[0], "/k", b"v")
-    site.until_keepers(0, 1)
+    three = ("--expect", "3")
+    nodes = site.start(0, 1, 2, arguments=three)
+    put(nodes[0], "/k?sync=true", b"v")
+    site.until_keepers(0, 1, 2)
     stop(nodes)
-    full, = site.start(0, is_ready=False, confine=limit_file_size(0))
-    until(lambda: any(event["message"].startswith("restored") for event in full.events), "it has loaded its file", 20)
-    sound, = site.start(1)
-    put(sound, "/later", b"v")
-    assert b"\nkvd_snapshot_failed 1\n" in full.call("GET", "/metrics").body
-    stop([full, sound])
-    nodes = start_all(site, 0, 1)
+    full, = site.start(0, is_ready=False, confine=limit_file_size(0), arguments=three)
+    sound = site.start(1, 2, arguments=three)
+    put(sound[0], "/later?sync=true", b"v")
+    until(lambda: b"\nkvd_snapshot_failed 1\n" in full.call("GET", "/metrics").body, "the disk is reported")
+    assert not full.is_ready()
+    stop([full, *sound])
+    nodes = start_all(site, 0, 1, 2)
     until_serving(nodes)
     assert (get(nodes[0], "/k"), get(nodes[0], "/later")) == (b"v", b"v")
 

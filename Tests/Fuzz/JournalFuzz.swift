@@ -103,6 +103,7 @@ private final class MemoryFiles: FileSystem {
   func map(_ path: String) throws(StorageError) -> any FileContents { throw StorageError("not supported") }
   func rename(_ path: String, to name: String) { (self[name], self[path]) = (self[path], nil) }
   func remove(_ path: String) { self[path] = nil }
+  func isMissing(_ path: String) -> Bool { self[path] == nil }
   func freeBytes(in directory: String) -> Int? { nil }
 
   func createDraft(_ path: String) -> any Draft {

@@ -27,6 +27,7 @@ import Wire
     func open(file: String, create: Bool) throws(StorageError) -> any RandomAccessFile { throw StorageError("unused") }
     func freeBytes(in directory: String) -> Int? { nil }
     func remove(_ path: String) { contents[path] = nil }
+    func isMissing(_ path: String) -> Bool { contents[path] == nil }
 
     func createDraft(_ path: String) -> any Draft {
       contents[path + ".incomplete"] = []

@@ -3,7 +3,7 @@
 import signal
 
 from http1 import Closed
-from node import Node, own_cluster, until
+from node import Node, own_cluster, run_kvd, until
 
 
 class Site:
@@ -74,6 +74,13 @@ def restored(node):
 
 def awaited(node):
     return until(lambda: node.call("GET", "/v1/cluster").json()["awaited_data"], "it waits", 20)
+
+
+def join_other_data(node):
+    """The operator lets a node join a cluster that lacks its data."""
+    until(lambda: "stop that cluster" in awaited(node), "it asks the operator")
+    assert run_kvd("recover", node.url, "--yes").returncode == 0
+    until(lambda: is_serving(node), "it has joined", 40)
 
 
 def until_saved(node):

@@ -19,15 +19,23 @@ extension ControlPlane {
 
   /// Has a cluster that this node founds continue the time of an earlier one, which was so many milliseconds behind the
   /// machine's clock. The expiries in its journals depend on that.
-  package func resumeTime(error: Int64) { discovery.epoch &-= UInt64(bitPattern: error) }
+  ///
+  /// - Parameter earliest: the journal's last time. The machine may have booted with a clock that is behind.
+  package func resumeTime(error: Int64, notBefore earliest: UInt64, now: UInt64) {
+    discovery.clockError = nil
+    discovery.clockError = min(error, Int64(bitPattern: discovery.time(now) &- earliest))
+  }
 
   /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.
   package func stopWaitingForData(now: UInt64) {
     guard hasCluster else { return discovery.stopWaiting(now) }
-    abandonsRestore = topology?.awaitsData == true
+    (abandonsRestore, mayServeAlone) = (topology?.awaitsData == true, true)
     mayWantRequest = true
     nextRequest = min(nextRequest, now)
   }
+
+  /// An operator chooses this node's data among several histories.
+  package func keepOwnHistory() { if !hasCluster { discovery.snapshots.keepOwnHistory() } }
 
   /// What keeps this node from having a cluster, where that is for people to know.
   package var waiting: Waiting? { hasCluster ? nil : discovery.waiting.reported }

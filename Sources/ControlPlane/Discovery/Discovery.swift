@@ -69,12 +69,17 @@ package struct Discovery: Sendable {
   /// Nodes of this name that can't be verified.
   var outsiders = Outsiders()
   /// Which snapshot a new cluster would start with.
-  package internal(set) var snapshots = SnapshotChoice()
+  package internal(set) var snapshots: StartSurvey
   private var nextHello: UInt64
+  private var hellosSent: Int = 0
+  /// The first beacons of a node with a data directory follow each other quickly, since it may resume alone after them.
+  private static var quickHellos: Int { 4 }
   /// The feature level of a cluster that this node is too old for, and when it was heard last.
   private(set) var outdatedBy: (level: UInt8, heard: UInt64)?
   /// Milliseconds since 1970 when the clock of `now` began.
-  var epoch: UInt64
+  private let epoch: UInt64
+  /// Milliseconds by which the machine's clock is ahead of the time of the cluster to resume; nil without a journal.
+  var clockError: Int64?
   var waiting = WaitStatus()
 
   var output: [Message] = []
@@ -88,6 +93,7 @@ package struct Discovery: Sendable {
     self.nameHash = nameHash
     self.settings = settings
     neighbours = Neighbours(timeout: settings.joinTimeout)
+    snapshots = StartSurvey(isSizeExplicit: settings.isExpectExplicit)
     joinListDeadline = now + settings.joinListTimeout
     stableSince = now
     nextHello = now
@@ -119,7 +125,9 @@ package struct Discovery: Sendable {
     if now >= nextHello {
       // Many seekers, or one that has found a cluster, needn't speak so often.
       let interval = settings.seekerHello * (target == nil ? 1 + UInt64(seekers.count / 32) : 4)
-      nextHello = now + interval - chance.below(settings.seekerHello / 8)
+      hellosSent += 1
+      let isQuick: Bool = hellosSent <= Self.quickHellos && snapshots.offer(now) != nil
+      nextHello = now + (isQuick ? interval / 3 : interval) - chance.below(settings.seekerHello / 8)
       output.append(Message(to: nil, cluster: .none, body: .hello(hello(now))))
     }
     seekers.removeAll { $0.heard + settings.seekerSilence < now }
@@ -165,7 +173,12 @@ package struct Discovery: Sendable {
       nameHash: nameHash, isMember: false, isWritten: false, expect: UInt8(clamping: settings.expect),
       size: stand.rawValue, index: LogIndex(0), leader: .none, leaderAddress: .none,
       seen: seekers.prefix(Founder.maximumCount).map(\.id),
-      notes: HelloNotes(level: settings.level, offer: snapshots.offer(now)))
+      notes: HelloNotes(level: settings.level, time: clockError == nil ? nil : time(now), offer: snapshots.offer(now)))
+  }
+
+  /// The time of a cluster that is founded now, in milliseconds since 1970.
+  func time(_ now: UInt64) -> UInt64 {
+    epoch &+ now / ClusterSettings.millisecond &- UInt64(bitPattern: clockError ?? 0)
   }
 
   // MARK: Neighbours
@@ -269,7 +282,7 @@ package struct Discovery: Sendable {
     let level = seekers.reduce(settings.level) { founders.contains($1.id) ? min($0, $1.level) : $0 }
     guard level > 0 else { return ClusterID(high: drawn.high, low: drawn.low) }
     let restores = snapshots.best > .none && level >= Feature.restarts.level
-    return ClusterID(level: level, wall: epoch &+ now / ClusterSettings.millisecond, random: drawn, restores: restores)
+    return ClusterID(level: level, wall: time(now), random: drawn, restores: restores)
   }
 
   /// What must change before this node founds a cluster, if anything.
@@ -314,6 +327,7 @@ package struct Discovery: Sendable {
   /// How long the set must not have changed. While others are heard that don't hear this node, all may still be
   /// settling, and those of lower ids go first; but they may never hear it.
   private func patience(_ now: UInt64) -> UInt64 {
+    if seekers.isEmpty, hellosSent > Self.quickHellos, snapshots.resumesAlone { return settings.seekerHello * 3 / 4 }
     if seekers.isEmpty { return settings.settle * (outsiders.precede(now) ? 2 : 1) }
     let isLowest = id < seekers[0].id
     let isWhole = set.count == seekers.count + 1 || (isLowest && set.count == Founder.maximumCount)
@@ -434,12 +448,11 @@ package struct Discovery: Sendable {
     heard(cluster: cluster)
     // A promise to another cluster is waited for.
     if founded != nil || (promise != nil && proposal == nil) { return }
-    let objection = snapshots.objection(to: cluster, hello, from: address)
-    if let objection = objection ?? snapshots.obstacle(toJoiningEmpty: hello, now) {
+    if let objection = snapshots.obstacle(toJoining: cluster, hello, from: address, now) {
       if proposal != nil { abandon(now, &chance) }
-      (target, waiting.reason) = (nil, objection)
+      if target?.cluster ?? cluster == cluster { (target, waiting.reason) = (nil, objection) }
       // The operator chooses this node's data by stopping that cluster.
-      neighbours.dataHolders.forget(cluster)
+      if case .otherCluster = objection { neighbours.dataHolders.forget(cluster) }
       return
     }
     if !hello.isWritten, let holder = neighbours.dataHolders.latest, holder.cluster != cluster { return }
@@ -448,7 +461,7 @@ package struct Discovery: Sendable {
     if proposal != nil { abandon(now, &chance) }
     let leader = isLed ? hello.leader : from
     let leaderAddress = leader == from ? address : hello.leaderAddress
-    let seniority: Seniority = Seniority(cluster, hello, time: epoch &+ now / ClusterSettings.millisecond)
+    let seniority: Seniority = Seniority(cluster, hello, time: time(now))
     // A cluster gives way to a senior one, and to any other if it can't admit this node or hasn't for long.
     if let target, target.cluster != cluster, isLed,
       !target.isLed || seniority.outranks(target.seniority) || now >= target.since + settings.joinTimeout
@@ -470,6 +483,9 @@ package struct Discovery: Sendable {
 
   private mutating func note(_ hello: Hello, _ from: NodeID, _ address: PeerAddress, _ now: UInt64) {
     snapshots.note(hello.notes.offer, from: from, address, now)
+    if clockError == nil, let resumed: UInt64 = hello.notes.time {
+      clockError = Int64(bitPattern: time(now) &- resumed)
+    }
     let seeker = Seeker(
       id: from, address: address, heard: now, expect: hello.expect, seen: hello.seen, level: hello.notes.level,
       stand: Stand(rawValue: hello.size) ?? .free)

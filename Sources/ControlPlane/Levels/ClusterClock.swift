@@ -53,9 +53,12 @@ package struct ClusterClock: Equatable, Sendable {
     return !isFirst && gain > Self.pauseThreshold
   }
 
-  /// Starts the time of a new cluster, which is that of the proposer's machine. `time` is in milliseconds.
-  mutating func found(_ cluster: ClusterID, at time: UInt64, isProposer: Bool, now: UInt64) {
-    observe(isProposer ? now &+ UInt64(bitPattern: wallOffset) : time &* 1_000_000, of: cluster, now: now)
+  /// Starts the time of a new cluster, which its proposer decides. Both arguments are in milliseconds.
+  ///
+  /// - Parameter proposersError: how far this machine's clock is ahead of that time; nil unless it is the proposer.
+  mutating func found(_ cluster: ClusterID, at time: UInt64, proposersError: Int64?, now: UInt64) {
+    let own: UInt64? = proposersError.map { now &+ UInt64(bitPattern: wallOffset &- $0 &* 1_000_000) }
+    observe(own ?? time &* 1_000_000, of: cluster, now: now)
   }
 
   /// Makes the leader's time that of a cluster that was founded without one.

@@ -12,12 +12,15 @@ extension ControlPlane {
     if clock.cluster == cluster { notes.time = clock.time(now) }
     notes.hasOnlyRestoredData = parts.hasTopology && parts.topology.hasOnlyRestoredData
     notes.isLeaving = isLeaving
+    notes.requiresDirectory = parts.hasTopology && parts.topology.requiresDirectories
     if parts.hasTopology, parts.topology.isWritten { notes.origin = parts.topology.origin }
     let isUnclaimed = !parts.hasTopology || parts.topology.isRestoring && parts.topology.restoration?.source == nil
     if isUnclaimed, discovery.snapshots.best > .none {
       notes.offer = discovery.snapshots.choice
       notes.history = discovery.snapshots.history(of: discovery.snapshots.best)
-    } else if !isUnclaimed, notes.hasOnlyRestoredData || parts.topology.mayBeBlankMinority {
+    } else if !isUnclaimed,
+      notes.hasOnlyRestoredData || parts.topology.isWritten && parts.topology.permits(.dataHistory)
+    {
       notes.history = parts.topology.history
     }
     return notes

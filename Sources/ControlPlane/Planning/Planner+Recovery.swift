@@ -31,7 +31,7 @@ extension ControlPlane {
     for partition in recovery.partitions.elements {
       let entry = topology.partitions[partition]
       if let owner = entry.owner.map(Int.init), view.isDown[owner], view.mayHoldLease[owner] { continue }
-      let tally = RecoveryTally(partition, entry, holders)
+      let tally = RecoveryTally(partition, in: topology, holders)
       guard tally.isSettled else { continue }
       tally.add(to: &resolution)
       if let start = tally.rollbackStart { starts.append(start) }
@@ -44,17 +44,34 @@ extension ControlPlane {
   private func holder(_ member: Member, isGone: Bool, _ offers: [Recovery.Offer], _ topology: Topology)
     -> RecoveryTally.Holder
   {
-    guard member.state == .down else { return .running }
+    guard member.state == .down else { return .running(offers.first { $0.node == member.id }) }
     guard member.journal != .none else { return isGone ? .lost : .absent }
     if successors.givenUp.contains(member.id) { return .lost }
     if let offer = topology.offer(for: member, among: offers) { return .offered(offer) }
+    return hasLostDisk(member, topology) ? .lost : .absent
+  }
+
+  /// Whether a member that is down was given up by an operator, or has restarted with another directory.
+  private func hasLostDisk(_ member: Member, _ topology: Topology) -> Bool {
     // Addresses are reused, so a node with another name or another member's journal says nothing about this one's disk.
     let running = topology.members.compactMap { $0 }.filter { $0.state == .active }
     let isReplaced = running.contains { other in
       other.peer == member.peer && other.name == member.name
         && !topology.members.contains { $0?.state == .down && $0?.journal == other.journal }
     }
-    return isReplaced && !running.contains { $0.journal == member.journal } ? .lost : .absent
+    return (isReplaced || successors.givenUp.contains(member.id)) && !running.contains { $0.journal == member.journal }
+  }
+
+  /// Starts a new roster if the remaining members are no quorum of this one, because others lost their disks.
+  func planRoster(_ topology: Topology, _ now: UInt64) {
+    let roster: Roster = topology.disks.roster
+    guard !roster.isEmpty, topology.maintainsDiskSets else { return }
+    let members: [Member] = topology.members.compactMap(\.self)
+    let lost: [NodeID] = members.filter { $0.state == .down && hasLostDisk($0, topology) }.map(\.journal)
+    guard lost.contains(where: roster.contains),
+      !roster.isQuorum({ seat in !lost.contains(seat.journal) && members.contains { $0.journal == seat.journal } })
+    else { return }
+    propose(.disks(.resetRoster), now)
   }
 
   /// Whether a newcomer has the journal of a member that has stopped responding. It takes that one's place in the ring,

@@ -78,6 +78,7 @@ extension ControlPlane {
     if !planner.newcomers.isEmpty { admitNewcomers(parts.topology, now) }
     if isTime {
       planner.nextLook = now + settings.heartbeat
+      planRoster(parts.topology, now)
       planMembers(parts.topology, now)
       measureData(parts.topology)
       planCopies(parts.topology, now)

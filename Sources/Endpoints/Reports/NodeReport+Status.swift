@@ -86,6 +86,7 @@ extension NodeReport {
       $0.add("term", view?.term.rawValue ?? 1)
       $0.add("written", view?.topology?.isWritten ?? true)
       $0.add("awaited_data", view?.awaitedData)
+      view?.appendSavedData(to: &$0)
       $0.add("commits", metrics[.commits])
       $0.add("keys", metrics[.keys])
       $0.add("topology", view?.topology.map { String($0.checksum, radix: 16) })

@@ -13,15 +13,17 @@ struct RecoveryRequest {
   var names: [String] = []
   /// Whether to stop waiting for a snapshot instead.
   var concernsData = false
+  /// Whether to choose this node's data among several histories.
+  var keepsOwnData: Bool = false
 
   /// Validates and applies the request. Returns the response body, or nil if there is none.
   func apply(to core: inout Core) throws(Problem) -> [UInt8]? {
-    if concernsData {
-      guard names.isEmpty else { throw Problem(.invalid, "data can't be combined with lost.") }
-      guard core.cluster.view?.awaitedData != nil else {
+    if concernsData || keepsOwnData {
+      guard names.isEmpty else { throw Problem(.invalid, "data and keep can't be combined with lost.") }
+      guard let view: ClusterView = core.cluster.view, view.awaitedData != nil else {
         throw Problem(.conflict, "No node is waiting for a snapshot.")
       }
-      core.propose(.restore(.abandon))
+      core.propose(.restore(try step(for: view)))
       return nil
     }
     guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
@@ -58,6 +60,22 @@ struct RecoveryRequest {
     }
     return json.finish()
   }
+
+  private func step(for view: ClusterView) throws(Problem) -> Restoration.Step {
+    guard keepsOwnData else {
+      guard view.cluster == .none, view.snapshots.hasSeveralHistories else { return .abandon }
+      throw Problem(
+        .conflict, "The nodes have different histories. Run kvd recover --keep on the node whose data you want.")
+    }
+    if case .otherCluster = view.waiting {
+      throw Problem(.conflict, "A cluster with other data is running. Stop its nodes to keep this node's data.")
+    }
+    guard view.cluster == .none, let own = view.snapshots.savedData.first, own.address == nil, own.offer.file > .none
+    else {
+      throw Problem(.conflict, "This node has no saved data that it could keep instead of other data.")
+    }
+    return .claim(view.identity.id, Restoration.Source(rank: own.offer.file, time: 0, isLossless: false))
+  }
 }
 
 extension Problem {
@@ -73,5 +91,22 @@ extension Problem {
   }
   static var notLost: Problem {
     Problem(.conflict, "A node listed in lost is still responding. Nothing was changed.")
+  }
+}
+
+extension ClusterView {
+  /// Adds `saved_data` to `/v1/cluster`: what the starting nodes have, while they wait for the operator.
+  func appendSavedData(to json: inout JSONWriter) {
+    guard awaitedData != nil, topology?.isRestoring != false else { return }
+    json.array("saved_data") { json in
+      for (address, offer) in snapshots.savedData.sorted(by: { $0.offer.file > $1.offer.file }) {
+        json.object {
+          $0.add("node", address.map { "\($0)" } ?? identity.name)
+          $0.add("run", "\(offer.latest!.generation)-\(String(offer.run, radix: 16))")
+          if let time: UInt64 = offer.latest?.time, time > 0, time < .max { $0.add("time", time) }
+          if let keys: UInt64 = offer.keys { $0.add("keys", keys) }
+        }
+      }
+    }
   }
 }

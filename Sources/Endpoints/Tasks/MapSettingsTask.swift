@@ -27,8 +27,13 @@ final class MapSettingsTask: RequestTask {
   /// While it is proposed, the entry has the version that it replaces.
   private var entry: MapEntry
   private var phase: Phase
+  /// Whether the response waits until the settings are on the disks.
+  private var awaitsDisks: Bool = false
 
-  init(_ name: UnsafeRawBufferPointer, _ settings: MapSettings, _ context: inout some TaskHost) throws(Problem) {
+  /// - Parameter sync: the client's request. A map that has or had the setting `sync` needs none.
+  init(_ name: UnsafeRawBufferPointer, _ settings: MapSettings, sync: SyncMode, _ context: inout some TaskHost)
+    throws(Problem)
+  {
     let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
     guard context.maps.hasRoom(for: map) else {
       throw Problem(.outOfMemory, "Too many maps have settings. There is no limit on maps without settings.")
@@ -48,6 +53,12 @@ final class MapSettingsTask: RequestTask {
       if let problem = context.leaseProblem { throw problem }
       guard context.tasksWaitingForView < ClusterLimits.mapRequests else { throw .overloaded }
     }
+    let hasDisks: Bool = context.cluster.view?.topology?.usesDiskSets == true
+    guard sync != .required || hasDisks else {
+      throw context.cluster.permits(.diskSets) ? .syncWithoutJournal : .needs(.diskSets)
+    }
+    awaitsDisks =
+      hasDisks && sync != .waived && (sync == .required || settings.syncs || context.maps.settings(of: map).syncs)
     entry = MapEntry(name: [UInt8](map), settings: settings)
     entry.settings.version = context.maps.settings(of: map).version
     phase = .initial
@@ -73,7 +84,8 @@ final class MapSettingsTask: RequestTask {
     let task: MapSettingsTask
     do {
       if operation.pointee.kind == .setMapSettings {
-        task = try MapSettingsTask(map, MapSettings(context.turn.scratch.plainJSON(body)), &context)
+        let sync: SyncMode = operation.pointee.hasOptions ? operation.pointee.options.sync : .inherited
+        task = try MapSettingsTask(map, MapSettings(context.turn.scratch.plainJSON(body)), sync: sync, &context)
       } else if operation.pointee.isRelayed, body.count == 8 {
         task = try MapSettingsTask(map, awaiting: UInt64(littleEndian: body.loadUnaligned(as: UInt64.self)), &context)
       } else {
@@ -109,7 +121,9 @@ final class MapSettingsTask: RequestTask {
       entry.settings.version = current.version
       context.waitForView(id, until: deadline)
       context.propose(.setMap(entry))
+      if awaitsDisks { context.propose(.markWritten) }
     case .proposed where current.version == entry.settings.version,
+      .proposed where awaitsDisks && context.cluster.view?.topology?.disks.areSettingsDurable == false,
       .following where current.version < entry.settings.version:
       guard context.monotonic >= deadline else { return context.waitForView(id, until: deadline) }
       finish(OperationResult(.settingsUnknown), &context)

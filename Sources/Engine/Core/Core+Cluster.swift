@@ -15,6 +15,7 @@ extension Core {
     shard.cluster.hasExactFingerprints = shard.cluster.permits(.exactFingerprints)
     shard.store.isEvictionVetoed = !view.withoutEviction.isEmpty
     shard.cluster.isLeaving = view.isLeaving
+    shard.journalState.isUnexpectedlyAlone = view.isUnexpectedlyAlone
     keyspace.maps.setSyncsAllMaps(view.mustSyncAllWrites && !shard.configuration.journalBug.is(.skipsSyncWhileLeaving))
     // Its first lease is about to come.
     if wasForming, !view.isForming { shard.cluster.leaseLost = monotonic }

@@ -89,6 +89,7 @@ extension Core {
     operations.zoneReads.adopt(
       topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()
+    shard.journalState.disks = journal.isEnabled && topology.usesDiskSets ? topology.disks : nil
     replicator.replicate(by: topology, as: own, changed, hasCaches: keyspace.maps.hasCaches, &shard)
     journal.adopt(topology, as: own, &shard)
     links.hasChanged = true

@@ -81,4 +81,20 @@ extension Shard {
     var query = QueryReader(head, bytes, allowsRepeats: false, &turn.scratch)
     while let (name, value) = try query.next(&turn) { try body(&self, name, value) }
   }
+
+  /// Reads the query of a request that changes settings.
+  mutating func readSyncMode(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) throws(Problem)
+    -> SyncMode
+  {
+    var mode: SyncMode = .inherited
+    try readQuery(head, bytes) { (shard, name, value) throws(Problem) in
+      guard name.equals("sync") else {
+        throw shard.turn.unknownParameter(name, known: "sync; the settings are in the body")
+      }
+      guard let flag: Bool = value.asBoolean else { throw .badSync }
+      mode = flag ? .required : .inherited
+    }
+    try cluster.checkLevel(of: mode)
+    return mode
+  }
 }

@@ -27,8 +27,10 @@ struct CopyWriter: ~Copyable {
   private var creditAt: UInt64 = 0
   /// When the shard last had a turn that the journal had not asked for.
   var busyAt: UInt64 = 0
+  /// See `JournalQueue.Status`.
+  var isCheckpointUrgent: Bool = false
 
-  private var isBusy: Bool { creditAt < busyAt + 20_000_000 }
+  private var isBusy: Bool { creditAt < busyAt + 20_000_000 && !isCheckpointUrgent }
   /// A checkpoint writes this many bytes per microsecond. While clients are served, it occupies the processor and the
   /// disk for far less than a hundredth of the time.
   private var checkpointRate: Int { isBusy ? 1 : 64 }
@@ -99,6 +101,9 @@ struct CopyWriter: ~Copyable {
   /// What a turn must write so that the checkpoint keeps pace with the clients.
   var backlog: Int { rewrites.isEmpty ? 0 : credit / 32 }
 
+  /// Whether an urgent checkpoint has written less than its multiple of the changes.
+  var owesCheckpoint: Bool { isCheckpointUrgent && !rewrites.isEmpty && credit > 1 << 20 }
+
   /// When `writeImages` has something to do.
   var nextImage: UInt64 {
     guard missing.isEmpty else { return 0 }
@@ -118,7 +123,8 @@ struct CopyWriter: ~Copyable {
       copies[missing.removeLast()].isQueued = false
     }
     guard missing.isEmpty, !rewrites.isEmpty else { return }
-    credit += Int(min(shard.monotonic - creditAt, 10_000_000) / 1000) * checkpointRate
+    // Only changes add to a debt that makes changes wait.
+    if !owesCheckpoint { credit += Int(min(shard.monotonic - creditAt, 10_000_000) / 1000) * checkpointRate }
     (credit, creditAt) = (min(credit, 64 << 20), shard.monotonic)
     left = min(left, max(checkpointSlice, backlog))
     let before = batch.bytes.count

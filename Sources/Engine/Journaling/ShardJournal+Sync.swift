@@ -8,7 +8,7 @@ import Wire
 extension ShardJournal {
   /// Has `settleSyncs` return the token once a majority of the disks has everything that the partition has now.
   mutating func awaitSync(_ token: WaitToken, _ concern: WriteConcern, in id: PartitionID, _ shard: borrowing Shard) {
-    let end = shard.logEnd(of: id, at: shard.store.nextOffset(of: id).previous)
+    let end = shard.logEnd(of: id)
     waiters.add(SyncWaiters.Waiter(token: token, end: end, concern: concern), shard.part(id))
     beginSyncing(shard)
   }
@@ -19,16 +19,29 @@ extension ShardJournal {
   ) {
     guard isEnabled else { return }
     if isRequest {
-      let end = end == .empty ? shard.logEnd(of: id, at: shard.store.nextOffset(of: id).previous) : end
+      // The first image may take long, and the request will be repeated.
+      guard writer.marker(of: shard.part(id)) != nil else { return }
+      let end = end == .empty ? shard.logEnd(of: id) : end
       requests.add(SyncRequests.Request(part: shard.part(id), member: member, end: end), now: shard.monotonic)
     } else {
+      handovers.noteSynced(end, by: member, shard.part(id), shard)
       waiters.noteSynced(
         end, by: member, shard.part(id), version: shard.cluster.routes.entries[Int(id.rawValue)].version)
     }
     beginSyncing(shard)
   }
 
-  private mutating func beginSyncing(_ shard: borrowing Shard) {
+  /// Why a synced write must be refused; nil if it can be applied.
+  mutating func admit(_ operation: UnsafePointer<Operation>, _ maps: borrowing MapTable, _ shard: borrowing Shard)
+    -> Problem?
+  {
+    guard permitsSync else { return .syncWithoutJournal }
+    guard maps.clientRequiresSync(operation) else { return nil }
+    if !exchange(&hasReportedSync, with: true) { channel!.update { $0.usesSync = true } }
+    return shard.journalState.isUnexpectedlyAlone ? .syncAlone : nil
+  }
+
+  mutating func beginSyncing(_ shard: borrowing Shard) {
     if !exchange(&isSyncing, with: true) { nextRetry = shard.monotonic + Self.interval }
   }
 
@@ -57,17 +70,21 @@ extension ShardJournal {
       (waiters.unasked, waiters.changed, nextRetry) = (
         waiters.waiting, waiters.waiting, shard.monotonic + Self.interval
       )
+      handovers.retry(shard)
     }
-    while let part = waiters.unasked.popFirst() {
+    while let part = waiters.unasked.popFirst() ?? handovers.unasked.popFirst() {
       for member in shard.cluster.routes.entries[part + shard.partitions.lowerBound].synced {
-        guard let end = waiters.wanted(part, from: member) else { continue }
+        guard let end = waiters.wanted(part, from: member) ?? handovers.wanted(part, from: member) else { continue }
         send(SyncRequests.Request(part: part, member: member, end: end), isRequest: true, &replicator, &shard)
       }
     }
     for reply in answerRequests(results, &shard) { send(reply, isRequest: false, &replicator, &shard) }
     var synced: [(partition: PartitionID, waiter: SyncWaiters.Waiter)] = []
     while let part = waiters.changed.popFirst() { settle(part, into: &synced, shard, isWaiting) }
-    isSyncing = requests.hasPending || requests.hasReplies || !waiters.waiting.isEmpty
+    if let changes: [DiskSet.Change] = handovers.takeRequests(shard) {
+      channel!.update { [index = shard.index] in $0.lanes[index].diskChanges = changes }
+    }
+    isSyncing = requests.hasPending || requests.hasReplies || !waiters.waiting.isEmpty || !handovers.waiting.isEmpty
     return synced
   }
 
@@ -88,11 +105,11 @@ extension ShardJournal {
     var (submitted, synced, free): (UInt64, UInt64, Int) = (0, 0, 0)
     channel!.update { queue in
       queue.lanes[index].isWaiting = true
-      guard queue.status.hasManifest else { return }
+      guard queue.status.hasManifest || queue.status.promise != nil, !queue.lanes[index].hasLostImages else { return }
       (submitted, synced) = (queue.lanes[index].submitted, queue.lanes[index].synced)
-      free = min(queue.capacity - queue.unsyncedBytes, 16 * Self.slice)
+      free = min(queue.freeCapacity, 16 * Self.slice)
     }
-    if requests.hasPending, free > 0 {
+    if requests.hasPending, free > 0, !writer.owesCheckpoint || shard.isShuttingDown {
       let hasNew = requests.prepareReplies(batch: submitted + 1, now: now) { part in
         if writer.batch.bytes.count < free { _ = writer.visit(part, budget: free, results, &shard) }
         return writer.marker(of: part)
@@ -116,27 +133,39 @@ extension ShardJournal {
   ) {
     let id = shard.partition(part)
     let entry = shard.cluster.routes.entries[Int(id.rawValue)]
-    let copies =
-      shard.configuration.journalBug.is(.syncsOneCopy) ? 1 : max(Int(entry.replicationFactor), entry.synced.count)
-    let majority = WriteConcern.majority.nodes(copies: copies)
+    let majority = WriteConcern.majority.nodes(copies: max(Int(entry.replicationFactor), entry.synced.count))
+    let set: DiskSet? = shard.journalState.disks?[Int(id.rawValue)]
+    let (next, areSettingsDurable): (SlotList?, Bool) = (
+      handovers.nextSet(of: part), shard.journalState.disks?.areSettingsDurable == true
+    )
+    let needsOneCopy: Bool = shard.configuration.journalBug.is(.syncsOneCopy)
+    func isQuorum(_ disks: SlotList) -> Bool {
+      guard let set, !needsOneCopy else { return disks.count >= (needsOneCopy ? 1 : majority) }
+      return areSettingsDurable && set.isQuorum(disks.contains) && next?.hasMajority(disks.contains) != false
+    }
     var isReleased = false
     waiters.settle(part, entry) { waiter, disks in
       guard waiter.token != .none else {
         guard Self.isSurplus(part, shard) else { return true }
         let journals = entry.synced.count { shard.cluster.routes.members[Int($0)]?.journal != NodeID.none }
-        isReleased = disks >= (journals < entry.synced.count ? min(journals, majority) : majority)
+        isReleased = disks.count >= (journals < entry.synced.count ? min(journals, majority) : majority)
         return isReleased
       }
       guard isWaiting(waiter.token) else { return true }
-      if disks >= majority { synced.append((id, waiter)) }
-      return disks >= majority
+      guard isQuorum(disks) else { return false }
+      synced.append((id, waiter))
+      return true
     }
     if isReleased { EntryHeader(.release, partition: Int(id.rawValue)).append(to: &writer.batch.bytes) }
   }
 }
 
 extension Problem {
-  static var syncWithoutJournal: Problem {
+  static var syncAlone: Problem {
+    Problem(
+      .unavailable, "Not applied: sync needs a second node, since --expect is above 1. Start one, or run kvd recover.")
+  }
+  package static var syncWithoutJournal: Problem {
     Problem(.conflict, "Not applied: sync needs --data-dir on every node.")
   }
 }

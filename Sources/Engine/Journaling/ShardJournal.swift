@@ -32,6 +32,9 @@ struct ShardJournal: ~Copyable {
   var writer: CopyWriter
   var requests = SyncRequests()
   var waiters: SyncWaiters
+  var handovers: DiskHandovers = DiskHandovers()
+  /// Whether the node has been told that clients use synced writes.
+  var hasReportedSync: Bool = false
   var nextRetry: UInt64 = 0
   private var reader: CopyReader?
   private var round: Round?
@@ -68,6 +71,9 @@ struct ShardJournal: ~Copyable {
     }
     permitsSync = topology.permits(.journals) && !topology.hasVolatileMembers
     (isRecovering, nextPoll) = (!topology.recovery.partitions.isEmpty, 0)
+    handovers.adopt(topology, as: slot, shard)
+    (waiters.changed, waiters.unasked) = (waiters.waiting, waiters.waiting)
+    beginSyncing(shard)
   }
 
   /// Runs at the end of each turn, after its last write.
@@ -77,7 +83,7 @@ struct ShardJournal: ~Copyable {
     deadline = nextPoll
     if shard.monotonic < nextPoll { writer.busyAt = shard.monotonic }
     if shard.monotonic >= nextPoll || isRecovering || shard.isShuttingDown { work(&keyspace, &replicator, &shard) }
-    if isSyncing { deadline = min(deadline, waiters.unasked.isEmpty ? nextRetry : 0) }
+    if isSyncing { deadline = min(deadline, waiters.unasked.isEmpty && handovers.unasked.isEmpty ? nextRetry : 0) }
   }
 
   @inline(never)
@@ -86,17 +92,25 @@ struct ShardJournal: ~Copyable {
     var (isOpen, free, room, hasBarrier, isLoading) = (false, 0, 0, false, false)
     var entries: [UInt8]?
     var rewrites: [JournalQueue.Rewrite] = []
+    var (hasLostImages, isUrgent): (Bool, Bool) = (false, false)
     let needsEntries = reader?.needsEntries != false
     channel!.update { queue in
-      (isOpen, free, room) = (queue.isOpen(at: version), queue.capacity - queue.unsyncedBytes, queue.roomForImages)
+      (isOpen, free, room) = (queue.isOpen(at: version), queue.freeCapacity, queue.roomForImages)
       hasBarrier = queue.barrier != nil && queue.lanes[index].barrierBatch == nil
       swap(&rewrites, &queue.lanes[index].rewrites)
+      swap(&hasLostImages, &queue.lanes[index].hasLostImages)
+      isUrgent = queue.status.isCheckpointUrgent
       isLoading = !queue.lanes[index].inbox.isEmpty && version >= queue.loadVersion
       guard isLoading, needsEntries else { return }
       entries = queue.lanes[index].inbox.removeFirst()
       queue.wakeWorker()
     }
     if !rewrites.isEmpty { writer.beginCheckpoint(rewrites, now: now) }
+    writer.isCheckpointUrgent = isUrgent
+    if hasLostImages {
+      for part in 0..<shard.partitions.count { writer.resume(part, nil, &shard) }
+      (round, nextRound) = (nil, now)
+    }
     if entries != nil || !needsEntries { load(entries, &keyspace, &replicator, &shard) }
     (nextPoll, deadline) = (now + Self.interval, .max)
     if !isOpen || shard.cluster.routes.entries.isEmpty {
@@ -157,9 +171,10 @@ struct ShardJournal: ~Copyable {
     // The further it is behind, the more it copies in a turn, so that it outpaces any rate of writes.
     let delay = now - (round?.start ?? now)
     let budget = min(free, shard.isShuttingDown ? free : Self.slice << min(6, Int(4 * delay / Self.interval)))
-    let finished = round == nil ? nil : continueRound(budget: budget, results, &shard)
-    // Changes come first.
-    let room = forImages - writer.batch.bytes.count
+    // Changes come first, unless they have outpaced a checkpoint. They then wait until it has written its share.
+    let yields: Bool = writer.owesCheckpoint && !shard.isShuttingDown
+    let finished = round == nil || yields ? nil : continueRound(budget: budget, results, &shard)
+    let room = yields ? free : forImages - writer.batch.bytes.count
     let hasRoom = room > 0
     if hasRoom, now >= writer.nextImage, writer.lacksImages || !shard.isShuttingDown {
       writer.writeImages(budget: 2 * Self.slice + 4 * writer.batch.bytes.count, results, &shard)
@@ -203,9 +218,14 @@ struct ShardJournal: ~Copyable {
     var batch = exchange(&writer.batch, with: JournalQueue.Batch())
     var held = PartitionSet()
     let isStopping = shard.isShuttingDown
+    var keys: Int = 0
+    for part in 0..<(finished == nil ? 0 : shard.partitions.count) {
+      keys += shard.store.count(of: shard.partition(part))
+    }
     channel!.update { queue in
       if !batch.bytes.isEmpty { queue.submit(&batch, shard: index, now: now) }
       queue.lanes[index].behindSince = behindSince
+      if finished != nil { queue.lanes[index].keys = keys }
       guard finished != nil || isStopping else { return }
       let isQuiescent = finished.map { $0.isComplete && $0.isFinal } ?? false
       if exchange(&queue.lanes[index].isQuiescent, with: isQuiescent) != isQuiescent { queue.wakeWorker() }

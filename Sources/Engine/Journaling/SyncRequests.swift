@@ -61,7 +61,7 @@ struct SyncRequests {
   }
 }
 
-/// Waits until a majority of a partition's synced set has a position of its log on disk.
+/// Waits until a quorum of a partition's disk set has a position of its log on disk.
 ///
 /// A cold start chooses the saved copy with the highest `LogEnd`, and that one has every committed record up to it. So
 /// the members' ends can be compared without regard to who owns the partition.
@@ -112,13 +112,13 @@ struct SyncWaiters {
     if exchange(&partitions[part].version, with: version) != version { partitions[part].synced = [] }
   }
 
-  /// Removes the waiters for which `isDone` holds, given how many members of the synced set have their position.
-  mutating func settle(_ part: Int, _ entry: PartitionEntry, _ isDone: (Waiter, _ disks: Int) -> Bool) {
+  /// Removes the waiters for which `isDone` holds, given the members of the synced set that have their position.
+  mutating func settle(_ part: Int, _ entry: PartitionEntry, _ isDone: (Waiter, _ disks: SlotList) -> Bool) {
     forgetReplies(part, before: entry.version)
     do {
       let synced = partitions[part].synced
       partitions[part].waiters.removeAll { waiter in
-        isDone(waiter, synced.count { $0.end >= waiter.end && entry.synced.contains($0.member) })
+        isDone(waiter, entry.synced.filter { slot in synced.contains { $0.member == slot && $0.end >= waiter.end } })
       }
     }
     guard partitions[part].waiters.isEmpty else { return }

@@ -13,6 +13,13 @@ extension MapTable {
     return hasSyncedMaps && writesSyncedMap(operation)
   }
 
+  /// Whether a write that `requiresSync` would do so even if its node were not stopping.
+  func clientRequiresSync(_ operation: UnsafePointer<Operation>) -> Bool {
+    let key: KeyRef = operation.pointee.key
+    return !syncsAllMaps || operation.pointee.hasOptions && operation.pointee.options.sync == .required
+      || settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).syncs
+  }
+
   @inline(never)
   private func writesSyncedMap(_ operation: UnsafePointer<Operation>) -> Bool {
     let (kind, key) = (operation.pointee.kind, operation.pointee.key)
@@ -36,8 +43,8 @@ extension Operation {
   /// The part of `validate` for an operation whose sync mode is not `inherited`.
   func validateSync() throws(Problem) {
     guard options.sync == .required else { throw Problem(.invalid, "Only nodes may waive a map's sync setting.") }
-    if kind == .setMapSettings || kind == .finishJob {
-      throw Problem(.invalid, "sync applies only to writes of keys and logs.")
+    if kind == .finishJob {
+      throw Problem(.invalid, "sync applies only to writes of keys, logs and settings.")
     }
     if kind.isWrite, key.isCached { throw .cacheSync }
   }

@@ -158,7 +158,7 @@ extension Core {
   /// The newest revision that a write may have been refused for: what it found must not be taken back once that was
   /// told. Nil if it wasn't refused for anything it found.
   private func revisionFound(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Revision? {
-    guard [.notFound, .conflict, .conditionFailed].contains(result.status), shard.isReplicated,
+    guard result.dependsOnData, shard.isReplicated,
       concern(of: operation) != .one
     else {
       return nil

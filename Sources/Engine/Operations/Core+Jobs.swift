@@ -80,7 +80,9 @@ extension Core {
 
   /// Why this core takes no job of a key now, as a write of it would be refused; nil if it does.
   private mutating func refusalOfJob(_ operation: UnsafePointer<Operation>) -> OperationResult? {
-    if keyspace.maps.requiresSync(operation), !journal.permitsSync { return OperationResult(.syncWithoutJournal) }
+    if keyspace.maps.requiresSync(operation), let problem: Problem = journal.admit(operation, keyspace.maps, shard) {
+      return OperationResult(problem)
+    }
     if shard.isReplicated { return problem(of: operation).map { OperationResult($0) } }
     if !shard.cluster.mayWrite(operation.pointee.key.partition) { return refuseWrite(operation) }
     let copies = operation.pointee.options.concern.nodes(copies: 1)

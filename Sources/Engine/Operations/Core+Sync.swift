@@ -12,12 +12,13 @@ extension Core {
   mutating func performSynced(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
-    guard journal.permitsSync, operations.postponed.count < limits.waitingAnswers else {
+    let isFull: Bool = operations.postponed.count >= limits.waitingAnswers
+    if let problem: Problem = journal.admit(operation, keyspace.maps, shard) ?? (isFull ? .overloaded : nil) {
       if let staged = operation.pointee.staged { shard.discard(staged) }
-      return OperationResult(journal.permitsSync ? .overloaded : .syncWithoutJournal)
+      return OperationResult(problem)
     }
     let result = shard.isReplicated ? executeReplicated(operation) : execute(operation)
-    guard !result.status.isError else {
+    guard !result.status.isError || result.dependsOnData else {
       guard shard.isReplicated, mustPark(result, operation) else { return result }
       park(result, operation, target(&self))
       return nil
@@ -36,7 +37,8 @@ extension Core {
   }
 
   func mustSync(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Bool {
-    journal.isEnabled && keyspace.maps.requiresSync(operation) && (result.hasRevision || !result.status.isError)
+    journal.isEnabled && keyspace.maps.requiresSync(operation)
+      && (result.hasRevision || !result.status.isError || result.dependsOnData)
   }
 
   mutating func awaitSync(_ token: WaitToken, of operation: UnsafePointer<Operation>) {
@@ -64,4 +66,9 @@ extension Core {
       }
     }
   }
+}
+
+extension OperationResult {
+  /// Whether a write was refused because of what earlier writes have stored.
+  var dependsOnData: Bool { status == .notFound || status == .conflict || status == .conditionFailed }
 }

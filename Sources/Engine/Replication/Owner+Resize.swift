@@ -21,6 +21,10 @@ package struct Surroundings: Sendable {
   package var mayHandOver = true
   /// The members' zones, by slot.
   package var zones = ZoneMap()
+  /// The partition's disk set; nil unless the cluster uses them.
+  package var disks: DiskSet?
+  /// Those of `replicas` that have refused records for lack of memory.
+  package var full: SlotList = []
 
   package init(replicas: SlotList, replicationFactor: UInt8, isUp: [Bool], isActive: [Bool]) {
     self.replicas = replicas
@@ -157,10 +161,10 @@ extension Owner {
     if let ready = steps.addition(among: wanted.filter { !synced.contains($0) && isReady($0, last: last) }) {
       // The factor must not be less than the members of S.
       if synced.count > Int(replicationFactor), let surplus = steps.surplus {
-        return shrink(surplus, around, last: last)
+        return release(surplus, around, last: last)
       }
       if steps.isSafe(adding: ready) { return expand(ready, around) }
-      if let surplus = steps.surplus(makingRoomFor: ready) { return shrink(surplus, around, last: last) }
+      if let surplus = steps.surplus(makingRoomFor: ready) { return release(surplus, around, last: last) }
       if !steps.hasSafeAddition { expand(ready, around) }
       return
     }
@@ -170,14 +174,19 @@ extension Owner {
     if isComplete, synced.count > Int(around.replicationFactor), let surplus = steps.surplus,
       steps.isSafe(removing: surplus) || wanted.contains(slot)
     {
-      return shrink(surplus, around, last: last)
+      return release(surplus, around, last: last)
     }
     if replicationFactor > around.replicationFactor, synced.count < Int(replicationFactor) {
       // With the same S a lower factor asks for no more holders, and a fence for no fewer promises.
       pending = PendingResize(removed: nil, added: nil, replicationFactor: replicationFactor - 1)
       return
     }
-    if isComplete, let next = wanted.first, next != slot, let index = index(of: next),
+    var next: MemberSlot? = isComplete ? wanted.first : nil
+    if !isComplete, let leaver: MemberSlot = dispensableLeaver(wanted: wanted, around) {
+      guard leaver == slot else { return release(leaver, around, last: last) }
+      next = synced.first(where: around.isActive)
+    }
+    if let next, next != slot, let index = index(of: next),
       followers[index].phase == .streaming
     {
       awaitsHandOver = !around.mayHandOver
@@ -185,6 +194,19 @@ extension Owner {
       successor = next
       successorSince = now
     }
+  }
+
+  /// A leaver whose replacements have no memory for the partition, if a write quorum of at least two copies stays.
+  private func dispensableLeaver(wanted: SlotList, _ around: Surroundings) -> MemberSlot? {
+    guard synced.count(where: around.isActive) > max(1, Int(replicationFactor) / 2) else { return nil }
+    let areFull: Bool = wanted.allSatisfy { synced.contains($0) || around.full.contains($0) }
+    return areFull ? synced.first { !around.isActive($0) } : nil
+  }
+
+  /// Removes a healthy member, unless synced writes still need its disk.
+  private mutating func release(_ surplus: MemberSlot, _ around: Surroundings, last: Offset) {
+    guard around.disks?.canContinue(with: synced.filter { $0 != surplus }) != false else { return }
+    shrink(surplus, around, last: last)
   }
 
   /// Whether a learner has everything, just now (Slot.tla: `AskExpand`).

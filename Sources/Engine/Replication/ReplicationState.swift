@@ -35,6 +35,8 @@ struct ReplicationPeer {
   var deferredAt: UInt64 = 0
   /// Whether it said last that its memory is full.
   var isShort = false
+  /// Until when it counts as having no memory for further copies, because it has refused records.
+  var fullUntil: UInt64 = 0
   /// When a majority had a record last by its acknowledgement (monotonic nanoseconds).
   var committedAt: UInt64 = 0
   /// The frame that is being written.

@@ -46,6 +46,7 @@ extension Replicator {
     ifRefused position: SectionView, by slot: MemberSlot, _ part: Int, _ shard: inout Shard
   ) {
     let lacksMemory = position.flags & SectionLayout.lacksMemory != 0
+    if lacksMemory { state.peers[Int(slot)]?.pointee.fullUntil = shard.monotonic + Owner.stuckAfter }
     guard let owner = state[part].owner, owner.epoch == position.epoch,
       owner.wasRefused(by: slot, stream: position.stream, at: position.markOffset, lacksMemory: lacksMemory)
     else { return }

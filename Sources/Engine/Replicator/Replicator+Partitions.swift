@@ -388,6 +388,9 @@ extension Replicator {
     if state.partitionRequests.isEmpty, owner?.pointee.needsNoChange(state.around, now: shard.monotonic) == true {
       return state.handOvers.note(part, isUnderWay: false, waits: false)
     }
+    state.around.disks = shard.journalState.disks?[part + shard.partitions.lowerBound]
+    let now: UInt64 = shard.monotonic
+    state.around.full = state[part].entry.replicas.filter { now < state.peers[Int($0)]?.pointee.fullUntil ?? 0 }
     let wasHandingOver = owner?.pointee.successor != nil
     let change = state[part].change(state.around, now: shard.monotonic).map {
       PartitionRequest(

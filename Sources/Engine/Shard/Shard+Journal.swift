@@ -12,6 +12,10 @@ struct JournalState {
   /// This node's slot, and those of earlier processes that used its journal.
   var slot: MemberSlot?
   var predecessors: [MemberSlot] = []
+  /// Nil unless the cluster uses disk sets.
+  var disks: DiskLayout?
+  /// See `ClusterView.isUnexpectedlyAlone`.
+  var isUnexpectedlyAlone: Bool = false
 
   func floor(of part: Int) -> Offset? { floors.isEmpty ? nil : floors[part] }
 }
@@ -32,6 +36,9 @@ extension Shard {
     return journalState.histories[part(id)]?.end(at: offset) ?? LogEnd(epoch: store.epoch(of: id), offset: offset)
   }
 
+  /// The end of a partition's log.
+  func logEnd(of id: PartitionID) -> LogEnd { logEnd(of: id, at: store.nextOffset(of: id).previous) }
+
   mutating func setJournalFloor(_ floor: Offset?, of part: Int) {
     if journalState.floors.isEmpty { journalState.floors = Array(repeating: nil, count: partitions.count) }
     journalState.floors[part] = floor
@@ -45,7 +52,12 @@ extension Shard {
   /// Whether a partition accepts writes, and no recovery could count on this node's journal for them.
   func continuesWithoutJournal(_ id: PartitionID) -> Bool {
     let entry = cluster.routes.entries[Int(id.rawValue)]
-    return entry.isActive && !isHolder(of: id) && !journalState.predecessors.contains(where: entry.isHeld)
+    guard entry.isActive, !isHolder(of: id), !journalState.predecessors.contains(where: entry.isHeld) else {
+      return false
+    }
+    guard let set: DiskSet = journalState.disks?[Int(id.rawValue)] else { return true }
+    return set.isDurable && journalState.slot.map(set.names) != true
+      && !journalState.predecessors.contains(where: set.names)
   }
 
   /// Whether this node may replace its copy of a partition with the saved one.

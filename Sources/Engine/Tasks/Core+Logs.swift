@@ -99,14 +99,13 @@ extension Core {
   private mutating func serveSettings(_ request: LogRequest) throws(Problem) {
     let isRemoval = request.head.pointee.method == .delete
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
-    try shard.readQuery(request.head, request.bytes) { (shard, word, _) throws(Problem) in
-      throw shard.turn.unknownParameter(word, known: "none; the retention settings are in the body")
-    }
+    let sync: SyncMode = try shard.readSyncMode(request.head, request.bytes)
     if !isRemoval {
       var settings = LogSettings()
       try settings.read(shard.turn.scratch.plainJSON(request.body))
     }
     var operation = Operation(.setLog, log: request.name, body: isRemoval ? none : request.body)
+    operation.options.sync = sync
     try KeyRequest.readIdempotencyKey(request.head, request.bytes, &operation, limit: shard.limits.idempotencyKey)
     endpoints.writeLog(operation, request.entry, &self)
   }

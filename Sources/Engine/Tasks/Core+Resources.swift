@@ -82,8 +82,10 @@ extension Core {
         try endpoints.listMap(name, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
       } else if head.pointee.method == .put {
         entry.route = .settings
-        try checkPlain(head, bytes)
-        try endpoints.configureMap(name, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
+        try checkPlain(head)
+        let sync: SyncMode = try shard.readSyncMode(head, bytes)
+        try endpoints.configureMap(
+          name, sync: sync, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
       } else {
         throw .methodNotAllowed
       }
@@ -96,15 +98,10 @@ extension Core {
     }
   }
 
-  /// Refuses settings that come with conditions or query words, of which there are none.
-  private mutating func checkPlain(
-    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
-  ) throws(Problem) {
+  /// Refuses settings that come with conditions.
+  private mutating func checkPlain(_ head: UnsafePointer<RequestHead>) throws(Problem) {
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch) {
       throw Problem(.invalid, "Map settings have no ETag, so If-Match and If-None-Match are not supported.")
-    }
-    try shard.readQuery(head, bytes) { (shard, name, _) throws(Problem) in
-      throw shard.turn.unknownParameter(name, known: "none; the settings are in the body")
     }
   }
 

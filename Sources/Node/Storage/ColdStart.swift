@@ -13,45 +13,67 @@ struct ColdStart {
   /// What the topology must record before the cluster continues without the operator; nil if it has all of that.
   private(set) var preparation: Recovery.Step?
 
-  /// - Parameter previous: the topology of the newest manifest.
-  init(previous: Topology, _ topology: Topology, offers: [Recovery.Offer], bug: StorageBug?) {
+  /// The roster that the cluster inherits; empty if it has no quorum of that, and so starts a branch.
+  private(set) var roster: Roster = Roster()
+
+  /// - Parameters:
+  ///   - manifest: the newest one.
+  ///   - mayBranch: see `StartSurvey.mayBranch`.
+  init(_ manifest: Manifest, _ topology: Topology, offers: [Recovery.Offer], mayBranch: Bool, bug: StorageBug?) {
+    let previous: Topology = manifest.topology
     let holders = Self.holders(previous, topology, offers)
     if !bug.is(.forgetsAbsentMembers) { preparation = Self.keepAbsent(previous, topology, holders) }
     if !bug.is(.ignoresPredecessor), preparation == nil { preparation = Self.supersede(previous, topology, holders) }
     var (unsettled, unsaved) = (0, 0)
     var starts: [SnapshotRank] = []
-    for (partition, entry) in previous.partitions.enumerated() {
-      let tally = RecoveryTally(partition, entry, holders)
+    for partition in previous.partitions.indices {
+      let tally = RecoveryTally(partition, in: previous, holders)
       tally.add(to: &resolution)
       if let start = tally.rollbackStart { starts.append(start) }
       if !tally.isSettled { unsettled += 1 }
-      guard tally.witnesses == 0 else { continue }
+      guard tally.hasDiskSet ? !tally.hasSyncedWrites : tally.witnesses == 0 else { continue }
       hasEverybody = false
       if tally.lost > 0 || !offers.contains(where: { $0.loaded.contains(partition) }) { unsaved += 1 }
     }
     let end = SnapshotRank(generation: topology.generation, time: 0)
     resolution.rollbacks = previous.recovery.rollbacks.adding(starts: starts, end: end)
-    let absent = holders.indices.filter { holders[$0] == .absent && previous.holdsPartitions(MemberSlot($0)) }
-      .map { previous.members[$0]! }
-    if !absent.isEmpty { hasEverybody = false }
-    // The manifest may predate a move, so the absent nodes must not be a majority of any set of copies.
-    let zones = Set(previous.members.compactMap { $0?.zone })
-    let isMinority = absent.count <= Int(previous.copies) / 2 || zones.count > 2 && Set(absent.map(\.zone)).count == 1
-    guard unsettled + unsaved > 0 || !isMinority else { return }
+    let absent = holders.indices.map(MemberSlot.init)
+      .filter { holders[Int($0)] == .absent && (previous.holdsPartitions($0) || previous.needsDisk(of: $0)) }
+      .map { previous.members[Int($0)]! }
+    var unpromised: [Roster.Seat] = []
+    let hasQuorum: Bool
+    if let rank: SnapshotRank = manifest.rank, topology.permits(.diskSets) {
+      // A directory with a newer manifest cannot vouch for this one ★ (Disks.tla).
+      unpromised = previous.disks.roster.allSeats.filter { seat in
+        topology.disks.report(of: seat.journal).map { $0.inherited > rank } ?? true
+      }
+      hasQuorum = previous.disks.roster.isQuorum { seat in !unpromised.contains { $0.journal == seat.journal } }
+      if hasQuorum { roster = previous.disks.roster }
+    } else {
+      // A manifest of 0.4.0 may predate a move, so the absent nodes must not be a majority of any set of copies.
+      let zones = Set(previous.members.compactMap { $0?.zone })
+      hasQuorum = absent.count <= Int(previous.copies) / 2 || zones.count > 2 && Set(absent.map(\.zone)).count == 1
+    }
+    if !absent.isEmpty || !hasQuorum { hasEverybody = false }
+    // The missing directories may have continued any partition.
+    if !hasQuorum, !mayBranch { (resolution.interrupted, resolution.uncertain) = (.all, .all) }
+    guard unsettled + unsaved > 0 || !hasQuorum && !mayBranch else { return }
     func nodes(_ condition: Recovery.Offer.Condition) -> String? {
-      Self.names(offers.filter { $0.condition == condition }.compactMap { topology.member($0.node) })
+      Self.names(offers.filter { $0.condition == condition }.compactMap { topology.member($0.node)?.label })
     }
     let cause: String =
       if let names = nodes(.outOfMemory) {
         "The journal does not fit into the memory of \(names): restart with a larger --memory"
-      } else if let names = Self.names(absent) {
+      } else if let names = Self.names(absent.map(\.label)) {
         "Newer data may be on \(names): start each with its --data-dir"
+      } else if unsaved == 0, let names = Self.names(unpromised.map(\.name)) {
+        "The restart needs an intact, writable --data-dir on \(names): check the disks"
       } else if let names = nodes(.damaged) {
         "The journal of \(names) is damaged in \(unsaved) partitions: start nodes with other copies"
       } else {
-        "No running node has a copy of \(unsaved) partitions: start the nodes that had them"
+        "The running nodes have too few copies of \(unsaved) partitions: start the nodes that had them"
       }
-    obstacle = cause + ", or run kvd recover to use what is available, and kvd restore to add a snapshot."
+    obstacle = cause + ", or run kvd recover to use the available journals and snapshots."
   }
 
   /// Silence never takes a cluster below three members or below its write floor, also across a restart.
@@ -88,10 +110,10 @@ struct ColdStart {
     return latest == topology.recovery.superseded ? nil : .supersede(latest)
   }
 
-  /// At most 80 bytes; nil without members.
-  private static func names(_ members: [Member]) -> String? {
-    var text = members.map(\.label).joined(separator: ", ")
-    guard text.utf8.count > 80 else { return members.isEmpty ? nil : text }
+  /// At most 80 bytes; nil without labels.
+  private static func names(_ labels: [String]) -> String? {
+    var text = labels.joined(separator: ", ")
+    guard text.utf8.count > 80 else { return labels.isEmpty ? nil : text }
     while text.utf8.count > 77 { text.removeLast() }
     return text + "..."
   }
@@ -104,7 +126,9 @@ struct ColdStart {
     return previous.members.map { member in
       guard let member, member.journal != .none else { return .lost }
       if var offer = topology.offer(for: member, among: offers) {
-        if offer.rank.generation < previous.generation { offer.current = PartitionSet() }
+        if offer.rank.generation < (previous.disks.isComplete ? previous.foundingGeneration : previous.generation) {
+          offer.current = PartitionSet()
+        }
         return .offered(offer)
       }
       guard let index = blank.firstIndex(where: { $0.name == member.name }) else {

@@ -9,6 +9,8 @@ struct CopyOffer {
   private var loaded = PartitionSet()
   private var isLoading = false
   private var ranOutOfMemory = false
+  /// The copies that are not loaded, because a snapshot has newer ones; nil until that is known.
+  var outdated: PartitionSet? = PartitionSet()
 
   /// Returns the step to request; nil while it loads, and once the topology has its offer.
   mutating func step(_ topology: Topology, _ journal: JournalKeeper, _ context: inout StorageContext) -> Recovery.Step?
@@ -35,6 +37,10 @@ struct CopyOffer {
     if journal.hasInherited {
       offer.epoch = (previous?.partitions ?? []).reduce(journal.status.highestEpoch) { max($0, $1.epoch) }
       (offer.rank, offer.savedUntil) = (contents.rank, contents.savedUntil)
+      // The copies of a run are saved from its promise on, which precedes its first manifest.
+      if let promise: RunPromise = contents.promise, promise.isPart(of: topology.history) {
+        offer.rank.generation = max(offer.rank.generation, promise.generation)
+      }
     }
     return .offer(round: topology.recovery.round, offer)
   }
@@ -51,8 +57,10 @@ struct CopyOffer {
       (isLoading, ranOutOfMemory) = (false, lanes.contains(where: \.ranOutOfMemory))
     }
     guard journal.isOpen else { return true }
+    guard let outdated else { return false }
     let wanted = journal.status.held.all(sharedWith: topology.recovery.partitions).filter {
       requested[$0] != topology.partitions[$0].epoch && !topology.partitions[$0].isHeld(by: slot)
+        && !outdated.contains($0)
     }
     guard !wanted.isEmpty else { return true }
     for partition in wanted {

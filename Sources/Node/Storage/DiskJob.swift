@@ -44,8 +44,8 @@ package struct RunRecord: Equatable, Sendable {
 package enum DiskJob: Equatable, Sendable {
   /// Verifies the file of `--restore`, and finds the newest intact snapshot of the data directory.
   case verify
-  /// Loads that snapshot into the cluster.
-  case restore
+  /// Loads that snapshot, or a part of it, into the cluster.
+  case restore(SnapshotFilter)
   /// Closes it.
   case release
   /// Deletes the oldest snapshot, since the journal needs the space.

@@ -165,11 +165,11 @@ package final class DiskWorker {
       let hasCurrent: Bool = directory!.entries.first.map { directory!.isCurrent($0, generation: generation) } ?? false
       let isOptional: Bool = hasCurrent && !isFinal && !record.reliesOnSnapshots
       return try begin(Save(generation: generation, isFinal: isFinal, isOptional: isOptional, startedAt: wall))
-    case .restore:
+    case .restore(let filter):
       let info = snapshot!.info
       // The previous cluster cannot have used more epochs than its time allowed, even for keys that it had deleted.
       let epoch = max(info.highestEpoch, Epoch(at: info.origin.time) ?? Epoch(0))
-      loader = try SnapshotLoader(snapshot!, above: epoch, replaces: false, isFounding: true)
+      loader = try SnapshotLoader(snapshot!, above: epoch, replaces: false, isFounding: true, filter: filter)
       (transfer, retriedFor, hasWarned) = (.restore, 0, false)
       return try sendNextRequest(wall: wall)
     }

@@ -21,6 +21,8 @@ struct FoundingRestore {
 
   private let snapshot: SnapshotInfo
   private let rank: SnapshotRank
+  /// The partitions that the journals lack; nil if the whole snapshot is restored.
+  private let gaps: Set<Int>?
   private let bug: StorageBug?
   private var state = State.standingBy
   /// Why the cluster cannot hold the snapshot.
@@ -35,7 +37,8 @@ struct FoundingRestore {
   private static var reportInterval: UInt64 { 1_000_000_000 }
   private static var logInterval: UInt64 { 10_000_000_000 }
 
-  init(_ snapshot: SnapshotInfo, rank: SnapshotRank, bug: StorageBug?) {
+  init(_ snapshot: SnapshotInfo, rank: SnapshotRank, gaps: Set<Int>? = nil, bug: StorageBug?) {
+    self.gaps = gaps
     self.snapshot = snapshot
     self.rank = rank
     self.bug = bug
@@ -51,7 +54,7 @@ struct FoundingRestore {
     case .loading: context.disk.cancel()
     case .loaded(let isComplete) where isRestorer:
       guard keeper?.mayFinishRestore(topology, bug: bug, &context) != false else { break }
-      context.commands.append(.restore(.finish(context.node, isComplete: isComplete)))
+      context.commands.append(.restore(.finish(context.node, isComplete: isComplete && gaps == nil)))
     case .standingBy where isRestorer:
       if context.disk.isIdle, context.now >= retryAt { load(topology, &context) }
     case _ where !context.disk.isIdle: break
@@ -86,7 +89,7 @@ struct FoundingRestore {
     log(.notice, "restoring \(snapshot.summary)", &context.output)
     (state, percent) = (.loading(losses: topology.lossCount), 0)
     (nextReport, nextLogLine) = (context.now + Self.reportInterval, context.now + Self.logInterval)
-    context.disk.start(.restore, now: context.now)
+    context.disk.start(.restore(SnapshotFilter(partitions: gaps)), now: context.now)
   }
 
   private mutating func report(_ topology: Topology, _ context: inout StorageContext) {

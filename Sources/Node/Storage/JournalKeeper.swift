@@ -25,6 +25,10 @@ struct JournalKeeper {
   private var hasBarrier = false
   private var keepsInherited = false
   private var recordedVersion: UInt64?
+  /// The clock error in the last manifest, in milliseconds.
+  private var recordedClockError: Int64 = 0
+  /// The last run that the journal was told to promise.
+  private var promise: RunPromise?
   private var (progressAt, polledAt): (UInt64, UInt64)
   private let timeout: UInt64
   /// What was the case at the last stamp.
@@ -40,15 +44,25 @@ struct JournalKeeper {
   /// Whether the node's data would survive if the process ended in an orderly way now.
   var isSaving: Bool { status.hasManifest && health.failure == nil }
 
+  /// Whether the disk has the promise of the cluster's current run.
+  func hasPromised(_ topology: Topology) -> Bool { status.promise == RunPromise(topology) }
+
+  /// The rank of the manifest that the node started with, until it is replaced. An unreadable one may be the newest.
+  var inheritedRank: SnapshotRank {
+    guard !status.hasManifest else { return .none }
+    guard contents?.unreadableRank == nil else { return SnapshotRank(generation: .max, time: .max) }
+    return contents?.manifest?.rank ?? .none
+  }
+
   /// Reads the worker's status.
   mutating func poll(_ output: inout NodeOutput, now: UInt64) {
     var (latest, isSynced, setAside): (JournalQueue.Status, Bool, [String]) = (status, false, [])
     var (scanned, since): (JournalContents?, UInt64?) = (nil, nil)
-    var (hasCommands, bufferBytes) = (false, 0)
+    var (hasCommands, bufferBytes, missing): (Bool, Int, String?) = (false, 0, nil)
     channel.update { queue in
       (latest, isSynced, since) = (queue.status, queue.isBarrierSynced, queue.unsyncedSince)
       (scanned, setAside, hasCommands) = (queue.contents.take(), exchange(&queue.setAside, with: []), queue.hasWork)
-      bufferBytes = queue.bufferBytes
+      (bufferBytes, missing) = (queue.bufferBytes, queue.missingFile.take())
     }
     // A pause of the whole process says nothing about the disk.
     let wasPaused = now - exchange(&polledAt, with: now) > 1_000_000_000
@@ -63,7 +77,14 @@ struct JournalKeeper {
     (health.failure, health.bytes, health.isCheckpointing) = (failure, status.bytes, status.isCheckpointing)
     (health.lag, health.bufferBytes) = ((now - min(now, since ?? now)) / 1_000_000, bufferBytes)
     if let file = scanned?.damagedFile {
-      output.log(.error, "a file of the journal is damaged or missing", type: "JOURNAL", [("file", file)])
+      output.log(
+        .error, "a file of the journal is damaged or missing", type: "JOURNAL",
+        [("file", file), ("reason", scanned?.readError ?? "its contents are invalid")])
+    }
+    if let missing {
+      output.log(
+        .error, "a file of the journal has disappeared, so the data is written again", type: "JOURNAL",
+        [("file", missing)])
     }
     for file in setAside {
       output.log(
@@ -73,8 +94,17 @@ struct JournalKeeper {
 
   mutating func step(_ topology: Topology, _ context: inout StorageContext) {
     guard let contents, topology.isWritten, topology.permits(.journals) else { return }
-    if !isOpen { open(contents, topology) }
-    guard isOpen else { return }
+    if let other: RunPromise = contents.promise, other.rejects(topology), topology.permits(.diskSets), !isOpen {
+      return context.commands.append(.disks(.exceed(generation: other.generation)))
+    }
+    let isRaising: Bool = topology.disks.raisedFrom > 0
+    if !isOpen, !isRaising { open(contents, topology) }
+    if topology.permits(.diskSets), isOpen || isRaising && contents.manifest != nil,
+      exchange(&promise, with: RunPromise(topology)) != promise
+    {
+      channel.update { $0.send(.promise(RunPromise(topology))) }
+    }
+    guard isOpen, !isRaising else { return }
     if hasInherited, !keepsInherited, topology.hasLostData(since: contents) {
       keepsInherited = true
       channel.update { $0.send(.keepInherited) }
@@ -85,10 +115,15 @@ struct JournalKeeper {
       return
     }
     if !exchange(&hasBarrier, with: true) { channel.update { $0.setBarrier(topology.version) } }
-    guard recordedVersion != topology.version, recordedVersion != nil || topology.isJournaled else { return }
-    recordedVersion = topology.version
-    let view = context.view
-    let manifest = Manifest(topology, clusterName: view.identity.clusterName, clockError: view.clockError * 1000)
+    // The manifest of a restored cluster replaces that of its predecessor, so it must name disks for all data ★.
+    let isComplete: Bool =
+      topology.restoration == nil || !topology.usesDiskSets || recordedVersion != nil || topology.disks.isComplete
+    guard isComplete, recordedVersion != nil || topology.isJournaled else { return }
+    // Smaller errors are the usual differences between clocks, and need no correction.
+    let clockError: Int64 = context.clockError.magnitude < 1000 ? 0 : context.clockError
+    guard recordedVersion != topology.version || (clockError &- recordedClockError).magnitude > 1000 else { return }
+    (recordedVersion, recordedClockError) = (topology.version, clockError)
+    let manifest = Manifest(topology, clusterName: context.view.identity.clusterName, clockError: clockError)
     channel.update { $0.record(manifest, time: context.time, now: context.now) }
   }
 
@@ -112,11 +147,15 @@ struct JournalKeeper {
       // Within one cluster, a journal that is ahead of the survivors is what a recovery is looking for.
       let time = previous.cluster == topology.cluster ? 0 : contents.rank.time
       let rank = SnapshotRank(generation: contents.rank.generation, time: time)
-      let isAncestor = topology.history.contains(rank, run: previous.history.runs[0].id) == true
+      let isAncestor =
+        topology.history.contains(rank, run: previous.history.runs[0].id) == true || topology.hasRepeated(previous)
       (self.isAncestor, hasInherited) = (isAncestor, isAncestor && rank.generation >= topology.journalBase)
       // Otherwise a snapshot replaces it, once that is restored.
       guard hasInherited || !isAncestor || !topology.isRestoring else { return }
       suffix = !isAncestor ? ".ignored" : topology.hasLostData(since: contents) ? ".before-loss" : nil
+    } else if suffix == nil, let promise: RunPromise = contents.promise {
+      // The process ended before its first manifest, but its copies may be in a disk set already.
+      hasInherited = promise.isPart(of: topology.history) && promise.generation >= topology.journalBase
     }
     isOpen = true
     channel.update { [hasInherited] queue in
@@ -127,6 +166,12 @@ struct JournalKeeper {
 }
 
 extension Topology {
+  /// Whether another cluster was an abandoned attempt to resume the journals that this one has resumed.
+  fileprivate func hasRepeated(_ attempt: Topology) -> Bool {
+    attempt.hasOnlyRestoredData && attempt.isFoundedFromJournals && attempt.journalBase == journalBase
+      && history.runs.contains { $0 == attempt.history.runs.dropFirst().first }
+  }
+
   /// Whether a journal may have data that the cluster has lost since.
   fileprivate func hasLostData(since contents: JournalContents) -> Bool {
     if let previous = contents.manifest?.topology, previous.cluster == cluster {
@@ -155,9 +200,15 @@ extension DiskInventory {
     let isSameRun = newestSnapshot.generation == rank.generation
     guard newestSnapshot.generation <= rank.generation, !(isPartial && isSameRun) else { return nil }
     var offer = SavedState()
-    (offer.directory, offer.isJournal, offer.history) = (saved.directory, true, topology.history)
-    offer.file = isSameRun && newestSnapshot.isFinal ? newestSnapshot : rank
+    // The roster still knows the directory's id if the file `state` is lost.
+    let seat: Roster.Seat? = topology.disks.roster.allSeats.first { $0.journal == journal?.id && $0.directory != 0 }
+    offer.directory = hasStoredID ? saved.directory : seat?.directory ?? saved.directory
+    (offer.isJournal, offer.history) = (true, topology.history)
+    offer.file = isSameRun && newestSnapshot.isFinal ? newestSnapshot : manifest.rank ?? rank
     offer.known = saved.known.generation > rank.generation ? saved.known : rank
+    (offer.roster, offer.hasCrashed) = (topology.disks.roster, !contents.isSealed)
+    offer.isUnwritten = topology.hasOnlyRestoredData && !offer.roster.isEmpty
+    if !offer.roster.isEmpty { (offer.unverifiedTime, offer.keys) = (rank.time, contents.keys) }
     offer.cluster = topology.cluster
     offer.isForeign = manifest.clusterName != clusterName
     // The cluster cannot have continued without a majority of the members that were staying.
@@ -166,6 +217,9 @@ extension DiskInventory {
       guard !offer.keepers.contains(where: { $0.directory == member.storage.directory }) else { continue }
       offer.keepers.append(SavedState.Keeper(directory: member.storage.directory, name: member.name))
     }
+    guard !offer.roster.isEmpty, !topology.isClosing else { return offer }
+    offer.serving = members.filter { $0.state != .down && topology.holdsPartitions(topology.slot(of: $0.id)!) }
+      .map { SavedState.Keeper(directory: $0.storage.directory, name: $0.name) }
     return offer
   }
 }

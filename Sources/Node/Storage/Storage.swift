@@ -13,13 +13,15 @@ struct Storage {
   private var journal: JournalKeeper?
   private var journalRestore: JournalRestore?
   private var copyOffer = CopyOffer()
+  private var reporter: DiskReporter = DiskReporter()
   private let inventory: DiskInventory
   private var isVerified = false
   private let bug: StorageBug?
   /// See `JournalKeeper.stamp`. Other nodes may take snapshots even if this one does not.
   private let stampInterval: UInt64
-  /// The version of the topology at the last step.
+  /// The version of the topology at the last step, and when it changed.
   private var version: UInt64?
+  private var changedAt: UInt64 = 0
   /// When `step` is due.
   private(set) var deadline: UInt64 = 0
 
@@ -58,9 +60,10 @@ struct Storage {
   /// See `JournalKeeper.isSaving`.
   var isJournaling: Bool { journal?.isSaving == true }
 
-  private var status: SavingStatus? {
+  private func status(_ control: ControlPlane) -> SavingStatus? {
     var status = keeper?.status
     status?.journal = journal?.health
+    status?.expectsPeers = control.settings.expect > 1 && !control.mayServeAlone
     return status
   }
 
@@ -75,7 +78,7 @@ struct Storage {
     guard let saved = inventory.offer(contents, clusterName: control.identity.clusterName) else {
       return disk.start(.verify, now: now)
     }
-    control.resumeTime(error: contents.manifest!.clockError)
+    control.resumeTime(error: contents.manifest!.clockError, notBefore: contents.savedUntil, now: now)
     offer(saved, control, now)
     keeper?.verified(newest: inventory.newestTime, hasStoredID: inventory.hasStoredID)
     (journalRestore, isVerified) = (JournalRestore(contents, saved, bug: bug), true)
@@ -90,11 +93,16 @@ struct Storage {
     if restore == nil || topology.isFoundedFromJournals {
       switch journalRestore?.step(topology, journal!, keeper: &keeper, &context) {
       case .needsSnapshot: context.disk.start(.verify, now: context.now)
+      case .needsImport(let snapshot, let gaps):
+        restore = FoundingRestore(snapshot, rank: journalRestore!.rank, gaps: gaps, bug: bug)
       case .done: journalRestore = nil
       case .waiting, nil: break
       }
     }
+    if let journalRestore { copyOffer.outdated = journalRestore.outdatedCopies(topology, journal!, node: context.node) }
     if let step = copyOffer.step(topology, journal!, &context) { context.commands.append(.recover(step)) }
+    context.commands += reporter.steps(topology, journal!, node: context.node, now: context.now).map(
+      TopologyCommand.disks)
     // A directory that turned out to be a clone needs a position of its own in the ring.
     let ownID = NodeID(high: context.node.high, low: ~context.node.low)
     if keeper?.directory != inventory.saved.directory, control.journal != ownID { setJournalID(ownID, control) }
@@ -120,15 +128,16 @@ struct Storage {
   {
     disk.noteProgress(now: now)
     if case .progress(let percent) = event {
-      if disk.job == .restore { restore?.percent = percent }
+      if case .restore = disk.job { restore?.percent = percent }
       return nil
     }
     guard let (job, wasCancelled) = disk.finish() else { preconditionFailure("a result without a job") }
     deadline = now
     switch (job, event) {
     case (.verify, .failed(let reason)): return reason
-    case (.verify, .verified(let saved, let snapshot, _, _)) where isVerified:
-      if saved.file == journalRestore?.rank {
+    case (.verify, .verified(let saved, let snapshot, let isOwn, _)) where isVerified:
+      journalRestore?.backup = .verified(isOwn ? snapshot : nil)
+      if saved.file == journalRestore?.rank, control.topology?.isFoundedFromJournals != true {
         restore = snapshot.map { FoundingRestore($0, rank: saved.file, bug: bug) }
       }
     case (.verify, .verified(var saved, let snapshot, let isOwn, let hasStoredID)):
@@ -141,7 +150,7 @@ struct Storage {
     default: keeper?.finished(job, event, wasCancelled: wasCancelled, &output, now: now)
     }
     // A shutdown reads this before the next step.
-    control.saving = status
+    control.saving = status(control)
     return nil
   }
 
@@ -150,11 +159,12 @@ struct Storage {
     -> [TopologyCommand]
   {
     guard now >= deadline || view.topology?.version != version else { return [] }
-    version = view.topology?.version
+    if exchange(&version, with: view.topology?.version) != version { changedAt = now }
     // The whole process was paused, which says nothing about the disk.
     if now > deadline, now - deadline > 10 * Self.interval { disk.noteProgress(now: now) }
     pollJournal(control, &output, now)
-    var context = StorageContext(view: view, time: control.clock.time(now), now: now, disk: disk, output: output)
+    var context = StorageContext(
+      view: view, time: control.clock.time(now), clockError: control.clock.error, now: now, disk: disk, output: output)
     if context.disk.isHung(now: now) { keeper?.noteHungDisk(&context) }
     if let topology = view.topology { stepJournal(topology, control, &context) }
     if let topology = view.topology, !view.isForming {
@@ -169,9 +179,11 @@ struct Storage {
     }
     (disk, output) = (context.disk, context.output)
     output.disk += disk.takeCommands()
-    (control.saving, control.restoreObstacle) = (status, restore?.obstacle)
-    let awaitsManifest = journal.map { $0.isOpen && !$0.hasCaughtUp && $0.health.failure == nil } ?? false
-    let isUrgent = awaitsManifest || view.isForming || view.isLeaving || view.topology?.isRestoring == true
+    (control.saving, control.restoreObstacle) = (status(control), restore?.obstacle)
+    // Disk sets follow each change of the topology, and synced writes may wait for them.
+    let isSettling: Bool = journal?.hasCaughtUp == false || now < changedAt + 5 * Self.interval
+    let awaitsJournal = journal.map { $0.isOpen && isSettling && $0.health.failure == nil } ?? false
+    let isUrgent = awaitsJournal || view.isForming || view.isLeaving || view.topology?.isRestoring == true
     let hasWork = keeper != nil || restore != nil || disk.job != nil
     deadline = hasWork ? now + (isUrgent ? Self.urgentInterval : Self.interval) : .max
     return context.commands
@@ -183,6 +195,8 @@ struct StorageContext {
   let view: ClusterView
   /// The cluster's time, in milliseconds since 1970.
   let time: UInt64
+  /// See `ClusterClock.error`.
+  let clockError: Int64
   let now: UInt64
   var disk: DiskQueue
   var output: NodeOutput

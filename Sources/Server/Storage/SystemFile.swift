@@ -6,7 +6,7 @@ import ServerWire
 ///
 /// Writes bypass the page cache (`O_DIRECT`) where the file system permits it. The cache would cost more CPU time than
 /// all the rest of the journal, and would count against a container's memory. Direct writes must be aligned, so the
-/// last block is padded with zeros, and is written again when it grows.
+/// journal syncs whole blocks. No block with synced bytes is written again.
 final class SystemFile: RandomAccessFile {
   let length: Int
   private let path: String
@@ -15,8 +15,12 @@ final class SystemFile: RandomAccessFile {
   private let tail: UnsafeMutableRawBufferPointer
   private var (tailOffset, tailCount): (Int, Int) = (0, 0)
   private var isDirect: Bool
+  /// The size of the file, including the zeros at its end.
+  private var allocated: Int = 0
 
   private static var blockSize: Int { 4096 }
+  /// The file grows by at least so many bytes, because a sync that changes its size also has to write its metadata.
+  private static var growth: Int { 64 << 10 }
 
   init(_ path: String, create: Bool) throws(StorageError) {
     self.path = path
@@ -64,15 +68,15 @@ final class SystemFile: RandomAccessFile {
     }
   }
 
-  /// Writes the tail, and keeps its incomplete last block.
+  /// Writes the tail.
   private func flush() throws(StorageError) {
-    let complete = tailCount / Self.blockSize * Self.blockSize
-    let count = complete == tailCount ? complete : complete + Self.blockSize
+    precondition(tailCount.isMultiple(of: Self.blockSize), "the journal syncs whole blocks")
+    let growsAhead: Bool = tailOffset + tailCount > allocated && tailCount <= Self.growth / 4
+    let count: Int = growsAhead ? Self.growth : tailCount
     let start = tail.baseAddress!
     memset(start + tailCount, 0, count - tailCount)
     try transfer(count, "write") { pwrite(descriptor, start + $0, count - $0, tailOffset + $0) }
-    (tailOffset, tailCount) = (tailOffset + complete, tailCount - complete)
-    start.copyMemory(from: start + complete, byteCount: tailCount)
+    (allocated, tailOffset, tailCount) = (max(allocated, tailOffset + count), tailOffset + tailCount, 0)
   }
 
   func sync() throws(StorageError) {

@@ -45,7 +45,17 @@ final class SystemFiles: FileSystem {
     while let item = readdir(folder) {
       names.append(withUnsafeBytes(of: item.pointee.d_name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) })
     }
+    // Such a file would pass for a damaged one, and `kvd recover` would drop its data.
+    for name in names.sorted() where Self.isInUse(name) && access("\(path)/\(name)", R_OK) != 0 && errno == EACCES {
+      throw StorageError("--data-dir: cannot read \(path)/\(name): Permission denied. Check the file's owner and mode.")
+    }
     return names
+  }
+
+  /// Whether a start may read a file of this name. Those that were set aside have a further suffix.
+  private static func isInUse(_ name: String) -> Bool {
+    name == "state" || name == "lineage" || name.hasPrefix("journal") && !name.contains(".")
+      || name.hasPrefix("snapshot-") && name.hasSuffix(".kvd")
   }
 
   func read(_ path: String) -> [UInt8]? { readFile(path, limit: 1 << 16) }
@@ -61,6 +71,8 @@ final class SystemFiles: FileSystem {
   }
 
   func remove(_ path: String) { unlink(path) }
+
+  func isMissing(_ path: String) -> Bool { access(path, F_OK) != 0 && errno == ENOENT }
 
   func open(file path: String, create: Bool) throws(StorageError) -> any RandomAccessFile {
     try SystemFile(path, create: create)

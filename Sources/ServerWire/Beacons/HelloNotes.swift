@@ -10,17 +10,20 @@ package struct HelloNotes: Equatable, Sendable {
   /// The feature level that the sender's cluster uses. 0 of a seeker.
   package var clusterLevel: UInt8 = 0
 
-  /// The time of the sender's cluster, in milliseconds since 1970; nil if it has no time of its own.
+  /// The time of the sender's cluster, in milliseconds since 1970; nil if it has no time of its own. A seeker with a
+  /// journal announces the time with which its cluster would resume.
   package var time: UInt64?
 
   /// The files of a seeker that has any, or has a data directory. Of a member: the one that its cluster awaits.
   package var offer: SnapshotOffer?
   /// The sender's cluster has nothing but what it restored from a file.
   package var hasOnlyRestoredData = false
-  /// Where that data comes from. Only the runs are sent.
+  /// Where the cluster's data comes from. Only the runs are sent.
   package var history = DataHistory()
   /// Whether the sender has asked to leave its cluster.
   package var isLeaving: Bool = false
+  /// Whether the sender's cluster admits only nodes with a data directory.
+  package var requiresDirectory: Bool = false
   /// The generation in which the data of the sender's cluster originated; 0 if the node doesn't say.
   package var origin: UInt32 = 0
 
@@ -45,17 +48,19 @@ package struct HelloNotes: Equatable, Sendable {
   private static let unverifiedTime: UInt64 = 9
   private static let run: UInt64 = 10
   private static let runEnd: UInt64 = 11
+  private static let keys: UInt64 = 12
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
     guard level > 0 else { return [] }
-    let state: UInt64 = (hasOnlyRestoredData ? 1 : 0) | (isLeaving ? 2 : 0)
+    let state: UInt64 = (hasOnlyRestoredData ? 1 : 0) | (isLeaving ? 2 : 0) | (requiresDirectory ? 4 : 0)
     let levels = HelloNotes.id(
       HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8 | state << 16 | UInt64(origin) << 32)
     let common = [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
     guard let offer else { return common }
     var flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
     flags |= (offer.isForeign ? 8 : 0) | UInt64(offer.run) << 8
+    flags |= (offer.hasCrashed ? 16 : 0) | (offer.isUnwritten ? 32 : 0) | (offer.isChosen ? 64 : 0)
     return common + [
       HelloNotes.id(HelloNotes.offerHead, UInt64(offer.file.generation) | flags << 32),
       HelloNotes.id(HelloNotes.offerTime, offer.file.time), HelloNotes.id(HelloNotes.offerDirectory, offer.directory),
@@ -75,6 +80,7 @@ package struct HelloNotes: Equatable, Sendable {
     for first in stride(from: 0, to: offer.lineage.count, by: 2) {
       ids.append(Self.id(Self.lineage, generations[first] | generations[first + 1] << 32))
     }
+    if let keys: UInt64 = offer.keys { ids.append(Self.id(Self.keys, keys)) }
     return offer.unverifiedTime == 0 ? ids : ids + [Self.id(Self.unverifiedTime, offer.unverifiedTime)]
   }
 
@@ -91,6 +97,7 @@ package struct HelloNotes: Equatable, Sendable {
       clusterLevel = UInt8(truncatingIfNeeded: id.low >> 8)
       hasOnlyRestoredData = id.low >> 16 & 1 != 0
       isLeaving = id.low >> 17 & 1 != 0
+      requiresDirectory = id.low >> 18 & 1 != 0
       origin = UInt32(id.low >> 32)
     case HelloNotes.clock: time = id.low
     case HelloNotes.offerHead:
@@ -99,6 +106,7 @@ package struct HelloNotes: Equatable, Sendable {
       let flags = id.low >> 32
       (head.isWaiting, head.isOutdated, head.isForced) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
       (head.isForeign, head.run) = (flags & 8 != 0, UInt32(flags >> 8))
+      (head.hasCrashed, head.isUnwritten, head.isChosen) = (flags & 16 != 0, flags & 32 != 0, flags & 64 != 0)
       offer = head
     case HelloNotes.offerTime: offer?.file.time = id.low
     case HelloNotes.offerDirectory: offer?.directory = id.low
@@ -109,6 +117,7 @@ package struct HelloNotes: Equatable, Sendable {
     case HelloNotes.lineage:
       offer?.lineage += [UInt32(truncatingIfNeeded: id.low), UInt32(id.low >> 32)].filter { $0 != .max }
     case HelloNotes.unverifiedTime: offer?.unverifiedTime = id.low
+    case HelloNotes.keys: offer?.keys = id.low
     case HelloNotes.run:
       history.append(DataHistory.Run(generation: UInt32(truncatingIfNeeded: id.low), id: UInt32(id.low >> 32)))
     case HelloNotes.runEnd: history.endOldestRun(at: id.low)

@@ -18,6 +18,14 @@ package struct SnapshotRank: Comparable, Sendable {
   /// Whether the snapshot was saved when its cluster stopped.
   package var isFinal: Bool { time == .max }
 
+  /// The rank of a manifest with a roster. It is above the periodic snapshots of its generation, and below a final one.
+  package init(generation: UInt32, manifest index: LogIndex) {
+    self.init(generation: generation, time: 1 << 62 | index.rawValue)
+  }
+
+  /// Whether `time` encodes the index of a manifest.
+  package var isManifest: Bool { time >> 62 == 1 }
+
   package static func < (a: SnapshotRank, b: SnapshotRank) -> Bool { (a.generation, a.time) < (b.generation, b.time) }
 }
 
@@ -41,12 +49,20 @@ package struct SnapshotOffer: Equatable, Sendable {
   /// The generation of its newest snapshot, verified or not, and those that this descends from, as far as they are
   /// known. 0 ends a complete list. Empty without a snapshot, and before 0.4.0.
   package var lineage: [UInt32] = []
-  /// The time of its newest snapshot while that is not verified, and so is not `file`; otherwise 0.
+  /// The time of its newest data if `file` does not show it, as for a manifest or an unverified snapshot; otherwise 0.
   package var unverifiedTime: UInt64 = 0
   /// Tells apart clusters that have the same generation; 0 if it is unknown.
   package var run: UInt32 = 0
   /// Its snapshot was saved under another cluster name.
   package var isForeign = false
+  /// Its journal was not sealed.
+  package var hasCrashed: Bool = false
+  /// No client has written in the newest run of its journal, so it has only the data of the run before.
+  package var isUnwritten: Bool = false
+  /// An operator has chosen `newest` among several histories.
+  package var isChosen: Bool = false
+  /// About how many keys its journal has; nil if that is unknown.
+  package var keys: UInt64?
 
   /// The generations that fit into a HELLO, and the highest `run`.
   package static var maximumLineage: Int { 4 }
@@ -56,13 +72,18 @@ package struct SnapshotOffer: Equatable, Sendable {
 
   /// The newest snapshot of its data directory, verified or not.
   package var latest: SnapshotRank? {
-    file.generation > 0 ? file : lineage.first.map { SnapshotRank(generation: $0, time: unverifiedTime) }
+    file.generation > 0 && unverifiedTime == 0 && !file.isManifest
+      ? file : lineage.first.map { SnapshotRank(generation: $0, time: unverifiedTime) }
   }
+
+  /// The earlier generation that has the same data, if no client has written since.
+  package var equivalentGeneration: UInt32? { isUnwritten && lineage.count > 1 && lineage[1] > 0 ? lineage[1] : nil }
 
   /// Whether this node's snapshot comes from the run of another one's, which is not newer; nil if it is unknown.
   package func descends(from other: SnapshotOffer) -> Bool? {
     guard let own = lineage.first, let oldest = lineage.last, let generation = other.lineage.first else { return nil }
     if own == generation { return run == other.run || run == 0 || other.run == 0 }
+    if let parent: UInt32 = other.equivalentGeneration, lineage.contains(parent) { return true }
     return lineage.contains(generation) ? true : oldest < generation ? false : nil
   }
 }

@@ -57,7 +57,10 @@ final class SimulatedDisk: FileSystem {
 
     init(_ file: File, on disk: SimulatedDisk) { (self.file, self.disk, length) = (file, disk, file.bytes.count) }
 
-    func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) {
+    func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) throws(StorageError) {
+      if let bad: Int = disk.unreadableOffset, offset..<offset + buffer.count ~= bad {
+        throw StorageError("Input/output error")
+      }
       file.bytes[offset..<offset + buffer.count].withUnsafeBytes { buffer.copyMemory(from: $0) }
     }
 
@@ -93,6 +96,8 @@ final class SimulatedDisk: FileSystem {
   var isFull = false
   /// So many syncs of the journal fail.
   var failingSyncs = 0
+  /// Reads of a segment fail if they include this byte.
+  var unreadableOffset: Int?
   /// From when until when no operation returns.
   var hung: Range<UInt64> = 0..<0
   /// Nanoseconds that mapping a snapshot takes, and any other operation.
@@ -195,6 +200,8 @@ final class SimulatedDisk: FileSystem {
   }
 
   func freeBytes(in directory: String) -> Int? { nil }
+
+  func isMissing(_ path: String) -> Bool { files[path] == nil }
 
   func read(_ path: String) -> [UInt8]? { files[path]?.bytes }
 

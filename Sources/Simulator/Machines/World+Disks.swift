@@ -46,7 +46,7 @@ final class DiskDriver {
     var journalOptions = JournalWorker.Options(
       directory: SimulatedDisk.directory, node: identity.id, seed: identity.id.low)
     // Little data then suffices for checkpoints.
-    (journalOptions.slack, journalOptions.bug) = (512 << 10, bug)
+    (journalOptions.slack, journalOptions.blockSize, journalOptions.bug) = (512 << 10, 512, bug)
     options.journal = journal.map { (journalOptions, $0) }
     do { worker = try DiskWorker(options, files: disk) { [events] in events.queue.append($0) } } catch {
       preconditionFailure("a simulated directory always opens: \(error)")

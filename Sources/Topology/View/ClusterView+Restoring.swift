@@ -20,6 +20,11 @@ extension ClusterView {
   /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.
   package var awaitedData: String? {
     if let waiting, waiting.concernsData { return waiting.sentence }
+    if isUnexpectedlyAlone, topology?.requiresDirectories == true {
+      return
+        "This node refuses synced writes, because it is alone although --expect is above 1: start another node, or "
+        + "run kvd recover to rely on this node's disk."
+    }
     guard let topology, topology.awaitsData, !isForming else { return nil }
     guard topology.awaitsRestorer else { return topology.recovery.obstacle }
     if let restoreObstacle { return restoreObstacle }
@@ -30,6 +35,15 @@ extension ClusterView {
     return
       "The restore has stopped at \(topology.restoration?.percent ?? 0) %, and no node can resume it: start a node "
       + "that has the file, or run kvd recover to continue without the rest."
+  }
+
+  /// Whether a synced write would depend on this node's disk alone, although the operator expects several nodes.
+  package var isUnexpectedlyAlone: Bool {
+    guard saving?.expectsPeers == true, let topology, topology.copies > 1, topology.recordedFloor == 1 else {
+      return false
+    }
+    return topology.maintainsDiskSets && topology.members.count { $0?.state == .active } < 2
+      && topology.members.allSatisfy { $0?.state != .down || $0?.hasAskedToLeave == true }
   }
 
   /// Whether the data of this rank is to be restored.

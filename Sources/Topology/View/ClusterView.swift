@@ -54,7 +54,7 @@ package final class ClusterView: Sendable {
   /// The node seeks a cluster and is too old for the one that it hears.
   package let isOutdated: Bool
   /// Which snapshot the nodes offered when this one found its cluster.
-  package let snapshots: SnapshotChoice
+  package let snapshots: StartSurvey
   /// How this node's snapshots fare, if it has a data directory.
   package let saving: SavingStatus?
   /// See `ControlPlane.restoreObstacle`.
@@ -79,7 +79,7 @@ package final class ClusterView: Sendable {
   package init(
     identity: NodeIdentity, cluster: ClusterID, topology: Topology?, permitsEncryptedLinks: Bool, term: Term,
     role: RaftRole, leader: NodeID?, health: [Health], faults: LocalFaults, rivals: [Rivals.Rival], remnants: [Remnant],
-    waiting: Waiting?, outsider: PeerAddress?, ignored: IgnoredDatagrams, isOutdated: Bool, snapshots: SnapshotChoice,
+    waiting: Waiting?, outsider: PeerAddress?, ignored: IgnoredDatagrams, isOutdated: Bool, snapshots: StartSurvey,
     saving: SavingStatus?, restoreObstacle: String?, clockError: Int64, isLeaving: Bool, departure: Departure?,
     progress: NodeProgress, after earlier: ClusterView?
   ) {
@@ -131,6 +131,7 @@ package final class ClusterView: Sendable {
       || departure != earlier.departure || saving != earlier.saving || restoreObstacle != earlier.restoreObstacle
       || waiting != earlier.waiting || outsider != earlier.outsider || clockError != earlier.clockError
       || faults != earlier.faults || progress != earlier.progress
+      || cluster == .none && snapshots.savedData.map(\.offer) != earlier.snapshots.savedData.map(\.offer)
   }
 }
 
@@ -144,6 +145,8 @@ package struct SavingStatus: Equatable, Sendable {
   package var hasFinal = false
   /// Nil until the node has scanned its journal.
   package var journal: JournalHealth?
+  /// Whether `--expect` is above one, and no operator has told the node to continue without the others.
+  package var expectsPeers: Bool = false
 
   package init() {}
 }

@@ -8,6 +8,8 @@ package struct NodeProgress: Equatable, Sendable {
   /// Whether the node has had its share of the copies and votes. This is never cleared: if one node's failure made the
   /// others unready, all of them would stop serving at once.
   package var wasReady = false
+  /// Whether the node would be ready if its share of the data were on its disk.
+  package var awaitsDisk: Bool = false
   /// Whether the node only finishes its requests before the process ends.
   package var hasStopped = false
 
@@ -18,7 +20,7 @@ package struct NodeProgress: Equatable, Sendable {
 package struct NodeStatus {
   /// The names of the checks. If several fail, the first in this order gives the reason.
   package enum Name: Comparable {
-    case listener, store, lifetime, cluster, data, service, quorum, rivals, replicas, owners, redundancy
+    case listener, store, lifetime, cluster, data, service, quorum, rivals, replicas, owners, redundancy, disk
   }
 
   /// The result of a check. Only a failure makes the node unready.
@@ -100,6 +102,9 @@ package struct NodeStatus {
       fail(.quorum, "read-only", "The node is read-only: it can't reach a majority of its cluster.")
     }
     checks += view.progress.readiness?.checks(wasReady: view.progress.wasReady) ?? []
+    if view.progress.awaitsDisk {
+      fail(.disk, "not saved yet", "The node's data is not safe on the disks yet: see /readyz?verbose.")
+    }
   }
 
   private mutating func fail(_ name: Name, _ detail: String, _ message: StaticString) {

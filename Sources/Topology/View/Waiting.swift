@@ -36,6 +36,8 @@ package enum Waiting: Equatable, Sendable {
   case otherCluster(PeerAddress)
   /// A node there waits for one of these reasons.
   case snapshot(PeerAddress)
+  /// The cluster of the member there uses synced writes, and this node has no data directory.
+  case needsDirectory(PeerAddress)
 
   /// Whether `kvd recover` ends it.
   package var concernsData: Bool {
@@ -101,14 +103,16 @@ package enum Waiting: Equatable, Sendable {
       The journal, the newest snapshot or the file "state" in --data-dir is damaged or missing: start the nodes that \
       have another copy, or run kvd recover to continue with the newest intact snapshot.
       """
+    case .needsDirectory(let address):
+      "The cluster at \(address) uses synced writes, which need --data-dir on every node: restart this node with one."
     case .openingDirectory: "This node is opening its --data-dir. If that persists, check the disk."
     case .verifyingSnapshot:
       "This node is verifying its files. If its disk does not respond, run kvd recover to continue with older data."
     case .otherData(let newest, let older):
       """
       The newest data, on \(Waiting.node(newest)), has a different history than that on \(Waiting.node(older)), \
-      and may lack its data. Restart the nodes whose data you don't want with an empty --data-dir, and run kvd \
-      recover. It restores the newest data of the running nodes, and sets the others aside.
+      and may lack its data. Compare them with kvd recover --dry-run, and run kvd recover --keep on the node whose \
+      data you want. The other data is set aside.
       """
     case .otherCluster(let address):
       """

@@ -1,4 +1,5 @@
 import Basics
+import ServerWire
 import Testing
 import Topology
 import Wire
@@ -39,6 +40,47 @@ import Wire
     let (files, contents) = scan()
     #expect(contents.damagedFile == nil && files.index.current == PartitionSet(0..<4))
     #expect(files.index.copies[..<4].allSatisfy { $0!.marker >= 2 })
+  }
+
+  @Test("a commit shares no block with an earlier one", arguments: [0, 3990, 4000, 4008, 4048, 4056, 9000])
+  func wholeBlocks(size: Int) throws {
+    let writer = scan().files
+    var buffers: [[UInt8]] = [[]]
+    EntryHeader(.syncPoint).append([UInt8](repeating: 1, count: size), to: &buffers[0])
+    try writer.commit(&buffers, keepsTimes: true)
+    #expect(writer.openLength.isMultiple(of: 4096))
+    try commit(0, to: writer)
+    #expect(scan().contents.damagedFile == nil && scan().files.index.current == PartitionSet(0..<4))
+  }
+
+  @Test("a block that cannot be read damages no other block, and its error is reported")
+  func badBlock() throws {
+    let writer = scan().files
+    for sequence in 0..<4 as Range<UInt32> { try commit(sequence, to: writer) }
+    disk.unreadableOffset = writer.openLength - 4096
+    let (files, contents) = scan()
+    #expect(contents.readError == "Input/output error" && files.index.copies[0]?.marker == 2)
+  }
+
+  @Test("a deleted segment is noticed once, and the next commit goes to a new one")
+  func deletedSegment() throws {
+    let writer = scan().files
+    try commit(0, to: writer)
+    #expect(writer.findMissingSegment() == nil)
+    let path = "\(SimulatedDisk.directory)/\(writer.list.segments[0].name)"
+    disk.remove(path)
+    #expect(writer.findMissingSegment() == path && writer.findMissingSegment() == nil)
+    try commit(0, to: writer)
+    try writer.collect()
+    #expect(scan().contents.damagedFile == nil && scan().files.index.current == PartitionSet(0..<4))
+  }
+
+  @Test("a promise survives a power failure")
+  func promise() throws {
+    var chance = Chance(seed: 1)
+    try scan().files.store(RunPromise(generation: 9, id: 5))
+    disk.losePower(&chance)
+    #expect(scan().contents.promise == RunPromise(generation: 9, id: 5))
   }
 
   @Test("a segment that the list does not know is set aside, and an obsolete one that survived a crash is deleted")

@@ -7,7 +7,7 @@ import Wire
 @testable import Topology
 
 /// Which file a cluster starts with, among real control planes.
-@Suite struct SnapshotChoiceTests {
+@Suite struct StartSurveyTests {
   private func state(_ number: Int, _ file: SnapshotRank, known: SnapshotRank, keepers: [Int]) -> SavedState {
     var state = SavedState()
     (state.directory, state.file, state.known) = (UInt64(number + 1), file, known)

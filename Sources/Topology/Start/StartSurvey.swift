@@ -1,46 +1,7 @@
 import ServerWire
 import Wire
 
-/// What a node finds on its disk when it starts.
-package struct SavedState: Equatable, Sendable {
-  /// A node that saved snapshots.
-  package struct Keeper: Equatable, Sendable {
-    /// The id of its data directory.
-    package let directory: UInt64
-    /// Its name, for messages.
-    package let name: String
-
-    package init(directory: UInt64, name: String) {
-      self.directory = directory
-      self.name = name
-    }
-  }
-
-  /// Identifies its data directory; 0 if it has none.
-  package var directory: UInt64 = 0
-  /// Its newest intact snapshot, and a newer one that is damaged, missing or not verified yet.
-  package var file = SnapshotRank.none
-  package var unusable = SnapshotRank.none
-  package var isVerifying = false
-  /// Whether nothing is known yet, because the directory is not open.
-  package var isOpening = false
-  /// The history of the directory's newest snapshot, verified or not; empty if there is none.
-  package var history = DataHistory()
-  /// See `SnapshotOffer`.
-  package var unverifiedTime: UInt64 = 0
-  package var isForeign = false
-  /// The keepers as it knew them last, and when that was.
-  package var keepers: [Keeper] = []
-  package var known = SnapshotRank.none
-  /// Whether `file` stands for a journal. Then `keepers` are the cluster's members, and a majority of them suffices.
-  package var isJournal = false
-  /// The cluster that wrote the journal.
-  package var cluster: ClusterID = .none
-
-  package init() {}
-}
-
-/// Decides which snapshot a new cluster starts with, and whether it has to wait for nodes that may have a newer one.
+/// Collects what the starting nodes have on their disks, and derives the facts for the `StartDecision`.
 ///
 /// Each seeker announces its newest file, and the highest rank wins. A seeker makes all wait until it has heard the
 /// keepers that it knows of, unless some file is newer than that knowledge: then the node with that file knows better,
@@ -49,7 +10,7 @@ package struct SavedState: Equatable, Sendable {
 ///
 /// The highest rank wins only if it descends from all other files; otherwise an operator has to decide. The exception
 /// is a file from a cluster of another name, which is not offered if any node has one of this name.
-package struct SnapshotChoice: Sendable {
+package struct StartSurvey: Sendable {
   private struct Heard {
     let id: NodeID
     let address: PeerAddress
@@ -80,8 +41,9 @@ package struct SnapshotChoice: Sendable {
   private var started: UInt64 = 0
   private var heard: [Heard] = []
   private var newest = Newest()
-  /// Whether an operator has ended the wait.
-  package private(set) var isForced = false
+  /// Whether an operator has ended the wait, and which of several histories is to be kept.
+  private var wasForced: Bool = false
+  private var chosen: SnapshotRank?
   private var forcedChoice = SnapshotRank.none
   /// A cluster that was restored without this node's data, and the member that said so.
   private var unrelated: (cluster: ClusterID, member: PeerAddress)?
@@ -96,7 +58,10 @@ package struct SnapshotChoice: Sendable {
   /// Nanoseconds for which a majority of the journals waits for `--expect`, and for survivors to elect a leader.
   private static var majorityTimeout: UInt64 { 8_000 * ClusterLimits.millisecond }
 
-  package init() {}
+  /// Whether `--expect` was given, which is the operator's consent to resume a stopped cluster with so many nodes.
+  private let isSizeExplicit: Bool
+
+  package init(isSizeExplicit: Bool = false) { self.isSizeExplicit = isSizeExplicit }
 
   /// Sets what this node has on its disk.
   package mutating func update(_ saved: SavedState, now: UInt64) {
@@ -114,7 +79,8 @@ package struct SnapshotChoice: Sendable {
 
   /// The snapshot to restore. Once an operator has ended the wait, only the nodes that are there count.
   package var best: SnapshotRank {
-    isForced ? heard.reduce(max(own?.file ?? .none, forcedChoice)) { max($0, $1.offer.file) } : newest.rank
+    if let chosen { return chosen }
+    return isForced ? heard.reduce(max(own?.file ?? .none, forcedChoice)) { max($0, $1.offer.file) } : newest.rank
   }
 
   /// Whether that snapshot has all writes: it is final, and nobody knows of a cluster that came after it.
@@ -128,17 +94,18 @@ package struct SnapshotChoice: Sendable {
     guard let offer else { return }
     heard.removeAll { $0.id == id }
     if heard.count < ClusterLimits.seekers { heard.append(Heard(id: id, address: address, offer: offer, time: now)) }
-    if offer.isForced { isForced = true }
+    if offer.isForced { wasForced = true }
     note(ranksOf: offer, address)
   }
 
   /// Notes a member's `choice`. If an operator has made it, files that are only hearsay no longer count.
   package mutating func note(choice: SnapshotOffer, _ address: PeerAddress) {
-    if choice.isForced { (isForced, forcedChoice) = (true, max(forcedChoice, choice.file)) }
+    if choice.isForced { (wasForced, forcedChoice) = (true, max(forcedChoice, choice.file)) }
     note(ranksOf: choice, address)
   }
 
   private mutating func note(ranksOf offer: SnapshotOffer, _ address: PeerAddress) {
+    if offer.isChosen { chosen = max(chosen ?? .none, offer.newest) }
     note(Newest(rank: offer.file, isConfirmed: false, isOutdated: offer.isOutdated, address: address))
     note(Newest(rank: offer.newest, isConfirmed: offer.isConfirmed, address: address))
   }
@@ -164,14 +131,37 @@ package struct SnapshotChoice: Sendable {
     if !holders.isEmpty, lineageObstacle == nil { successor = best.generation }
     let owners = heard.filter { $0.offer.file == best }
     if !owners.isEmpty { disputed = owners.allSatisfy(\.offer.isWaiting) && best > .none ? best : nil }
-    if own?.file == newest.rank, currentObstacle(now) == nil { newest.isConfirmed = true }
+    if own?.file == newest.rank, obstacle(facts(now)) == nil { newest.isConfirmed = true }
   }
 
   /// Extends the waits for other nodes by a time in which this node did not run.
   package mutating func discount(stall: UInt64, _ now: UInt64) { started = min(started + stall, now) }
 
   /// An operator wants to go on with the files that are there.
-  package mutating func force() { isForced = true }
+  package mutating func force() { wasForced = true }
+
+  /// An operator wants the newest data of this node's run, whatever the other nodes have.
+  package mutating func keepOwnHistory() {
+    guard let own, own.file > .none else { return }
+    let sameRun: [SnapshotOffer] = heard.map(\.offer).filter {
+      $0.file.generation == own.file.generation && $0.run == own.history.runs.first?.id
+    }
+    (wasForced, chosen) = (true, sameRun.map(\.file).reduce(own.file, max))
+  }
+
+  /// Whether an operator has ended the wait. A journal that is being read without trouble is still waited for.
+  package var isForced: Bool { wasForced && !(own?.isJournal == true && own?.isVerifying == true) }
+
+  /// Whether the present nodes have several histories, so that an operator has to choose one.
+  package var hasSeveralHistories: Bool { if case .otherData = lineageObstacle { true } else { false } }
+
+  /// What the present nodes have saved. The address of this node is nil.
+  package var savedData: [(address: PeerAddress?, offer: SnapshotOffer)] {
+    ((own.map { [(nil, SnapshotOffer($0))] } ?? []) + heard.map { ($0.address, $0.offer) }).filter { $1.latest != nil }
+  }
+
+  /// Whether this node was the only member of its cluster, so that no other one has to be waited for.
+  package var resumesAlone: Bool { own?.roster.allSeats.count == 1 && own?.keepers.count == 1 }
 
   /// What this node announces as a seeker.
   package func offer(_ now: UInt64) -> SnapshotOffer? {
@@ -180,6 +170,7 @@ package struct SnapshotChoice: Sendable {
     offer.isForced = isForced
     (offer.newest, offer.isConfirmed) = (newest.rank, newest.isConfirmed && disputed != newest.rank)
     offer.isWaiting = ownObstacle(now) != nil
+    if let chosen { (offer.newest, offer.isChosen) = (chosen, true) }
     offer.isOutdated = own.known.generation > own.file.generation
     return offer
   }
@@ -188,7 +179,7 @@ package struct SnapshotChoice: Sendable {
   package var choice: SnapshotOffer {
     var choice = SnapshotOffer()
     (choice.file, choice.newest, choice.isConfirmed, choice.isOutdated) = (best, best, true, !isLossless)
-    choice.isForced = isForced
+    (choice.isForced, choice.isChosen) = (isForced, chosen != nil)
     return choice
   }
 
@@ -196,55 +187,102 @@ package struct SnapshotChoice: Sendable {
   package func obstacle(_ now: UInt64) -> Waiting? {
     // The node with the best remaining file must learn of the operator's decision, or it would never claim the restore.
     guard !isForced else { return heard.first { !$0.offer.isForced }.map { .snapshot($0.address) } }
-    return currentObstacle(now) ?? (newest.isConfirmed || own?.file == newest.rank ? nil : .snapshot(newest.address))
+    return obstacle(facts(now))
   }
 
-  private func currentObstacle(_ now: UInt64) -> Waiting? {
-    ownObstacle(now) ?? heard.first { $0.offer.isWaiting }.map { .snapshot($0.address) }
-  }
-
+  /// The reason for which this node makes the others wait.
   private func ownObstacle(_ now: UInt64) -> Waiting? {
-    guard let own, !isForced else { return nil }
-    if own.isOpening { return .openingDirectory }
-    if foreign != nil, offersForeign == nil { return .verifyingSnapshot }
-    if own.unusable > best { return own.isVerifying ? .verifyingSnapshot : .damagedSnapshot }
-    if let lineageObstacle { return lineageObstacle }
-    if disputed == best, own.file != best, !heard.contains(where: { $0.offer.file == best }) {
-      return .snapshot(newest.address)
-    }
-    guard best <= max(own.known, own.file) else { return nil }
-    if own.file.isFinal, own.file >= own.known, now >= started + Self.grace { return nil }
-    if now >= started + Self.grace, hasMajorityOfJournals { return nil }
-    let missing = missingKeepers
-    return missing.isEmpty ? nil : .keepers(missing.map(\.name))
+    var facts: StartFacts = facts(now)
+    facts.isPeerWaiting = isHolderMissing
+    return obstacle(facts)
   }
 
+  private func facts(_ now: UInt64) -> StartFacts {
+    var facts: StartFacts = StartFacts()
+    (facts.isForced, facts.isGraceOver) = (isForced, now >= started + Self.grace)
+    facts.isPeerWaiting =
+      isHolderMissing || heard.contains(where: \.offer.isWaiting) || !newest.isConfirmed && own?.file != newest.rank
+    guard let own else { return facts }
+    if own.isOpening || foreign != nil && offersForeign == nil {
+      facts.directory = .reading
+    } else if own.unusable > best {
+      facts.directory = own.isVerifying ? .reading : .unreadable
+    }
+    facts.hasDiverged = lineageObstacle != nil
+    guard best <= max(own.known, own.file) else { return facts }
+    facts.source = own.isJournal ? .journal : .snapshot
+    facts.attendance = missingKeepers.isEmpty ? .all : hasMajorityOfJournals ? .quorum : .minority
+    (facts.isSingleCrash, facts.mayBranch) = (isSingleCrash, mayBranch)
+    return facts
+  }
+
+  /// Describes the decision for the operator, if it is to wait.
+  private func obstacle(_ facts: StartFacts) -> Waiting? {
+    guard case .wait(let reason) = StartDecision(facts) else { return nil }
+    return switch reason {
+    case .reading: own?.isOpening == true ? .openingDirectory : .verifyingSnapshot
+    case .unreadable: .damagedSnapshot
+    case .divergence: facts.cluster == .written ? unrelated.map { .otherCluster($0.member) } : lineageObstacle
+    case .missingDirectories: .keepers(missingKeepers.map(\.name))
+    case .peer:
+      .snapshot(isHolderMissing ? newest.address : heard.first(where: \.offer.isWaiting)?.address ?? newest.address)
+    }
+  }
+
+  /// Whether the nodes with the newest data were waiting, and have fallen silent.
+  private var isHolderMissing: Bool {
+    own != nil && disputed == best && own?.file != best && !heard.contains { $0.offer.file == best }
+  }
+
+  /// Whether this node has all data of a stopped cluster, and may use it without a quorum. Earlier versions always did.
+  package var mayBranch: Bool {
+    own.map { $0.file.isFinal && $0.file >= $0.known && ($0.roster.isEmpty || isSizeExplicit) } ?? false
+  }
+
+  private func isPresent(_ directory: UInt64) -> Bool {
+    directory == own?.directory || directory != 0 && heard.contains { $0.offer.directory == directory }
+  }
+
+  /// The absent members, and the absent seats of the roster if it has no quorum without them.
   private var missingKeepers: [SavedState.Keeper] {
-    (own?.keepers ?? []).filter { keeper in
-      keeper.directory != own?.directory && !heard.contains { $0.offer.directory == keeper.directory }
+    guard let own else { return [] }
+    let seats: [Roster.Seat] = own.roster.isQuorum { isPresent($0.directory) } ? [] : own.roster.allSeats
+    var missing: [SavedState.Keeper] = []
+    for keeper in own.keepers + own.serving + seats.map({ SavedState.Keeper(directory: $0.directory, name: $0.name) })
+    where !isPresent(keeper.directory) && !missing.contains(where: { $0.directory == keeper.directory }) {
+      missing.append(keeper)
     }
+    return missing
   }
 
-  /// Whether most members of this node's previous cluster have returned with their data.
+  /// Whether a quorum of the previous cluster's roster has returned with its data.
   private var hasMajorityOfJournals: Bool {
     guard let own, own.isJournal else { return false }
-    let silent = own.keepers.count { keeper in
-      heard.contains { $0.offer.directory == keeper.directory && $0.offer.file == .none }
+    func hasData(_ directory: UInt64) -> Bool {
+      isPresent(directory) && !heard.contains { $0.offer.directory == directory && $0.offer.file == .none }
     }
-    return 2 * (missingKeepers.count + silent) < own.keepers.count
+    guard own.roster.isEmpty else { return own.roster.isQuorum { hasData($0.directory) } }
+    return 2 * own.keepers.count { hasData($0.directory) } > own.keepers.count
+  }
+
+  /// One crash must lose no confirmed write, and a missing member may be running with those that were not synced.
+  private var isSingleCrash: Bool {
+    guard let own, !own.serving.allSatisfy({ isPresent($0.directory) }) else { return false }
+    return Set(([SnapshotOffer(own)] + heard.map(\.offer)).filter(\.hasCrashed).map(\.directory)).count == 1
   }
 
   /// Whether the nodes continue a cluster of at least this size, and have waited long enough for the rest of it.
   /// `--expect` guards against a second cluster, which a majority of the journals rules out too.
   package func continues(atLeast size: UInt8, _ now: UInt64) -> Bool {
-    now >= started + Self.majorityTimeout && own?.keepers.count ?? 0 >= size && hasMajorityOfJournals
+    guard let own, now >= started + Self.majorityTimeout else { return false }
+    return max(own.keepers.count, own.roster.seats.count) >= size && hasMajorityOfJournals
   }
 
   /// Takes a member's beacon, and returns whether to found a cluster in spite of it. Survivors that do not hear all of
   /// the restarted nodes cannot elect a leader, and the journals continue as if the survivors were cut off completely.
   package mutating func supersedes(_ cluster: ClusterID, isLed: Bool, _ now: UInt64) -> Bool {
     guard cluster == own?.cluster else { return false }
-    leaderlessSince = !isLed && hasMajorityOfJournals ? leaderlessSince ?? now : nil
+    leaderlessSince = !isLed && hasMajorityOfJournals && !isSingleCrash ? leaderlessSince ?? now : nil
     superseded = leaderlessSince.flatMap { now >= $0 + Self.majorityTimeout ? cluster : nil }
     return superseded != nil
   }
@@ -257,26 +295,33 @@ package struct SnapshotChoice: Sendable {
     return own.history
   }
 
-  /// Why this node must not join the cluster of a member, if there is a reason. A cluster that has only restored other
-  /// data has no better claim than this node's snapshot. Nor has one that was founded empty by a minority of the nodes
-  /// that this node's journal knows. The verdict lasts, even if clients write to it later.
-  package mutating func objection(to cluster: ClusterID, _ hello: Hello, from member: PeerAddress) -> Waiting? {
-    guard let own, !isForced else { return nil }
-    let notes = hello.notes
-    let isWeaker =
-      notes.hasOnlyRestoredData || notes.offer != nil || own.isJournal && 2 * Int(hello.size) < own.keepers.count
-    if own.isJournal, own.isVerifying, !notes.history.runs.isEmpty { return .verifyingSnapshot }
-    if unrelated?.cluster != cluster, isWeaker, notes.history.excludes(SnapshotOffer(own)) {
+  /// What must change before this node joins the cluster of a member, if anything.
+  package mutating func obstacle(toJoining cluster: ClusterID, _ hello: Hello, from member: PeerAddress, _ now: UInt64)
+    -> Waiting?
+  {
+    let notes: HelloNotes = hello.notes
+    if notes.requiresDirectory, own?.directory ?? 0 == 0 { return .needsDirectory(member) }
+    guard let own else { return nil }
+    let isRestored: Bool = notes.hasOnlyRestoredData || notes.offer != nil
+    guard hello.isWritten || isRestored else {
+      // A journal would be restored into that cluster, and a node that has joined hears no more offers.
+      var facts: StartFacts = own.isJournal ? facts(now) : StartFacts()
+      facts.cluster = .unwritten
+      return isForced ? obstacle(now) : obstacle(facts)
+    }
+    var offer: SnapshotOffer = SnapshotOffer(own)
+    // Survivors cannot use a later snapshot of their own run, which does not name its cluster. It is set aside.
+    if !own.isJournal, !isRestored { (offer.file, offer.unverifiedTime) = (.none, 0) }
+    // The directory has nothing but the file of `--restore`, which never overrules a running cluster.
+    let isImport: Bool = own.isUnwritten && offer.lineage.dropFirst() == [0]
+    // The verdict lasts, because members of 0.4.0 stop announcing their history.
+    if unrelated?.cluster != cluster, own.cluster != cluster, !isImport, notes.history.excludes(offer) {
       unrelated = (cluster, member)
     }
-    return unrelated.flatMap { $0.cluster == cluster ? .otherCluster($0.member) : nil }
-  }
-
-  /// What must change before this node joins a cluster that has no data yet. Its journal would be restored there, so
-  /// the conditions are those for founding one; a node that has joined hears no more offers.
-  package func obstacle(toJoiningEmpty hello: Hello, _ now: UInt64) -> Waiting? {
-    let isEmpty = !hello.isWritten && hello.notes.offer == nil && !hello.notes.hasOnlyRestoredData
-    return isEmpty && own?.isJournal == true ? obstacle(now) : nil
+    var facts: StartFacts = StartFacts()
+    (facts.cluster, facts.isForced, facts.hasDiverged) = (.written, isForced, unrelated?.cluster == cluster)
+    if own.isJournal, own.isVerifying, !notes.history.runs.isEmpty { facts.directory = .reading }
+    return obstacle(facts)
   }
 
   /// The other nodes that have a file of the newest generation.
@@ -315,6 +360,7 @@ extension SnapshotOffer {
     (directory, file, isForeign) = (saved.directory, saved.file, saved.isForeign)
     lineage = saved.history.runs.prefix(SnapshotOffer.maximumLineage).map(\.generation)
     (run, unverifiedTime) = (saved.history.runs.first?.id ?? 0, saved.unverifiedTime)
+    (hasCrashed, isUnwritten, keys) = (saved.hasCrashed, saved.isUnwritten, saved.keys)
   }
 }
 
@@ -322,6 +368,9 @@ extension DataHistory {
   /// Whether the data is known not to descend from a seeker's newest snapshot, or has forgotten too many runs to tell.
   fileprivate func excludes(_ offer: SnapshotOffer) -> Bool {
     guard let latest = offer.latest else { return false }
+    if runs.dropFirst().contains(where: { $0.generation == offer.equivalentGeneration && $0.end == .max }) {
+      return false
+    }
     return !(contains(latest, run: offer.run) ?? (runs.count < Self.maximumRuns))
   }
 }

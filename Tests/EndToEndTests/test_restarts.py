@@ -1,0 +1,147 @@
+"""Synced writes survive any order of stops and starts, and readiness includes the disk."""
+
+import resource
+import shutil
+import signal
+
+import pytest
+
+from data_directories import awaited, get, is_serving, kill, put, restored, stop
+from node import Node, lasts, run_kvd, until
+
+THREE = ("--expect", "3")
+
+
+def set_file_limit(node, size):
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (size, resource.RLIM_INFINITY))
+
+
+def report(node):
+    return node.call("GET", "/readyz?verbose").body.decode()
+
+
+def has_logged(node, text):
+    return any(text in event["message"] for event in node.events)
+
+
+def test_a_minority_of_a_stopped_cluster_waits_and_a_majority_keeps_the_revisions(site):
+    nodes = site.start(0, 1, 2, arguments=THREE)
+    revision = nodes[0].call("PUT", "/lock?sync=true", b"v").header("etag")
+    stop(nodes)
+    first, = site.start(0, is_ready=False)
+    lasts(3.5)
+    assert "n1" in awaited(first) and not first.is_ready()
+    second, = site.start(1)
+    assert second.call("DELETE", "/lock?sync=true", None, {"If-Match": revision}).status == 204
+    assert restored(second)["final"]
+
+
+def test_a_node_is_not_ready_and_its_predecessor_stays_until_its_disk_has_the_data(site):
+    old, = site.start(0, every="off")
+    put(old, "/k?sync=true", b"v")
+    limit = (1000, resource.RLIM_INFINITY)
+    new, = site.start(1, every="off", is_ready=False, confine=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, limit))
+    until(lambda: "1024 of 1024 in sync" in report(new), "it has its copies in memory", 20)
+    assert "[-]disk" in report(new)
+    old.send_signal(signal.SIGTERM)
+    until(lambda: has_logged(old, "until the other nodes have saved its data"), "the leaver waits", 25)
+    set_file_limit(new, resource.RLIM_INFINITY)
+    assert old.wait(20) == 0
+    kill([new])
+    shutil.rmtree(site.folder / "0")
+    assert get(site.start(1, every="off")[0], "/k") == b"v"
+
+
+def test_a_node_that_is_left_alone_refuses_synced_writes_until_the_operator_agrees(site):
+    nodes = site.start(0, 1, 2, arguments=THREE)
+    put(nodes[0], "/k?sync=true", b"v")
+    stop(nodes[1:])
+    refused = nodes[0].call("PUT", "/k?sync=true", b"alone")
+    assert refused.status == 503 and b"--expect" in refused.body and get(nodes[0], "/k") == b"v"
+    assert nodes[0].call("PUT", "/plain", b"v").status == 201
+    assert run_kvd("recover", nodes[0].url, "--yes").returncode == 0
+    put(nodes[0], "/k?sync=true", b"alone")
+
+
+def test_a_cluster_with_synced_writes_refuses_a_node_without_a_directory(site):
+    node, = site.start(0)
+    assert node.call("PUT", "/v1/maps/m", b'{"sync":true}').status == 200
+    diskless = Node("--cluster", site.cluster, io=site.io, is_ready=False)
+    site.started.append(diskless)
+    until(lambda: "need --data-dir on every node" in report(diskless), "it says why it waits")
+    assert node.call("PUT", "/v1/maps/m/k", b"v").status == 201
+
+
+@pytest.mark.parametrize(("query", "settings"), [("?sync=true", b'{"mode":"atomic"}'), ("", b'{"sync":true}')])
+def test_synced_settings_survive_a_crash_as_the_first_write(site, query, settings):
+    node, = site.start(0)
+    confirmed = node.call("PUT", f"/v1/maps/m{query}", settings).json()["settings"]
+    kill([node])
+    assert site.start(0)[0].call("GET", "/v1/maps/m").json()["settings"] == confirmed
+
+
+def test_a_synced_deletion_of_a_log_survives_a_crash(site):
+    node, = site.start(0)
+    assert node.call("POST", "/v1/logs/l?sync=true", b"m").status == 201
+    assert node.call("DELETE", "/v1/logs/l?sync=true").status == 204
+    kill([node])
+    assert site.start(0)[0].call("POST", "/v1/logs/l", b"m").json()["position"] == 1
+
+
+def test_a_synced_refusal_waits_for_the_write_that_causes_it(site):
+    node, = site.start(0)
+    put(node, "/first?sync=true", b"v")
+    set_file_limit(node, 1000)
+    put(node, "/lock", b"held")
+    assert node.call("PUT", "/lock?sync=true&timeout=300ms", b"v", {"If-None-Match": "*"}).status == 504
+    set_file_limit(node, resource.RLIM_INFINITY)
+    assert node.call("PUT", "/lock?sync=true", b"v", {"If-None-Match": "*"}).status == 412
+    kill([node])
+    assert get(site.start(0)[0], "/lock") == b"held"
+
+
+def test_a_journal_whose_files_are_deleted_is_written_again(site):
+    node, = site.start(0, every="off")
+    put(node, "/old?sync=true", b"v")
+    for path in site.files(0, "journal*"):
+        path.unlink()
+    until(lambda: has_logged(node, "has disappeared"), "it notices")
+    until(lambda: node.call("PUT", "/new?sync=true", b"v").status < 300, "synced writes work")
+    stop([node])
+    node, = site.start(0, every="off")
+    assert (get(node, "/old"), get(node, "/new")) == (b"v", b"v")
+
+
+def test_recover_lists_two_histories_and_keeps_the_chosen_one(site):
+    for number, keys in enumerate(["ab", "c"]):
+        node, = site.start(number)
+        for key in keys:
+            put(node, f"/{key}?sync=true", b"v")
+        stop([node])
+    older, newer = site.start(0, 1, arguments=("--expect", "2"), is_ready=False)
+    until(lambda: "different history" in awaited(older), "the nodes ask")
+    until(lambda: all("keys" in each for each in older.call("GET", "/v1/cluster").json()["saved_data"]), "both are in")
+    listing = run_kvd("recover", older.url, "--dry-run")
+    assert listing.returncode == 0 and "about 2 keys" in listing.stdout and "about 1 key," in listing.stdout
+    assert run_kvd("recover", older.url, "--yes").returncode == 1
+    assert run_kvd("recover", older.url, "--keep", "--yes").returncode == 0
+    until(lambda: is_serving(newer), "the cluster starts", 20)
+    assert [get(newer, f"/{key}") for key in "abc"] == [b"v", b"v", 404]
+    assert site.files(1, "journal-*.ignored")
+
+
+def test_recover_takes_only_damaged_partitions_from_the_snapshot(site):
+    node, = site.start(0)
+    put(node, "/damaged?sync=true", b"victim")
+    put(node, "/deleted", b"v")
+    stop([node])
+    node, = site.start(0)
+    assert node.call("DELETE", "/deleted?sync=true").status == 204
+    kill([node])
+    for path in site.files(0, "journal-*"):
+        path.write_bytes(path.read_bytes().replace(b"victim", b"VICTIM"))
+    node, = site.start(0, is_ready=False)
+    until(lambda: "is damaged" in awaited(node), "it asks")
+    assert run_kvd("recover", node.url, "--yes").returncode == 0
+    until(lambda: is_serving(node), "it continues", 20)
+    assert (get(node, "/damaged"), get(node, "/deleted"), restored(node)["complete"]) == (b"victim", 404, False)
