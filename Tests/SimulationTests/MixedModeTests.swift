@@ -55,6 +55,37 @@ import Testing
     #expect(world.checker.violation?.invariant == invariant)
   }
 
+  @Test("restarts in turn beside a crashed member keep the data, even before a leaver would yield")
+  func restartsInTurn() {
+    var (world, run): (World, MixedRun) = cluster()
+    world.injectCrash(0, losesMachine: false, run)
+    run.deployment.startAt[0] = world.now + 25 * World.second
+    for host in 1...2 {
+      world.advance(3000)
+      world.terminate(host, run)
+    }
+    let hasExited: Bool = world.wait(seconds: 40) { _ in run.deployment.exits > 0 }
+    for host in 1...2 { run.deployment.startAt[host] = world.now + World.second }
+    world.settle(run)
+    world.auditReadyNodes(run)
+    #expect(hasExited && world.checker.violation == nil && run.checksOrigin)
+  }
+
+  @Test("kvd recover on a node that is only cut off does not harm the majority")
+  func mistakenRecovery() {
+    var (world, run): (World, MixedRun) = cluster()
+    (world.workload.isOver, world.checker.allowsSplit) = (true, true)
+    let ids = (0..<3).map { world.hosts[$0].control!.id }
+    let cut: Int = world.network.begin([(0, 1), (1, 0), (0, 2), (2, 0)])
+    world.advance(5000)
+    for id in ids[1...] { world.hosts[0].control!.giveUp(id, now: world.hosts[0].clock(world.now)) }
+    world.advance(8000)
+    #expect(world.isReady(0))
+    world.network.end(cut)
+    world.advance(8000)
+    #expect((0..<3).map { world.hosts[$0].control?.id } == ids && (0..<3).map(world.isReady) == [false, true, true])
+  }
+
   @Test("a loss that the cluster itself declares is still a violation")
   func declaredLoss() {
     var (world, run): (World, MixedRun) = cluster()

@@ -34,7 +34,7 @@ extension World {
   /// Writes the first keys, after which the other clients may connect.
   mutating func beginAudit(_ run: MixedRun) {
     let host: Int = run.deployment.desired[0]
-    var requests: [[UInt8]] = [put(Audit.origin, through: host)]
+    var requests: [[UInt8]] = [put(Audit.origin, through: host, isSynced: options.hasJournals)]
     if options.has(.eviction) {
       requests.append(Session.request("PUT", "/v1/maps/default", #"{"evict":false}"#))
       requests.append(Session.request("PUT", "/v1/maps/filler", #"{"evict":true}"#))
@@ -42,7 +42,7 @@ extension World {
     for request in requests where isRunning && fetch(host, request)?.status ?? 500 >= 300 {
       checker.violate(.readyNodesServe, "\(name(host)) refuses the first writes", now)
     }
-    run.audit.confirmed = [Audit.Write(key: Audit.origin, isSynced: false, node: name(host), time: now)]
+    run.audit.confirmed = [Audit.Write(key: Audit.origin, isSynced: options.hasJournals, node: name(host), time: now)]
     if options.has(.eviction) {
       report.faults.fullMemories += 1
       for _ in 0..<options.memory * max(3, options.hosts) / 3 / World.fillerBytes where isRunning {
@@ -71,10 +71,12 @@ extension World {
     let ready: [Int] = run.deployment.running.filter {
       run.deployment.processes[$0]!.isReady && run.deployment.processes[$0]!.hasOrigin != nil
     }
-    guard run.checksOrigin, let host: Int = ready.randomElement(using: &chance) else { return }
+    guard run.checksOrigin || run.checksOnlySynced, let host: Int = ready.randomElement(using: &chance) else { return }
     let isRival: Bool = run.deployment.processes[host]!.isRival
     let isChanging: Bool = now < run.completeSince + World.second && run.faults == 0
-    if options.has(.pipelining), !isRival, isChanging || chance.permille(30) { sendPipeline(to: host, run) }
+    if options.has(.pipelining), run.checksOrigin, !isRival, isChanging || chance.permille(30) {
+      sendPipeline(to: host, run)
+    }
     guard chance.permille(300) else { return }
     if options.has(.eviction), !isRival { openSession(host, [filler(through: host, run)]) { _, _ in } }
     run.audit.serial += 1
@@ -100,14 +102,16 @@ extension World {
   /// Asks each new process for the origin key once it is ready.
   mutating func checkNewProcesses(isDisturbed: Bool, _ run: MixedRun) {
     let unverified: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }
-    let mayFound: Bool = isDisturbed || unverified.contains { run.deployment.processes[$0]!.mayBeRival }
+    let mayFound: Bool =
+      isDisturbed || run.checksOnlySynced || unverified.contains { run.deployment.processes[$0]!.mayBeRival }
     for host in unverified {
       let process: Deployment.Process = run.deployment.processes[host]!
       if mayFound, !process.mayBeRival {
         run.deployment.processes[host]!.mayBeRival = true
         disconnectClients(of: host)
       }
-      guard run.checksOrigin, process.isReady, process.hasOrigin == nil, !process.isBeingChecked else { continue }
+      guard run.checksOrigin || run.checksOnlySynced, process.isReady, process.hasOrigin == nil, !process.isBeingChecked
+      else { continue }
       run.deployment.processes[host]!.isBeingChecked = true
       openSession(host, [Session.request("GET", "/\(Audit.origin)?read=linearizable")]) { world, responses in
         if run.deployment.processes[host]?.id == process.id { world.noteOrigin(responses.first?.status, host, run) }
@@ -117,7 +121,8 @@ extension World {
 
   private mutating func noteOrigin(_ status: Int?, _ host: Int, _ run: MixedRun) {
     run.deployment.processes[host]!.isBeingChecked = false
-    guard status == 200 || status == 404 else { return }
+    // After a power failure, the journals may still be restored into the cluster of an empty node.
+    guard status == 200 || status == 404 && !run.checksOnlySynced else { return }
     run.deployment.processes[host]!.hasOrigin = status == 200
     guard status == 404 else { return }
     trace.add(now, name(host), "lacks the origin key")
@@ -171,7 +176,8 @@ extension World {
       let failed: Int = writes.count - results.count { $0.status == 200 }
       if failed > 0 { return (.readyNodesServe, "fails \(failed) of \(writes.count) \(level) reads") }
     }
-    let status: Int? = fetch(host, put("probe\(host)", through: host))?.status
+    let isSynced: Bool = options.hasJournals && run.deployment.desired.count > 1
+    let status: Int? = fetch(host, put("probe\(host)", through: host, isSynced: isSynced))?.status
     return status ?? 500 < 300 ? nil : (.readyNodesServe, "fails a write with status \(status ?? 0)")
   }
 

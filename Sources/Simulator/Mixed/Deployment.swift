@@ -104,13 +104,14 @@ extension World {
 
   private mutating func startProcess(_ host: Int, _ run: MixedRun) {
     if options.hasJournals, hosts[host].disk == nil { hosts[host].disk = SimulatedDisk() }
+    if options.has(.slowDisks) { hosts[host].disk?.operationTime = chance.duration([0, 2, 60]) }
     hosts[host].expect = min(options.settings.expect, run.deployment.desired.count)
     start(host)
     run.deployment.processes[host] = Deployment.Process(id: hosts[host].control!.id)
     resolveJoinList(host, run)
   }
 
-  private func resolveJoinList(_ host: Int, _ run: MixedRun) {
+  func resolveJoinList(_ host: Int, _ run: MixedRun) {
     guard options.has(.joinList) else { return }
     let listed: [Int] = hosts.indices.filter { hosts[$0].isUp || run.deployment.desired.contains($0) }
     guard listed != run.deployment.processes[host]!.joinList else { return }
@@ -154,6 +155,9 @@ extension World {
     run.deployment.processes[host] = nil
     hosts[host].stuckCore = nil
     run.deployment.startAt[host] = now + chance.duration([100, 1000, 6000])
+    if options.has(.lateStarts), run.deployment.isStoppingAll || run.ledger.exceededAt != nil {
+      run.deployment.startAt[host] += chance.duration([0, 0, 20_000, 90_000])
+    }
     if run.drained == host {
       run.drained = nil
       replaceHost(host, after: chance.duration([100, 4000]), run)

@@ -25,6 +25,7 @@ extension World {
     let host: Int = drawVictim(run)
     switch fault {
     case .crashes, .lostMachines: injectCrash(host, losesMachine: fault == .lostMachines, run)
+    case .powerFailures: injectPowerFailure(run)
     case .multipleCrashes:
       let share: Int = chance.pick([500, 1000])
       for victim in run.deployment.running where chance.permille(share) {
@@ -38,11 +39,28 @@ extension World {
     }
   }
 
+  /// Cuts the power of all nodes. One disk may be replaced by an empty one, if all synced writes have a second copy.
+  private mutating func injectPowerFailure(_ run: MixedRun) {
+    let victims: [Int] = run.deployment.running
+    let replacesDisk: Bool = options.has(.replacedDisks) && run.ledger.toleratesCrash && run.deployment.leavers.isEmpty
+    let isMinority: Bool = run.deployment.isComplete && run.faults == 1 && victims.count >= 3
+    for victim in victims { crash(victim, losesPower: true, losesMachine: false, run) }
+    guard replacesDisk else { return }
+    let host: Int = chance.pick(victims)
+    trace.add(now, name(host), "fault: gets an empty disk")
+    hosts[host].disk = nil
+    run.ledger.recordReplacedDisk(isMinority: isMinority)
+  }
+
   /// Kills a process or cuts its power. Only seeds with `multipleCrashes` exceed what the cluster has to survive.
   @discardableResult
   mutating func injectCrash(_ host: Int, losesMachine: Bool, _ run: MixedRun) -> Bool {
     guard hosts[host].isUp, run.ledger.toleratesCrash || options.has(.multipleCrashes) else { return false }
-    let losesPower: Bool = losesMachine || chance.permille(400)
+    crash(host, losesPower: losesMachine || chance.permille(400), losesMachine: losesMachine, run)
+    return true
+  }
+
+  private mutating func crash(_ host: Int, losesPower: Bool, losesMachine: Bool, _ run: MixedRun) {
     run.ledger.recordCrash(staying: run.deployment.staying, now: now)
     if !run.deployment.leavers.isEmpty, !run.deployment.leavers.contains(host) {
       run.ledger.recordLeaverAtCrash(faultDuration: now - run.disturbedSince)
@@ -59,7 +77,6 @@ extension World {
     hosts[host].disk?.operationsLeft = .max
     if losesMachine { replaceHost(host, after: chance.duration(run.incident.replacementDelays), run) }
     noteEnd(of: host, wasOrderly: false, run)
-    return true
   }
 
   /// Returns what ends the fault, unless it ends by itself.

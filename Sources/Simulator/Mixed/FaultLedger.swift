@@ -14,8 +14,10 @@ struct FaultLedger {
   private var lastUnprovenDeath: UInt64?
   /// Whether a leaver may have yielded before that crash. It then refuses an election of survivors.
   private var crashedAfterYield: Bool = false
-  /// Whether a machine and its disk were removed since the cluster was last at full strength.
+  /// Whether a machine was removed since the cluster was last at full strength, and its data may have been needed.
   private var hasRemovedMachine: Bool = false
+  /// Whether a disk was replaced that a restart may need for its quorum.
+  private var hasReplacedNeededDisk: Bool = false
   /// When the crashes exceeded what the cluster promises to survive.
   private(set) var exceededAt: UInt64?
   /// The cluster's age when all its clocks first stood still, and for how long they have stood still in total.
@@ -39,7 +41,7 @@ struct FaultLedger {
   ///
   /// - Parameter size: the number of nodes that the operator wants.
   func permitsRecovery(size: Int) -> Bool {
-    if crashedAfterYield { return true }
+    if crashedAfterYield || hasReplacedNeededDisk { return true }
     guard exceededAt == nil else { return hasRemovedMachine || lastUnprovenDeath != nil }
     return lastUnprovenDeath != nil && (crashedInPair || size <= 2)
   }
@@ -90,9 +92,15 @@ struct FaultLedger {
     recordCrash(staying: staying, now: now)
   }
 
+  /// One disk is replaced by an empty one after a power failure. No synced write may be lost by that.
+  ///
+  /// - Parameter isMinority: whether at least three nodes were ready and undisturbed.
+  mutating func recordReplacedDisk(isMinority: Bool) { if !isMinority { hasReplacedNeededDisk = true } }
+
   /// No process will run at an address again.
   mutating func recordRemoval(wasOrderly: Bool, now: UInt64) {
-    hasRemovedMachine = true
+    // An orderly exit means that other disks have taken over.
+    if !wasOrderly || !hasDisks { hasRemovedMachine = true }
     if !wasOrderly { lastUnprovenDeath = now }
   }
 }

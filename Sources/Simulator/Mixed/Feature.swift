@@ -19,6 +19,10 @@ package enum Feature: String, CaseIterable, Sendable {
   case crashes, lostMachines, multipleCrashes, packetFaults, clockDrift
   /// Half of the processes run with `--timeout-scale 2`.
   case timeoutScales
+  // Only with `disks`.
+  case powerFailures, lateStarts, slowDisks, replacedDisks
+
+  static let ofDisks: [Feature] = [.powerFailures, .lateStarts, .slowDisks, .replacedDisks]
 
   /// The share of seeds that have it, in thousandths.
   private var probability: Int {
@@ -32,7 +36,9 @@ package enum Feature: String, CaseIterable, Sendable {
     }
   }
 
-  static func draw(_ random: inout Chance) -> Set<Feature> { Set(allCases.filter { random.permille($0.probability) }) }
+  static func draw(_ features: [Feature], _ random: inout Chance) -> Set<Feature> {
+    Set(features.filter { random.permille($0.probability) })
+  }
 }
 
 extension SimulationOptions {
@@ -46,10 +52,12 @@ extension SimulationOptions {
   ) -> SimulationOptions {
     var random: Chance = Chance(seed: seed ^ 0x313ED)
     var options: SimulationOptions = SimulationOptions(seed: seed)
-    options.features = Feature.draw(&random).union(enabled).subtracting(disabled)
+    let general: [Feature] = Feature.allCases.filter { !Feature.ofDisks.contains($0) }
+    options.features = Feature.draw(general, &random).union(enabled).subtracting(disabled)
     options.drawCluster(&random)
     options.drawWorkload(&random)
     options.drawNetwork(&random)
+    if options.has(.disks) { options.features!.formUnion(Feature.draw(Feature.ofDisks, &random).subtracting(disabled)) }
     return options
   }
 

@@ -75,7 +75,8 @@ extension World {
     for _ in 0..<count where !lasting.isEmpty {
       incident.pending.append((chance.pick(lasting), chance.duration(chance.permille(30) ? [60_000] : gaps)))
     }
-    let crashes: [Feature] = [.crashes, .crashes, .lostMachines, .multipleCrashes].filter(options.has)
+    let crashes: [Feature] = [.crashes, .crashes, .lostMachines, .multipleCrashes, .powerFailures, .powerFailures]
+      .filter(options.has)
     if !crashes.isEmpty, incident.aim != .random || chance.permille(600) {
       let index: Int = incident.aim == .random ? chance.below(incident.pending.count + 1) : incident.pending.count
       incident.pending.insert((chance.pick(crashes), chance.duration([0, 200, 3000])), at: index)

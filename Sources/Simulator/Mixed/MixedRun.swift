@@ -1,4 +1,5 @@
 import Basics
+import Topology
 import Wire
 
 /// The state of a run in the mixed mode: a few rounds, each with an operator action and an overlapping incident.
@@ -40,6 +41,8 @@ final class MixedRun {
 
   /// Whether every node of the cluster must have the first confirmed key.
   var checksOrigin: Bool { audit.hasBegun && ledger.exceededAt == nil }
+  /// Whether the crashes have exceeded the promise, but synced writes must still survive.
+  var checksOnlySynced: Bool { ledger.hasDisks && ledger.exceededAt != nil && ledger.promises(synced: true) }
 }
 
 extension World {
@@ -179,7 +182,7 @@ extension World {
     let leavers: [Int] = run.deployment.leavers
     let unready: [Int] = run.deployment.unready.filter { !leavers.contains($0) && hosts[$0].isUp }
     for host in run.deployment.running {
-      trace.add(now, name(host), "waits: \(hosts[host].machine!.view.waiting as Any)")
+      trace.add(now, name(host), "waits: \(hosts[host].machine!.view.diagnosis)")
     }
     trace.add(now, "", "diagnosis: \(checker.missing(run.deployment.running, hosts, now) ?? "none")")
     let detail: String =
@@ -193,6 +196,26 @@ extension World {
         unready.isEmpty ? .stops : .recoversUnaided
       }
     checker.violate(invariant, detail, now)
+  }
+}
+
+extension ClusterView {
+  /// Why a node is not ready, for traces.
+  var diagnosis: String {
+    let checks: [NodeStatus.Check] = NodeStatus(self, hasLease: leader != nil, hasStalledCore: false).checks
+    var parts: [String] = checks.filter { $0.problem != nil }.map { "\($0.name): \($0.detail)" }
+    parts.append(waiting?.sentence ?? awaitedData ?? "")
+    if let topology, topology.usesDiskSets {
+      let disks: DiskLayout = topology.disks
+      parts.append("members \(topology.members.map { $0.map { "\($0.label) \($0.state)" } ?? "" })")
+      parts.append(
+        "roster \(disks.roster.allSeats.map(\.name)), durable \(disks.durableIndex) of \(disks.requiredIndex)")
+      let moving: Int? = topology.partitions.indices.first {
+        !topology.partitions[$0].synced.hasSameSlots(as: disks[$0].members)
+      }
+      if let moving { parts.append("synced \(topology.partitions[moving].synced), disks \(disks[moving].members)") }
+    }
+    return parts.joined(separator: "; ")
   }
 }
 

@@ -99,7 +99,7 @@ extension World {
     if permitsRecovery { runRecover(run) }
     // After too many crashes, newcomers that were cut off may have left two histories. The ready one is kept.
     let unready: [Int] = run.deployment.running.filter { !run.deployment.processes[$0]!.isReady }
-    if !run.checksOrigin, run.interventions > 1, unready.count < run.deployment.running.count,
+    if !run.checksOrigin, !run.checksOnlySynced, run.interventions > 1, unready.count < run.deployment.running.count,
       run.deployment.processes.contains(where: { $0?.mayBeRival == true })
     {
       discard(unready, run)
@@ -125,6 +125,8 @@ extension World {
     var queries: [String] = run.deployment.dead.map { "lost=\($0)" }
     if options.hasJournals || run.interventions > 0 { queries.append("data=true") }
     for host in run.deployment.running {
+      // Machines that are gone must not count for the majority of a fixed `--join`.
+      resolveJoinList(host, run)
       // A leaver closes each connection after one response.
       for query in queries { openSession(host, [Session.request("POST", "/v1/recover?\(query)")]) { _, _ in } }
     }

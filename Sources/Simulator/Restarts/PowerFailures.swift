@@ -178,11 +178,9 @@ extension World {
     let end = now + chance.below(5 * World.second)
     while isRunning, now < end, hosts[stranger].isUp { writeValues(milliseconds: 1) }
     let hasLeft = !hosts[stranger].isUp
-    // One of two disks is no minority, so the other one must first record the departure.
-    if hasLeft, cluster.count == 2 { writeValues(milliseconds: 1000) }
     losePower(cluster)
-    // The disk of a node that has left may be discarded at once, unless it had the only copies.
-    guard hasLeft, options.settings.copies > 1 else { return }
+    // The disk of a node that has left may be discarded at once.
+    guard hasLeft else { return }
     (restarts.size, hosts[stranger].disk) = (members.count, SimulatedDisk())
   }
 
@@ -237,7 +235,7 @@ extension World {
       revive(number, within: spread)
     }
     guard !wait(seconds: 60, until: { numbers.allSatisfy($0.isReady) }) else { return }
-    let reasons = hosts.compactMap { $0.machine?.view.awaitedData }
-    checker.violate(.keepsSavedData, "the cluster has not started: \(waitingReasons) \(reasons)", now)
+    let reasons = hosts.compactMap { $0.machine?.view.diagnosis }
+    checker.violate(.keepsSavedData, "the cluster has not started: \(reasons)", now)
   }
 }
