@@ -2,6 +2,7 @@
 
 import signal
 
+from data_directories import stop
 from node import own_cluster, until
 
 
@@ -17,3 +18,4 @@ def test_a_leaver_exits_if_its_third_copies_do_not_fit(start):
     assert leaver.wait(40) == 0
     with others[0].connect() as client:
         assert {client.call("HEAD", f"/k{number}").status for number in range(count)} == {200}
+    stop(others)

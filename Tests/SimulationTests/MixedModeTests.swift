@@ -1,4 +1,6 @@
+import ControlPlane
 import Testing
+import Wire
 
 @testable import Simulator
 @testable import enum Topology.Mutation

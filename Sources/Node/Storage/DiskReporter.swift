@@ -15,12 +15,16 @@ struct DiskReporter {
 
   /// Returns the steps to request from the leader.
   mutating func steps(_ topology: Topology, _ journal: JournalKeeper, node: NodeID, now: UInt64) -> [DiskLayout.Step] {
-    guard journal.hasPromised(topology), let id: NodeID = topology.member(node)?.journal, id != .none else { return [] }
+    guard topology.permits(.diskSets) else { return [] }
     var (changes, usesSync): ([DiskSet.Change], Bool) = ([], false)
     journal.channel.update { (changes, usesSync) = ($0.lanes.flatMap(\.diskChanges), $0.usesSync) }
     var steps: [DiskLayout.Step] = entries(for: changes, topology, now: now).map(DiskLayout.Step.change)
     let usedSync: Bool = journal.isAncestor == true && journal.contents?.manifest?.topology.disks.usesSync == true
     if usesSync || usedSync, !topology.disks.usesSync { steps.append(.useSync) }
+    // An owner whose own disk fails still moves its partitions to the other disks.
+    guard journal.hasPromised(topology), let id: NodeID = topology.member(node)?.journal, id != .none else {
+      return steps
+    }
     let report = DiskLayout.Report(journal: id, inherited: journal.inheritedRank, index: journal.status.manifestIndex)
     if isNeeded(report, topology.disks), report != reported?.report || now >= reported!.until {
       reported = (report, now + Self.retryInterval)
