@@ -9,15 +9,16 @@ import Wire
 @Suite("The plan for the voters")
 struct VoterPlanTests {
   /// The steps of leader 0. Each letter is a member, in upper case if it votes: active, new without its copies, down,
-  /// leaving with data, or emptied and leaving.
+  /// leaving with data, emptied and leaving, or down and silent.
   private func steps(_ letters: String) -> String {
     let claims: [String: VoterPlan.Claim] = [
-      "a": .active, "n": .active, "d": .down, "l": .leavingWithData, "e": .leaving,
+      "a": .active, "n": .active, "d": .down, "l": .leavingWithData, "e": .leaving, "s": .down,
     ]
     var all = letters.enumerated().map { number, letter in
       VoterPlan.Contender(
-        member: Member(id: Street.id(number), peer: .none), claim: claims[letter.lowercased()]!,
-        isVoter: letter.isUppercase, isHeard: letter != "D", isEstablished: letter != "n")
+        member: Member(id: Street.id(number), peer: PeerAddress(v4: 1, port: 3100)),
+        claim: claims[letter.lowercased()]!,
+        isVoter: letter.isUppercase, isHeard: !"Ds".contains(letter), isEstablished: letter != "n")
     }
     let topology = Topology(
       founding: ClusterID(level: 4, wall: 1_800_000_000_000, random: (0, 0)), copies: 3, members: all.map(\.member),
@@ -35,6 +36,9 @@ struct VoterPlanTests {
     }
     return result
   }
+
+  @Test("a silent member becomes the third voter only beside a pair")
+  func silentThird() { #expect(steps("AAEs") == "-2+3" && steps("AAAs") == "") }
 
   @Test("a replacement gets its vote before a leaver or a silent member loses one")
   func replaces() {

@@ -84,7 +84,13 @@ struct VoterPlan {
     {
       return .transferLeadership(to: successor.member.id)
     }
-    return voters.count > seats ? surplus.map(Step.remove) : addition.map(Step.add)
+    return voters.count > seats ? surplus.map(Step.remove) : (addition ?? silentThird).map(Step.add)
+  }
+
+  /// A pair tolerates no failure, so even a silent member improves it: it may be back when one of the two fails.
+  private var silentThird: NodeID? {
+    guard seats == 2, voters.count(where: { $0.claim == .active }) == 2 else { return nil }
+    return others.first { $0.claim == .down && $0.member.peer != .none }?.member.id
   }
 
   /// Of the voters without a seat, silent ones go first: the others are needed to commit their removal.
