@@ -33,20 +33,6 @@ package struct Discovery: Sendable {
     var nextSend: UInt64
   }
 
-  /// A cluster that this node asks to be a member of.
-  struct Target: Sendable {
-    let cluster: ClusterID
-    var leader: NodeID
-    var address: PeerAddress
-    /// Somebody said who leads it.
-    var isLed: Bool
-    let since: UInt64
-    var nextSend: UInt64
-    /// The highest feature level that its members have announced for it.
-    var level: UInt8 = 0
-    var seniority: Seniority
-  }
-
   let id: NodeID
   let nameHash: UInt64
   private let settings: ClusterSettings
@@ -129,6 +115,11 @@ package struct Discovery: Sendable {
       let isQuick: Bool = hellosSent <= Self.quickHellos && snapshots.offer(now) != nil
       nextHello = now + (isQuick ? interval / 3 : interval) - chance.below(settings.seekerHello / 8)
       output.append(Message(to: nil, cluster: .none, body: .hello(hello(now))))
+      // A seeker that is not in this node's `--join` hears it only if it is answered.
+      for seeker in seekers
+      where !seeker.seen.contains(id) && now >= stableSince + settings.joinTimeout && !watch.list.isEmpty {
+        output.append(Message(to: (seeker.id, seeker.address), cluster: .none, body: .hello(hello(now))))
+      }
     }
     seekers.removeAll { $0.heard + settings.seekerSilence < now }
     snapshots.tick(now)
