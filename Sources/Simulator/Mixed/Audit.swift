@@ -124,6 +124,7 @@ extension World {
     // After a power failure, the journals may still be restored into the cluster of an empty node.
     guard status == 200 || status == 404 && !run.checksOnlySynced else { return }
     run.deployment.processes[host]!.hasOrigin = status == 200
+    if status == 200 { run.deployment.originHosts.insert(host) } else { run.deployment.hasRivalData = true }
     guard status == 404 else { return }
     trace.add(now, name(host), "lacks the origin key")
     // If a node that had the key lacks it too, this is a loss rather than a rival.

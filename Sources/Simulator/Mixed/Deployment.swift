@@ -43,6 +43,9 @@ struct Deployment {
   var isStoppingAll: Bool = false
   /// The number of orderly exits so far.
   var exits: Int = 0
+  /// The hosts whose disks are known to have the origin key, and whether a rival may have saved data on others.
+  var originHosts: Set<Int> = []
+  var hasRivalData: Bool = false
 
   var running: [Int] { processes.indices.filter { processes[$0] != nil } }
   var spareAddresses: Int { Deployment.addresses - nextAddress }

@@ -49,6 +49,7 @@ extension World {
     let host: Int = chance.pick(victims)
     trace.add(now, name(host), "fault: gets an empty disk")
     hosts[host].disk = nil
+    run.deployment.originHosts.remove(host)
     run.ledger.recordReplacedDisk(isMinority: isMinority)
   }
 

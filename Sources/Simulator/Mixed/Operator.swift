@@ -96,6 +96,11 @@ extension World {
       }
       return discard(run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }, run)
     }
+    // A rival's directories outlast a mass crash, and only the operator may discard a history.
+    if options.hasJournals, !run.checksOrigin, run.deployment.hasRivalData {
+      run.ledger.recordReplacedDisk(isMinority: false)
+      return discard(run.deployment.running.filter { !run.deployment.originHosts.contains($0) }, run)
+    }
     if permitsRecovery { runRecover(run) }
     // After too many crashes, newcomers that were cut off may have left two histories. The ready one is kept.
     let unready: [Int] = run.deployment.running.filter { !run.deployment.processes[$0]!.isReady }
@@ -109,6 +114,7 @@ extension World {
   /// Restarts the nodes of an unwanted history with empty directories.
   private mutating func discard(_ unwanted: [Int], _ run: MixedRun) {
     report.faults.discardedRivals += 1
+    run.deployment.hasRivalData = false
     for host in unwanted {
       trace.add(now, name(host), "operator: discards this rival")
       stop(host)
