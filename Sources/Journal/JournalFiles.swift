@@ -54,6 +54,8 @@ final class JournalFiles {
 
   private func path(_ segment: JournalSegment) -> String { "\(directory)/\(segment.name)" }
 
+  private var promisePath: String { "\(directory)/\(RunPromise.fileName)" }
+
   var bytes: Int { list.segments.reduce(0) { $0 + $1.length } }
   var freeBytes: Int? { files.freeBytes(in: directory) }
   var isDamaged: Bool { list.segments.contains(where: \.isDamaged) }
@@ -97,7 +99,8 @@ final class JournalFiles {
       manifest: manifest, rank: list.rank, savedUntil: index.stamp > 0 ? index.stamp : index.time,
       isSealed: list.isSealed,
       damagedFile: list.segments.first(where: \.isDamaged).map(path) ?? lostList, hasLostID: lostList != nil,
-      promise: list.promise, readError: readError?.description, keys: index.keys,
+      promise: files.read(promisePath).flatMap(RunPromise.init(decoding:)), readError: readError?.description,
+      keys: index.keys,
       copyTimes: index.copies.map { $0?.time ?? 0 })
   }
 
@@ -244,10 +247,14 @@ final class JournalFiles {
   /// Stores a promise. A file holds the space for that, so that a node can restart on a full volume.
   func store(_ promise: RunPromise) throws(StorageError) {
     let reserve: String = "\(directory)/reserve"
-    list.promise = promise
-    do { try storeList() } catch {
-      files.remove(reserve)
+    func write() throws(StorageError) {
+      // The list has the journal's id, and no longer names the segments of other data.
       try storeList()
+      try files.replace(promisePath, with: promise.bytes)
+    }
+    do { try write() } catch {
+      files.remove(reserve)
+      try write()
     }
     // Random bytes, since a file system may compress zeros.
     if files.isMissing(reserve) {

@@ -120,6 +120,7 @@ package final class JournalWorker {
       commands = exchange(&queue.commands, with: [])
       due = queue.isUrgent ? 0 : queue.queuedSince.map { $0 + Self.syncDelay } ?? .max
       isQuiescent = queue.lanes.allSatisfy(\.isQuiescent)
+      if status.hasManifest { files.keys = queue.lanes.reduce(0) { $0 + $1.keys } }
     }
     commands.forEach(handle)
     guard now >= retryAt else { return retryAt }
@@ -170,7 +171,6 @@ package final class JournalWorker {
     channel.update { queue in
       (batches, manifest) = (exchange(&queue.batches, with: []), queue.manifest.take())
       stamp = queue.stamp.take()
-      if status.hasManifest || manifest != nil { files.keys = queue.lanes.reduce(0) { $0 + $1.keys } }
       (commit.batches, commit.submittedBytes) = (queue.lanes.map(\.submitted), queue.unsyncedBytes)
       (queue.writingSince, queue.isUrgent) = (queue.queuedSince.take(), false)
     }
@@ -245,18 +245,24 @@ package final class JournalWorker {
   /// With nothing to write: records whether the journal is complete, and proves the last sync.
   private func settle(seals: Bool, isIdle: Bool, _ now: UInt64) throws(StorageError) {
     if status.hasManifest, seals != files.list.isSealed || status.failure != nil {
-      if seals { files.closeSegment() }
+      if seals {
+        try writeSyncPoint()
+        files.closeSegment()
+      }
       files.list.isSealed = seals
       try files.storeList()
     }
     guard isIdle, now >= syncPointAt else { return }
     syncPointAt = .max
-    if files.openLength > 0 {
-      var buffers: [[UInt8]] = [[]]
-      EntryHeader(.syncPoint).append(to: &buffers[0])
-      try files.commit(&buffers, keepsTimes: false)
-    }
+    try writeSyncPoint()
     try review(now)
+  }
+
+  private func writeSyncPoint() throws(StorageError) {
+    guard files.openLength > 0 else { return }
+    var buffers: [[UInt8]] = [[]]
+    EntryHeader(.syncPoint).append(to: &buffers[0])
+    try files.commit(&buffers, keepsTimes: false)
   }
 
   // MARK: Loading

@@ -26,6 +26,11 @@ package struct Manifest: Sendable {
     topology.disks.roster.isEmpty ? nil : SnapshotRank(generation: topology.generation, manifest: topology.index)
   }
 
+  /// The rank of the newest manifest that was durable when this one was written.
+  package var durableRank: SnapshotRank {
+    SnapshotRank(generation: topology.generation, manifest: topology.disks.durableIndex)
+  }
+
   var bytes: [UInt8] {
     var writer = BeaconWriter()
     writer.block(clusterName.utf8)

@@ -48,7 +48,6 @@ struct SegmentList: Equatable {
   var isSealed = false
   /// The segments below this number may have data that the cluster has lost.
   var keptBelow: UInt32 = 0
-  var promise: RunPromise?
   var segments: [JournalSegment] = []
   /// Segments that are no longer needed, and whose files may still exist.
   var obsolete: [JournalSegment] = []
@@ -59,12 +58,8 @@ struct SegmentList: Equatable {
     writer.id(id)
     writer.u32(rank.generation)
     writer.u64(rank.time)
-    writer.u8((isSealed ? 1 : 0) | (keptBelow > 0 ? 2 : 0) | (promise == nil ? 0 : 4))
+    writer.u8((isSealed ? 1 : 0) | (keptBelow > 0 ? 2 : 0))
     if keptBelow > 0 { writer.u32(keptBelow) }
-    if let promise {
-      writer.u32(promise.generation)
-      writer.u32(promise.id)
-    }
     for (index, segment) in (segments + obsolete).enumerated() {
       writer.u32(segment.number)
       writer.u64(segment.salt)
@@ -84,7 +79,6 @@ extension SegmentList {
       let flags: UInt8 = try reader.u8()
       list.isSealed = flags & 1 != 0
       if flags & 2 != 0 { list.keptBelow = try reader.u32() }
-      if flags & 4 != 0 { list.promise = RunPromise(generation: try reader.u32(), id: try reader.u32()) }
       while reader.remaining > 0 {
         var segment = JournalSegment(number: try reader.u32(), salt: try reader.u64())
         let length = try reader.u32()

@@ -242,8 +242,11 @@ extension Topology {
       source.time -= min(source.time, newest - saved.time)
     }
     restoration?.source = source
-    // A quorum of the roster continues the whole previous run. Any other start is a branch of it.
-    guard disks.roster.isEmpty else { return }
+    // A quorum of the roster continues the previous run from its newest manifest. Any other start is a branch of it.
+    guard disks.roster.isEmpty else {
+      let manifests: [SnapshotRank] = disks.reports.map(\.inherited).filter { $0.generation == source.rank.generation }
+      return recordedHistory.setEnd(manifests.reduce(source.rank, max).time, of: source.rank.generation)
+    }
     let margin = offers.count > 1 ? min(Recovery.timeMargin, .max - end) : 0
     recordedHistory.setEnd(end + margin, of: source.rank.generation)
   }

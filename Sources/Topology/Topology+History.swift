@@ -50,3 +50,23 @@ extension Topology {
     DataHistory.Run(generation: generation, id: UInt32(truncatingIfNeeded: seed) % SnapshotOffer.maximumRun + 1)
   }
 }
+
+extension DataHistory.Run {
+  /// The manifest from which a quorum of the roster has resumed the run; nil if the run ended in another way.
+  fileprivate var resumedManifest: SnapshotRank? {
+    let rank: SnapshotRank = SnapshotRank(generation: generation, time: end)
+    return rank.isManifest ? rank : nil
+  }
+}
+
+extension DataHistory {
+  /// Whether an earlier run was continued as a whole, and not by a branch.
+  package func continues(_ generation: UInt32?) -> Bool {
+    runs.dropFirst().contains { $0.generation == generation && ($0.end == .max || $0.resumedManifest != nil) }
+  }
+
+  /// Whether a run was resumed from an older manifest than a durable one. Some directory must have been rolled back.
+  package func predates(durable: SnapshotRank) -> Bool {
+    runs.contains { $0.generation == durable.generation && $0.resumedManifest ?? durable < durable }
+  }
+}

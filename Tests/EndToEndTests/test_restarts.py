@@ -63,6 +63,32 @@ def test_a_node_that_is_left_alone_refuses_synced_writes_until_the_operator_agre
     put(nodes[0], "/k?sync=true", b"alone")
 
 
+def test_a_cluster_with_one_copy_that_was_scaled_to_one_node_restarts_alone(site):
+    nodes = site.start(0, 1, 2, arguments=(*THREE, "--replicas", "1"))
+    put(nodes[0], "/k?sync=true", b"v")
+    stop(nodes[2:])
+    stop(nodes[1:2])
+    kill(nodes[:1])
+    assert get(site.start(0, arguments=("--replicas", "1"))[0], "/k") == b"v"
+
+
+def test_a_directory_that_was_rolled_back_does_not_replace_newer_ones(site):
+    first, = site.start(0, every="off")
+    put(first, "/old?sync=true", b"v")
+    first.send_signal(signal.SIGSTOP)
+    shutil.copytree(site.folder / "0", site.folder / "3", ignore=shutil.ignore_patterns("*.incomplete"))
+    first.send_signal(signal.SIGCONT)
+    others = site.start(1, 2, every="off")
+    put(first, "/new?sync=true", b"v")
+    kill([first, *others])
+    stale, = site.start(3, every="off")
+    others = site.start(1, 2, every="off", is_ready=False)
+    until(lambda: all("stop that cluster" in awaited(node) for node in others), "the others ask the operator")
+    kill([stale])
+    until(lambda: is_serving(others[0]), "the majority resumes", 30)
+    assert get(others[0], "/new") == b"v"
+
+
 def test_a_cluster_with_synced_writes_refuses_a_node_without_a_directory(site):
     node, = site.start(0)
     assert node.call("PUT", "/v1/maps/m", b'{"sync":true}').status == 200

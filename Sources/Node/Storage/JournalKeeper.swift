@@ -24,6 +24,8 @@ struct JournalKeeper {
   private(set) var hasInherited = false
   private var hasBarrier = false
   private var keepsInherited = false
+  /// Whether the cluster has resumed without this journal, from data that is clearly older.
+  private var isAhead: Bool = false
   private var recordedVersion: UInt64?
   /// The clock error in the last manifest, in milliseconds.
   private var recordedClockError: Int64 = 0
@@ -105,7 +107,7 @@ struct JournalKeeper {
       channel.update { $0.send(.promise(RunPromise(topology))) }
     }
     guard isOpen, !isRaising else { return }
-    if hasInherited, !keepsInherited, topology.hasLostData(since: contents) {
+    if hasInherited, !keepsInherited, isAhead || topology.hasLostData(since: contents) {
       keepsInherited = true
       channel.update { $0.send(.keepInherited) }
     }
@@ -148,8 +150,10 @@ struct JournalKeeper {
       let time = previous.cluster == topology.cluster ? 0 : contents.rank.time
       let rank = SnapshotRank(generation: contents.rank.generation, time: time)
       let isAncestor =
-        topology.history.contains(rank, run: previous.history.runs[0].id) == true || topology.hasRepeated(previous)
+        topology.history.contains(rank, run: previous.history.runs[0].id) == true
+        && !topology.history.predates(durable: contents.manifest!.durableRank) || topology.hasRepeated(previous)
       (self.isAncestor, hasInherited) = (isAncestor, isAncestor && rank.generation >= topology.journalBase)
+      isAhead = !topology.isRestoring && topology.hasResumed(before: contents)
       // Otherwise a snapshot replaces it, once that is restored.
       guard hasInherited || !isAncestor || !topology.isRestoring else { return }
       suffix = !isAncestor ? ".ignored" : topology.hasLostData(since: contents) ? ".before-loss" : nil
@@ -169,7 +173,14 @@ extension Topology {
   /// Whether another cluster was an abandoned attempt to resume the journals that this one has resumed.
   fileprivate func hasRepeated(_ attempt: Topology) -> Bool {
     attempt.hasOnlyRestoredData && attempt.isFoundedFromJournals && attempt.journalBase == journalBase
-      && history.runs.contains { $0 == attempt.history.runs.dropFirst().first }
+      && history.continues(attempt.restoration?.source?.rank.generation)
+  }
+
+  /// Whether a journal has changes beyond the second that a restart may lose.
+  fileprivate func hasResumed(before contents: JournalContents) -> Bool {
+    guard let source = restoration?.source, !source.isLossless, source.rank.generation == contents.rank.generation
+    else { return false }
+    return contents.rank.time &+ UInt64(bitPattern: contents.manifest?.clockError ?? 0) > source.time &+ 1000
   }
 
   /// Whether a journal may have data that the cluster has lost since.
@@ -206,7 +217,7 @@ extension DiskInventory {
     (offer.isJournal, offer.history) = (true, topology.history)
     offer.file = isSameRun && newestSnapshot.isFinal ? newestSnapshot : manifest.rank ?? rank
     offer.known = saved.known.generation > rank.generation ? saved.known : rank
-    (offer.roster, offer.hasCrashed) = (topology.disks.roster, !contents.isSealed)
+    (offer.roster, offer.durable, offer.hasCrashed) = (topology.disks.roster, manifest.durableRank, !contents.isSealed)
     offer.isUnwritten = topology.hasOnlyRestoredData && !offer.roster.isEmpty
     if !offer.roster.isEmpty { (offer.unverifiedTime, offer.keys) = (rank.time, contents.keys) }
     offer.cluster = topology.cluster

@@ -54,7 +54,7 @@ final class SystemFiles: FileSystem {
 
   /// Whether a start may read a file of this name. Those that were set aside have a further suffix.
   private static func isInUse(_ name: String) -> Bool {
-    name == "state" || name == "lineage" || name.hasPrefix("journal") && !name.contains(".")
+    ["state", "lineage", "promise"].contains(name) || name.hasPrefix("journal") && !name.contains(".")
       || name.hasPrefix("snapshot-") && name.hasSuffix(".kvd")
   }
 

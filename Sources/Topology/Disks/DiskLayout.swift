@@ -99,7 +99,10 @@ extension Topology {
     if disks.sets.contains(where: { $0.names(slot) }) { return true }
     // Until a restored cluster has saved its data, a restart uses the manifest of its predecessor.
     let isNamedEarlier: Bool = member.state == .leaving && restoration != nil && disks.durableIndex == LogIndex(0)
-    return isNamedEarlier || disks.roster.contains(member.journal) && !isRosterSettled
+    guard disks.roster.contains(member.journal), !isNamedEarlier else { return isNamedEarlier }
+    // The remaining members must be able to make a manifest durable.
+    return !isRosterSettled
+      || !disks.roster.isQuorum { seat in members.contains { $0?.journal == seat.journal && $0?.id != member.id } }
   }
 
   /// Whether a member has its place in the durable disk sets and roster.

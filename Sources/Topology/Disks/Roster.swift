@@ -59,7 +59,7 @@ extension Topology {
       let known: Roster.Seat? = disks.roster.seats.first { $0.journal == voter.journal }
       add(voter.storage.directory == 0 ? known ?? Roster.Seat(voter) : Roster.Seat(voter))
     }
-    for seat in disks.roster.seats where recordedFloor > 1 && seats.count < 3 { add(seat) }
+    for seat in disks.roster.seats where writeFloor > 1 && seats.count < 3 { add(seat) }
     return seats.sorted { $0.journal < $1.journal }
   }
 

@@ -38,6 +38,8 @@ package struct SavedState: Equatable, Sendable {
   package var cluster: ClusterID = .none
   /// The roster of its manifest; empty for a journal of 0.4.0, whose `keepers` stand in for one.
   package var roster: Roster = Roster()
+  /// The newest manifest that its journal knows to be durable.
+  package var durable: SnapshotRank = .none
   /// The directories of the members that were serving, and may have writes that are in no journal.
   package var serving: [Keeper] = []
   /// See `SnapshotOffer`.

@@ -92,8 +92,13 @@ package struct StartSurvey: Sendable {
   /// Notes what a seeker offers.
   package mutating func note(_ offer: SnapshotOffer?, from id: NodeID, _ address: PeerAddress, _ now: UInt64) {
     guard let offer else { return }
-    heard.removeAll { $0.id == id }
-    if heard.count < ClusterLimits.seekers { heard.append(Heard(id: id, address: address, offer: offer, time: now)) }
+    // The order stays the same, so that messages keep naming the same node.
+    let latest: Heard = Heard(id: id, address: address, offer: offer, time: now)
+    if let index: Int = heard.firstIndex(where: { $0.id == id }) {
+      heard[index] = latest
+    } else if heard.count < ClusterLimits.seekers {
+      heard.append(latest)
+    }
     if offer.isForced { wasForced = true }
     note(ranksOf: offer, address)
   }
@@ -315,7 +320,9 @@ package struct StartSurvey: Sendable {
     // The directory has nothing but the file of `--restore`, which never overrules a running cluster.
     let isImport: Bool = own.isUnwritten && offer.lineage.dropFirst() == [0]
     // The verdict lasts, because members of 0.4.0 stop announcing their history.
-    if unrelated?.cluster != cluster, own.cluster != cluster, !isImport, notes.history.excludes(offer) {
+    if unrelated?.cluster != cluster, own.cluster != cluster, !isImport,
+      notes.history.excludes(offer) || notes.history.predates(durable: own.durable)
+    {
       unrelated = (cluster, member)
     }
     var facts: StartFacts = StartFacts()
@@ -368,7 +375,7 @@ extension DataHistory {
   /// Whether the data is known not to descend from a seeker's newest snapshot, or has forgotten too many runs to tell.
   fileprivate func excludes(_ offer: SnapshotOffer) -> Bool {
     guard let latest = offer.latest else { return false }
-    if runs.dropFirst().contains(where: { $0.generation == offer.equivalentGeneration && $0.end == .max }) {
+    if continues(offer.equivalentGeneration) {
       return false
     }
     return !(contains(latest, run: offer.run) ?? (runs.count < Self.maximumRuns))
