@@ -55,8 +55,8 @@ extension Raft {
     let added = wanted.filter { !voters.contains($0) }
     let removed = voters.filter { !wanted.contains($0) }
     guard added.count + removed.count == 1, wanted.contains(id) else { throw .unfit }
-    // A learner catches up before it votes.
-    for id in added where (match(id) ?? LogIndex(0)) < commit { throw .unfit }
+    // A learner catches up before it votes, unless it joins a pair, which remains a majority without it.
+    for id in added where voters.count != 2 && (match(id) ?? LogIndex(0)) < commit { throw .unfit }
     let learners = peers.map(\.id)
     let index = try propose(LogEntry(term: term, kind: .voters, payload: RaftLog.payload(wanted)), now)
     setLearners(learners + removed, now)
