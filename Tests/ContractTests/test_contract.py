@@ -42,7 +42,7 @@ BEYOND_GRAMMAR = (
     "The default map's mode", "The request is not JSON", "A value is not base64", "Operation ", "send requires",
     "answer requires", "handle can only", "A job that fails", "Nothing was written", "The body contains no",
     "op=incr and op=touch take no body", "The lines are in UTF-16", "If-Match and If-None-Match apply only",
-    "w and meta.concern differ", "The query and the body", "data can't be combined", "lost must list",
+    "w and meta.concern differ", "The query and the body", "data and keep can't be combined", "lost must list",
     "op=touch requires", "A map in mode cache does not support sync")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
