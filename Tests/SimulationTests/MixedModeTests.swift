@@ -75,7 +75,7 @@ import Wire
 
   @Test("kvd recover on a node that is only cut off does not harm the majority")
   func mistakenRecovery() {
-    var (world, run): (World, MixedRun) = cluster()
+    var world: World = cluster().0
     (world.workload.isOver, world.checker.allowsSplit) = (true, true)
     let ids = (0..<3).map { world.hosts[$0].control!.id }
     let cut: Int = world.network.begin([(0, 1), (1, 0), (0, 2), (2, 0)])
