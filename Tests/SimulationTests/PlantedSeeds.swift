@@ -34,7 +34,7 @@
     "ignoresFaults, stuck core": 1,
     "ignoresForks": 25,
     "ignoresLineage": 25,
-    "ignoresPredecessor": 12,
+    "ignoresPredecessor": 4,
     "ignoresRollback": 20,
     "ignoresSlowProgress, slow links": 1,
     "keepsCopies": 1,
@@ -75,7 +75,7 @@
     "skipsSync": 1,
     "skipsSyncWhileLeaving": 51,
     "splitsBatches": 18,
-    "syncsOneCopy": 10,
+    "syncsOneCopy": 26,
     "takesOldEpochs": 1,
     "takesReplays": 1,
     "toleratesLossyLinks, lossy node": 2,
@@ -83,11 +83,11 @@
     "trustsUnsealedJournals": 1,
     "votesForStaleLogs": 5,
     "votesTwice": 3,
-    "waitsForCoveredHolders": 8,
+    "waitsForCoveredHolders": 4,
     "waitsForDownMembers, stop of all nodes": 3,
     "waitsForFullDisk": 1,
     "waitsForHungDisk": 10,
-    "waitsForPredecessor": 20,
+    "waitsForPredecessor": 4,
   ]
 
   /// Expects one of these invariants to catch a planted bug: with its remembered seed, or else with one of `seeds`.
