@@ -137,7 +137,7 @@ extension ControlPlane {
   /// Says that this cluster is there. The larger the cluster, the seldomer each member does.
   func announce(_ now: UInt64) {
     // Of a cluster without a leader few may be left, and whoever starts must hear them.
-    let size = parts.hasTopology && parts.hasRaft && parts.raft.leader != nil ? parts.topology.memberCount : 1
+    let size = parts.hasRaft && parts.raft.leader != nil ? activeCount : 1
     nextHello = now + settings.memberHello * UInt64(max(1, (size + 9) / 10))
     rivals.forget(now)
     discovery.outsiders.refresh(now)
@@ -210,12 +210,14 @@ extension ControlPlane {
     send(.evicted(EvictionNotice(index: topology.index)), cluster: cluster, to: source, at: address)
   }
 
-  /// Whether this member answers a beacon. In a large cluster only some do: the leader, and those whose ids end like
+  /// Whether this member answers a beacon. In a large cluster only some do: the voters, and those whose ids end like
   /// the sender's.
   private func answers(_ source: NodeID) -> Bool {
-    let share = UInt64(max(1, (parts.hasTopology ? parts.topology.memberCount : 1) / 4))
-    return parts.hasRaft && parts.raft.role == .leader || id.low % share == source.low % share
+    let share = UInt64(max(1, activeCount / 4))
+    return parts.hasRaft && parts.raft.voters.contains(id) || id.low % share == source.low % share
   }
+
+  private var activeCount: Int { parts.hasTopology ? parts.topology.members.count { $0?.state == .active } : 1 }
 
   /// Someone wants to be a member, or tells its name and addresses.
   private func receive(_ join: Join, _ source: NodeID, _ address: PeerAddress, _ now: UInt64) {
