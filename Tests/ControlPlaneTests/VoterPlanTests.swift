@@ -9,16 +9,17 @@ import Wire
 @Suite("The plan for the voters")
 struct VoterPlanTests {
   /// The steps of leader 0. Each letter is a member, in upper case if it votes: active, new without its copies, down,
-  /// leaving with data, emptied and leaving, or down and silent.
+  /// leaving with data, emptied and leaving, down and silent, or gone for long.
   private func steps(_ letters: String) -> String {
     let claims: [String: VoterPlan.Claim] = [
-      "a": .active, "n": .active, "d": .down, "l": .leavingWithData, "e": .leaving, "s": .down,
+      "a": .active, "n": .active, "d": .down, "l": .leavingWithData, "e": .leaving, "s": .down, "g": .down,
     ]
     var all = letters.enumerated().map { number, letter in
       VoterPlan.Contender(
         member: Member(id: Street.id(number), peer: PeerAddress(v4: 1, port: 3100)),
         claim: claims[letter.lowercased()]!,
-        isVoter: letter.isUppercase, isHeard: !"Ds".contains(letter), isEstablished: letter != "n")
+        isVoter: letter.isUppercase, isHeard: !"Dsg".contains(letter), isEstablished: letter != "n",
+        timeInState: letter == "g" ? 9 : 1)
     }
     let topology = Topology(
       founding: ClusterID(level: 4, wall: 1_800_000_000_000, random: (0, 0)), copies: 3, members: all.map(\.member),
@@ -39,6 +40,9 @@ struct VoterPlanTests {
 
   @Test("a silent member becomes the third voter only beside a pair")
   func silentThird() { #expect(steps("AAEs") == "-2+3" && steps("AAAs") == "") }
+
+  @Test("a member that was down before a departure does not get the leaver's seat")
+  func longGone() { #expect(steps("AAEg") == "-2" && steps("AAEgs") == "-2+4") }
 
   @Test("a replacement gets its vote before a leaver or a silent member loses one")
   func replaces() {

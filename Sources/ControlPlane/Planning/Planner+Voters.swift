@@ -111,7 +111,8 @@ extension ControlPlane {
       member: member, claim: claim, isVoter: isVoter,
       isHeard: member.id == id || isHeard(member.id, now) && (isVoter || health(of: member.id) == .healthy),
       isCaughtUp: parts.raft.hasApplied(member.id, parts.raft.applied),
-      isEstablished: planner.established.contains(member.id), isExpired: isExpired(member, topology))
+      isEstablished: planner.established.contains(member.id), isExpired: isExpired(member, topology),
+      timeInState: timers.timeInState(of: member.id))
   }
 
   /// Proposes other voters, provided that a majority of them has answered the last heartbeat.

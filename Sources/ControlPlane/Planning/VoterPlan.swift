@@ -35,6 +35,8 @@ struct VoterPlan {
     var isEstablished: Bool = true
     /// Whether it has been down for `evictAfter`.
     var isExpired: Bool = false
+    /// For how many nanoseconds it has been down or leaving.
+    var timeInState: UInt64 = 0
 
     /// Whether it may become a voter. A member that is out of service can vote as long as it is heard.
     var mayTakeSeat: Bool { claim == .down ? isHeard : claim <= .leavingWithData }
@@ -87,10 +89,14 @@ struct VoterPlan {
     return voters.count > seats ? surplus.map(Step.remove) : (addition ?? silentThird).map(Step.add)
   }
 
-  /// A pair tolerates no failure, so even a silent member improves it: it may be back when one of the two fails.
+  /// A pair tolerates no failure, so a leaver's seat goes even to a silent member, which may be back when one of the two
+  /// fails. A member that was down before the departure began is probably gone, and would block the survivors.
   private var silentThird: NodeID? {
-    guard seats == 2, voters.count(where: { $0.claim == .active }) == 2 else { return nil }
-    return others.first { $0.claim == .down && $0.member.peer != .none }?.member.id
+    guard seats == 2, voters.count(where: { $0.claim == .active }) == 2,
+      let departure: UInt64 = others.filter({ $0.claim == .leaving }).map(\.timeInState).max()
+    else { return nil }
+    return others.filter { $0.claim == .down && $0.timeInState <= departure }
+      .min { $0.timeInState < $1.timeInState }?.member.id
   }
 
   /// Of the voters without a seat, silent ones go first: the others are needed to commit their removal.
