@@ -128,7 +128,7 @@ extension ControlPlane {
     case .setCopies(let copies): parts.news.effects.append(.event(.copies(copies)))
     case .raiseEpochs: parts.news.effects.append(.event(.partitions(.fenced, partitionCount)))
     case .recover(.resolve(_, let resolution)): noteRemnants(resolution)
-    case .markWritten, .dissolve, .setMap, .describe, .restore, .recover, .setStorage, .setFloor, .requestLeave,
+    case .markWritten, .dissolve, .setMap, .describe, .recover, .setStorage, .setFloor, .requestLeave,
       .survey, .disks:
       break
     }

@@ -266,7 +266,7 @@ extension ControlPlane {
     if wantsWritten, !topology.takesWrites {
       requests.append(.request(.command(TopologyCommand.markWritten.encoded())))
     }
-    if abandonsRestore { requests.append(.request(.command(TopologyCommand.restore(.abandon).encoded()))) }
+    if abandonsRestore { requests.append(.request(.command(TopologyCommand.recover(.abandon).encoded()))) }
     if let pendingCommand { requests.append(.request(.command(pendingCommand))) }
     for entry in mapRequests { requests.append(.request(.command(TopologyCommand.setMap(entry).encoded()))) }
     if leader != id {
@@ -325,7 +325,7 @@ extension ControlPlane {
         return ignore(.malformed, address, now)
       }
       switch command {
-      case .markWritten, .raiseEpochs, .restore, .recover, .disks, .setStorage(source, _), .setFloor(2):
+      case .markWritten, .raiseEpochs, .recover, .disks, .setStorage(source, _), .setFloor(2):
         var changed = topology
         if changed.change(command) { propose(command, now) }
       case .setMap(let entry):

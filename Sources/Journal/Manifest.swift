@@ -22,9 +22,7 @@ package struct Manifest: Sendable {
   }
 
   /// Orders manifests by generation and index; nil without a roster.
-  package var rank: SnapshotRank? {
-    topology.disks.roster.isEmpty ? nil : SnapshotRank(generation: topology.generation, manifest: topology.index)
-  }
+  package var rank: SnapshotRank? { topology.manifestRank }
 
   /// The rank of the newest manifest that was durable when this one was written.
   package var durableRank: SnapshotRank {

@@ -58,7 +58,7 @@ package final class Node {
   private var isolatedSince: UInt64?
 
   /// - Parameter disk: what the node has found on its disk; nil without `--data-dir` and `--restore`.
-  package init(_ control: ControlPlane, settings: NodeSettings, disk: DiskInventory?, seed: UInt64, now: UInt64) {
+  package init(_ control: ControlPlane, settings: NodeSettings, disk: OpenedDisk?, seed: UInt64, now: UInt64) {
     self.control = control
     self.settings = settings
     random = Chance(seed: seed)
@@ -120,8 +120,8 @@ package final class Node {
     case .firstWrite, .command(.markWritten): control.markWritten()
     case .command(.setMap(let entry)): control.setMap(entry, now: now)
     case .command(.removeMember(let node)): control.giveUp(node, now: now)
-    case .command(.restore(.abandon)): control.stopWaitingForData(now: now)
-    case .command(.restore(.claim)): control.keepOwnHistory()
+    case .command(.recover(.abandon)): control.stopWaitingForData(now: now)
+    case .command(.recover(.claim)): control.keepOwnHistory()
     case .command(let command): control.request(command, now: now)
     case .partitionRequests(let requests): control.setPartitionRequests(requests, now: now)
     case .faults(let faults):

@@ -71,7 +71,7 @@ struct Server {
     try TokenWatch.start(shared)
     try CertificateWatch.start(shared)
     let disk = try DiskThread(shared, node: id)
-    let inventory: DiskInventory? = try disk?.inventory()
+    let inventory: OpenedDisk? = try disk?.inventory()
     let node = Node(
       control, settings: settings.node, disk: inventory, seed: .random(in: 0 ... .max), now: Clock.monotonic())
     try ServiceNotifier.start(shared)

@@ -51,7 +51,7 @@ struct Host {
   var isRetired = false
   /// The disk with its nodes' data directory. A control plane without cores is only told what is `saved`.
   var disk: SimulatedDisk?
-  var saved: SavedState?
+  var saved: Inventory?
   /// Options of its next node that differ from those of the run.
   var expect: Int?
   var clusterName: String?
@@ -307,7 +307,7 @@ package struct World {
     if options.namesAll { hideNames(number) }
     if options.cores > 0 {
       let disk = hosts[number].disk.map { DiskDriver($0, identity, options) }
-      let inventory: DiskInventory? = disk?.open(hosts[number].disk!, now: now)
+      let inventory: OpenedDisk? = disk?.open(hosts[number].disk!, now: now)
       let node = Node(
         hosts[number].control!, settings: options.node, disk: inventory, seed: chances[number].next(),
         now: hosts[number].clock(now))

@@ -38,7 +38,7 @@ import Wire
 //   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
 //   storage     directory 8, final snapshot 1 (with 0x80 if it is journaled, 0x40 if it was sealed; level 3)
-//   restoration phase 1 and, unless 0: restorer 16, percent 1, complete 1, present 1 and, if 1, source
+//   restore     phase 1 and, unless 0: restorer 16, percent 1, complete 1, present 1 and, if 1, source
 //   details     memory 4, replicas 1, version 1 + n; if bit 30 of memory is set (level 3): journal 16
 //   map         name 1 + n, replicas 2, mode 1, time to live 8, history 8, version 8
 //   snapshot    version 1 (1 more than the level), cluster 16, copies 1, index 8, version 8, written at 8,
@@ -46,7 +46,7 @@ import Wire
 //               partitions: 1024 of epoch 4, version 4, active 1, rf 1, owner 2 (0xFFFF: none), candidate 2 (likewise),
 //               fencedAt 8, losses 2, lostBefore 4, replicas slots, synced slots; maps: count 2, each map;
 //               from version 2 on: level 1, and of each member details
-//               from version 3 on: of each member storage, and restoration
+//               from version 3 on: of each member storage, and restore
 //               if the version's top bit is set (level 2, and some member has a zone): of each member zone 1 + n
 //               if its bit 0x40 is set (level 3, and some member advertises an address): of each member advertised
 //               from level 3 on: history, remnants 4, recovery
@@ -157,11 +157,8 @@ extension TopologyCommand {
     case .raiseEpochs(let epoch):
       writer.u8(17)
       writer.u32(epoch.rawValue)
-    case .restore(let step):
-      writer.u8(18)
-      writer.restoreStep(step)
     case .recover(let step):
-      writer.u8(23)
+      writer.u8(step.needsJournals ? 23 : 18)
       writer.recoveryStep(step)
     case .disks(let step):
       writer.u8(27)
@@ -248,7 +245,7 @@ extension TopologyCommand {
       case 16: return .skipEpochs(try reader.u32())
       case 22: return .skipEpochs(try reader.u32(), since: try reader.u64())
       case 17: return .raiseEpochs(Epoch(try reader.u32()))
-      case 18: return .restore(try reader.restoreStep())
+      case 18: return .recover(try reader.restoreStep())
       case 23: return .recover(try reader.recoveryStep())
       case 24: return .setFloor(try reader.u8())
       case 25: return .requestLeave(try reader.id())

@@ -12,7 +12,7 @@ extension Topology {
 
   /// The history of the cluster's first run, given that of the snapshot that it restores.
   func foundingHistory(_ inherited: DataHistory) -> DataHistory {
-    let source = restoration?.source?.rank ?? .none
+    let source = recovery.source?.rank ?? .none
     let generation = max(cluster.firstEpoch.rawValue, source.generation &+ 1)
     return inherited.ancestry(of: source.generation)
       .followed(by: Self.run(generation, seed: cluster.low), at: source.time)

@@ -80,7 +80,7 @@ extension Topology {
     }
     guard level > 1 else { return writer.bytes }
     for case let member? in members { writer.storage(member.storage) }
-    writer.restoration(restoration)
+    writer.restore(recovery)
     if hasZones {
       for case let member? in members { writer.text(member.zone) }
     }
@@ -130,7 +130,7 @@ extension Topology {
         members: members, partitions: partitions)
       topology.writtenAt = writtenAt
       topology.maps = maps
-      if level > 1 { topology.restoration = try reader.restoration() }
+      if level > 1 { try reader.restore(into: &topology.recovery) }
       for slot in members.indices where hasZones && members[slot] != nil {
         topology.members[slot]!.zone = try reader.text()
       }
@@ -143,7 +143,7 @@ extension Topology {
       }
       if topology.permits(.dataHistory) {
         (topology.recordedHistory, topology.remnantCount) = (try reader.history(), try reader.u32())
-        topology.recovery = try reader.recovery()
+        try reader.recovery(into: &topology.recovery)
       }
       if topology.permits(.writeFloor) { try topology.readLevel4(from: &reader) }
       topology.dissolved = dissolved == .none ? nil : dissolved

@@ -158,13 +158,11 @@ package struct Topology: Equatable, Sendable {
   package internal(set) var writtenAt = LogIndex(0)
   /// The cluster that this one, never written, dissolves into.
   package internal(set) var dissolved: ClusterID?
-  /// Nil unless the cluster was founded with a snapshot.
-  package internal(set) var restoration: Restoration?
-  /// From `Feature.dataHistory` on: see `history`. It has no runs until there is more to say than `restoration` does.
+  /// From `Feature.dataHistory` on: see `history`. It has no runs until there is more to say than `recovery` does.
   var recordedHistory = DataHistory()
   /// From `Feature.dataHistory` on: how often a partition has continued with too few copies to be sure of all writes.
   package internal(set) var remnantCount: UInt32 = 0
-  /// From `Feature.journals` on.
+  /// The loading of saved data.
   package internal(set) var recovery = Recovery()
   /// From `Feature.diskSets` on.
   package internal(set) var disks: DiskLayout = DiskLayout()
@@ -188,7 +186,7 @@ package struct Topology: Equatable, Sendable {
   package init(founding cluster: ClusterID, copies: UInt8, members: [Member], voters: [NodeID], index: LogIndex) {
     self.cluster = cluster
     level = cluster.foundingLevel
-    restoration = cluster.isFoundedToRestore ? Restoration() : nil
+    recovery = Recovery(phase: cluster.isFoundedToRestore ? .restoring : .unused)
     self.copies = min(max(copies, 1), UInt8(Topology.maximumCopies))
     self.index = index
     self.voters = voters
@@ -276,7 +274,7 @@ package struct Topology: Equatable, Sendable {
   package func agreesBesidesEntries(with other: Topology) -> Bool {
     cluster == other.cluster && level == other.level && copies == other.copies && index == other.index
       && version == other.version && voters == other.voters && writtenAt == other.writtenAt
-      && dissolved == other.dissolved && restoration == other.restoration
+      && dissolved == other.dissolved
       && recordedHistory == other.recordedHistory && remnantCount == other.remnantCount
       && members == other.members && maps == other.maps && recovery == other.recovery
       && recordedFloor == other.recordedFloor && disks == other.disks

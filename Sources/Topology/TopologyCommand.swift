@@ -40,9 +40,7 @@ package enum TopologyCommand: Equatable, Sendable {
   /// Fences the partitions whose epochs are lower, and gives them this one: a snapshot has higher revisions than the
   /// cluster. This and the following ones need `Feature.restarts`.
   case raiseEpochs(Epoch)
-  case restore(Restoration.Step)
   case setStorage(NodeID, MemberStorage)
-  /// Needs `Feature.journals`.
   case recover(Recovery.Step)
   /// Sets the write floor. Needs `Feature.writeFloor`.
   case setFloor(UInt8)
@@ -206,7 +204,6 @@ extension Topology {
       guard permits(.copies), copies != self.copies, 1...Topology.maximumCopies ~= Int(copies) else { return false }
       self.copies = copies
     case .raiseEpochs(let epoch): return raiseEpochs(to: epoch)
-    case .restore(let step): return take(step)
     case .recover(let step): return take(step)
     case .disks(let step): return take(step)
     case .setStorage(let id, let storage): return setStorage(id, storage)

@@ -8,14 +8,14 @@ import Wire
 
 /// Which file a cluster starts with, among real control planes.
 @Suite struct StartSurveyTests {
-  private func state(_ number: Int, _ file: SnapshotRank, known: SnapshotRank, keepers: [Int]) -> SavedState {
-    var state = SavedState()
+  private func state(_ number: Int, _ file: SnapshotRank, known: SnapshotRank, keepers: [Int]) -> Inventory {
+    var state = Inventory()
     (state.directory, state.file, state.known) = (UInt64(number + 1), file, known)
-    state.keepers = keepers.map { SavedState.Keeper(directory: UInt64($0 + 1), name: "n\($0)") }
+    state.keepers = keepers.map { Inventory.Keeper(directory: UInt64($0 + 1), name: "n\($0)") }
     return state
   }
 
-  private func start(_ state: SavedState, in group: inout ControlGroup) {
+  private func start(_ state: Inventory, in group: inout ControlGroup) {
     group.start()
     group.nodes.last!.offer(state, now: group.now)
   }
@@ -46,10 +46,10 @@ import Wire
   func renamedBack() {
     var group = ControlGroup()
     var unverified = state(0, .none, known: rank, keepers: [0])
-    (unverified.unusable, unverified.isVerifying, unverified.isForeign) = (rank, true, true)
+    (unverified.unread, unverified.isForeign) = (.snapshot(rank), true)
     start(unverified, in: &group)
     var verified = state(0, rank, known: rank, keepers: [0, 1])
-    verified.isJournal = true
+    verified.journal = Inventory.Journal()
     group.nodes[0].offer(verified, now: group.now)
     group.run(milliseconds: 5_000)
     #expect(group.nodes[0].waiting == .keepers(["n1"]))
@@ -89,7 +89,9 @@ import Wire
     let newer = SnapshotRank(generation: 9, time: .max)
     var states = [state(0, rank, known: rank, keepers: []), state(1, newer, known: newer, keepers: [1])]
     (states[0].history, states[1].history) = (history([7, 0]), history([9, 7, 0], id: run.id, end: run.end))
-    if !isVerified { (states[0].file, states[0].unusable, states[0].unverifiedTime) = (.none, rank, rank.time) }
+    if !isVerified {
+      (states[0].file, states[0].unread, states[0].unverifiedTime) = (.none, .snapshot(rank), rank.time)
+    }
     for state in states { start(state, in: &group) }
     group.run(milliseconds: 10_000)
     #expect(group.nodes.allSatisfy { $0.hasCluster == run.wins })
@@ -155,13 +157,13 @@ import Wire
     }
     func claim(_ node: Int, time: UInt64) -> TopologyCommand {
       let rank = SnapshotRank(generation: .max - 1, time: time)
-      return .restore(.claim(members[node].id, Restoration.Source(rank: rank, time: 5, isLossless: true)))
+      return .recover(.claim(members[node].id, Recovery.Source(rank: rank, time: 5, isLossless: true)))
     }
     let steps: [(TopologyCommand, Bool)] = [
-      (.markWritten, false), (claim(0, time: 1), true), (claim(1, time: 1), false), (.restore(.abandon), false),
-      (.restore(.progress(members[0].id, percent: 40)), true), (.setState(members[0].id, .down), true),
-      (.restore(.finish(members[0].id, isComplete: true)), false), (claim(1, time: 2), false),
-      (claim(1, time: 1), true), (.restore(.finish(members[1].id, isComplete: true)), true),
+      (.markWritten, false), (claim(0, time: 1), true), (claim(1, time: 1), false), (.recover(.abandon), false),
+      (.recover(.progress(members[0].id, percent: 40)), true), (.setState(members[0].id, .down), true),
+      (.recover(.finish(members[0].id, isComplete: true)), false), (claim(1, time: 2), false),
+      (claim(1, time: 1), true), (.recover(.finish(members[1].id, isComplete: true)), true),
       (.setStorage(members[1].id, MemberStorage(directory: 9, finalSnapshot: .saved)), true),
       (.raiseEpochs(Epoch(77)), true), (.raiseEpochs(Epoch(77)), false), (.markWritten, true),
       (claim(1, time: 1), false), (.dissolve(ClusterID(high: 1, low: 1)), false),

@@ -11,7 +11,7 @@ import Wire
   let id = NodeID(high: 1, low: 2)
   var now: UInt64 = 1_000_000_000
 
-  func node(disk: DiskInventory? = nil) -> Node {
+  func node(disk: OpenedDisk? = nil) -> Node {
     let control = ControlPlane(
       NodeIdentity(id: id, name: "n"), settings: ClusterSettings(), key: nil, now: now, wall: 0)
     return Node(control, settings: NodeSettings(), disk: disk, seed: 1, now: now)
@@ -26,10 +26,10 @@ import Wire
     }
   }
 
-  var unverified: DiskInventory {
-    var inventory = DiskInventory()
+  var unverified: OpenedDisk {
+    var inventory = OpenedDisk()
     inventory.saved.directory = 7
-    (inventory.saved.unusable, inventory.saved.isVerifying) = (SnapshotRank(generation: 5, time: .max), true)
+    inventory.saved.unread = .snapshot(SnapshotRank(generation: 5, time: .max))
     return inventory
   }
 
@@ -59,7 +59,7 @@ import Wire
   mutating func opening() {
     let node = node(disk: .opening)
     run(node, seconds: 9)
-    node.handle(.command(.restore(.abandon)), now: now)
+    node.handle(.command(.recover(.abandon)), now: now)
     #expect(node.view.waiting == .openingDirectory && node.deadline < .max)
     run(node, seconds: 2)
     #expect(node.phase == .seeking && node.deadline == .max && node.takeOutput().lines.count == 1)

@@ -11,9 +11,9 @@ import Wire
 /// Which file a cluster restores after all of its nodes were down, on a network with faults.
 @Suite struct ColdStartTests {
   /// The data directories of a cluster whose keepers were replaced one by one, and that then crashed or closed.
-  private func directories(_ chance: inout Chance) -> [SavedState] {
+  private func directories(_ chance: inout Chance) -> [Inventory] {
     var keepers = Array(0...chance.below(3))
-    var states = keepers.map { _ in SavedState() }
+    var states = keepers.map { _ in Inventory() }
     var now = SnapshotRank(generation: 7, time: 0)
     func save(_ number: Int) {
       now.time += 1
@@ -24,14 +24,14 @@ import Wire
       keepers = numbers
       for number in numbers {
         (states[number].directory, states[number].known) = (UInt64(number + 1), now)
-        states[number].keepers = numbers.map { SavedState.Keeper(directory: UInt64($0 + 1), name: "n\($0)") }
+        states[number].keepers = numbers.map { Inventory.Keeper(directory: UInt64($0 + 1), name: "n\($0)") }
       }
     }
     appoint(keepers)
     for _ in 0...chance.below(6) {
       save(keepers[chance.below(keepers.count)])
       guard chance.permille(500) else { continue }
-      states.append(SavedState())
+      states.append(Inventory())
       appoint(keepers + [states.count - 1])
       save(states.count - 1)
       appoint(Array(keepers.dropFirst()))
@@ -42,7 +42,7 @@ import Wire
   }
 
   /// Hosts with these directories, whose nodes are all down.
-  private func world(_ states: [SavedState], seed: UInt64) -> World {
+  private func world(_ states: [Inventory], seed: UInt64) -> World {
     var options = SimulationOptions(seed: seed)
     (options.hosts, options.seconds) = (states.count, 1000)
     (options.loss, options.duplication, options.tail) = ([0, 50, 200][Int(seed % 3)], 50, 50_000)
@@ -102,7 +102,7 @@ import Wire
 
   @Test("a node that joins before the restore begins doesn't offer an older file")
   func lateWithOlderFile() {
-    var (old, new) = (SavedState(), SavedState())
+    var (old, new) = (Inventory(), Inventory())
     (old.directory, old.file) = (1, SnapshotRank(generation: 7, time: 1))
     (new.directory, new.file) = (2, SnapshotRank(generation: 7, time: 2))
     var world = world([old, new], seed: 3)

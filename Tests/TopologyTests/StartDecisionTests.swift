@@ -1,10 +1,13 @@
+import Foundation
 import Testing
 
 @testable import Topology
 
 /// Checks the start-up decision for every combination of facts.
 @Suite struct StartDecisionTests {
-  private let all: [StartFacts] = {
+  private var all: [StartFacts] { Self.all }
+
+  private static let all: [StartFacts] = {
     var all = [StartFacts()]
     func vary<Value>(_ path: WritableKeyPath<StartFacts, Value>, _ values: [Value]) {
       all = all.flatMap { facts in
@@ -19,13 +22,17 @@ import Testing
     vary(\.cluster, StartFacts.Cluster.allCases)
     vary(\.source, StartFacts.Source.allCases)
     vary(\.attendance, StartFacts.Attendance.allCases)
+    vary(\.shortfall, StartFacts.Shortfall.allCases)
+    vary(\.awaitsAddresses, [false, true])
     for flag in [\StartFacts.hasDiverged, \.isSingleCrash, \.mayBranch, \.isGraceOver, \.isPeerWaiting, \.isForced] {
       vary(flag, [false, true])
     }
     return all
   }()
 
-  private func starts(_ facts: StartFacts) -> Bool { [.join, .found].contains(StartDecision(facts)) }
+  private func starts(_ facts: StartFacts) -> Bool {
+    [.join, .resume, .importSnapshot, .found].contains(StartDecision(facts))
+  }
 
   @Test("without the operator, no node starts while other data may be newer")
   func safety() {
@@ -41,7 +48,7 @@ import Testing
 
   @Test("a node starts if it has a cluster or enough directories, or at the operator's request")
   func liveness() {
-    for facts in all where !starts(facts) {
+    for facts in all where !starts(facts) && !facts.awaitsAddresses && (facts.shortfall == .none || facts.isGraceOver) {
       #expect(!facts.isForced)
       guard !facts.hasDiverged, facts.directory != .reading else { continue }
       #expect(facts.cluster != .written)
@@ -54,6 +61,30 @@ import Testing
 
   @Test("no cluster is founded beside another one")
   func oneCluster() {
-    for facts in all where starts(facts) { #expect((StartDecision(facts) == .found) == (facts.cluster == .none)) }
+    for facts in all where starts(facts) { #expect((StartDecision(facts) == .join) == (facts.cluster != .none)) }
+  }
+
+  @Test("late nodes never make a snapshot replace usable journals without the operator's consent")
+  func revisions() {
+    for facts in all where facts.source == .journal && StartDecision(facts) == .importSnapshot {
+      #expect(facts.shortfall != .none && facts.isGraceOver)
+      #expect(facts.shortfall == .unusableJournal || facts.attendance == .all || facts.mayBranch || facts.isForced)
+    }
+  }
+
+  @Test("every rule decides some case")
+  func reachable() {
+    #expect(Set(all.map { facts in StartRule.allCases.first { $0.matches(facts) } }) == Set(StartRule.allCases))
+  }
+
+  @Test("the manual's table has the same rules, order and actions")
+  func manual() throws {
+    let path = URL(filePath: #filePath).appending(path: "../../../docs/backups.md").standardized
+    let lines = try String(contentsOf: path, encoding: .utf8).components(separatedBy: "\n")
+    let rows = lines.drop { !$0.hasPrefix("| rule | situation") }.dropFirst(2).prefix { $0.hasPrefix("|") }
+    let documented = rows.map { $0.split(separator: "|").map { $0.split(separator: " ") } }
+      .map { "\($0[0].joined()) \($0[2][0].filter(\.isLetter).dropLast())" }
+    #expect(
+      documented == StartRule.allCases.map { "\($0) ".lowercased() + "\($0.decision)".prefix(while: \.isLowercase) })
   }
 }

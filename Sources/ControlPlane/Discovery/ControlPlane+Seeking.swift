@@ -12,7 +12,7 @@ extension ControlPlane {
   }
 
   /// Tells what this node has on its disk, before the first `tick`, and again when that is verified.
-  package func offer(_ saved: SavedState, now: UInt64) { discovery.snapshots.update(saved, now: now) }
+  package func offer(_ saved: Inventory, now: UInt64) { discovery.snapshots.update(saved, now: now) }
 
   /// The node has taken no datagrams so far, so it listens for other nodes from the beginning.
   package func restartListening(now: UInt64) { discovery.restartListening(now) }

@@ -296,9 +296,8 @@ package struct Discovery: Sendable {
     let expect = seekers.reduce(UInt8(clamping: settings.expect)) { max($0, set.contains($1.id) ? $1.expect : 0) }
     let isEnough = set.count >= expect || set.count > expect / 2 && snapshots.continues(atLeast: expect, now)
     guard isEnough else { return .nodes(heard: set.count, of: Int(expect)) }
-    guard now < joinListDeadline, snapshots.best == .none, !settings.has(.foundsInMinority) else { return nil }
-    let silent: [PeerAddress] = watch.silent(since: 0) { $0 != .none }
-    return silent.isEmpty ? nil : .silentAddresses(silent)
+    guard now < joinListDeadline, !settings.has(.foundsInMinority) else { return nil }
+    return snapshots.obstacle(now, silent: watch.silent(since: 0) { $0 != .none })
   }
 
   /// Whether these founders are at more than half of the addresses that `--join` lists and this node's own. Two

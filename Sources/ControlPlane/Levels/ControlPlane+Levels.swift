@@ -14,7 +14,7 @@ extension ControlPlane {
     notes.isLeaving = isLeaving
     notes.requiresDirectory = parts.hasTopology && parts.topology.requiresDirectories
     if parts.hasTopology, parts.topology.isWritten { notes.origin = parts.topology.origin }
-    let isUnclaimed = !parts.hasTopology || parts.topology.isRestoring && parts.topology.restoration?.source == nil
+    let isUnclaimed = !parts.hasTopology || parts.topology.isRestoring && parts.topology.recovery.source == nil
     if isUnclaimed, discovery.snapshots.best > .none {
       notes.offer = discovery.snapshots.choice
       notes.history = discovery.snapshots.history(of: discovery.snapshots.best)

@@ -2,7 +2,7 @@ import ServerWire
 import Topology
 import Wire
 
-// The leader's part in recovering partitions of a running cluster from journals. `ColdStart` decides for a new cluster.
+// The leader's part in recovering partitions of a running cluster from journals. `Restorer` decides for a new cluster.
 extension ControlPlane {
   /// How long a recovery waits for restarted nodes that it does not need. Their journals may still be the newest.
   private static let restartGrace: UInt64 = 5_000_000_000
@@ -27,18 +27,12 @@ extension ControlPlane {
     }
     let isRestarting = holders.indices.contains { holders[$0] == .absent && view.isDead[$0] }
     guard !isRestarting || now >= planner.recoverySince!.time + Self.restartGrace else { return nil }
-    var (resolution, starts): (Recovery.Resolution, [SnapshotRank]) = (Recovery.Resolution(), [])
-    for partition in recovery.partitions.elements {
-      let entry = topology.partitions[partition]
-      if let owner = entry.owner.map(Int.init), view.isDown[owner], view.mayHoldLease[owner] { continue }
-      let tally = RecoveryTally(partition, in: topology, holders)
-      guard tally.isSettled else { continue }
-      tally.add(to: &resolution)
-      if let start = tally.rollbackStart { starts.append(start) }
-    }
-    let end = SnapshotRank(generation: topology.generation, time: clock.time(now))
-    resolution.rollbacks = recovery.rollbacks.adding(starts: starts, end: end)
-    return resolution.partitions.isEmpty ? nil : .resolve(round: recovery.round, resolution)
+    let tallies: [RecoveryTally] = recovery.partitions.elements.filter { partition in
+      topology.partitions[partition].owner.map { view.isDown[Int($0)] && view.mayHoldLease[Int($0)] } != true
+    }.map { RecoveryTally($0, in: topology, holders) }.filter(\.isSettled)
+    let time: SnapshotRank = SnapshotRank(generation: topology.generation, time: clock.time(now))
+    return tallies.isEmpty
+      ? nil : .resolve(round: recovery.round, RecoveryPlan(tallies, of: topology, now: time).resolution)
   }
 
   private func holder(_ member: Member, isGone: Bool, _ offers: [Recovery.Offer], _ topology: Topology)

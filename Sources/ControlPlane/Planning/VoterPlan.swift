@@ -89,8 +89,8 @@ struct VoterPlan {
     return voters.count > seats ? surplus.map(Step.remove) : (addition ?? silentThird).map(Step.add)
   }
 
-  /// A pair tolerates no failure, so a leaver's seat goes even to a silent member, which may be back when one of the two
-  /// fails. A member that was down before the departure began is probably gone, and would block the survivors.
+  /// A pair tolerates no failure, so a leaver's seat goes even to a silent member, which may return in time. A member
+  /// that was down before the departure began is probably gone, and would block an election of survivors.
   private var silentThird: NodeID? {
     guard seats == 2, voters.count(where: { $0.claim == .active }) == 2,
       let departure: UInt64 = others.filter({ $0.claim == .leaving }).map(\.timeInState).max()

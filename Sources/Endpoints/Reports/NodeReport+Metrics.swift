@@ -20,7 +20,7 @@ extension NodeReport {
       "kvd_cluster_founded_timestamp_seconds", "gauge", "Cluster creation time; 0 if created by version 0.1.0.")
     text.add(
       "kvd_cluster_founded_timestamp_seconds \(MetricsText.seconds((topology.cluster.foundingTime ?? 0) &* 1_000_000))")
-    let isRestored = topology.isRestoring || topology.restoration?.source != nil
+    let isRestored = topology.isRestoring || topology.recovery.source != nil
     text.describe("kvd_cluster_restored", "gauge", "1 if the cluster was founded with a snapshot.")
     text.add("kvd_cluster_restored \(isRestored ? 1 : 0)")
   }

@@ -23,7 +23,7 @@ struct RecoveryRequest {
       guard let view: ClusterView = core.cluster.view, view.awaitedData != nil else {
         throw Problem(.conflict, "No node is waiting for a snapshot.")
       }
-      core.propose(.restore(try step(for: view)))
+      core.propose(.recover(try step(for: view)))
       return nil
     }
     guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
@@ -61,7 +61,7 @@ struct RecoveryRequest {
     return json.finish()
   }
 
-  private func step(for view: ClusterView) throws(Problem) -> Restoration.Step {
+  private func step(for view: ClusterView) throws(Problem) -> Recovery.Step {
     guard keepsOwnData else {
       guard view.cluster == .none, view.snapshots.hasSeveralHistories else { return .abandon }
       throw Problem(
@@ -74,7 +74,7 @@ struct RecoveryRequest {
     else {
       throw Problem(.conflict, "This node has no saved data that it could keep instead of other data.")
     }
-    return .claim(view.identity.id, Restoration.Source(rank: own.offer.file, time: 0, isLossless: false))
+    return .claim(view.identity.id, Recovery.Source(rank: own.offer.file, time: 0, isLossless: false))
   }
 }
 

@@ -6,10 +6,10 @@ import Topology
 extension ClusterView {
   var snapshotWarnings: [Warning] {
     var warnings: [Warning] = []
-    if let topology, let restoration = topology.restoration {
+    if let topology, topology.recovery.phase != .unused {
       if let restorer = topology.restorer, !topology.awaitsData {
         let source = topology.isFoundedFromJournals ? "its journal" : "a snapshot"
-        let text = "\(restorer.label) is restoring \(source): \(restoration.percent) %. Clients wait or get 503."
+        let text = "\(restorer.label) is restoring \(source): \(topology.recovery.percent) %. Clients wait or get 503."
         warnings.append(Warning(name: "restore", text: text))
       } else if let awaitedData {
         warnings.append(Warning(name: "restore", text: awaitedData))
@@ -34,7 +34,7 @@ extension ClusterView {
     gauge(
       "kvd_restored_loss_timestamp_seconds",
       "Time of the restored snapshot if later writes may have been lost, otherwise 0.",
-      topology?.restoration.flatMap { $0.mayHaveLostWrites ? $0.source?.time : nil }.map { $0 / 1000 } ?? 0)
+      (topology?.recovery).flatMap { $0.mayHaveLostWrites ? $0.source?.time : nil }.map { $0 / 1000 } ?? 0)
     gauge("kvd_snapshot_failed", "1 if this node's last snapshot failed.", saving?.failure == nil ? 0 : 1)
     let journal = saving?.journal ?? JournalHealth()
     gauge("kvd_journal_bytes", "Size of this node's journal.", UInt64(journal.bytes))
@@ -47,9 +47,10 @@ extension ClusterView {
   }
 }
 
-extension Restoration {
-  /// The member `restored` of `/v1/lost`.
-  var json: [UInt8] {
+extension Recovery {
+  /// The member `restored` of `/v1/lost`; nil if the cluster was founded without saved data.
+  var json: [UInt8]? {
+    guard phase != .unused else { return nil }
     var json = JSONWriter()
     json.object {
       $0.add("time", source?.time ?? 0)

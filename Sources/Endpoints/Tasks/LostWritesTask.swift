@@ -36,7 +36,7 @@ final class LostWritesTask: HTTPTask, RequestTask {
   func start(_ context: inout some TaskHost) {
     page.nodes = [context.configuration.name]
     page.partitions = context.cluster.routes.entries
-    page.restored = context.cluster.view?.topology?.restoration?.json
+    page.restored = context.cluster.view?.topology?.recovery.json
     let query = CoreQuery(kind: .lost(limit: UInt32(page.limit)), prefix: cursor)
     for core in 0..<context.coreCount {
       let part = context.ask(core, query) { target(element: Self.ownNode, &$0) }

@@ -37,6 +37,7 @@ final class DataDirectory {
   private var damaged: [Entry] = []
   /// The highest rank that should be there and cannot be read.
   private var lost = SnapshotRank.none
+  private var isStateDamaged: Bool = false
 
   private static var lossWarning: String { "this snapshot may have data that the cluster has lost, and is set aside" }
 
@@ -62,7 +63,7 @@ final class DataDirectory {
       if stored.newest > entries.first?.rank ?? .none { lost = stored.newest }
     } else {
       warn("\(path)/state is damaged: this node can't tell whether other nodes have newer snapshots.")
-      lost = SnapshotRank(generation: .max, time: .max)
+      isStateDamaged = true
     }
   }
 
@@ -80,12 +81,14 @@ final class DataDirectory {
   // MARK: Starting
 
   /// What the node announces to other nodes that seek a cluster.
-  func saved(isVerified: Bool) -> SavedState {
-    var saved = SavedState()
+  func saved(isVerified: Bool) -> Inventory {
+    var saved = Inventory()
     (saved.directory, saved.keepers, saved.known) = (state.directory, state.keepers, state.known)
     let newest = entries.first?.rank ?? .none
-    (saved.file, saved.unusable) = isVerified ? (newest, lost) : (.none, max(newest, lost))
-    saved.isVerifying = !isVerified
+    if isVerified { saved.file = newest }
+    let unread: SnapshotRank = isVerified ? lost : max(newest, lost)
+    if unread > .none { saved.unread = isVerified ? .damaged(unread) : .snapshot(unread) }
+    if isStateDamaged { saved.unread = .damagedState }
     guard newest > .none else { return saved }
     saved.history = lineage.history.ancestry(of: newest.generation)
     saved.unverifiedTime = isVerified ? 0 : newest.time
@@ -108,7 +111,7 @@ final class DataDirectory {
   /// Writes the state of a new directory, and returns whether the id is on the disk. A damaged state stays until the
   /// node is in a cluster, and a failure is reported by then too.
   func storeID() -> Bool {
-    guard !hasStoredID, lost.generation != .max else { return hasStoredID }
+    guard !hasStoredID, !isStateDamaged else { return hasStoredID }
     hasStoredID = (try? store(&state, force: true) { $0.newest = max(lost, entries.first?.rank ?? .none) }) != nil
     return hasStoredID
   }

@@ -47,9 +47,9 @@ struct DirectoryState: DirectoryFile {
   var directory: UInt64 = 0
   /// The rank of the newest snapshot, so that it is missed if it disappears.
   var newest = SnapshotRank.none
-  /// See `SavedState`.
+  /// See `Inventory`.
   var known = SnapshotRank.none
-  var keepers: [SavedState.Keeper] = []
+  var keepers: [Inventory.Keeper] = []
 
   var lines: [String] {
     ["kvd-state 1", "directory \(directory)", "newest \(newest.words)", "known \(known.words)"]
@@ -61,7 +61,7 @@ struct DirectoryState: DirectoryFile {
     case "directory": directory = number
     case "newest": newest = SnapshotRank(number, words)
     case "known": known = SnapshotRank(number, words)
-    case "keeper": keepers.append(SavedState.Keeper(directory: number, name: words.joined(separator: " ")))
+    case "keeper": keepers.append(Inventory.Keeper(directory: number, name: words.joined(separator: " ")))
     default: break
     }
   }

@@ -9,8 +9,8 @@ struct DirectoryOpening {
 
   init(_ control: ControlPlane, timeout: UInt64, now: UInt64) {
     silentAt = now + timeout
-    var saved = SavedState()
-    saved.isOpening = true
+    var saved = Inventory()
+    saved.unread = .directory
     control.offer(saved, now: now)
   }
 

@@ -6,8 +6,8 @@ import Topology
 import Wire
 
 /// What a node knows about its files before any of them is verified.
-package struct DiskInventory: Sendable {
-  var saved = SavedState()
+package struct OpenedDisk: Sendable {
+  var saved = Inventory()
   /// The rank of the directory's newest snapshot, and when it began.
   var newestSnapshot = SnapshotRank.none
   var newestTime: UInt64?
@@ -17,13 +17,13 @@ package struct DiskInventory: Sendable {
   var isOpening = false
 
   /// The directory is not open yet. `DiskEvent.opened` or `.failed` follows.
-  package static var opening: DiskInventory { DiskInventory(isOpening: true) }
+  package static var opening: OpenedDisk { OpenedDisk(isOpening: true) }
 }
 
 /// What a data directory records about the cluster that its node is in.
 package struct RunRecord: Equatable, Sendable {
   var history: DataHistory
-  var keepers: [SavedState.Keeper]
+  var keepers: [Inventory.Keeper]
   /// Changes whenever the cluster loses data.
   var losses: UInt64
   /// The id that the directory is to have.
@@ -68,11 +68,11 @@ package enum DiskEvent: Sendable {
   /// The worker is not blocked on the disk. A restore has come this far. Only the latest such event matters.
   case progress(percent: Int)
   case log(LogLine)
-  /// See `DiskInventory.opening`.
-  case opened(DiskInventory)
+  /// See `OpenedDisk.opening`.
+  case opened(OpenedDisk)
   /// The snapshot that the node offers, if any, whether it is from the data directory, and whether the directory's id
   /// is on the disk.
-  case verified(SavedState, SnapshotInfo?, isOwn: Bool, hasStoredID: Bool)
+  case verified(Inventory, SnapshotInfo?, isOwn: Bool, hasStoredID: Bool)
   case restored(summary: String, isComplete: Bool)
   case saved(SnapshotInfo)
   /// The newest snapshot still had all data at this time of the machine, so no other was saved.

@@ -98,13 +98,11 @@ package final class DiskWorker {
   }
 
   /// For `Node.init`.
-  package var inventory: DiskInventory {
-    var saved = directory?.saved(isVerified: false) ?? SavedState()
-    // The rank of the file of `--restore` is not known yet.
-    if options.restore != nil { saved.unusable = max(saved.unusable, SnapshotRank(generation: 0, time: .max - 1)) }
-    saved.isVerifying = true
+  package var inventory: OpenedDisk {
+    var saved = directory?.saved(isVerified: false) ?? Inventory()
+    if options.restore != nil, saved.unread == nil { saved.unread = .importFile }
     let newest = directory?.entries.first
-    return DiskInventory(
+    return OpenedDisk(
       saved: saved, newestSnapshot: newest?.rank ?? .none, newestTime: newest?.time,
       hasStoredID: directory?.hasStoredID == true,
       journal: journal.map { ($0.id, $0.generation, $0.wasSealed, options.journal!.channel) })
@@ -185,7 +183,7 @@ package final class DiskWorker {
   private func verifyAll(wall: UInt64) throws(StorageError) -> DiskEvent {
     let named = try options.restore.map { (path) throws(StorageError) in try verify(path, wall: wall) }
     let own = directory?.openNewest { (path) throws(StorageError) in try verify(path, wall: wall) }
-    var saved = directory?.saved(isVerified: true) ?? SavedState()
+    var saved = directory?.saved(isVerified: true) ?? Inventory()
     // The directory comes first, so that `--restore` can stay among the options.
     if own == nil, let named {
       saved.file = SnapshotRank(generation: 0, time: max(1, min(named.info.origin.time, .max - 1)))

@@ -119,7 +119,8 @@ struct JournalKeeper {
     if !exchange(&hasBarrier, with: true) { channel.update { $0.setBarrier(topology.version) } }
     // The manifest of a restored cluster replaces that of its predecessor, so it must name disks for all data ★.
     let isComplete: Bool =
-      topology.restoration == nil || !topology.usesDiskSets || recordedVersion != nil || topology.disks.isComplete
+      topology.recovery.phase == .unused || !topology.usesDiskSets || recordedVersion != nil
+      || topology.disks.isComplete
     guard isComplete, recordedVersion != nil || topology.isJournaled else { return }
     // Smaller errors are the usual differences between clocks, and need no correction.
     let clockError: Int64 = context.clockError.magnitude < 1000 ? 0 : context.clockError
@@ -173,12 +174,12 @@ extension Topology {
   /// Whether another cluster was an abandoned attempt to resume the journals that this one has resumed.
   fileprivate func hasRepeated(_ attempt: Topology) -> Bool {
     attempt.hasOnlyRestoredData && attempt.isFoundedFromJournals && attempt.journalBase == journalBase
-      && history.continues(attempt.restoration?.source?.rank.generation)
+      && history.continues(attempt.recovery.source?.rank.generation)
   }
 
   /// Whether a journal has changes beyond the second that a restart may lose.
   fileprivate func hasResumed(before contents: JournalContents) -> Bool {
-    guard let source = restoration?.source, !source.isLossless, source.rank.generation == contents.rank.generation
+    guard let source = recovery.source, !source.isLossless, source.rank.generation == contents.rank.generation
     else { return false }
     return contents.rank.time &+ UInt64(bitPattern: contents.manifest?.clockError ?? 0) > source.time &+ 1000
   }
@@ -189,48 +190,51 @@ extension Topology {
       return lossCount != previous.lossCount || remnantCount != previous.remnantCount
     }
     return lossCount > 0 || remnantCount > 0 || history.lastLoss > contents.rank
-      || !isRestoring && restoration?.isComplete == false
+      || recovery.hasRestored && !recovery.isComplete
   }
 }
 
 extension JournalContents {
-  /// If no manifest is intact: the rank that other data must have for a start without the operator. It allows for the
-  /// few seconds by which the journals of one cluster differ.
+  /// If no manifest is intact: the rank that other data must have for a start without the operator. Any manifest
+  /// of its generation that has a roster exceeds it.
   var unreadableRank: SnapshotRank? {
     guard manifest == nil, rank > .none || damagedFile != nil else { return nil }
-    return SnapshotRank(generation: max(rank.generation, 1), time: rank.time - min(rank.time, 3000))
+    return SnapshotRank(
+      generation: max(rank.generation, 1), time: rank.time - min(rank.time, Recovery.legacyTimeMargin))
   }
 }
 
-extension DiskInventory {
+extension OpenedDisk {
   /// What the node announces if it starts from its journal; nil if its newest snapshot has better data.
-  func offer(_ contents: JournalContents, clusterName: String) -> SavedState? {
+  func offer(_ contents: JournalContents, clusterName: String) -> Inventory? {
     guard let manifest = contents.manifest else { return nil }
     let (topology, rank) = (manifest.topology, contents.rank)
     let isPartial = topology.hasVolatileMembers && (newestSnapshot > rank || !topology.isJournaled)
     let isSameRun = newestSnapshot.generation == rank.generation
     guard newestSnapshot.generation <= rank.generation, !(isPartial && isSameRun) else { return nil }
-    var offer = SavedState()
+    var offer = Inventory()
     // The roster still knows the directory's id if the file `state` is lost.
     let seat: Roster.Seat? = topology.disks.roster.allSeats.first { $0.journal == journal?.id && $0.directory != 0 }
     offer.directory = hasStoredID ? saved.directory : seat?.directory ?? saved.directory
-    (offer.isJournal, offer.history) = (true, topology.history)
+    offer.history = topology.history
     offer.file = isSameRun && newestSnapshot.isFinal ? newestSnapshot : manifest.rank ?? rank
     offer.known = saved.known.generation > rank.generation ? saved.known : rank
-    (offer.roster, offer.durable, offer.hasCrashed) = (topology.disks.roster, manifest.durableRank, !contents.isSealed)
-    offer.isUnwritten = topology.hasOnlyRestoredData && !offer.roster.isEmpty
-    if !offer.roster.isEmpty { (offer.unverifiedTime, offer.keys) = (rank.time, contents.keys) }
-    offer.cluster = topology.cluster
     offer.isForeign = manifest.clusterName != clusterName
     // The cluster cannot have continued without a majority of the members that were staying.
-    let members = topology.members.compactMap { $0 }.filter { $0.storage.directory != 0 }
-    for member in members.staying {
-      guard !offer.keepers.contains(where: { $0.directory == member.storage.directory }) else { continue }
-      offer.keepers.append(SavedState.Keeper(directory: member.storage.directory, name: member.name))
+    let members: [Member] = topology.members.compactMap(\.self).filter { $0.storage.directory != 0 }
+    for member in members.staying where !offer.keepers.contains(where: { $0.directory == member.storage.directory }) {
+      offer.keepers.append(Inventory.Keeper(member))
     }
-    guard !offer.roster.isEmpty, !topology.isClosing else { return offer }
-    offer.serving = members.filter { $0.state != .down && topology.holdsPartitions(topology.slot(of: $0.id)!) }
-      .map { SavedState.Keeper(directory: $0.storage.directory, name: $0.name) }
+    var facts: Inventory.Journal = Inventory.Journal()
+    (facts.cluster, facts.roster) = (topology.cluster, topology.disks.roster)
+    (facts.durable, facts.hasCrashed) = (manifest.durableRank, !contents.isSealed)
+    if !facts.roster.isEmpty {
+      (offer.unverifiedTime, facts.keys, facts.isUnwritten) = (rank.time, contents.keys, topology.hasOnlyRestoredData)
+      facts.serving = members.filter {
+        !topology.isClosing && $0.state != .down && topology.holdsPartitions(topology.slot(of: $0.id)!)
+      }.map(Inventory.Keeper.init)
+    }
+    offer.journal = facts
     return offer
   }
 }

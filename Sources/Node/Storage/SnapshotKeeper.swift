@@ -175,13 +175,13 @@ struct SnapshotKeeper {
 
   private func runRecord(_ topology: Topology, _ context: StorageContext) -> RunRecord {
     let view = context.view
-    let isIncomplete = topology.restoration.map { !$0.isComplete && !topology.isRestoring } ?? false
+    let isIncomplete = topology.recovery.hasRestored && !topology.recovery.isComplete
     let remnants =
       topology.permits(.dataHistory)
       ? UInt64(topology.remnantCount) : view.remnants.reduce(0) { $0 + UInt64($1.before.rawValue) }
     return RunRecord(
       history: topology.history,
-      keepers: topology.recentKeepers.map { SavedState.Keeper(directory: $0.storage.directory, name: $0.name) },
+      keepers: topology.recentKeepers.map(Inventory.Keeper.init),
       losses: UInt64(topology.lossCount) + remnants + (isIncomplete ? 1 : 0), directory: directory,
       revokesFinal: mustRevokeFinal || !topology.isClosing,
       journalGeneration: context.journal?.isAncestor == true ? context.journal!.contents!.rank.generation : 0,

@@ -9,12 +9,11 @@ import Wire
 struct Storage {
   private var disk: DiskQueue
   private var keeper: SnapshotKeeper?
-  private var restore: FoundingRestore?
+  private var restorer: Restorer?
   private var journal: JournalKeeper?
-  private var journalRestore: JournalRestore?
   private var copyOffer = CopyOffer()
   private var reporter: DiskReporter = DiskReporter()
-  private let inventory: DiskInventory
+  private let inventory: OpenedDisk
   private var isVerified = false
   private let bug: StorageBug?
   /// See `JournalKeeper.stamp`. Other nodes may take snapshots even if this one does not.
@@ -29,7 +28,7 @@ struct Storage {
   private static var urgentInterval: UInt64 { 10_000_000 }
   private static var interval: UInt64 { 100_000_000 }
 
-  init(_ inventory: DiskInventory, _ control: ControlPlane, settings: NodeSettings, now: UInt64) {
+  init(_ inventory: OpenedDisk, _ control: ControlPlane, settings: NodeSettings, now: UInt64) {
     (bug, self.inventory) = (settings.bug, inventory)
     stampInterval = settings.snapshotInterval ?? NodeSettings().snapshotInterval!
     let timeout = bug.is(.waitsForHungDisk) ? .max / 2 : settings.diskTimeout
@@ -49,10 +48,11 @@ struct Storage {
     var saved = inventory.saved
     if let generation = inventory.journal?.generation, generation > 0, generation >= inventory.newestSnapshot.generation
     {
-      (saved.history, saved.keepers, saved.isJournal) = (DataHistory(), [], journal?.isHung != true)
-      saved.unusable = SnapshotRank(generation: generation, time: saved.isJournal ? .max - 1 : 1)
+      (saved.history, saved.keepers) = (DataHistory(), [])
+      saved.unread =
+        journal?.isHung == true ? .unresponsiveJournal(generation: generation) : .journal(generation: generation)
     }
-    if bug.is(.hidesUnverifiedSnapshot) { (saved.unusable, saved.history) = (.none, DataHistory()) }
+    if bug.is(.hidesUnverifiedSnapshot) { (saved.unread, saved.history) = (nil, DataHistory()) }
     offer(saved, control, now)
   }
 
@@ -81,7 +81,7 @@ struct Storage {
     control.resumeTime(error: contents.manifest!.clockError, notBefore: contents.savedUntil, now: now)
     offer(saved, control, now)
     keeper?.verified(newest: inventory.newestTime, hasStoredID: inventory.hasStoredID)
-    (journalRestore, isVerified) = (JournalRestore(contents, saved, bug: bug), true)
+    (restorer, isVerified) = (Restorer(saved, journal: contents, bug: bug), true)
   }
 
   private mutating func stepJournal(_ topology: Topology, _ control: ControlPlane, _ context: inout StorageContext) {
@@ -90,16 +90,7 @@ struct Storage {
     journal!.step(topology, &context)
     if !bug.is(.skipsStamps) { journal!.stamp(interval: stampInterval, newestSnapshot: keeper?.status.newest, context) }
     context.journal = journal
-    if restore == nil || topology.isFoundedFromJournals {
-      switch journalRestore?.step(topology, journal!, keeper: &keeper, &context) {
-      case .needsSnapshot: context.disk.start(.verify, now: context.now)
-      case .needsImport(let snapshot, let gaps):
-        restore = FoundingRestore(snapshot, rank: journalRestore!.rank, gaps: gaps, bug: bug)
-      case .done: journalRestore = nil
-      case .waiting, nil: break
-      }
-    }
-    if let journalRestore { copyOffer.outdated = journalRestore.outdatedCopies(topology, journal!, node: context.node) }
+    if let restorer { copyOffer.outdated = restorer.outdatedCopies(topology, journal!, node: context.node) }
     if let step = copyOffer.step(topology, journal!, &context) { context.commands.append(.recover(step)) }
     context.commands += reporter.steps(topology, journal!, node: context.node, now: context.now).map(
       TopologyCommand.disks)
@@ -113,13 +104,13 @@ struct Storage {
     journal!.channel.update { $0.send(.setID(id)) }
   }
 
-  private func offer(_ saved: SavedState, _ control: ControlPlane, _ now: UInt64) {
+  private func offer(_ saved: Inventory, _ control: ControlPlane, _ now: UInt64) {
     var saved = saved
     if bug.is(.ignoresLineage) { (saved.history, saved.isForeign) = (DataHistory(), false) }
     if bug.is(.ignoresForks) {
       saved.history = DataHistory(saved.history.runs.map { DataHistory.Run(generation: $0.generation, id: $0.id) })
     }
-    if bug.is(.waitsForPredecessor) { saved.cluster = .none }
+    if bug.is(.waitsForPredecessor) { saved.journal?.cluster = .none }
     control.offer(saved, now: now)
   }
 
@@ -128,7 +119,7 @@ struct Storage {
   {
     disk.noteProgress(now: now)
     if case .progress(let percent) = event {
-      if case .restore = disk.job { restore?.percent = percent }
+      if case .restore = disk.job { restorer?.snapshotImport?.percent = percent }
       return nil
     }
     guard let (job, wasCancelled) = disk.finish() else { preconditionFailure("a result without a job") }
@@ -136,17 +127,16 @@ struct Storage {
     switch (job, event) {
     case (.verify, .failed(let reason)): return reason
     case (.verify, .verified(let saved, let snapshot, let isOwn, _)) where isVerified:
-      journalRestore?.backup = .verified(isOwn ? snapshot : nil)
-      if saved.file == journalRestore?.rank, control.topology?.isFoundedFromJournals != true {
-        restore = snapshot.map { FoundingRestore($0, rank: saved.file, bug: bug) }
-      }
+      restorer?.verified(isOwn ? snapshot : nil, rank: saved.file)
     case (.verify, .verified(var saved, let snapshot, let isOwn, let hasStoredID)):
-      if let lost = journal?.contents?.unreadableRank { saved.unusable = lost }
+      if let lost = journal?.contents?.unreadableRank { saved.unread = .damaged(lost) }
       offer(saved, control, now)
       isVerified = true
       keeper?.verified(newest: isOwn ? snapshot?.origin.machineTime : nil, hasStoredID: hasStoredID)
-      restore = snapshot.map { FoundingRestore($0, rank: saved.file, bug: bug) }
-    case (.restore, _): restore?.finished(event, wasCancelled: wasCancelled, control.topology, &output, now: now)
+      if snapshot != nil { restorer = Restorer(saved, journal: nil, bug: bug) }
+      restorer?.verified(snapshot, rank: saved.file)
+    case (.restore, _):
+      restorer?.snapshotImport?.finished(event, wasCancelled: wasCancelled, control.topology, &output, now: now)
     default: keeper?.finished(job, event, wasCancelled: wasCancelled, &output, now: now)
     }
     // A shutdown reads this before the next step.
@@ -166,11 +156,13 @@ struct Storage {
     var context = StorageContext(
       view: view, time: control.clock.time(now), clockError: control.clock.error, now: now, disk: disk, output: output)
     if context.disk.isHung(now: now) { keeper?.noteHungDisk(&context) }
-    if let topology = view.topology { stepJournal(topology, control, &context) }
+    if let topology = view.topology {
+      stepJournal(topology, control, &context)
+      if restorer?.step(topology, keeper: &keeper, &context) == .done { restorer = nil }
+    }
     if let topology = view.topology, !view.isForming {
       keeper?.wasSealed = inventory.journal?.wasSealed == true && topology.permits(.journals)
       if isVerified {
-        if restore?.step(topology, keeper: &keeper, &context) == .done { restore = nil }
         keeper?.step(topology, &context)
       } else if keeper?.wasSealed == true {
         // The choice between the journals and the final snapshot does not wait for the scan.
@@ -179,18 +171,18 @@ struct Storage {
     }
     (disk, output) = (context.disk, context.output)
     output.disk += disk.takeCommands()
-    (control.saving, control.restoreObstacle) = (status(control), restore?.obstacle)
+    (control.saving, control.restoreObstacle) = (status(control), restorer?.snapshotImport?.obstacle)
     // Disk sets follow each change of the topology, and synced writes may wait for them.
     let isSettling: Bool = journal?.hasCaughtUp == false || now < changedAt + 5 * Self.interval
     let awaitsJournal = journal.map { $0.isOpen && isSettling && $0.health.failure == nil } ?? false
     let isUrgent = awaitsJournal || view.isForming || view.isLeaving || view.topology?.isRestoring == true
-    let hasWork = keeper != nil || restore != nil || disk.job != nil
+    let hasWork = keeper != nil || restorer != nil || disk.job != nil
     deadline = hasWork ? now + (isUrgent ? Self.urgentInterval : Self.interval) : .max
     return context.commands
   }
 }
 
-/// The inputs and outputs of one step of `SnapshotKeeper` and `FoundingRestore`.
+/// The inputs and outputs of one step of `SnapshotKeeper` and `Restorer`.
 struct StorageContext {
   let view: ClusterView
   /// The cluster's time, in milliseconds since 1970.

@@ -48,7 +48,7 @@ final class DiskThread: @unchecked Sendable {
   /// Waits briefly for the directory, so that its errors usually come before the node listens.
   ///
   /// - Throws: `StorageError` if it cannot be used.
-  func inventory() throws(StorageError) -> DiskInventory {
+  func inventory() throws(StorageError) -> OpenedDisk {
     let deadline: UInt64 = Clock.monotonic() + Self.openingTime
     while Clock.monotonic() < deadline {
       let result: DiskEvent? = events.queue.withLock { queue in

@@ -54,7 +54,7 @@ final class DiskDriver {
   }
 
   /// For `Node.init`. Opening a slow disk takes time, and its inventory follows as an event.
-  func open(_ disk: SimulatedDisk, now: UInt64) -> DiskInventory {
+  func open(_ disk: SimulatedDisk, now: UInt64) -> OpenedDisk {
     guard disk.openTime > 0 else { return worker.inventory }
     events.queue.append(.opened(worker.inventory))
     busyUntil = now + disk.openTime

@@ -273,7 +273,7 @@ extension World {
   /// What `kvd recover` does if the node waits for data.
   mutating func recover(_ number: Int) {
     guard let machine = hosts[number].machine, machine.view.waiting?.concernsData == true else { return }
-    machine.node.handle(.command(.restore(.abandon)), now: hosts[number].clock(now))
+    machine.node.handle(.command(.recover(.abandon)), now: hosts[number].clock(now))
     afterStep(number)
   }
 

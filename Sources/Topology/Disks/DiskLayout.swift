@@ -90,6 +90,11 @@ extension Topology {
   /// Whether the cluster's data belongs on the disks, so that the layout follows the members.
   package var maintainsDiskSets: Bool { isWritten && !isRestoring && usesDiskSets }
 
+  /// Orders the topologies in manifests by generation and index; nil without a roster.
+  package var manifestRank: SnapshotRank? {
+    disks.roster.isEmpty ? nil : SnapshotRank(generation: generation, manifest: index)
+  }
+
   /// Whether nodes without a data directory must not join, because they would stop synced writes.
   package var requiresDirectories: Bool { usesDiskSets && (disks.usesSync || maps.contains(where: \.settings.syncs)) }
 
@@ -98,7 +103,7 @@ extension Topology {
     guard maintainsDiskSets, let member: Member = members[Int(slot)], member.state != .joining else { return false }
     if disks.sets.contains(where: { $0.names(slot) }) { return true }
     // Until a restored cluster has saved its data, a restart uses the manifest of its predecessor.
-    let isNamedEarlier: Bool = member.state == .leaving && restoration != nil && disks.durableIndex == LogIndex(0)
+    let isNamedEarlier: Bool = member.state == .leaving && recovery.hasRestored && disks.durableIndex == LogIndex(0)
     guard disks.roster.contains(member.journal), !isNamedEarlier else { return isNamedEarlier }
     // The remaining members must be able to make a manifest durable.
     return !isRosterSettled

@@ -29,8 +29,8 @@ package struct StartSurvey: Sendable {
   }
 
   /// What this node offers, and what it has found but holds back because it is foreign.
-  private var own: SavedState?
-  private var foreign: SavedState?
+  private var own: Inventory?
+  private var foreign: Inventory?
   /// Whether a foreign file is offered; nil until that is decided.
   private var offersForeign: Bool?
   /// The generation that is known to contain this node's data.
@@ -64,13 +64,13 @@ package struct StartSurvey: Sendable {
   package init(isSizeExplicit: Bool = false) { self.isSizeExplicit = isSizeExplicit }
 
   /// Sets what this node has on its disk.
-  package mutating func update(_ saved: SavedState, now: UInt64) {
+  package mutating func update(_ saved: Inventory, now: UInt64) {
     if own == nil { started = now }
     var own = saved
     // The journal's manifest may have another cluster name than the directory's lineage.
     if !saved.isForeign { foreign = nil }
     if saved.isForeign, offersForeign != true {
-      (foreign, own) = (saved, SavedState())
+      (foreign, own) = (saved, Inventory())
       (own.directory, own.isForeign) = (saved.directory, true)
     }
     self.own = own
@@ -155,7 +155,7 @@ package struct StartSurvey: Sendable {
   }
 
   /// Whether an operator has ended the wait. A journal that is being read without trouble is still waited for.
-  package var isForced: Bool { wasForced && !(own?.isJournal == true && own?.isVerifying == true) }
+  package var isForced: Bool { wasForced && own?.isScanningJournal != true }
 
   /// Whether the present nodes have several histories, so that an operator has to choose one.
   package var hasSeveralHistories: Bool { if case .otherData = lineageObstacle { true } else { false } }
@@ -189,10 +189,25 @@ package struct StartSurvey: Sendable {
   }
 
   /// What must change before a cluster is founded, if anything.
-  package func obstacle(_ now: UInt64) -> Waiting? {
+  ///
+  /// - Parameter silent: the addresses in `--join` that may still answer.
+  package func obstacle(_ now: UInt64, silent: [PeerAddress] = []) -> Waiting? {
     // The node with the best remaining file must learn of the operator's decision, or it would never claim the restore.
-    guard !isForced else { return heard.first { !$0.offer.isForced }.map { .snapshot($0.address) } }
-    return obstacle(facts(now))
+    if isForced, let unaware: Heard = heard.first(where: { !$0.offer.isForced }) { return .snapshot(unaware.address) }
+    var facts: StartFacts = facts(now)
+    facts.awaitsAddresses = best == .none && !silent.isEmpty
+    return obstacle(facts, silent: silent)
+  }
+
+  /// How this node loads its data, once a new cluster has chosen that.
+  ///
+  /// - Parameter stop: nil unless the node has both a journal and a final snapshot.
+  package func decision(_ stop: OrderlyStop?, isGraceOver: Bool) -> StartDecision {
+    var facts: StartFacts = StartFacts()
+    facts.source = own?.journal == nil ? .snapshot : .journal
+    (facts.isForced, facts.mayBranch, facts.isGraceOver) = (isForced, mayBranch, isGraceOver)
+    if let stop, stop.shortfall != .none { (facts.shortfall, facts.attendance) = (stop.shortfall, stop.attendance) }
+    return StartDecision(facts)
   }
 
   /// The reason for which this node makes the others wait.
@@ -208,27 +223,28 @@ package struct StartSurvey: Sendable {
     facts.isPeerWaiting =
       isHolderMissing || heard.contains(where: \.offer.isWaiting) || !newest.isConfirmed && own?.file != newest.rank
     guard let own else { return facts }
-    if own.isOpening || foreign != nil && offersForeign == nil {
+    if foreign != nil && offersForeign == nil {
       facts.directory = .reading
-    } else if own.unusable > best {
-      facts.directory = own.isVerifying ? .reading : .unreadable
+    } else if let unread: Inventory.Unread = own.unread, unread.mayOutrank(best) {
+      facts.directory = unread.isDamaged ? .unreadable : .reading
     }
     facts.hasDiverged = lineageObstacle != nil
     guard best <= max(own.known, own.file) else { return facts }
-    facts.source = own.isJournal ? .journal : .snapshot
+    facts.source = own.hasJournal ? .journal : .snapshot
     facts.attendance = missingKeepers.isEmpty ? .all : hasMajorityOfJournals ? .quorum : .minority
     (facts.isSingleCrash, facts.mayBranch) = (isSingleCrash, mayBranch)
     return facts
   }
 
   /// Describes the decision for the operator, if it is to wait.
-  private func obstacle(_ facts: StartFacts) -> Waiting? {
+  private func obstacle(_ facts: StartFacts, silent: [PeerAddress] = []) -> Waiting? {
     guard case .wait(let reason) = StartDecision(facts) else { return nil }
     return switch reason {
-    case .reading: own?.isOpening == true ? .openingDirectory : .verifyingSnapshot
+    case .reading: own?.unread == .directory ? .openingDirectory : .verifyingSnapshot
     case .unreadable: .damagedSnapshot
     case .divergence: facts.cluster == .written ? unrelated.map { .otherCluster($0.member) } : lineageObstacle
     case .missingDirectories: .keepers(missingKeepers.map(\.name))
+    case .addresses: .silentAddresses(silent)
     case .peer:
       .snapshot(isHolderMissing ? newest.address : heard.first(where: \.offer.isWaiting)?.address ?? newest.address)
     }
@@ -249,11 +265,12 @@ package struct StartSurvey: Sendable {
   }
 
   /// The absent members, and the absent seats of the roster if it has no quorum without them.
-  private var missingKeepers: [SavedState.Keeper] {
+  private var missingKeepers: [Inventory.Keeper] {
     guard let own else { return [] }
     let seats: [Roster.Seat] = own.roster.isQuorum { isPresent($0.directory) } ? [] : own.roster.allSeats
-    var missing: [SavedState.Keeper] = []
-    for keeper in own.keepers + own.serving + seats.map({ SavedState.Keeper(directory: $0.directory, name: $0.name) })
+    var missing: [Inventory.Keeper] = []
+    for keeper in own.keepers + (own.journal?.serving ?? [])
+      + seats.map({ Inventory.Keeper(directory: $0.directory, name: $0.name) })
     where !isPresent(keeper.directory) && !missing.contains(where: { $0.directory == keeper.directory }) {
       missing.append(keeper)
     }
@@ -262,7 +279,7 @@ package struct StartSurvey: Sendable {
 
   /// Whether a quorum of the previous cluster's roster has returned with its data.
   private var hasMajorityOfJournals: Bool {
-    guard let own, own.isJournal else { return false }
+    guard let own, own.hasJournal else { return false }
     func hasData(_ directory: UInt64) -> Bool {
       isPresent(directory) && !heard.contains { $0.offer.directory == directory && $0.offer.file == .none }
     }
@@ -272,7 +289,7 @@ package struct StartSurvey: Sendable {
 
   /// One crash must lose no confirmed write, and a missing member may be running with those that were not synced.
   private var isSingleCrash: Bool {
-    guard let own, !own.serving.allSatisfy({ isPresent($0.directory) }) else { return false }
+    guard let own, own.journal?.serving.allSatisfy({ isPresent($0.directory) }) == false else { return false }
     return Set(([SnapshotOffer(own)] + heard.map(\.offer)).filter(\.hasCrashed).map(\.directory)).count == 1
   }
 
@@ -286,7 +303,7 @@ package struct StartSurvey: Sendable {
   /// Takes a member's beacon, and returns whether to found a cluster in spite of it. Survivors that do not hear all of
   /// the restarted nodes cannot elect a leader, and the journals continue as if the survivors were cut off completely.
   package mutating func supersedes(_ cluster: ClusterID, isLed: Bool, _ now: UInt64) -> Bool {
-    guard cluster == own?.cluster else { return false }
+    guard cluster == own?.journal?.cluster else { return false }
     leaderlessSince = !isLed && hasMajorityOfJournals && !isSingleCrash ? leaderlessSince ?? now : nil
     superseded = leaderlessSince.flatMap { now >= $0 + Self.majorityTimeout ? cluster : nil }
     return superseded != nil
@@ -310,24 +327,24 @@ package struct StartSurvey: Sendable {
     let isRestored: Bool = notes.hasOnlyRestoredData || notes.offer != nil
     guard hello.isWritten || isRestored else {
       // A journal would be restored into that cluster, and a node that has joined hears no more offers.
-      var facts: StartFacts = own.isJournal ? facts(now) : StartFacts()
+      var facts: StartFacts = own.hasJournal ? facts(now) : StartFacts()
       facts.cluster = .unwritten
       return isForced ? obstacle(now) : obstacle(facts)
     }
     var offer: SnapshotOffer = SnapshotOffer(own)
     // Survivors cannot use a later snapshot of their own run, which does not name its cluster. It is set aside.
-    if !own.isJournal, !isRestored { (offer.file, offer.unverifiedTime) = (.none, 0) }
+    if !own.hasJournal, !isRestored { (offer.file, offer.unverifiedTime) = (.none, 0) }
     // The directory has nothing but the file of `--restore`, which never overrules a running cluster.
-    let isImport: Bool = own.isUnwritten && offer.lineage.dropFirst() == [0]
+    let isImport: Bool = offer.isUnwritten && offer.lineage.dropFirst() == [0]
     // The verdict lasts, because members of 0.4.0 stop announcing their history.
-    if unrelated?.cluster != cluster, own.cluster != cluster, !isImport,
-      notes.history.excludes(offer) || notes.history.predates(durable: own.durable)
+    if unrelated?.cluster != cluster, own.journal?.cluster != cluster, !isImport,
+      notes.history.excludes(offer) || notes.history.predates(durable: own.journal?.durable ?? .none)
     {
       unrelated = (cluster, member)
     }
     var facts: StartFacts = StartFacts()
     (facts.cluster, facts.isForced, facts.hasDiverged) = (.written, isForced, unrelated?.cluster == cluster)
-    if own.isJournal, own.isVerifying, !notes.history.runs.isEmpty { facts.directory = .reading }
+    if own.isScanningJournal, !notes.history.runs.isEmpty { facts.directory = .reading }
     return obstacle(facts)
   }
 
@@ -362,12 +379,13 @@ package struct StartSurvey: Sendable {
 }
 
 extension SnapshotOffer {
-  fileprivate init(_ saved: SavedState) {
+  fileprivate init(_ saved: Inventory) {
     self.init()
     (directory, file, isForeign) = (saved.directory, saved.file, saved.isForeign)
     lineage = saved.history.runs.prefix(SnapshotOffer.maximumLineage).map(\.generation)
     (run, unverifiedTime) = (saved.history.runs.first?.id ?? 0, saved.unverifiedTime)
-    (hasCrashed, isUnwritten, keys) = (saved.hasCrashed, saved.isUnwritten, saved.keys)
+    guard let journal: Inventory.Journal = saved.journal else { return }
+    (hasCrashed, isUnwritten, keys) = (journal.hasCrashed, journal.isUnwritten, journal.keys)
   }
 }
 

@@ -11,10 +11,10 @@ extension ClusterView {
       $0.isActive && !$0.replicas.isEmpty && $0.replicas.allSatisfy($0.synced.contains)
     }
     guard topology.isWritten || hasAllCopies else { return nil }
-    let source = Restoration.Source(
+    let source = Recovery.Source(
       rank: rank, time: origin.machineTime, isLossless: snapshots.isLossless, logLife: origin.logLife)
     let history = topology.permits(.dataHistory) ? snapshots.history(of: rank) : DataHistory()
-    return .restore(.claim(identity.id, source, history: history))
+    return .recover(.claim(identity.id, source, history: history))
   }
 
   /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.
@@ -28,12 +28,12 @@ extension ClusterView {
     guard let topology, topology.awaitsData, !isForming else { return nil }
     guard topology.awaitsRestorer else { return topology.recovery.obstacle }
     if let restoreObstacle { return restoreObstacle }
-    guard topology.restoration?.source != nil else {
+    guard topology.recovery.source != nil else {
       return "The restore has not started yet. If the node that has the file is lost, run kvd recover to continue "
         + "without the data."
     }
     return
-      "The restore has stopped at \(topology.restoration?.percent ?? 0) %, and no node can resume it: start a node "
+      "The restore has stopped at \(topology.recovery.percent) %, and no node can resume it: start a node "
       + "that has the file, or run kvd recover to continue without the rest."
   }
 
@@ -48,8 +48,8 @@ extension ClusterView {
 
   /// Whether the data of this rank is to be restored.
   package func isChosen(_ rank: SnapshotRank, _ topology: Topology) -> Bool {
-    guard let restoration = topology.restoration else { return snapshots.prefersOwn }
-    return restoration.source != nil || snapshots.best == rank
+    guard topology.recovery.phase != .unused else { return snapshots.prefersOwn }
+    return topology.recovery.source != nil || snapshots.best == rank
   }
 }
 

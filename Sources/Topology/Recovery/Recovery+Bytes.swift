@@ -46,7 +46,24 @@ extension BeaconWriter {
 
   mutating func recoveryStep(_ step: Recovery.Step) {
     switch step {
-    case .claim(let node, let claimed, let inherited, let base):
+    case .claim(let node, let claimed, let inherited, nil):
+      u8(inherited.runs.isEmpty ? 1 : 6)
+      id(node)
+      source(claimed)
+      if !inherited.runs.isEmpty { history(inherited) }
+    case .progress(let node, let percent):
+      u8(2)
+      id(node)
+      u8(percent)
+    case .finish(let node, let isComplete):
+      u8(3)
+      id(node)
+      u8(isComplete ? 1 : 0)
+    case .abandon: u8(4)
+    case .release(let node):
+      u8(5)
+      id(node)
+    case .claim(let node, let claimed, let inherited, let base?):
       u8(1)
       id(node)
       source(claimed)
@@ -83,6 +100,25 @@ extension BeaconWriter {
       u8(8)
       clusters(superseded)
     }
+  }
+
+  private mutating func source(_ source: Recovery.Source) {
+    u32(source.rank.generation)
+    u64(source.rank.time)
+    u64(source.time)
+    u8(source.isLossless ? 1 : 0)
+    u32(source.logLife)
+  }
+
+  /// The fields that exist since level 2.
+  mutating func restore(_ recovery: Recovery) {
+    u8(recovery.phase.rawValue)
+    guard recovery.phase != .unused else { return }
+    id(recovery.restorer)
+    u8(recovery.percent)
+    u8(recovery.isComplete ? 1 : 0)
+    u8(recovery.source == nil ? 0 : 1)
+    if let claimed: Recovery.Source = recovery.source { source(claimed) }
   }
 
   mutating func recovery(_ recovery: Recovery) {
@@ -158,9 +194,37 @@ extension BeaconReader {
     }
   }
 
-  mutating func recovery() throws(BeaconError) -> Recovery {
-    var recovery = Recovery(round: try u32())
-    guard recovery.round > 0 else { return recovery }
+  mutating func restoreStep() throws(BeaconError) -> Recovery.Step {
+    switch try u8() {
+    case 1: return .claim(try id(), try source())
+    case 2: return .progress(try id(), percent: try u8())
+    case 3: return .finish(try id(), isComplete: try flag())
+    case 4: return .abandon
+    case 5: return .release(try id())
+    case 6:
+      let (node, claimed, inherited) = (try id(), try source(), try history())
+      guard !inherited.runs.isEmpty else { throw .malformed }
+      return .claim(node, claimed, history: inherited)
+    default: throw .malformed
+    }
+  }
+
+  private mutating func source() throws(BeaconError) -> Recovery.Source {
+    let rank = SnapshotRank(generation: try u32(), time: try u64())
+    return Recovery.Source(rank: rank, time: try u64(), isLossless: try flag(), logLife: try u32())
+  }
+
+  mutating func restore(into recovery: inout Recovery) throws(BeaconError) {
+    guard let phase = Recovery.Phase(rawValue: try u8()) else { throw .malformed }
+    recovery.phase = phase
+    guard phase != .unused else { return }
+    (recovery.restorer, recovery.percent, recovery.isComplete) = (try id(), try u8(), try flag())
+    recovery.source = try flag() ? try source() : nil
+  }
+
+  mutating func recovery(into recovery: inout Recovery) throws(BeaconError) {
+    recovery.round = try u32()
+    guard recovery.round > 0 else { return }
     recovery.partitions = try partitions()
     for _ in 0..<(try count16(atMost: Topology.maximumMembers)) { recovery.offers.append(try offer()) }
     (recovery.isColdStart, recovery.obstacle, recovery.isForced) = (try flag(), try text(), try flag())
@@ -168,6 +232,5 @@ extension BeaconReader {
     guard [0, partitionCount].contains(recovery.interruptions.count) else { throw .malformed }
     recovery.superseded = try clusters()
     recovery.rollbacks = try rollbacks()
-    return recovery
   }
 }

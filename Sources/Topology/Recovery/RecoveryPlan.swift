@@ -1,63 +1,50 @@
-import Journal
 import ServerWire
-import Topology
 import Wire
 
-/// Decides whether the journals that a new cluster has loaded suffice to continue the previous one.
-struct ColdStart {
-  private(set) var resolution = Recovery.Resolution()
-  /// Why only an operator can let the cluster continue; nil if it may do so by itself.
-  private(set) var obstacle: String?
+/// Decides from the offers which partitions can continue, and what they may have lost. The leader of a running cluster
+/// and the restorer of a new one both use it.
+package struct RecoveryPlan {
+  package private(set) var resolution: Recovery.Resolution = Recovery.Resolution()
+  /// The steps that must precede the resolution, unless an operator forces it.
+  package private(set) var preparation: [Recovery.Step] = []
+  /// Why only an operator can let a new cluster continue; nil if it may do so by itself.
+  package private(set) var obstacle: String?
   /// Whether every member of the previous cluster is accounted for.
-  private(set) var hasEverybody = true
-  /// What the topology must record before the cluster continues without the operator; nil if it has all of that.
-  private(set) var preparation: Recovery.Step?
+  package private(set) var hasEverybody: Bool = true
+  /// The roster that a new cluster inherits; empty if it has no quorum of that, and so starts a branch.
+  package private(set) var roster: Roster = Roster()
 
-  /// The roster that the cluster inherits; empty if it has no quorum of that, and so starts a branch.
-  private(set) var roster: Roster = Roster()
+  /// Lets the counted partitions of a topology continue.
+  ///
+  /// - Parameter now: the generation and time at which they do.
+  package init(_ tallies: [RecoveryTally], of topology: Topology, now: SnapshotRank) {
+    for tally in tallies { tally.add(to: &resolution) }
+    resolution.rollbacks = topology.recovery.rollbacks.adding(starts: tallies.compactMap(\.rollbackStart), end: now)
+  }
 
-  /// - Parameters:
-  ///   - manifest: the newest one.
-  ///   - mayBranch: see `StartSurvey.mayBranch`.
-  init(_ manifest: Manifest, _ topology: Topology, offers: [Recovery.Offer], mayBranch: Bool, bug: StorageBug?) {
-    let previous: Topology = manifest.topology
-    let holders = Self.holders(previous, topology, offers)
-    if !bug.is(.forgetsAbsentMembers) { preparation = Self.keepAbsent(previous, topology, holders) }
-    if !bug.is(.ignoresPredecessor), preparation == nil { preparation = Self.supersede(previous, topology, holders) }
-    var (unsettled, unsaved) = (0, 0)
-    var starts: [SnapshotRank] = []
-    for partition in previous.partitions.indices {
-      let tally = RecoveryTally(partition, in: previous, holders)
-      tally.add(to: &resolution)
-      if let start = tally.rollbackStart { starts.append(start) }
-      if !tally.isSettled { unsettled += 1 }
-      guard tally.hasDiskSet ? !tally.hasSyncedWrites : tally.witnesses == 0 else { continue }
-      hasEverybody = false
-      if tally.lost > 0 || !offers.contains(where: { $0.loaded.contains(partition) }) { unsaved += 1 }
+  /// Lets a new cluster continue all partitions of the newest manifest.
+  ///
+  /// - Parameter mayBranch: see `StartSurvey.mayBranch`.
+  package init(resuming previous: Topology, in topology: Topology, offers: [Recovery.Offer], mayBranch: Bool) {
+    let holders: [RecoveryTally.Holder] = Self.holders(previous, topology, offers)
+    let tallies: [RecoveryTally] = previous.partitions.indices.map { RecoveryTally($0, in: previous, holders) }
+    self.init(tallies, of: previous, now: SnapshotRank(generation: topology.generation, time: 0))
+    let unproven: [RecoveryTally] = tallies.filter { $0.hasDiskSet ? !$0.hasSyncedWrites : $0.witnesses == 0 }
+    let unsaved: Int = unproven.count { tally in
+      tally.lost > 0 || !offers.contains { $0.loaded.contains(tally.partition) }
     }
-    let end = SnapshotRank(generation: topology.generation, time: 0)
-    resolution.rollbacks = previous.recovery.rollbacks.adding(starts: starts, end: end)
-    let absent = holders.indices.map(MemberSlot.init)
+    let absent: [Member] = holders.indices.map(MemberSlot.init)
       .filter { holders[Int($0)] == .absent && (previous.holdsPartitions($0) || previous.needsDisk(of: $0)) }
       .map { previous.members[Int($0)]! }
-    var unpromised: [Roster.Seat] = []
-    let hasQuorum: Bool
-    if let rank: SnapshotRank = manifest.rank, topology.permits(.diskSets) {
-      // A directory with a newer manifest cannot vouch for this one ★ (Disks.tla).
-      unpromised = previous.disks.roster.allSeats.filter { seat in
-        topology.disks.report(of: seat.journal).map { $0.inherited > rank } ?? true
-      }
-      hasQuorum = previous.disks.roster.isQuorum { seat in !unpromised.contains { $0.journal == seat.journal } }
-      if hasQuorum { roster = previous.disks.roster }
-    } else {
-      // A manifest of 0.4.0 may predate a move, so the absent nodes must not be a majority of any set of copies.
-      let zones = Set(previous.members.compactMap { $0?.zone })
-      hasQuorum = absent.count <= Int(previous.copies) / 2 || zones.count > 2 && Set(absent.map(\.zone)).count == 1
-    }
-    if !absent.isEmpty || !hasQuorum { hasEverybody = false }
+    let (hasQuorum, unpromised): (Bool, [Roster.Seat]) = Self.quorum(of: previous, in: topology, absent: absent)
+    if hasQuorum, topology.permits(.diskSets) { roster = previous.disks.roster }
+    hasEverybody = unproven.isEmpty && absent.isEmpty && hasQuorum
+    if hasQuorum, let step: Recovery.Step = Self.keepAbsent(previous, topology, holders) { preparation.append(step) }
+    if let step: Recovery.Step = Self.supersede(previous, topology, holders) { preparation.append(step) }
+    let mayResume: Bool = hasQuorum || mayBranch
     // The missing directories may have continued any partition.
-    if !hasQuorum, !mayBranch { (resolution.interrupted, resolution.uncertain) = (.all, .all) }
-    guard unsettled + unsaved > 0 || !hasQuorum && !mayBranch else { return }
+    if !mayResume { (resolution.interrupted, resolution.uncertain) = (.all, .all) }
+    guard unsaved > 0 || !mayResume || !tallies.allSatisfy(\.isSettled) else { return }
     func nodes(_ condition: Recovery.Offer.Condition) -> String? {
       Self.names(offers.filter { $0.condition == condition }.compactMap { topology.member($0.node)?.label })
     }
@@ -74,6 +61,22 @@ struct ColdStart {
         "The running nodes have too few copies of \(unsaved) partitions: start the nodes that had them"
       }
     obstacle = cause + ", or run kvd recover to use the available journals and snapshots."
+  }
+
+  /// Whether enough directories have abandoned the previous run, and the seats of its roster that have not.
+  private static func quorum(of previous: Topology, in topology: Topology, absent: [Member])
+    -> (isReached: Bool, unpromised: [Roster.Seat])
+  {
+    guard let rank: SnapshotRank = previous.manifestRank, topology.permits(.diskSets) else {
+      // A manifest of 0.4.0 may predate a move, so the absent nodes must not be a majority of any set of copies.
+      let zones: Set<String> = Set(previous.members.compactMap { $0?.zone })
+      return (absent.count <= Int(previous.copies) / 2 || zones.count > 2 && Set(absent.map(\.zone)).count == 1, [])
+    }
+    // A directory with a newer manifest cannot vouch for this one ★ (Disks.tla).
+    func hasPromised(_ seat: Roster.Seat) -> Bool {
+      topology.disks.report(of: seat.journal).map { $0.inherited <= rank } ?? false
+    }
+    return (previous.disks.roster.isQuorum(hasPromised), previous.disks.roster.allSeats.filter { !hasPromised($0) })
   }
 
   /// Silence never takes a cluster below three members or below its write floor, also across a restart.
@@ -142,7 +145,7 @@ struct ColdStart {
 
 extension [Member] {
   /// Those that are not leaving; or all if nobody can leave, because the others would have no majority.
-  var staying: [Member] {
+  package var staying: [Member] {
     count { $0.state == .active } > count { $0.state == .down } ? filter { $0.state != .leaving } : self
   }
 }

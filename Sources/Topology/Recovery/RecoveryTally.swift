@@ -25,7 +25,7 @@ package struct RecoveryTally {
   package private(set) var lost = 0
   /// How far the two furthest journals of the witnesses reach.
   private var (furthest, second): (SnapshotRank, SnapshotRank) = (.none, .none)
-  private let partition: Int
+  let partition: Int
   private let witnessesNeeded: Int
   private let holdersNeeded: Int
   /// Without a disk set, as in 0.4.0, the holders stand in for one.
