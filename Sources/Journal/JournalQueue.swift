@@ -52,6 +52,10 @@ package struct JournalQueue: Sendable {
     package var keys: Int = 0
     /// The changes of disk sets that it asks for.
     package var diskChanges: [DiskSet.Change] = []
+    /// The version of the topology at which its last finished round began; `.max` once the shard is shutting down.
+    package var roundVersion: UInt64 = 0
+    /// Its request to close partitions, as of that round.
+    package var closing: DiskLayout.Step?
   }
 
   /// What the node tells the worker.

@@ -47,6 +47,8 @@ package final class JournalWorker {
   private var pending: Commit?
   private var lastCommit: (start: UInt64, bytes: Int)?
   private var isClusterClosing = false
+  /// The version of the first manifest that calls all copies complete. The journal is sealed only after a later round.
+  private var closedVersion: UInt64?
   private var isProcessEnding = false
   private var (retryAt, nextReview): (UInt64, UInt64) = (0, 0)
   /// When an entry is due that proves the last sync.
@@ -119,7 +121,7 @@ package final class JournalWorker {
       queue.status.isBusy = true
       commands = exchange(&queue.commands, with: [])
       due = queue.isUrgent ? 0 : queue.queuedSince.map { $0 + Self.syncDelay } ?? .max
-      isQuiescent = queue.lanes.allSatisfy(\.isQuiescent)
+      isQuiescent = queue.lanes.allSatisfy { $0.isQuiescent && $0.roundVersion >= closedVersion ?? 0 }
       if status.hasManifest { files.keys = queue.lanes.reduce(0) { $0 + $1.keys } }
     }
     commands.forEach(handle)
@@ -195,6 +197,7 @@ package final class JournalWorker {
     if let topology = commit.manifest?.topology {
       assert(topology.index >= status.manifestIndex, "manifests are saved in order")
       (isClusterClosing, status.manifestIndex) = (topology.isClosing, topology.index)
+      closedVersion = topology.isClosed ? closedVersion ?? topology.version : nil
       if files.list.rank.generation != topology.generation {
         (files.list.rank, nextReview) = (SnapshotRank(generation: topology.generation, time: files.index.time), 0)
       }

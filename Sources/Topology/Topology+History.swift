@@ -39,6 +39,7 @@ extension Topology {
 
   mutating func beginRun(after time: UInt64, seed: UInt64 = 0, above promised: UInt32 = 0) {
     guard permits(.dataHistory) else { return }
+    disks.closed = PartitionSet()
     let history = history
     let unique = [UInt64(history.runs[0].id), index.rawValue, seed].withUnsafeBytes {
       xxh3($0.baseAddress, count: $0.count, seed: 0)

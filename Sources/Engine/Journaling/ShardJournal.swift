@@ -222,13 +222,17 @@ struct ShardJournal: ~Copyable {
     for part in 0..<(finished == nil ? 0 : shard.partitions.count) {
       keys += shard.store.count(of: shard.partition(part))
     }
+    let closing: DiskLayout.Step? = finished == nil ? nil : shard.closingStep
     channel!.update { queue in
       if !batch.bytes.isEmpty { queue.submit(&batch, shard: index, now: now) }
       queue.lanes[index].behindSince = behindSince
-      if finished != nil { queue.lanes[index].keys = keys }
+      if let finished {
+        (queue.lanes[index].keys, queue.lanes[index].closing) = (keys, closing)
+        queue.lanes[index].roundVersion = isStopping ? .max : finished.version
+      }
       guard finished != nil || isStopping else { return }
       let isQuiescent = finished.map { $0.isComplete && $0.isFinal } ?? false
-      if exchange(&queue.lanes[index].isQuiescent, with: isQuiescent) != isQuiescent { queue.wakeWorker() }
+      if exchange(&queue.lanes[index].isQuiescent, with: isQuiescent) || isQuiescent { queue.wakeWorker() }
       if queue.status.hasManifest { held = queue.status.held }
       guard let finished, finished.isComplete, finished.version >= queue.barrier ?? .max,
         queue.lanes[index].barrierBatch == nil
@@ -242,6 +246,21 @@ struct ShardJournal: ~Copyable {
 }
 
 extension Shard {
+  /// Closes the partitions that this shard owns in a stopping cluster, and whose synced copies have their whole log.
+  fileprivate var closingStep: DiskLayout.Step? {
+    guard cluster.isClosing, isReplicated, let topology: Topology = cluster.view?.topology, topology.usesDiskSets else {
+      return nil
+    }
+    var closed: PartitionSet = PartitionSet()
+    for partition in partitions where !topology.disks.closed.contains(partition) {
+      let id: PartitionID = PartitionID(UInt16(partition))
+      guard let owner: Owner = owner(of: id), owner.isActive, owner.pending?.added == nil else { continue }
+      let last: Offset = store.nextOffset(of: id).previous
+      if owner.synced.allSatisfy({ owner.held(by: $0, last: last) >= last }) { closed.insert(partition) }
+    }
+    return closed.isEmpty ? nil : .close(closed, generation: topology.generation)
+  }
+
   /// Whether some replica is not in a consistent state, which only its owner can change.
   fileprivate var hasGaps: Bool {
     guard isShuttingDown, let replicas else { return false }

@@ -32,14 +32,19 @@ struct CopyOffer {
     let isSealed = contents.isSealed && previous != nil
     var offer = Recovery.Offer(
       context.node, ranOutOfMemory ? .outOfMemory : isDamaged ? .damaged : isSealed ? .sealed : .crashed)
+    if offer.condition == .sealed, previous?.isClosed == true, topology.permits(.diskSets) { offer.condition = .closed }
     offer.loaded = PartitionSet(loaded.elements.filter { requested[$0] == topology.partitions[$0].epoch })
     offer.current = PartitionSet(offer.loaded.all(sharedWith: journal.status.current))
     if journal.hasInherited {
       offer.epoch = (previous?.partitions ?? []).reduce(journal.status.highestEpoch) { max($0, $1.epoch) }
       (offer.rank, offer.savedUntil) = (contents.rank, contents.savedUntil)
       // The copies of a run are saved from its promise on, which precedes its first manifest.
-      if let promise: RunPromise = contents.promise, promise.isPart(of: topology.history) {
-        offer.rank.generation = max(offer.rank.generation, promise.generation)
+      if let promise: RunPromise = contents.promise, promise.isPart(of: topology.history),
+        promise.generation > offer.rank.generation
+      {
+        offer.rank.generation = promise.generation
+        // The seal is from an earlier run.
+        if [.sealed, .closed].contains(offer.condition) { offer.condition = .crashed }
       }
     }
     return .offer(round: topology.recovery.round, offer)

@@ -17,8 +17,12 @@ struct DiskReporter {
   mutating func steps(_ topology: Topology, _ journal: JournalKeeper, node: NodeID, now: UInt64) -> [DiskLayout.Step] {
     guard topology.permits(.diskSets) else { return [] }
     var (changes, usesSync): ([DiskSet.Change], Bool) = ([], false)
-    journal.channel.update { (changes, usesSync) = ($0.lanes.flatMap(\.diskChanges), $0.usesSync) }
-    var steps: [DiskLayout.Step] = entries(for: changes, topology, now: now).map(DiskLayout.Step.change)
+    var steps: [DiskLayout.Step] = []
+    journal.channel.update { queue in
+      (changes, usesSync) = (queue.lanes.flatMap(\.diskChanges), queue.usesSync)
+      if topology.isClosing, !topology.isClosed { steps = queue.lanes.compactMap(\.closing) }
+    }
+    steps += entries(for: changes, topology, now: now).map(DiskLayout.Step.change)
     let usedSync: Bool = journal.isAncestor == true && journal.contents?.manifest?.topology.disks.usesSync == true
     if usesSync || usedSync, !topology.disks.usesSync { steps.append(.useSync) }
     // An owner whose own disk fails still moves its partitions to the other disks.

@@ -217,7 +217,9 @@ extension OpenedDisk {
     let seat: Roster.Seat? = topology.disks.roster.allSeats.first { $0.journal == journal?.id && $0.directory != 0 }
     offer.directory = hasStoredID ? saved.directory : seat?.directory ?? saved.directory
     offer.history = topology.history
-    offer.file = isSameRun && newestSnapshot.isFinal ? newestSnapshot : manifest.rank ?? rank
+    let isComplete: Bool = contents.isSealed && contents.damagedFile == nil && topology.isClosed(in: journal?.id)
+    offer.file =
+      isComplete || isSameRun && newestSnapshot.isFinal ? SnapshotRank(final: rank.generation) : manifest.rank ?? rank
     offer.known = saved.known.generation > rank.generation ? saved.known : rank
     offer.isForeign = manifest.clusterName != clusterName
     // The cluster cannot have continued without a majority of the members that were staying.

@@ -31,6 +31,8 @@ struct SnapshotKeeper {
   private var recorded: RunRecord?
   /// Since when another running member has had a directory with the same id.
   private var clonedSince: UInt64?
+  /// Until when a stop waits for all copies to become complete.
+  private var closeDeadline: UInt64?
 
   /// Nanoseconds between two attempts at a periodic snapshot, and at everything else.
   private static var periodicRetryInterval: UInt64 { 30_000_000_000 }
@@ -38,6 +40,7 @@ struct SnapshotKeeper {
   /// Longer than it takes to notice that the previous process of a directory has died.
   private static var cloneDelay: UInt64 { 5_000_000_000 }
   private static var failoverTime: UInt64 { 5_000_000_000 }
+  private static var closeTimeout: UInt64 { 1_000_000_000 }
   private static var hungDisk: String { "the disk does not respond" }
 
   /// - Parameter interval: see `NodeSettings.snapshotInterval`.
@@ -100,9 +103,12 @@ struct SnapshotKeeper {
   }
 
   /// Tells the cluster about the directory. Returns whether the topology is up to date.
-  @discardableResult func announce(_ topology: Topology, _ context: inout StorageContext) -> Bool {
+  @discardableResult mutating func announce(_ topology: Topology, _ context: inout StorageContext) -> Bool {
+    let canClose: Bool = topology.isClosing && !topology.isClosed && topology.usesDiskSets && topology.memberCount > 1
+    closeDeadline = canClose ? closeDeadline ?? context.now + Self.closeTimeout : nil
     let storage = MemberStorage(
-      directory: storedID, finalSnapshot: finalSnapshot, isJournaled: context.journal?.hasCaughtUp == true,
+      directory: storedID, finalSnapshot: context.now < closeDeadline ?? 0 ? .none : finalSnapshot,
+      isJournaled: context.journal?.hasCaughtUp == true,
       wasSealed: wasSealed)
     if topology.member(context.node)?.storage == storage { return true }
     context.commands.append(.setStorage(context.node, storage))

@@ -15,7 +15,10 @@ package struct SnapshotRank: Comparable, Sendable {
   /// Lower than any snapshot.
   package static var none: SnapshotRank { SnapshotRank(generation: 0, time: 0) }
 
-  /// Whether the snapshot was saved when its cluster stopped.
+  /// The rank of a snapshot or journal that has all data of a stopped cluster.
+  package init(final generation: UInt32) { self.init(generation: generation, time: .max) }
+
+  /// Whether the data was saved when its cluster stopped.
   package var isFinal: Bool { time == .max }
 
   /// The rank of a manifest with a roster. It is above the periodic snapshots of its generation, and below a final one.

@@ -5,9 +5,10 @@ import Wire
 //   roster  seats, former seats
 //   report  journal 16, inherited rank, index 8
 //   step    1 report: report, generation 4; 2 exceed: generation 4; 3 inherit: roster; 4 resetRoster;
-//           5 change: count 2, each partition 2, version 4, slots; 6 useSync
+//           5 change: count 2, each partition 2, version 4, slots; 6 useSync; 7 close: set, generation 4
 //   layout  roster, count 2, each report, four indices of 8 (roster, settings, required, durable), raised from 4,
-//           uses sync 1, has sets 1 and, if 1, for each partition: slots, changing 1 and, if 1, former slots, index 8
+//           uses sync 1, closed set, has sets 1 and, if 1, for each partition: slots, changing 1 and, if 1,
+//           former slots, index 8
 
 extension BeaconWriter {
   private mutating func roster(_ roster: Roster) {
@@ -49,6 +50,10 @@ extension BeaconWriter {
         slots(change.members)
       }
     case .useSync: u8(6)
+    case .close(let closed, let generation):
+      u8(7)
+      partitions(closed)
+      u32(generation)
     }
   }
 
@@ -61,6 +66,7 @@ extension BeaconWriter {
     }
     u32(layout.raisedFrom)
     u8(layout.usesSync ? 1 : 0)
+    partitions(layout.closed)
     u8(layout.sets.isEmpty ? 0 : 1)
     for set in layout.sets {
       slots(set.members)
@@ -104,6 +110,7 @@ extension BeaconReader {
       }
       return .change(changes)
     case 6: return .useSync
+    case 7: return .close(try partitions(), generation: try u32())
     default: throw .malformed
     }
   }
@@ -114,7 +121,7 @@ extension BeaconReader {
     for _ in 0..<(try count16(atMost: 2 * Topology.maximumMembers)) { layout.reports.append(try report()) }
     (layout.rosterIndex, layout.settingsIndex) = (LogIndex(try u64()), LogIndex(try u64()))
     (layout.requiredIndex, layout.durableIndex) = (LogIndex(try u64()), LogIndex(try u64()))
-    (layout.raisedFrom, layout.usesSync) = (try u32(), try flag())
+    (layout.raisedFrom, layout.usesSync, layout.closed) = (try u32(), try flag(), try partitions())
     for _ in 0..<(try flag() ? partitionCount : 0) {
       var set: DiskSet = DiskSet()
       set.members = try slots()

@@ -33,6 +33,8 @@ package struct DiskLayout: Equatable, Sendable {
     case change([DiskSet.Change])
     /// A client has asked for a synced write.
     case useSync
+    /// The cluster is stopping, and every synced copy of these partitions has all their writes.
+    case close(PartitionSet, generation: UInt32)
   }
 
   /// The directories that decide what is durable.
@@ -52,6 +54,8 @@ package struct DiskLayout: Equatable, Sendable {
   package internal(set) var raisedFrom: UInt32 = 0
   /// Whether a client has asked for a synced write.
   package internal(set) var usesSync: Bool = false
+  /// See `Step.close`. A cluster that continues begins a new run, which empties the set.
+  package internal(set) var closed: PartitionSet = PartitionSet()
 
   package init() {}
 
@@ -93,6 +97,18 @@ extension Topology {
   /// Orders the topologies in manifests by generation and index; nil without a roster.
   package var manifestRank: SnapshotRank? {
     disks.roster.isEmpty ? nil : SnapshotRank(generation: generation, manifest: index)
+  }
+
+  /// Whether the cluster has stopped, and each synced copy is complete by itself.
+  package var isClosed: Bool { disks.closed == .all }
+
+  /// Whether a journal that was sealed with this manifest has all data of the cluster.
+  package func isClosed(in journal: NodeID?) -> Bool {
+    guard isClosed, let slot: Int = members.firstIndex(where: { $0?.journal == journal && $0?.state == .leaving })
+    else {
+      return false
+    }
+    return partitions.allSatisfy { $0.synced.contains(MemberSlot(slot)) }
   }
 
   /// Whether nodes without a data directory must not join, because they would stop synced writes.
@@ -143,6 +159,9 @@ extension Topology {
       guard maintainsDiskSets else { return false }
       return changes.count { change($0) } > 0
     case .useSync: return !exchange(&disks.usesSync, with: true)
+    case .close(let partitions, let run):
+      guard isClosing, run == generation, !partitions.elements.allSatisfy(disks.closed.contains) else { return false }
+      disks.closed = PartitionSet(disks.closed.elements + partitions.elements)
     }
     return true
   }

@@ -39,7 +39,11 @@ package struct Recovery: Equatable, Sendable {
   /// What a member has loaded from its journal.
   package struct Offer: Equatable, Sendable {
     /// The numbers are in the topology's bytes.
-    package enum Condition: UInt8, Sendable { case sealed, crashed, damaged, outOfMemory, unresponsive }
+    package enum Condition: UInt8, Sendable {
+      case sealed, crashed, damaged, outOfMemory, unresponsive
+      /// Sealed after its cluster was closed. Needs `Feature.diskSets`.
+      case closed
+    }
 
     /// The member, and the state of its journal.
     package let node: NodeID

@@ -39,9 +39,15 @@ package struct RecoveryTally {
     complete = entry.holders.count { slot in
       switch holders[Int(slot)] {
       case .running: true
-      case .offered(let offer): offer.condition == .sealed && offer.current.contains(partition)
+      case .offered(let offer): [.sealed, .closed].contains(offer.condition) && offer.current.contains(partition)
       case .lost, .absent: false
       }
+    }
+    for slot in entry.synced where topology.isClosed {
+      guard case .offered(let offer) = holders[Int(slot)], offer.condition == .closed,
+        offer.rank.generation == topology.generation, offer.current.contains(partition)
+      else { continue }
+      complete = max(complete, holdersNeeded)
     }
     var counted: [NodeID] = []
     for slot in hasDiskSet ? set.members : entry.holders {

@@ -20,7 +20,9 @@ package struct OrderlyStop {
       isSealed.append(
         member.map { trustsUnsealed || $0.storage.wasSealed && former?.storage.finalSnapshot != .failed } ?? false)
     }
-    let hasCopies: Bool = previous.partitions.allSatisfy { $0.holders.count { isSealed[Int($0)] } >= $0.holdersNeeded }
+    let hasCopies: Bool =
+      previous.isClosed(in: journal) && topology.permits(.diskSets)
+      || previous.partitions.allSatisfy { $0.holders.count { isSealed[Int($0)] } >= $0.holdersNeeded }
     shortfall = journal == nil ? .unusableJournal : hasCopies && !hasLessMemory ? .none : .missingCopies
   }
 }
