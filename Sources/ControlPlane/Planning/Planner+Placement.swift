@@ -14,6 +14,8 @@ struct Placing: Equatable, Sendable {
   /// Members of the ring that are down; and those of them that others stand in for.
   var down: [NodeID] = []
   var replaced: [NodeID] = []
+  /// Whether all that are down are only late (`Topology.isLate`), so that a majority of the copies will do.
+  var awaitsLateMembers: Bool = false
 
   /// Who should hold each partition, the wanted owner first. Those that are down keep their places; but where they are
   /// missed, others stand behind them, so that there are as many copies as members permit.
@@ -37,7 +39,7 @@ struct Placing: Equatable, Sendable {
       let holders = assignment[partition]
       var present = holders.filter { !isDown[Int($0)] }
       // Where all must hold everything there is nothing to choose, and where a majority is missing nothing is written.
-      let isUrgent = rest.members.count <= Int(copies) || 2 * present.count <= wanted
+      let isUrgent = rest.members.count <= Int(copies) && !awaitsLateMembers || 2 * present.count <= wanted
       guard present.count < wanted, isUrgent || holders.contains(where: { isReplaced[Int($0)] }) else { continue }
       func share(_ member: UInt16) -> Int { ring.zones.count(inZoneOf: member, among: present) }
       let candidates = standIns[partition].map { places[$0]! }
@@ -111,7 +113,9 @@ extension ControlPlane {
     var placing = Placing(members: members, copies: topology.copies)
     placing.room = ControlPlane.room(present.map(\.memory), for: planner.data.mebibytes)
     placing.down = present.filter { $0.state == .down }.map(\.id)
-    placing.replaced = placing.down.filter { timers.timeInState(of: $0) >= settings.standInAfter }
+    placing.awaitsLateMembers = present.allSatisfy { $0.state != .down || topology.isLate($0) }
+    placing.replaced =
+      placing.awaitsLateMembers ? [] : placing.down.filter { timers.timeInState(of: $0) >= settings.standInAfter }
     if placing.replaced != placing.down { plan.isWaiting = true }
     if let copies = CopyBudget(topology, dataMebibytes: planner.data.mebibytes).limit { placing.limit(to: copies) }
     if planner.ring?.placing != placing {
@@ -179,7 +183,7 @@ extension ControlPlane {
     guard !member.hasAskedToLeave, !isExpired(member, topology), let slot = topology.slot(of: member.id) else {
       return false
     }
-    return topology.partitions.contains { $0.replicas.contains(slot) }
+    return topology.isLate(member) || topology.partitions.contains { $0.replicas.contains(slot) }
   }
 
   /// Gives partitions a second copy that the ring has no memory for, but that the write floor requires. A full node

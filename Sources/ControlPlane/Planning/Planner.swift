@@ -180,7 +180,7 @@ extension ControlPlane {
   private func mayEvict(_ member: Member, size: Int, _ topology: Topology, _ now: UInt64) -> Bool {
     if member.hasAskedToLeave || successors.givenUp.contains(member.id) { return true }
     if isDead(member, topology) { return size >= topology.writeFloor }
-    guard isSilent(member.id, for: settings.evictAfter, now) else { return false }
+    guard isSilent(member.id, for: expiry(of: member, topology), now) else { return false }
     return size > 3 || topology.voters.count == 1 && topology.writeFloor == 1
   }
 
@@ -272,6 +272,11 @@ extension ControlPlane {
 
   /// Whether a member has been down for so long that the cluster does without it, or its process was replaced.
   func isExpired(_ member: Member, _ topology: Topology) -> Bool {
-    member.state == .down && (timers.timeInState(of: member.id) >= settings.evictAfter || isReplaced(member, topology))
+    member.state == .down
+      && (timers.timeInState(of: member.id) >= expiry(of: member, topology) || isReplaced(member, topology))
+  }
+
+  private func expiry(of member: Member, _ topology: Topology) -> UInt64 {
+    topology.isLate(member) ? max(settings.evictAfter, settings.abandonAfter) : settings.evictAfter
   }
 }

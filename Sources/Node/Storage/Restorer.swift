@@ -43,7 +43,8 @@ struct Restorer {
 
   mutating func step(_ topology: Topology, keeper: inout SnapshotKeeper?, _ context: inout StorageContext) -> Progress {
     guard contents == nil ? !context.view.isForming : context.journal != nil else { return .waiting }
-    let count: Int = topology.members.count { $0?.state == .active }
+    // The leader needs a moment to give late members their places.
+    let count: Int = topology.members.compactMap(\.self).count { $0.state == .active || topology.isLate($0) }
     if count != membership.count { membership = (count, context.now) }
     let isRestorer: Bool = topology.restorer?.id == context.node
     if !isRestorer { snapshotImport?.cancel(&context.disk) }

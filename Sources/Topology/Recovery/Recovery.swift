@@ -198,6 +198,12 @@ extension Topology {
       && members.count { $0?.state == .active } > 1
   }
 
+  /// Whether a member that evicts keys has missed the cluster's start. No other member takes its copies for now.
+  package func isLate(_ member: Member) -> Bool {
+    member.state == .down && member.evicts && isFoundedFromJournals && permits(.diskSets) && memberCount > copies
+      && member.storage.directory != 0 && !member.storage.isJournaled && !member.hasAskedToLeave
+  }
+
   /// Whether every partition is in the journal of some member.
   package var isJournaled: Bool {
     let isSaved = members.map { $0?.storage.isJournaled == true }

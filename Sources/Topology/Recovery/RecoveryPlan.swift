@@ -79,17 +79,18 @@ package struct RecoveryPlan {
     return (previous.disks.roster.isQuorum(hasPromised), previous.disks.roster.allSeats.filter { !hasPromised($0) })
   }
 
-  /// Silence never takes a cluster below three members or below its write floor, also across a restart.
+  /// Silence never takes a cluster below three members or below its write floor, also across a restart. Nor does
+  /// it move copies to members that would evict keys for them.
   private static func keepAbsent(_ previous: Topology, _ topology: Topology, _ holders: [RecoveryTally.Holder])
     -> Recovery.Step?
   {
     let staying: [Member] = previous.members.compactMap { $0 }.staying.filter { $0.state != .joining }
     let minimum: Int = staying.count >= 3 ? 3 : Int(previous.writeFloor)
-    guard topology.members.count(where: { $0 != nil && $0?.state != .joining }) < minimum else {
-      return nil
-    }
+    let isTooSmall: Bool = topology.members.count { $0 != nil && $0?.state != .joining } < minimum
+    let mayEvict: Bool = topology.permits(.diskSets) && staying.count > previous.copies
     let absent: Member? = staying.first { former in
       holders[Int(previous.slot(of: former.id)!)] == .absent
+        && (isTooSmall || mayEvict && former.evicts && former.state != .down)
         && !topology.members.contains { $0?.journal == former.journal }
     }
     guard var absent else { return nil }

@@ -62,6 +62,7 @@ package struct Readiness: Equatable, Sendable {
   private static func copyObstacle(_ topology: Topology, _ own: MemberSlot, _ readyCopies: Int) -> Obstacle? {
     let isActive = topology.members.map { $0?.state == .active }
     let active = isActive.count { $0 }
+    let isLate: [Bool] = topology.members.map { $0.map(topology.isLate) ?? false }
     let copies = topology.possibleCopies
     let small = topology.smallMembers.compactMap { topology.slot(of: $0.id) }
     let hasEnoughLarge = active - small.count >= min(copies, readyCopies)
@@ -77,6 +78,8 @@ package struct Readiness: Equatable, Sendable {
           if !hasEnoughLarge { unplaced += 1 }
         }
       }
+      let late: Int = entry.replicas.count { isLate[Int($0)] }
+      if late > 0 { required = min(required, entry.replicas.count - late) }
       guard entry.synced.count(where: { isActive[Int($0)] }) < required else { continue }
       missing += 1
       for slot in entry.replicas where !entry.synced.contains(slot) { lacking.insert(slot) }
