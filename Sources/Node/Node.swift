@@ -189,7 +189,8 @@ package final class Node {
       let isFinal = reason == .left || shutdown != nil
       phase = .stopped(isFinal ? failure.map(Ending.failed) ?? .stopped(discardsData: false) : .restart(reason))
     } else {
-      updatePhase()
+      checkDirectory(now)
+      if ending == nil { updatePhase() }
       checkIsolation(now)
       if let deadline = shutdown?.deadline, now >= deadline, ending == nil { advanceShutdown(now) }
     }
@@ -251,6 +252,16 @@ package final class Node {
   private var awaitsFinalSnapshot: Bool {
     guard let topology = control.topology, topology.permits(.restarts), isLastAndUnsaved else { return false }
     return storage?.hasDirectory == true || !topology.keepers.isEmpty
+  }
+
+  /// A cluster refuses nodes that would stop its synced writes, but its founders learn of those only from the journals.
+  private func checkDirectory(_ now: UInt64) {
+    guard storage?.hasDirectory != true, shutdown == nil, let topology: Topology = view.topology,
+      topology.disks.usesSync,
+      topology.isFoundedFromJournals, topology.recovery.hasRestored
+    else { return }
+    failure = "The cluster uses synced writes, so this node needs --data-dir."
+    leave(now: now)
   }
 
   private func checkIsolation(_ now: UInt64) {
