@@ -103,7 +103,11 @@ package struct NodeStatus {
     }
     checks += view.progress.readiness?.checks(wasReady: view.progress.wasReady) ?? []
     if view.progress.awaitsDisk {
-      fail(.disk, "not saved yet", "The node's data is not safe on the disks yet: see /readyz?verbose.")
+      let members: [Member] = view.topology?.members.compactMap(\.self) ?? []
+      let behind: [String] = members.filter { $0.state == .active && !$0.storage.isJournaled }.map(\.label)
+      fail(
+        .disk, "not saved yet" + (behind.isEmpty ? "" : " on the disks of " + behind.joined(separator: ", ")),
+        "The node's data is not safe on the disks yet: see /readyz?verbose.")
     }
   }
 
