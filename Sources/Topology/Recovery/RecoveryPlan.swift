@@ -41,6 +41,7 @@ package struct RecoveryPlan {
     hasEverybody = unproven.isEmpty && absent.isEmpty && hasQuorum
     if hasQuorum, let step: Recovery.Step = Self.keepAbsent(previous, topology, holders) { preparation.append(step) }
     if let step: Recovery.Step = Self.supersede(previous, topology, holders) { preparation.append(step) }
+    if !roster.isEmpty, previous.disks.isComplete { preparation += withdrawals(of: offers, previous, topology) }
     let mayResume: Bool = hasQuorum || mayBranch
     // The missing directories may have continued any partition.
     if !mayResume { (resolution.interrupted, resolution.uncertain) = (.all, .all) }
@@ -61,6 +62,16 @@ package struct RecoveryPlan {
         "The running nodes have too few copies of \(unsaved) partitions: start the nodes that had them"
       }
     obstacle = cause + ", or run kvd recover to use the available journals and snapshots."
+  }
+
+  /// Withdraws the copies that the previous cluster had done without. One of them may end in an unconfirmed record of a
+  /// later epoch, and would then displace records that synced responses have relied on ★ (Disks.tla).
+  private func withdrawals(of offers: [Recovery.Offer], _ previous: Topology, _ topology: Topology) -> [Recovery.Step] {
+    offers.filter { $0.rank.generation < previous.foundingGeneration }.compactMap { offer in
+      var rest: Recovery.Offer = offer
+      rest.loaded = PartitionSet(offer.loaded.all(sharedWith: resolution.uncertain))
+      return rest == offer ? nil : .offer(round: topology.recovery.round, rest)
+    }
   }
 
   /// Whether enough directories have abandoned the previous run, and the seats of its roster that have not.
