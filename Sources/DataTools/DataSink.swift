@@ -91,14 +91,3 @@ struct CountingSink: DataSink {
     chunk.withLastMessage { lastWrite = max(lastWrite, $0.time) }
   }
 }
-
-extension LogPiece {
-  /// Does nothing if the chunk is empty.
-  func withLastMessage(_ body: (RecordView) -> Void) {
-    records.withUnsafeBytes { bytes in
-      var (cursor, last): (RecordCursor, RecordView?) = (RecordCursor(bytes), nil)
-      while let message = cursor.next() { last = message }
-      if let last { body(last) }
-    }
-  }
-}

@@ -38,6 +38,11 @@ final class DataDirectory {
   /// The highest rank that should be there and cannot be read.
   private var lost = SnapshotRank.none
   private var isStateDamaged: Bool = false
+  /// Those of the cluster that may concern the snapshots, and the times of the last writes in the files that were read.
+  private var rollbacks: [Rollback] = []
+  private var lastWrites: [String: UInt64] = [:]
+  /// Reads the time of the last write in a snapshot; nil if the file is unreadable.
+  var readLastWrite: (String) -> UInt64? = { _ in nil }
 
   private static var lossWarning: String { "this snapshot may have data that the cluster has lost, and is set aside" }
 
@@ -129,13 +134,13 @@ final class DataDirectory {
     let history = record.history.extended(by: lineage.history)
     let known: [Entry] = entries.prefix(max(2, keptSnapshots)).filter { $0.rank <= state.newest }
     // The others were applied in an earlier run, and may have grown by merging since.
-    let rollbacks: [Rollback] = record.rollbacks.filter { $0.end.generation >= state.known.generation }
+    rollbacks = record.rollbacks.filter { $0.end.generation >= state.known.generation }
     for entry in entries {
       let rank = SnapshotRank(
         generation: entry.generation, time: entry.generation > record.journalGeneration ? entry.rank.time : 0)
       if !isContained(rank, in: history, isKnown: known.contains(entry)) {
         try setAside(entry, ".ignored", "the cluster was not founded with this node's snapshot, which is set aside")
-      } else if rollbacks.contains(where: { $0.contains(entry.began) }), !bug.is(.ignoresRollback) {
+      } else if rollbacks.contains(where: { $0.contains(entry.began) }), isAhead(entry) {
         try setAside(entry, ".before-loss", Self.lossWarning)
       }
     }
@@ -151,6 +156,19 @@ final class DataDirectory {
     }
     hasStoredID = true
   }
+
+  /// Whether a snapshot has writes that the journals lacked when the cluster recovered from them.
+  private func isAhead(_ entry: Entry) -> Bool {
+    guard let start: SnapshotRank = rollbacks.first(where: { entry.began <= $0.end })?.start,
+      entry.generation >= start.generation, !bug.is(.ignoresRollback)
+    else { return false }
+    let time: UInt64 = lastWrites[entry.name] ?? readLastWrite(path(of: entry)) ?? entry.time
+    lastWrites[entry.name] = time
+    return SnapshotRank(generation: entry.generation, time: time) > start
+  }
+
+  /// Whether the cluster is known to have a snapshot's data. One that began before a rollback may have ended after it.
+  private func mayDelete(_ entry: Entry) -> Bool { entry.began > lineage.history.lastLoss && !isAhead(entry) }
 
   private func setAside(_ entry: Entry, _ suffix: String, _ warning: String) throws(StorageError) {
     // First, so that the state never names a missing file.
@@ -200,7 +218,7 @@ final class DataDirectory {
 
   /// Deletes the oldest snapshot whose data the cluster is known to have.
   func dropOldest(keepsNewest: Bool) throws(StorageError) {
-    let contained = entries.dropFirst(keepsNewest ? 1 : 0).last { $0.began > lineage.history.lastLoss }
+    let contained = entries.dropFirst(keepsNewest ? 1 : 0).last(where: mayDelete)
     guard let contained else { return }
     files.remove(path(of: contained))
     entries.removeAll { $0 == contained }
@@ -227,7 +245,7 @@ final class DataDirectory {
       entries.removeAll { $0 == duplicate }
     }
     while entries.count > keptSnapshots, let oldest = entries.last {
-      if oldest.began > lineage.history.lastLoss || bug.is(.rotatesAfterLoss) {
+      if mayDelete(oldest) || bug.is(.rotatesAfterLoss) {
         files.remove(path(of: entries.removeLast()))
       } else {
         try setAside(oldest, ".before-loss", Self.lossWarning)

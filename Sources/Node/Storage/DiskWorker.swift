@@ -95,6 +95,7 @@ package final class DiskWorker {
     }
     let names = directory?.names ?? []
     journal = options.journal.map { JournalWorker($0.options, files: files, names: names, channel: $0.channel) }
+    directory?.readLastWrite = { [unowned self] in try? verify($0, wall: 0).info.lastWrite }
   }
 
   /// For `Node.init`.

@@ -34,10 +34,10 @@ struct JournalKeeper {
   private var (progressAt, polledAt): (UInt64, UInt64)
   private let timeout: UInt64
   /// What was the case at the last stamp.
-  private var stamped: (period: UInt64, snapshot: UInt64?, batches: UInt64, now: UInt64) = (0, nil, 0, 0)
+  private var stamped: (version: UInt64?, batches: UInt64, now: UInt64) = (nil, 0, 0)
 
-  /// Milliseconds into a period of `--snapshot-every` by which its snapshot has begun.
-  private static var stampDelay: UInt64 { 500 }
+  /// Nanoseconds between two stamps while the journal changes.
+  private static var stampInterval: UInt64 { 1_000_000_000 }
 
   init(_ channel: any JournalChannel, timeout: UInt64, now: UInt64) {
     (self.channel, self.timeout, progressAt, polledAt) = (channel, timeout, now, now)
@@ -130,16 +130,19 @@ struct JournalKeeper {
     channel.update { $0.record(manifest, time: context.time, now: context.now) }
   }
 
-  /// Has the journal record how far it reaches (see `Rollback`): once a second while there are changes, and after each
-  /// snapshot, since an idle journal could otherwise not be told from one that has fallen behind.
-  mutating func stamp(interval: UInt64, newestSnapshot: UInt64?, _ context: StorageContext) {
+  /// Has the journal record how far it reaches (see `Rollback`).
+  ///
+  /// - Parameter idleInterval: nanoseconds between stamps without changes. Only a node that lacks some partitions needs
+  ///   those, since it would otherwise seem to have fallen behind the others.
+  mutating func stamp(idleInterval: UInt64, _ context: StorageContext) {
     guard recordedVersion != nil, context.view.topology?.isClosing != true else { return }
-    let period: UInt64 = (context.time - min(context.time, Self.stampDelay)) / interval
     channel.update { queue in
       let batches: UInt64 = queue.lanes.reduce(0) { $0 + $1.submitted }
-      let hasChanges: Bool = batches != stamped.batches && context.now >= stamped.now + 1_000_000_000
-      guard hasChanges || period != stamped.period || newestSnapshot != stamped.snapshot else { return }
-      stamped = (period, newestSnapshot, batches, context.now)
+      let hasChanges: Bool = batches != stamped.batches || recordedVersion != stamped.version
+      // A commit that is pending anyway takes the stamp for free.
+      let interval: UInt64 = queue.hasWork && hasChanges ? 0 : hasChanges ? Self.stampInterval : idleInterval
+      guard hasChanges || status.current != .all, context.now >= stamped.now + interval else { return }
+      stamped = (recordedVersion, batches, context.now)
       queue.stamp(time: context.time, now: context.now)
     }
   }

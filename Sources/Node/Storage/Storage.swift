@@ -17,7 +17,7 @@ struct Storage {
   private var isVerified = false
   private let bug: StorageBug?
   /// See `JournalKeeper.stamp`. Other nodes may take snapshots even if this one does not.
-  private let stampInterval: UInt64
+  private let idleStampInterval: UInt64
   /// The version of the topology at the last step, and when it changed.
   private var version: UInt64?
   private var changedAt: UInt64 = 0
@@ -30,7 +30,7 @@ struct Storage {
 
   init(_ inventory: OpenedDisk, _ control: ControlPlane, settings: NodeSettings, now: UInt64) {
     (bug, self.inventory) = (settings.bug, inventory)
-    stampInterval = settings.snapshotInterval ?? NodeSettings().snapshotInterval!
+    idleStampInterval = min(settings.snapshotInterval ?? .max, 10_000) * 1_000_000
     let timeout = bug.is(.waitsForHungDisk) ? .max / 2 : settings.diskTimeout
     disk = DiskQueue(timeout: timeout)
     journal = inventory.journal.map { JournalKeeper($0.channel, timeout: timeout, now: now) }
@@ -88,7 +88,7 @@ struct Storage {
     // A node that joins replays the cluster's log, so its topology may be an old one.
     guard journal != nil, topology.member(context.node)?.state ?? .joining != .joining else { return }
     journal!.step(topology, &context)
-    if !bug.is(.skipsStamps) { journal!.stamp(interval: stampInterval, newestSnapshot: keeper?.status.newest, context) }
+    if !bug.is(.skipsStamps) { journal!.stamp(idleInterval: idleStampInterval, context) }
     context.journal = journal
     if let restorer { copyOffer.outdated = restorer.outdatedCopies(topology, journal!, node: context.node) }
     if let step = copyOffer.step(topology, journal!, &context) { context.commands.append(.recover(step)) }

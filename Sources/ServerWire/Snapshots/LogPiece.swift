@@ -70,6 +70,15 @@ package struct LogPiece: Sendable {
     records = [UInt8](bytes[start...])
   }
 
+  /// Calls `body` if there are messages.
+  package func withLastMessage(_ body: (RecordView) -> Void) {
+    records.withUnsafeBytes { bytes in
+      var (cursor, last): (RecordCursor, RecordView?) = (RecordCursor(bytes), nil)
+      while let message = cursor.next() { last = message }
+      if let last { body(last) }
+    }
+  }
+
   /// As it is written.
   package var bytes: [UInt8] {
     var bytes: [UInt8] = []

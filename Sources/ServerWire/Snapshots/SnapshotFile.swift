@@ -28,6 +28,8 @@ package struct SnapshotInfo: Sendable {
   package fileprivate(set) var modes: [[UInt8]: String] = [:]
   /// The highest epoch in the revisions of its keys.
   package fileprivate(set) var highestEpoch = Epoch(0)
+  /// The cluster's time of its newest key or message.
+  package fileprivate(set) var lastWrite: UInt64 = 0
   /// The bytes of each partition's records that had not expired when the file was verified.
   package fileprivate(set) var partitionSizes = [Int](repeating: 0, count: partitionCount)
 
@@ -114,11 +116,13 @@ package final class SnapshotFile {
       case .records(var values):
         while let record = values.next() {
           (info.records, info.highestEpoch) = (info.records + 1, max(info.highestEpoch, record.epoch))
+          if record.map.first != RecordLayout.cacheMark { info.lastWrite = max(info.lastWrite, record.time) }
           guard !record.isExpired(at: now) else { continue }
           info.partitionSizes[Int(PartitionID(hash: record.hash).rawValue)] += record.room
         }
       case .log(let chunk):
         info.messages += UInt64(chunk.count)
+        chunk.withLastMessage { info.lastWrite = max(info.lastWrite, $0.time) }
         if chunk.name != lastLog { (info.logCount, lastLog) = (info.logCount + 1, chunk.name) }
         // A log with a retention by age may be gone by now.
         if chunk.limits.age == 0 { info.partitionSizes[Int(chunk.partition.rawValue)] += chunk.records.count }
