@@ -6,13 +6,16 @@ struct CheckpointPolicy {
   var sizes = [Int?](repeating: nil, count: partitionCount)
   /// The images that the current checkpoint has yet to replace, the oldest first.
   private(set) var pending: [JournalQueue.Rewrite] = []
+  /// The size of the journal and the free space together.
+  var volumeBytes: Int = .max
   /// The journal may always be this much larger, so that a small one is not rewritten all the time.
   private let slack: Int
 
   init(slack: Int) { self.slack = slack }
 
   var liveBytes: Int { sizes.reduce(0) { $0 + ($1 ?? 0) } }
-  var segmentSize: Int { min(max(liveBytes / 16, slack / 2), 256 << 20) }
+  /// A segment must fit into the `SpaceReserve`.
+  var segmentSize: Int { min(max(liveBytes / 16, slack / 2), max(volumeBytes / 32, 512 << 10), 256 << 20) }
   /// The disk space that the journal may need.
   var peakBytes: Int { liveBytes * 5 / 2 + 2 * slack }
 

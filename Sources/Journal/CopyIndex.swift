@@ -8,7 +8,9 @@ struct CopyIndex {
   /// An unbroken chain of entries that begins with an empty log.
   struct Image {
     let id: UInt32
-    let start: JournalPosition
+    var start: JournalPosition
+    /// The size of its entries.
+    var bytes: Int = 0
     /// The sequence numbers of its last entry and of its last marker, and the segment of the former.
     var sequence: UInt32 = 0
     var marker: UInt32 = 0
@@ -67,6 +69,7 @@ struct CopyIndex {
       image.sequence = header.sequence
     }
     image.lastSegment = position.segment
+    image.bytes += header.length
     guard header.flags.contains(.marker) else {
       if isCopy { copies[partition] = image } else { drafts[partition] = image }
       return true
@@ -104,6 +107,23 @@ struct CopyIndex {
     guard let listed = try? reader.partitions(), let stillCurrent = try? reader.partitions() else { return }
     for partition in held.elements where !listed.contains(partition) { drop(partition) }
     current = PartitionSet(current.all(sharedWith: stillCurrent))
+  }
+
+  /// The size of all copies and drafts.
+  var imageBytes: Int { (copies + drafts).reduce(0) { $0 + ($1?.bytes ?? 0) } }
+
+  /// Whether a scan needs an entry that is not in the last segment, which repeats the manifest and the times.
+  func needs(_ header: EntryHeader) -> Bool {
+    guard header.belongsToImage else { return header.kind != .manifest && header.kind != .syncPoint }
+    return header.image == copies[header.partition]?.id || header.image == drafts[header.partition]?.id
+  }
+
+  /// The entries of a segment have moved.
+  mutating func forgetOffsets(in segment: UInt32) {
+    for partition in copies.indices {
+      if copies[partition]?.start.segment == segment { copies[partition]!.start.offset = 0 }
+      if drafts[partition]?.start.segment == segment { drafts[partition]!.start.offset = 0 }
+    }
   }
 
   /// Whether a segment may have a part of some copy or draft.

@@ -252,6 +252,7 @@ final class JournalFiles {
       try storeList()
       try files.replace(promisePath, with: promise.bytes)
     }
+    files.remove(compactionPath + ".incomplete")
     do { try write() } catch {
       files.remove(reserve)
       try write()
@@ -270,6 +271,46 @@ final class JournalFiles {
     guard let segment: JournalSegment = gone.first(where: { !known.contains($0.number) }) else { return nil }
     closeSegment()
     return path(segment)
+  }
+
+  // MARK: Compacting
+
+  var unneededBytes: Int { bytes - index.imageBytes }
+
+  /// Damaged segments and those that must be kept are left to the operator, and the last one has the manifest.
+  var compactableSegments: [JournalSegment] {
+    isDamaged ? [] : list.segments.dropLast().filter { $0.number >= list.keptBelow }
+  }
+
+  private var compactionPath: String { "\(directory)/compacted" }
+
+  /// Replaces a segment with one that has only the entries that are still needed.
+  func compact(_ old: JournalSegment) throws(StorageError) {
+    guard compactableSegments.contains(old), let position: Int = list.segments.firstIndex(of: old) else { return }
+    var new: JournalSegment = JournalSegment(number: old.number, salt: random.next(), isOpen: false)
+    // After a crash, the new file is deleted unless it has replaced the old one in the list.
+    list.obsolete.append(new)
+    defer { list.obsolete.removeAll { $0.name == new.name } }
+    try storeList()
+    let (draft, source): (any Draft, SegmentReader) = (try files.createDraft(compactionPath), reader(of: old))
+    var buffer: [UInt8] = []
+    func flush() throws(StorageError) {
+      Self.seal(&buffer, at: new.length, of: new, keepsTimes: true)
+      try draft.write(buffer)
+      new.length += exchange(&buffer, with: []).count
+    }
+    while let item: SegmentReader.Item = source.next() {
+      guard case .entry(let header, let payload?, _) = item else { throw StorageError("\(path(old)) is damaged") }
+      if index.needs(header) { header.append(payload, to: &buffer) }
+      if buffer.count >= 1 << 20 { try flush() }
+    }
+    try flush()
+    try draft.sync()
+    try files.rename(draft.path, to: path(new))
+    list.segments[position] = new
+    list.obsolete.append(old)
+    index.forgetOffsets(in: old.number)
+    try storeList()
   }
 
   // MARK: Deleting

@@ -48,6 +48,8 @@ package struct JournalQueue: Sendable {
     package var ranOutOfMemory = false
     /// Whether files have disappeared, so that it must write all its copies again.
     package var hasLostImages: Bool = false
+    /// Whether it holds back changes because of the `SpaceLimit`.
+    package var lacksSpace: Bool = false
     /// The number of its keys.
     package var keys: Int = 0
     /// The changes of disk sets that it asks for.
@@ -97,6 +99,8 @@ package struct JournalQueue: Sendable {
     package internal(set) var liveBytes = 0
     package internal(set) var reservedBytes = 0
     package internal(set) var freeBytes = Int.max
+    /// Nil unless the free space is below the `SpaceReserve`.
+    package internal(set) var limit: SpaceLimit?
     package internal(set) var loadedPercent = 0
     /// The speed of the last commit.
     var bytesPerMillisecond = 0
@@ -162,10 +166,17 @@ package struct JournalQueue: Sendable {
   package func isOpen(at version: UInt64) -> Bool { openVersion.map { version >= $0 } ?? false }
 
   /// How many more bytes may be submitted. On a volume that is nearly full, they must leave space for a checkpoint.
-  package var freeCapacity: Int { min(capacity, max(status.freeBytes / 16, 1 << 20)) - unsyncedBytes }
+  package var freeCapacity: Int { min(capacity, max(status.freeBytes / 16, 256 << 10)) - unsyncedBytes }
 
   /// How many more bytes of images may be submitted.
-  package var roomForImages: Int { imageLimit - unsyncedBytes }
+  package var roomForImages: Int { min(imageLimit - unsyncedBytes, freeCapacity) }
+
+  /// The limit that is left after the bytes that were submitted already.
+  package var spaceLimit: SpaceLimit? {
+    var limit: SpaceLimit? = status.limit
+    limit?.room -= unsyncedBytes
+    return limit
+  }
 
   /// Changes wait behind images, so those get what the disk writes in 150 ms, and at most half of the queue.
   private var imageLimit: Int { min(max(status.bytesPerMillisecond * 150, 2 << 20), capacity / 2) }

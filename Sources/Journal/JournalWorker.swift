@@ -42,6 +42,7 @@ package final class JournalWorker {
   private let channel: any JournalChannel
   private var status = JournalQueue.Status()
   private var policy: CheckpointPolicy
+  private var reserve: SpaceReserve = SpaceReserve()
   private var isScanned = false
   private var loader: CopyLoader?
   private var pending: Commit?
@@ -56,6 +57,7 @@ package final class JournalWorker {
   /// The promise that has to be on the disk before any further entry.
   private var promise: RunPromise?
   private var nextFileCheck: UInt64 = 0
+  private var unreviewedBytes: Int = 0
 
   /// Nanoseconds for which entries wait for others, and between two attempts after a failure.
   private static var syncDelay: UInt64 { 200_000_000 }
@@ -79,7 +81,7 @@ package final class JournalWorker {
     if let (start, bytes) = lastCommit.take() {
       status.bytesPerMillisecond = bytes / Int(1 + (now - start) / 1_000_000)
     }
-    let next = isScanned ? min(write(now), load()) : scan()
+    let next = isScanned ? min(write(now), load(), reclaimSpace(now)) : scan()
     status.steps += 1
     status.isBusy = next <= now
     (status.held, status.current) = (files.index.held, files.index.current)
@@ -95,6 +97,7 @@ package final class JournalWorker {
   private func scan() -> UInt64 {
     guard let contents = files.scan(bytes: 4 << 20) else { return 0 }
     isScanned = true
+    measureSpace()
     channel.update { queue in
       (queue.contents, queue.status.held) = (contents, files.index.held)
     }
@@ -144,7 +147,6 @@ package final class JournalWorker {
     } catch {
       (status.failure, status.isClosed, retryAt) = (error.description, isProcessEnding, now + Self.retryDelay)
       measureSpace()
-      // Old segments can be deleted only after new ones were written, so deleting keys frees nothing.
       if status.freeBytes < Self.lowSpace { status.failure! += "; free space on the volume, or enlarge it" }
       return retryAt
     }
@@ -218,12 +220,13 @@ package final class JournalWorker {
         queue.spareBuffers.append(buffer)
       }
     }
-    if now >= nextReview || commit.submittedBytes > 1 << 20 { try review(now) }
+    unreviewedBytes += commit.submittedBytes
+    if now >= nextReview || unreviewedBytes > min(1 << 20, status.freeBytes / 32) { try review(now) }
   }
 
   /// Rotates and deletes segments, and starts a checkpoint when one is due.
   private func review(_ now: UInt64) throws(StorageError) {
-    nextReview = now + Self.syncDelay / 2
+    (nextReview, unreviewedBytes) = (now + Self.syncDelay / 2, 0)
     // The loader may still need segments whose copies were replaced meanwhile.
     if loader == nil { try files.collect() }
     measureSpace()
@@ -242,7 +245,23 @@ package final class JournalWorker {
 
   private func measureSpace() {
     (status.liveBytes, status.freeBytes) = (policy.liveBytes, files.freeBytes ?? .max)
-    status.reservedBytes = max(policy.segmentSize, policy.peakBytes - files.bytes)
+    policy.volumeBytes = files.bytes + min(status.freeBytes, .max / 2)
+    let reserved: Int = SpaceReserve.bytes(forJournal: files.bytes)
+    status.reservedBytes = max(policy.segmentSize, policy.peakBytes - files.bytes, 2 * reserved)
+    status.limit = status.freeBytes < reserved ? SpaceLimit(room: status.freeBytes - reserved / 2, files.index) : nil
+    if status.limit == nil { reserve.reset() }
+  }
+
+  /// Compacts the segments of a volume that is nearly full, and notices when it has space again.
+  private func reclaimSpace(_ now: UInt64) -> UInt64 {
+    guard loader == nil, !isProcessEnding else { return .max }
+    let isShort: Bool = status.limit != nil || status.failure != nil && status.freeBytes < Self.lowSpace
+    var mayStart: Bool = false
+    // Each image that is replaced first makes the compaction free more.
+    if isShort { channel.update { mayStart = $0.isOpen && ($0.unsyncedBytes == 0 || status.failure != nil) } }
+    let hasWorked: Bool = reserve.compact(files, mayStart: mayStart && lastCommit == nil, now: now)
+    if hasWorked || isShort { measureSpace() }
+    return hasWorked ? 0 : isShort ? now + Self.retryDelay : .max
   }
 
   /// With nothing to write: records whether the journal is complete, and proves the last sync.

@@ -75,6 +75,35 @@ import Wire
     #expect(scan().contents.damagedFile == nil && scan().files.index.current == PartitionSet(0..<4))
   }
 
+  @Test("a compaction removes replaced images, and a power failure at any point loses nothing", arguments: 0..<24)
+  func compaction(operations: Int) throws {
+    var chance = Chance(seed: UInt64(operations))
+    let writer = scan().files
+    for sequence in 0..<4 as Range<UInt32> {
+      try commit(sequence, to: writer)
+      if sequence % 2 == 1 { writer.closeSegment() }
+    }
+    var (header, buffers) = (EntryHeader(.records, partition: 0), [[UInt8]()])
+    (header.image, header.flags) = (8, .marker)
+    header.append(to: &buffers[0])
+    try writer.commit(&buffers, keepsTimes: true)
+    disk.operationsLeft = operations
+    var reserve = SpaceReserve()
+    while reserve.compact(writer, mayStart: true, now: 0) {}
+    let inventory = EntryHeader.size + writer.index.inventory.count
+    if operations == 23 {
+      #expect(writer.compactableSegments.map(\.length) == [Int](repeating: inventory + 6 * 248, count: 2))
+    }
+    disk.losePower(&chance)
+    disk.repair()
+    let (files, contents) = scan()
+    #expect(contents.damagedFile == nil && files.index.current == PartitionSet(0..<4))
+    #expect(files.index.copies[..<4].map { $0?.marker } == [0, 3, 3, 3])
+    try files.store(RunPromise(generation: 1, id: 1))
+    let others = Set(disk.open(directory: SimulatedDisk.directory)).subtracting(files.list.segments.map(\.name))
+    #expect(others == ["journal", "promise", "reserve"])
+  }
+
   @Test("a promise survives a power failure")
   func promise() throws {
     var chance = Chance(seed: 1)

@@ -29,6 +29,11 @@ struct CopyWriter: ~Copyable {
   var busyAt: UInt64 = 0
   /// See `JournalQueue.Status`.
   var isCheckpointUrgent: Bool = false
+  var limit: SpaceLimit?
+  /// Whether that limit has held back a partition in the current round.
+  var lacksSpace: Bool = false
+
+  private var hasCheckpoint: Bool { !rewrites.isEmpty && limit == nil }
 
   private var isBusy: Bool { creditAt < busyAt + 20_000_000 && !isCheckpointUrgent }
   /// A checkpoint writes this many bytes per microsecond. While clients are served, it occupies the processor and the
@@ -63,8 +68,15 @@ struct CopyWriter: ~Copyable {
     copies[part].isRetired = false
     guard copies[part].current?.isValid(id, shard) == true else {
       copies[part].current = nil
-      if !exchange(&copies[part].isQueued, with: true) { missing.insert(part, at: 0) }
+      guard admitsImage(of: part, results, shard) else { return holdBack(part, &shard) }
+      enqueue(part)
       return .waiting
+    }
+    if let limit {
+      if admitsImage(of: part, results, shard) { enqueue(part) }
+      // The last changes before a stop may use the reserve.
+      let mayGrow: Bool = limit.room > batch.bytes.count && (shard.cluster.isClosing || shard.isShuttingDown)
+      guard mayGrow || copies[part].current!.end == shard.logEnd(of: id) else { return holdBack(part, &shard) }
     }
     let before = batch.bytes.count
     let isDone = copies[part].current!.advance(id, budget: budget, to: &batch.bytes, &records, results, shard)
@@ -73,6 +85,28 @@ struct CopyWriter: ~Copyable {
       noteProgress(part, results, &shard)
     }
     return !isDone ? .hasMore : copies[part].current!.isMarked ? .saved : .waiting
+  }
+
+  private mutating func enqueue(_ part: Int) {
+    if !exchange(&copies[part].isQueued, with: true) { missing.insert(part, at: 0) }
+  }
+
+  /// Leaves a partition's changes in memory. Deleted keys must free memory meanwhile, so their tombstones are not kept.
+  private mutating func holdBack(_ part: Int, _ shard: inout Shard) -> Progress {
+    lacksSpace = true
+    if !copies[part].isQueued { shard.setJournalFloor(nil, of: part) }
+    return .waiting
+  }
+
+  private func imageBytes(of id: PartitionID, _ results: borrowing Dedup, _ shard: borrowing Shard) -> Int {
+    shard.store.imageBytes(of: id) + results.footprint(of: id) / 2
+  }
+
+  private func admitsImage(of part: Int, _ results: borrowing Dedup, _ shard: borrowing Shard) -> Bool {
+    guard let limit else { return true }
+    let id: PartitionID = shard.partition(part)
+    return limit.admits(
+      imageOf: Int(id.rawValue), bytes: imageBytes(of: id, results, shard), replacing: copies[part].current?.image)
   }
 
   private mutating func retire(_ part: Int, _ shard: inout Shard) {
@@ -85,7 +119,7 @@ struct CopyWriter: ~Copyable {
 
   private mutating func noteProgress(_ part: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
     let id = shard.partition(part)
-    batch.sizes.append((Int(id.rawValue), shard.store.imageBytes(of: id) + results.footprint(of: id) / 2))
+    batch.sizes.append((Int(id.rawValue), imageBytes(of: id, results, shard)))
     holdTombstones(part, &shard)
   }
 
@@ -99,16 +133,15 @@ struct CopyWriter: ~Copyable {
   var lacksImages: Bool { !missing.isEmpty }
 
   /// What a turn must write so that the checkpoint keeps pace with the clients.
-  var backlog: Int { rewrites.isEmpty ? 0 : credit / 32 }
+  var backlog: Int { hasCheckpoint ? credit / 32 : 0 }
 
   /// Whether an urgent checkpoint has written less than its multiple of the changes.
-  var owesCheckpoint: Bool { isCheckpointUrgent && !rewrites.isEmpty && credit > 1 << 20 }
+  var owesCheckpoint: Bool { isCheckpointUrgent && hasCheckpoint && credit > 1 << 20 }
 
   /// When `writeImages` has something to do.
   var nextImage: UInt64 {
     guard missing.isEmpty else { return 0 }
-    return rewrites.isEmpty
-      ? .max : creditAt + UInt64(max(0, checkpointSlice - credit) / checkpointRate) * 1000
+    return !hasCheckpoint ? .max : creditAt + UInt64(max(0, checkpointSlice - credit) / checkpointRate) * 1000
   }
 
   mutating func beginCheckpoint(_ images: [JournalQueue.Rewrite], now: UInt64) {
@@ -122,7 +155,7 @@ struct CopyWriter: ~Copyable {
       guard writeDraft(part, &left, results, &shard) != .hasMore else { return }
       copies[missing.removeLast()].isQueued = false
     }
-    guard missing.isEmpty, !rewrites.isEmpty else { return }
+    guard missing.isEmpty, hasCheckpoint else { return }
     // Only changes add to a debt that makes changes wait.
     if !owesCheckpoint { credit += Int(min(shard.monotonic - creditAt, 10_000_000) / 1000) * checkpointRate }
     (credit, creditAt) = (min(credit, 64 << 20), shard.monotonic)
@@ -147,7 +180,9 @@ struct CopyWriter: ~Copyable {
   {
     let id = shard.partition(part)
     guard shard.isHolder(of: id) else { return .saved }
+    guard limit?.room ?? 1 > 0 else { return .waiting }
     if copies[part].draft?.isValid(id, shard) != true {
+      guard admitsImage(of: part, results, shard) else { return .waiting }
       let image = UInt32(truncatingIfNeeded: shard.turn.chance.next())
       // A log that is still being received lacks removals beyond its end, too.
       let origin = max(shard.store.nextOffset(of: id), shard.store.removalsKept(from: id)).previous
@@ -156,6 +191,7 @@ struct CopyWriter: ~Copyable {
     let before = batch.bytes.count
     let isDone = copies[part].draft!.advance(id, budget: budget, to: &batch.bytes, &records, results, shard)
     budget -= batch.bytes.count - before + EntryHeader.size
+    limit?.room -= batch.bytes.count - before
     if copies[part].draft!.isMarked { copies[part].current = copies[part].draft.take() }
     noteProgress(part, results, &shard)
     return copies[part].draft == nil ? .saved : isDone ? .waiting : .hasMore

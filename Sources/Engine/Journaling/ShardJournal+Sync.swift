@@ -103,12 +103,14 @@ extension ShardJournal {
     guard requests.hasPending || requests.hasReplies else { return [] }
     let (index, now) = (shard.index, shard.monotonic)
     var (submitted, synced, free): (UInt64, UInt64, Int) = (0, 0, 0)
+    var limit: SpaceLimit?
     channel!.update { queue in
-      queue.lanes[index].isWaiting = true
+      (queue.lanes[index].isWaiting, limit) = (true, queue.spaceLimit)
       guard queue.status.hasManifest || queue.status.promise != nil, !queue.lanes[index].hasLostImages else { return }
       (submitted, synced) = (queue.lanes[index].submitted, queue.lanes[index].synced)
       free = min(queue.freeCapacity, 16 * Self.slice)
     }
+    writer.limit = limit
     if requests.hasPending, free > 0, !writer.owesCheckpoint || shard.isShuttingDown {
       let hasNew = requests.prepareReplies(batch: submitted + 1, now: now) { part in
         if writer.batch.bytes.count < free { _ = writer.visit(part, budget: free, results, &shard) }

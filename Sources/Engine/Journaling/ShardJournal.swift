@@ -93,20 +93,21 @@ struct ShardJournal: ~Copyable {
     var entries: [UInt8]?
     var rewrites: [JournalQueue.Rewrite] = []
     var (hasLostImages, isUrgent): (Bool, Bool) = (false, false)
+    var limit: SpaceLimit?
     let needsEntries = reader?.needsEntries != false
     channel!.update { queue in
       (isOpen, free, room) = (queue.isOpen(at: version), queue.freeCapacity, queue.roomForImages)
       hasBarrier = queue.barrier != nil && queue.lanes[index].barrierBatch == nil
       swap(&rewrites, &queue.lanes[index].rewrites)
       swap(&hasLostImages, &queue.lanes[index].hasLostImages)
-      isUrgent = queue.status.isCheckpointUrgent
+      (isUrgent, limit) = (queue.status.isCheckpointUrgent, queue.spaceLimit)
       isLoading = !queue.lanes[index].inbox.isEmpty && version >= queue.loadVersion
       guard isLoading, needsEntries else { return }
       entries = queue.lanes[index].inbox.removeFirst()
       queue.wakeWorker()
     }
     if !rewrites.isEmpty { writer.beginCheckpoint(rewrites, now: now) }
-    writer.isCheckpointUrgent = isUrgent
+    (writer.isCheckpointUrgent, writer.limit) = (isUrgent, limit)
     if hasLostImages {
       for part in 0..<shard.partitions.count { writer.resume(part, nil, &shard) }
       (round, nextRound) = (nil, now)
@@ -162,6 +163,7 @@ struct ShardJournal: ~Copyable {
   private mutating func write(free: Int, forImages: Int, _ results: borrowing Dedup, _ shard: inout Shard) {
     let now = shard.monotonic
     if round == nil, now >= nextRound || shard.isShuttingDown {
+      writer.lacksSpace = false
       let isFinal = shard.cluster.isClosing || shard.isShuttingDown
       (round, nextRound) = (
         Round(start: now, version: shard.cluster.routes.version, isFinal: isFinal), now + Self.interval
@@ -179,7 +181,9 @@ struct ShardJournal: ~Copyable {
     if hasRoom, now >= writer.nextImage, writer.lacksImages || !shard.isShuttingDown {
       writer.writeImages(budget: 2 * Self.slice + 4 * writer.batch.bytes.count, results, &shard)
     }
-    isDrained = finished.map { $0.isComplete || !$0.hasMore && !writer.lacksImages && shard.hasGaps } ?? false
+    isDrained =
+      finished.map { $0.isComplete || !$0.hasMore && !writer.lacksImages && (writer.lacksSpace || shard.hasGaps) }
+      ?? false
     if let finished { behindSince = finished.isComplete ? nil : behindSince ?? finished.start }
     if finished?.hasMore == true { nextRound = now }
     submit(after: finished, &shard)
@@ -217,7 +221,7 @@ struct ShardJournal: ~Copyable {
     let (now, index, behindSince) = (shard.monotonic, shard.index, behindSince ?? round?.start)
     var batch = exchange(&writer.batch, with: JournalQueue.Batch())
     var held = PartitionSet()
-    let isStopping = shard.isShuttingDown
+    let (isStopping, lacksSpace): (Bool, Bool) = (shard.isShuttingDown, writer.lacksSpace)
     var keys: Int = 0
     for part in 0..<(finished == nil ? 0 : shard.partitions.count) {
       keys += shard.store.count(of: shard.partition(part))
@@ -228,6 +232,7 @@ struct ShardJournal: ~Copyable {
       queue.lanes[index].behindSince = behindSince
       if let finished {
         (queue.lanes[index].keys, queue.lanes[index].closing) = (keys, closing)
+        queue.lanes[index].lacksSpace = lacksSpace
         queue.lanes[index].roundVersion = isStopping ? .max : finished.version
       }
       guard finished != nil || isStopping else { return }

@@ -38,6 +38,7 @@ struct JournalKeeper {
 
   /// Nanoseconds between two stamps while the journal changes.
   private static var stampInterval: UInt64 { 1_000_000_000 }
+  private static var noSpace: String { "No space left on device; delete keys, free space on the volume, or enlarge it" }
 
   init(_ channel: any JournalChannel, timeout: UInt64, now: UInt64) {
     (self.channel, self.timeout, progressAt, polledAt) = (channel, timeout, now, now)
@@ -61,7 +62,9 @@ struct JournalKeeper {
     var (latest, isSynced, setAside): (JournalQueue.Status, Bool, [String]) = (status, false, [])
     var (scanned, since): (JournalContents?, UInt64?) = (nil, nil)
     var (hasCommands, bufferBytes, missing): (Bool, Int, String?) = (false, 0, nil)
+    var lacksSpace: Bool = false
     channel.update { queue in
+      lacksSpace = queue.lanes.contains(where: \.lacksSpace)
       (latest, isSynced, since) = (queue.status, queue.isBarrierSynced, queue.unsyncedSince)
       (scanned, setAside, hasCommands) = (queue.contents.take(), exchange(&queue.setAside, with: []), queue.hasWork)
       (bufferBytes, missing) = (queue.bufferBytes, queue.missingFile.take())
@@ -70,7 +73,7 @@ struct JournalKeeper {
     let wasPaused = now - exchange(&polledAt, with: now) > 1_000_000_000
     if latest.steps != status.steps || !(latest.isBusy || hasCommands) || wasPaused { progressAt = now }
     (status, hasCaughtUp, isHung, contents) = (latest, isSynced, now >= progressAt + timeout, scanned ?? contents)
-    let failure = isHung ? "the disk does not respond" : status.failure
+    let failure = isHung ? "the disk does not respond" : status.failure ?? (lacksSpace ? Self.noSpace : nil)
     if let failure, health.failure == nil {
       output.log(.error, "the journal cannot be written", type: "JOURNAL", [("reason", failure)])
     } else if failure == nil, health.failure != nil {
@@ -135,7 +138,7 @@ struct JournalKeeper {
   /// - Parameter idleInterval: nanoseconds between stamps without changes. Only a node that lacks some partitions needs
   ///   those, since it would otherwise seem to have fallen behind the others.
   mutating func stamp(idleInterval: UInt64, _ context: StorageContext) {
-    guard recordedVersion != nil, context.view.topology?.isClosing != true else { return }
+    guard recordedVersion != nil, context.view.topology?.isClosing != true, health.failure == nil else { return }
     channel.update { queue in
       let batches: UInt64 = queue.lanes.reduce(0) { $0 + $1.submitted }
       let hasChanges: Bool = batches != stamped.batches || recordedVersion != stamped.version

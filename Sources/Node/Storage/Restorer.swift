@@ -4,8 +4,8 @@ import ServerWire
 import Topology
 import Wire
 
-/// Carries out the `StartDecision` in a new cluster: it resumes the journals or imports a snapshot. If another node does
-/// that, it stands by to take over.
+/// Carries out the `StartDecision` in a new cluster: it resumes the journals or imports a snapshot. If another node
+/// does that, it stands by to take over.
 struct Restorer {
   enum Progress { case waiting, done }
 

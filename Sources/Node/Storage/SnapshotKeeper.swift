@@ -148,7 +148,7 @@ struct SnapshotKeeper {
   /// Deletes a snapshot when the journal is about to run out of space. The last one goes only if the journals have all.
   private mutating func yieldSpace(_ topology: Topology, _ context: inout StorageContext) {
     guard let journal = context.journal?.status, context.now >= nextDrop, recorded != nil, !topology.hasVolatileMembers,
-      !topology.isClosing, journal.freeBytes < min(journal.reservedBytes, journal.liveBytes / 4)
+      !topology.isClosing, journal.limit != nil || journal.freeBytes < min(journal.reservedBytes, journal.liveBytes / 4)
     else { return }
     if case .save = context.disk.job { context.disk.cancel() }
     guard context.disk.isIdle else { return }

@@ -94,6 +94,8 @@ final class SimulatedDisk: FileSystem {
   /// Files whose removal is not durable yet, because the directory has not been synced since.
   private var removed: [(path: String, file: File)] = []
   var isFull = false
+  /// Whether the free space is below the journal's reserve.
+  var isNearlyFull: Bool = false
   /// So many syncs of the journal fail.
   var failingSyncs = 0
   /// Reads of a segment fail if they include this byte.
@@ -149,7 +151,9 @@ final class SimulatedDisk: FileSystem {
   }
 
   /// Ends all faults.
-  func repair() { (isFull, hung, readTime, operationTime, operationsLeft) = (false, 0..<0, 0, 0, .max) }
+  func repair() {
+    (isFull, isNearlyFull, hung, readTime, operationTime, operationsLeft) = (false, false, 0..<0, 0, 0, .max)
+  }
 
   /// Another disk with the same files.
   func clone() -> SimulatedDisk {
@@ -199,7 +203,10 @@ final class SimulatedDisk: FileSystem {
     return Segment(file, on: self)
   }
 
-  func freeBytes(in directory: String) -> Int? { nil }
+  func freeBytes(in directory: String) -> Int? {
+    isNearlyFull
+      ? files.reduce(0) { $0 + ($1.key.hasPrefix("\(directory)/journal-") ? $1.value.bytes.count : 0) } / 9 : nil
+  }
 
   func isMissing(_ path: String) -> Bool { files[path] == nil }
 

@@ -105,8 +105,12 @@ extension World {
     case .diskFaults:
       report.faults.diskFaults += 1
       let disk: SimulatedDisk = hosts[host].disk!
-      if chance.permille(500) { disk.isFull = true } else { disk.hung = now..<now + duration }
-      return { _ in disk.isFull = false }
+      switch chance.below(3) {
+      case 0: disk.isFull = true
+      case 1: disk.isNearlyFull = true
+      default: disk.hung = now..<now + duration
+      }
+      return { _ in (disk.isFull, disk.isNearlyFull) = (false, false) }
     case .memoryPressure:
       report.faults.memoryPressures += 1
       setResidentMemory(of: host, to: options.memory * 8 / 7 + chance.pick([40, 46, 60]) << 20)

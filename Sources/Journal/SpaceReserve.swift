@@ -1,0 +1,52 @@
+/// Keeps a part of the volume free, so that a journal that has filled the rest can shrink again.
+///
+/// Below the reserve, shards submit only images that are no larger than those they replace. The worker then rewrites
+/// the segments without the replaced images.
+struct SpaceReserve {
+  /// The segments that the current compaction has yet to rewrite.
+  private var pending: ArraySlice<JournalSegment> = []
+  /// The unneeded bytes that the last compaction could not remove.
+  private var leftover: Int = 0
+  private var retryAt: UInt64 = 0
+
+  /// Nanoseconds after which a compaction that has failed is repeated.
+  private static var retryDelay: UInt64 { 2_000_000_000 }
+
+  /// The reserve for a journal. Half of it is for new images, and half for the segment that is being rewritten.
+  static func bytes(forJournal size: Int) -> Int { min(size / 8, 1 << 30) }
+
+  /// Rewrites one segment if a compaction is under way or worth starting. Returns whether it has tried to.
+  mutating func compact(_ files: JournalFiles, mayStart: Bool, now: UInt64) -> Bool {
+    if pending.isEmpty {
+      guard mayStart, now >= retryAt, files.unneededBytes - leftover > Self.bytes(forJournal: files.bytes) / 8 else {
+        return false
+      }
+      pending = files.compactableSegments[...]
+    }
+    guard let segment: JournalSegment = pending.popFirst() else { return false }
+    // Other segments may fit, and make space for this one.
+    do { try files.compact(segment) } catch { retryAt = now + Self.retryDelay }
+    if pending.isEmpty { leftover = now < retryAt ? 0 : files.unneededBytes }
+    return true
+  }
+
+  /// The volume has enough space again.
+  mutating func reset() { leftover = 0 }
+}
+
+/// What a shard may write while the volume is below its reserve.
+package struct SpaceLimit: Sendable {
+  /// The bytes that it may still submit.
+  package var room: Int
+  private let saved: [CopyIndex.Image?]
+
+  init(room: Int, _ index: CopyIndex) { (self.room, saved) = (room, index.copies) }
+
+  /// Whether a new image of a partition fits, and frees space or at least needs none in the end.
+  ///
+  /// - Parameter current: the image that the shard is continuing, if any.
+  package func admits(imageOf partition: Int, bytes: Int, replacing current: UInt32?) -> Bool {
+    guard bytes <= room, let copy: CopyIndex.Image = saved[partition] else { return false }
+    return current == nil ? bytes <= copy.bytes + 256 : current == copy.id && bytes + 256 < copy.bytes * 3 / 4
+  }
+}
