@@ -103,6 +103,13 @@ def test_pods_prefer_different_machines_without_relying_on_zone_labels(affinity)
     assert pod_of(render({"affinity": affinity}))["affinity"] == affinity | {"podAntiAffinity": apart}
 
 
+def test_one_pod_may_resume_a_larger_cluster_and_scaling_restarts_no_pod():
+    one, three = (render({"storage": "1Gi", "replicas": count}) for count in (1, 3))
+    source, = container_of(one)["envFrom"]
+    assert find(one, "ConfigMap", source["configMapRef"]["name"])["data"] == {"KVD_EXPECT": "1"}
+    assert pod_of(one) == pod_of(three) and source["configMapRef"]["optional"] and not names(three, "ConfigMap")
+
+
 def test_the_packaged_chart_pulls_the_published_image(tmp_path):
     subprocess.run([ROOT / ".ci/chart", tmp_path / "kvd"], env=os.environ | {"REGISTRY": "r.test:5000/a"}, check=True)
     container = container_of(render(folder=tmp_path / "kvd"))

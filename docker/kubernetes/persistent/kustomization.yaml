@@ -14,6 +14,12 @@ patches:
           name: KVD_DATA_DIR
           value: /var/lib/kvd
       - op: add
+        path: /spec/template/spec/containers/0/envFrom
+        value:
+          - configMapRef:
+              name: kvd-start
+              optional: true
+      - op: add
         path: /spec/template/spec/containers/0/volumeMounts/-
         value:
           name: data

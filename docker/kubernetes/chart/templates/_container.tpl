@@ -131,7 +131,12 @@ env:
   - name: {{ $name }}
     value: {{ $value | quote }}
   {{- end }}
-{{- with .Values.envFrom }}
+{{- $sources := .Values.envFrom | default list }}
+{{- if .Values.storage }}
+{{- $start := dict "name" (printf "%s-start" (include "kvd.fullname" .)) "optional" true }}
+{{- $sources = prepend $sources (dict "configMapRef" $start) }}
+{{- end }}
+{{- with $sources }}
 envFrom:
   {{- toYaml . | nindent 2 }}
 {{- end }}
