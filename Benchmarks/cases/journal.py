@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -75,7 +76,7 @@ def add_rows(result: Result, figure: str, samples: dict[str, Samples]) -> None:
 
 class Journal:
     name = "journal"
-    title = "Journal: writes, synced writes, the start, disk space and checkpoints"
+    title = "Journal: writes, synced writes, disk space and checkpoints"
 
     def run(self, options: Any) -> Result:
         load = Load(workload="put", keys=options.pick(KEYS, KEYS // 10, 10_000), pipeline=16)
@@ -83,15 +84,15 @@ class Journal:
         machine.WORK.mkdir(parents=True, exist_ok=True)
         # Not in /tmp, which may be in memory.
         with tempfile.TemporaryDirectory(prefix="journal-", dir=machine.WORK) as folder:
-            for step in (self.puts, self.starts, self.checkpoints):
+            for step in (self.puts, self.checkpoints):
                 step(Path(folder), load, options, result)
         self.synced_puts(load, options, result)
         result.notes += [
             f"{load.keys:,} keys, without snapshots. A round of PUTs, 16 pipelined, has as many writes as there are "
             "keys, so it includes checkpoints; one without pipelining has a 100th of that. The CPU time of Valkey's "
             "rewriting process is not counted.",
-            "Starts use both cores; all but the first read from the page cache. Each p99 is that of 200 ms at "
-            "5,000 requests a second, of which a tenth are writes, within a second of a burst of writes.",
+            "Each p99 is that of 200 ms at 5,000 requests a second, of which a tenth are writes, within a second of a "
+            "burst of writes.",
             "The nodes of a cluster share one core and one disk. Synced writes go to kvd's owners and to etcd's "
             "leader; etcd holds only 10,000 keys."]
         return result
@@ -122,26 +123,6 @@ class Journal:
                 result.bars += [
                     at_least(f"{figure} per CPU-second with a journal, to {name}", rates["kvd"].over(rates[name]), bar)
                     for name, bar in ((PLAIN, 0.85), ("Valkey", 1.3)) if name in rates]
-
-    @staticmethod
-    def starts(folder: Path, load: Load, options: Any, result: Result) -> None:
-        seconds = {name: Samples() for name in ("kvd", "Valkey") if options.has(name)}
-        for _ in range(options.rounds):
-            began = time.monotonic()
-            with start_kvd(folder, cores="2", on=BOTH_CORES) as server:
-                seconds["kvd"].values.append(time.monotonic() - began)
-                if server.metric("kvd_keys") != load.keys:
-                    raise RuntimeError("kvd is ready without its keys")
-                Restart.stop(server)
-            if "Valkey" in seconds:
-                began = time.monotonic()
-                with start_valkey(folder, on=BOTH_CORES) as server:
-                    wait_until(lambda: valkey_command(server, "DBSIZE") == b":%d" % load.keys, "Valkey's keys")
-                    seconds["Valkey"].values.append(time.monotonic() - began)
-        add_rows(result, "seconds until ready", seconds)
-        if "Valkey" in seconds:
-            result.bars.append(at_most("time until ready with a journal, to Valkey",
-                                       seconds["kvd"].over(seconds["Valkey"]), 1))
 
     @staticmethod
     def checkpoints(folder: Path, load: Load, options: Any, result: Result) -> None:
@@ -201,4 +182,44 @@ class Journal:
             result.bars.append(at_least("synced writes on 3 nodes, to etcd", rates["kvd"].over(rates["etcd"]), 3))
 
 
-CASES = [Journal()]
+class Start:
+    name = "start"
+    title = "Start from a journal, until ready"
+
+    def run(self, options: Any) -> Result:
+        result = Result(self.title, ["figure", "server", "median", "range"])
+        machine.WORK.mkdir(parents=True, exist_ok=True)
+        for keys in options.pick((KEYS // 10, KEYS), (KEYS // 10,), (10_000,)):
+            with tempfile.TemporaryDirectory(prefix="start-", dir=machine.WORK) as folder:
+                seconds = self.measure(Path(folder), keys, options)
+            add_rows(result, f"seconds until ready with {keys:,} keys", seconds)
+            if "Valkey" in seconds:
+                ratio = seconds["kvd"].over(seconds["Valkey"])
+                result.bars.append(at_most(f"time until ready with {keys:,} keys, to Valkey", ratio, 1))
+        result.notes.append("One node on both cores, beside Valkey with its append-only file. All starts but the first "
+                            "read from the page cache.")
+        return result
+
+    @staticmethod
+    def measure(folder: Path, keys: int, options: Any) -> dict[str, Samples]:
+        starters = {"kvd": partial(start_kvd, cores="2"), "Valkey": partial(start_valkey)}
+        seconds = {name: Samples() for name in starters if options.has(name)}
+        for name in seconds:
+            with starters[name](folder, on=BOTH_CORES) as server:
+                fill(server, Load(keys=keys))
+                wait_for_checkpoints([server])
+                Restart.stop(server)
+        for _ in range(options.rounds):
+            for name, samples in seconds.items():
+                began = time.monotonic()
+                with starters[name](folder, on=BOTH_CORES) as server:
+                    if name == "Valkey":
+                        wait_until(lambda: valkey_command(server, "DBSIZE") == b":%d" % keys, "Valkey's keys")
+                    samples.values.append(time.monotonic() - began)
+                    if name == "kvd" and server.metric("kvd_keys") != keys:
+                        raise RuntimeError("kvd is ready without its keys")
+                    Restart.stop(server)
+        return seconds
+
+
+CASES = [Journal(), Start()]
