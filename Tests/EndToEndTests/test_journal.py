@@ -1,38 +1,17 @@
 """The journal of `--data-dir`, without snapshots."""
 
-import json
 import resource
 import shutil
 import signal
 
 import pytest
 
-from data_directories import awaited, get, is_serving, join_other_data, kill, put, restored, stop
+from data_directories import awaited, get, is_serving, join_other_data, kill, metric, put, restored, stop, values, write
 from node import lasts, run_kvd, until
 
 
 def start(site, *numbers, **options):
     return site.start(*numbers, every="off", **options)
-
-
-def write(node, value, count=2000):
-    for first in range(0, count, 500):
-        batch = json.dumps([{"op": "put", "key": f"k{n}", "value": value} for n in range(first, first + 500)])
-        assert all(result["status"] < 300 for result in node.call("POST", "/v1/batch", batch).json())
-
-
-def values(node, count=2000):
-    found = []
-    for first in range(0, count, 500):
-        batch = json.dumps([{"op": "get", "key": f"k{n}"} for n in range(first, first + 500)])
-        results = node.call("POST", "/v1/batch?read=linearizable", batch).json()
-        found += [each.get("value", each["status"]) for each in results]
-    return set(found)
-
-
-def metric(node, name):
-    lines = node.call("GET", "/metrics").body.decode().splitlines()
-    return next(float(line.split()[1]) for line in lines if line.startswith(name + " "))
 
 
 def member_states(node):

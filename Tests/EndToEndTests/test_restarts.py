@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from data_directories import awaited, get, is_serving, kill, put, restored, stop
+from data_directories import awaited, get, is_serving, kill, metric, put, restored, stop, write
 from node import Node, lasts, run_kvd, until
 
 THREE = ("--expect", "3")
@@ -36,13 +36,52 @@ def test_a_minority_of_a_stopped_cluster_waits_and_a_majority_keeps_the_revision
     assert restored(second)["final"]
 
 
+@pytest.mark.parametrize("every", ["1h", "off"])
+def test_nodes_that_start_one_by_one_with_expect_1_keep_the_revisions(site, every):
+    nodes = site.start(0, 1, 2, every=every, arguments=THREE)
+    revision = nodes[0].call("PUT", "/lock", b"v").header("etag")
+    stop(nodes)
+    for number in (2, 0, 1):
+        node, = site.start(number, every=every, arguments=("--expect", "1"))
+        assert node.call("GET", "/lock").header("etag") == revision
+        assert restored(node)["final"] and restored(node)["complete"]
+        put(node, f"/{number}?sync=true", b"v")
+
+
+def test_a_full_cache_evicts_no_key_for_a_node_that_starts_late(site):
+    options = {"memory": "32MiB", "every": "off", "arguments": ("--evict", "lru")}
+    nodes = site.start(0, 1, 2, 3, **options)
+    write(nodes[0], "v" * 1000, 28_000)
+    count = run_kvd("keys", "--count", "--node", nodes[0].url).stdout
+    assert int(count) > 25_000
+    stop(nodes)
+    nodes = site.start(0, 1, 2, **options)
+    held = [metric(node, "kvd_keys") for node in nodes]
+    # Longer than a running cluster waits for a member.
+    lasts(6)
+    assert [metric(node, "kvd_keys") for node in nodes] == held
+    assert run_kvd("keys", "--count", "--node", site.start(3, **options)[0].url).stdout == count
+
+
+def test_a_founder_without_a_directory_leaves_a_cluster_with_synced_writes(site):
+    nodes = site.start(0, 1, 2, arguments=THREE)
+    put(nodes[0], "/k?sync=true", b"v")
+    stop(nodes)
+    diskless = Node("--cluster", site.cluster, *THREE, io=site.io, is_ready=False)
+    site.started.append(diskless)
+    nodes = site.start(0, 1, arguments=THREE)
+    assert diskless.wait(20) == 1 and "needs --data-dir" in str(diskless.lines)
+    put(nodes[0], "/new?sync=true", b"v")
+    assert get(nodes[0], "/k") == b"v"
+
+
 def test_a_node_is_not_ready_and_its_predecessor_stays_until_its_disk_has_the_data(site):
     old, = site.start(0, every="off")
     put(old, "/k?sync=true", b"v")
     limit = (1000, resource.RLIM_INFINITY)
     new, = site.start(1, every="off", is_ready=False, confine=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, limit))
     until(lambda: "1024 of 1024 in sync" in report(new), "it has its copies in memory", 20)
-    assert "[-]disk" in report(new)
+    assert "[-]disk" in report(new) and "on the disks of n1" in report(new)
     old.send_signal(signal.SIGTERM)
     until(lambda: has_logged(old, "until the other nodes have saved its data"), "the leaver waits", 25)
     set_file_limit(new, resource.RLIM_INFINITY)

@@ -140,6 +140,23 @@ import Wire
     #expect(snapshots == ["snapshot-3-1.kvd.ignored", "snapshot-5-10.kvd", "snapshot-5-20.kvd.before-loss"])
   }
 
+  @Test(
+    "a snapshot's last write decides whether it is ahead of the journals, and not when it began",
+    arguments: [(20, 9, false), (8, 11, true)] as [(UInt64, UInt64, Bool)])
+  func lastWrite(began: UInt64, lastWrite: UInt64, isKept: Bool) throws {
+    try run(5, saves: [began])
+    let history = DataHistory([.init(generation: 6, id: 1), .init(generation: 5, id: 1)])
+    var record = RunRecord(history: history, keepers: [], losses: 0, directory: 7, revokesFinal: true)
+    record.rollbacks = [.init(start: .init(generation: 5, time: 10), end: .init(generation: 6, time: 0))]
+    let directory = try open()
+    directory.readLastWrite = { _ in lastWrite }
+    try directory.follow(record, time: 30)
+    for time in [40, 50] as [UInt64] {
+      try directory.commit(directory.createDraft(), as: .init(generation: 6, time: time, isFinal: false))
+    }
+    #expect(snapshots.dropLast(2) == (isKept ? ["snapshot-5-\(began).kvd.before-loss"] : []))
+  }
+
   @Test("a rollback of a run that the directory has outlived sets nothing aside")
   func oldRollback() throws {
     try run(5, saves: [10])

@@ -1,5 +1,6 @@
 """Nodes with data directories that outlive them."""
 
+import json
 import signal
 
 from http1 import Closed
@@ -66,6 +67,26 @@ def put(node, key, value):
 def get(node, key):
     answer = node.call("GET", f"{key}?read=linearizable")
     return answer.body if answer.status == 200 else answer.status
+
+
+def write(node, value, count=2000):
+    for first in range(0, count, 500):
+        batch = json.dumps([{"op": "put", "key": f"k{n}", "value": value} for n in range(first, first + 500)])
+        assert all(result["status"] < 300 for result in node.call("POST", "/v1/batch", batch).json())
+
+
+def values(node, count=2000):
+    found = []
+    for first in range(0, count, 500):
+        batch = json.dumps([{"op": "get", "key": f"k{n}"} for n in range(first, first + 500)])
+        results = node.call("POST", "/v1/batch?read=linearizable", batch).json()
+        found += [each.get("value", each["status"]) for each in results]
+    return set(found)
+
+
+def metric(node, name):
+    lines = node.call("GET", "/metrics").body.decode().splitlines()
+    return next(float(line.split()[1]) for line in lines if line.startswith(name + " "))
 
 
 def restored(node):
