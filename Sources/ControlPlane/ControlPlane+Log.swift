@@ -88,6 +88,10 @@ extension ControlPlane {
     let updated = members.map { (id: $0.id, address: $0.peer) }.sorted { $0.id < $1.id }
     defer { markUnreachable(members) }
     timers.update(members)
+    for member in members where member.state == .down && member.id != id && health(of: member.id) != .healthy {
+      let hasSuccessor: Bool = members.contains { $0.state == .active && $0.peer == member.peer }
+      if hasSuccessor, member.peer != .none { successors.confirm(member.id) }
+    }
     stopping = Set(members.filter { $0.hasAskedToLeave || stopping.contains($0.id) }.map(\.id))
     guard !updated.elementsEqual(parts.news.addresses, by: ==) else { return }
     parts.news.addresses = updated

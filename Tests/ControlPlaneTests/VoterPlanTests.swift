@@ -41,8 +41,8 @@ struct VoterPlanTests {
   @Test("a silent member becomes the third voter only beside a pair")
   func silentThird() { #expect(steps("AAEs") == "-2+3" && steps("AAAs") == "") }
 
-  @Test("a member that was down before a departure does not get the leaver's seat")
-  func longGone() { #expect(steps("AAEg") == "-2" && steps("AAEgs") == "-2+4") }
+  @Test("of several silent members, the one that was heard last gets the seat")
+  func longGone() { #expect(steps("AAEgs") == "-2+4") }
 
   @Test("a replacement gets its vote before a leaver or a silent member loses one")
   func replaces() {

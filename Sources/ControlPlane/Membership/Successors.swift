@@ -9,6 +9,7 @@ struct Successors: Sendable {
     let member: NodeID
     let since: UInt64
     var heard: UInt64
+    var isConfirmed: Bool = false
   }
 
   /// At most one for each member.
@@ -44,6 +45,12 @@ struct Successors: Sendable {
     }
     guard places.count < Topology.maximumMembers else { return }
     places.append(Place(member: member, since: now, heard: now))
+  }
+
+  /// The cluster has admitted another process at this member's address. That proof outlasts the other process.
+  mutating func confirm(_ member: NodeID) {
+    note(member, 0)
+    if let place: Int = places.firstIndex(where: { $0.member == member }) { places[place].isConfirmed = true }
   }
 
   /// A node said that it has no cluster.
@@ -91,6 +98,7 @@ struct Successors: Sendable {
 
   /// Whether a member is dead, or was given up.
   func prove(_ member: NodeID) -> Bool {
-    places.contains { $0.member == member && $0.heard >= $0.since + patience } || givenUp.contains(member)
+    places.contains { $0.member == member && ($0.isConfirmed || $0.heard >= $0.since + patience) }
+      || givenUp.contains(member)
   }
 }

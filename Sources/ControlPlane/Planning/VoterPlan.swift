@@ -89,13 +89,11 @@ struct VoterPlan {
     return voters.count > seats ? surplus.map(Step.remove) : (addition ?? silentThird).map(Step.add)
   }
 
-  /// A pair tolerates no failure, so a leaver's seat goes even to a silent member, which may return in time. A member
-  /// that was down before the departure began is probably gone, and would block an election of survivors.
+  /// A pair tolerates no failure, so even a silent member improves it: it may be back when one of the two fails. The
+  /// one that fell silent last is the most likely to return.
   private var silentThird: NodeID? {
-    guard seats == 2, voters.count(where: { $0.claim == .active }) == 2,
-      let departure: UInt64 = others.filter({ $0.claim == .leaving }).map(\.timeInState).max()
-    else { return nil }
-    return others.filter { $0.claim == .down && $0.timeInState <= departure }
+    guard seats == 2, voters.count(where: { $0.claim == .active }) == 2 else { return nil }
+    return others.filter { $0.claim == .down && $0.member.peer != .none }
       .min { $0.timeInState < $1.timeInState }?.member.id
   }
 
