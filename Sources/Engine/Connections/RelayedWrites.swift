@@ -1,5 +1,5 @@
-/// Remembers which keys a client of frames has written through other nodes. A read of such a key must follow the write
-/// to its owner while that is unanswered, because this node's copy may still have the old value.
+/// Remembers which keys a client of frames has written. Any write may be relayed or have to wait, even one to this
+/// node's partition. While it is unanswered, a read of its key must therefore follow it to the owner.
 ///
 /// Keys share buckets, so a few other reads go to their owners too.
 struct RelayedWrites {

@@ -96,7 +96,7 @@ extension Core {
       operation.pointee.readBehindWrites()
     }
     let owner = destination(of: operation)
-    if owner < 0, isWrite, !frame.isForwarded {
+    if isWrite, shard.cluster.routes.hasPeers, !frame.isForwarded, shard.mayDelayWrites {
       peer.pointee.relayedWrites.note(operation.pointee.key.hash, request: frame.id)
     }
     entry.pointee.core = Int32(truncatingIfNeeded: owner)

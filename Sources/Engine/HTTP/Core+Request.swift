@@ -92,7 +92,7 @@ extension Core {
   /// even a write to this node's partition has to wait, for a handover or for the lease.
   @inline(__always)
   func noteWrite(_ connection: UnsafeMutablePointer<Connection>, _ hash: UInt64) {
-    if shard.cluster.hasLease || shard.awaitsLease() || shard.cluster.isLeaving { connection.pointee.noteWrite(hash) }
+    if shard.mayDelayWrites { connection.pointee.noteWrite(hash) }
   }
 
   /// Whether a read of this key comes behind an unanswered write of the same connection: requests that are sent without
@@ -228,6 +228,11 @@ extension Core {
     respond(request.connection, request, OperationResult(problem))
     shard.turn.scratch.reset()
   }
+}
+
+extension Shard {
+  /// False if the node refuses all writes at once.
+  @inline(__always) var mayDelayWrites: Bool { cluster.hasLease || awaitsLease() || cluster.isLeaving }
 }
 
 extension UnsafeRawBufferPointer {
