@@ -78,8 +78,8 @@ extension Core {
     guard !shard.has(.ignoresSlowProgress) else { return }
     link?.pointee.heard = now
     let value = link?.pointee.value
-    if let value = value ?? link?.pointee.pausedValue, let waiter = operations.postponed.find(value.token) {
-      operations.postponed.postpone(value.token, to: max(waiter.pointee.deadline, now + UInt64(limits.linkSilence)))
+    if let value = value ?? link?.pointee.pausedValue {
+      operations.postponed.extend(value.token, to: now + UInt64(limits.linkSilence))
     }
     let isBusy = peer.pointee.flow.received(
       peer.pointee.uncountedBytes,

@@ -82,6 +82,7 @@ extension Core {
       target, .relay, operation.pointee.kind, operation.pointee.key.partition,
       deadline: deadline(of: operation) + UInt64(limits.linkGrace), now: monotonicMilliseconds,
       result: OperationResult(status: .unknownResult))
+    operations.postponed.fixDeadline(token, of: operation)
     write(operation, token, to: links[link])
   }
 

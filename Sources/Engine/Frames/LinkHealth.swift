@@ -100,8 +100,7 @@ extension Link {
     guard value != nil || peer.pointee.isInValue || isPaused else { return }
     for case let frame? in flight {
       for entry in UnsafeBufferPointer(start: frame.pointee.entries, count: frame.pointee.count) where !entry.isDone {
-        guard let read = pending.find(entry.token), !read.pointee.kind.isWrite else { continue }
-        if read.pointee.deadline < deadline { pending.postpone(entry.token, to: deadline) }
+        if pending.find(entry.token)?.pointee.kind.isWrite == false { pending.extend(entry.token, to: deadline) }
       }
     }
   }

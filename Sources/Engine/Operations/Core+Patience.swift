@@ -33,6 +33,7 @@ extension Core {
     let token = operations.postponed.add(
       target, .owner, operation.pointee.kind, operation.pointee.key.partition, deadline: deadline(of: operation),
       now: monotonicMilliseconds, result: result)
+    operations.postponed.fixDeadline(token, of: operation)
     var waiter = HeldOperation(
       token: token, partition: operation.pointee.key.partition, isRelayed: operation.pointee.isRelayed,
       bytes: RequestForm(operation).copy())

@@ -63,6 +63,8 @@ package struct PostponedOperation {
   fileprivate(set) var isPlain = false
   /// It was relayed, and waits at the owner for a change or a worker.
   fileprivate(set) var isRelayedPoll = false
+  /// Its client has given a `timeout`, which is never extended.
+  fileprivate var hasFixedDeadline: Bool = false
   fileprivate var generation: UInt32
   /// Neighbours in the wheel's bucket, or the next free one; -1 for none.
   fileprivate var next: Int32
@@ -181,6 +183,21 @@ struct PostponedOperations: ~Copyable {
     unlink(token.index)
     entries[token.index].deadline = deadline
     link(token.index)
+  }
+
+  /// Makes the deadline final if the operation has an explicit timeout. That of a long poll excludes the transfer.
+  @inline(__always)
+  mutating func fixDeadline(_ token: WaitToken, of operation: UnsafePointer<Operation>) {
+    guard operation.pointee.hasOptions, operation.pointee.options.timeout > 0, !operation.pointee.mayLongPoll else {
+      return
+    }
+    entries[token.index].hasFixedDeadline = true
+  }
+
+  /// Allows for a result that is still in transit, unless the deadline is final.
+  mutating func extend(_ token: WaitToken, to deadline: UInt64) {
+    guard let entry = find(token), !entry.pointee.hasFixedDeadline, entry.pointee.deadline < deadline else { return }
+    postpone(token, to: deadline)
   }
 
   /// Cuts the total wait of the requests of these connections of a core to `timeout` milliseconds, and `linkGrace` more
