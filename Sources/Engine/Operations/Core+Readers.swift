@@ -24,13 +24,18 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
     let result = shard.isReplicated ? executeReplicated(operation) : execute(operation)
-    if shard.isReplicated, mustPark(result, operation) {
+    let isUnchanged: Bool =
+      result.status == .notModified || result.status == .notFound && operation.pointee.options.ifNoneMatch.isEmpty
+    let waits: Bool = isUnchanged && operation.pointee.options.timeout > 0
+    // A parked result ends the poll, so uncommitted writes of other keys must not park it.
+    let isCommitted: Bool =
+      waits && operation.pointee.options.readLevel == .committed
+      && (result.status == .notModified || !shard.store.hasUncommittedChange(of: operation.pointee.key))
+    if shard.isReplicated, !isCommitted, mustPark(result, operation) {
       park(result, operation, target(&self))
       return nil
     }
-    let isNews =
-      result.status != .notModified && (result.status != .notFound || !operation.pointee.options.ifNoneMatch.isEmpty)
-    guard !isNews, operation.pointee.options.timeout > 0 else { return result }
+    guard waits else { return result }
     // Without other nodes nobody notes which partitions have changed, unless somebody waits for that.
     if !shard.isReplicated, !operations.feed.isUsed { beginFeed() }
     return wait(operation, for: nil, result, target)

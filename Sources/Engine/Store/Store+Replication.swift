@@ -470,6 +470,16 @@ extension Store {
     return nil
   }
 
+  /// Whether a record that may be taken back has replaced or removed a value of this key.
+  func hasUncommittedChange(of key: KeyRef) -> Bool {
+    let p: UnsafeMutablePointer<Partition> = partition(key.partition)
+    return (p.pointee.nextOffset - UInt64(uncommitted(key.partition))..<p.pointee.nextOffset).contains { offset in
+      let position: UInt64 = p.pointee.victims[offset].position
+      return position != 0
+        && record(position).matches(map: key.map, mapCount: key.mapCount, key: key.key, keyCount: key.keyCount)
+    }
+  }
+
   /// How many victims lie in a segment, counted.
   func victims(_ p: UnsafeMutablePointer<Partition>, in id: Segment.ID) -> UInt32 {
     guard p.pointee.committed != .max else { return 0 }
