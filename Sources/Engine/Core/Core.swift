@@ -160,7 +160,8 @@ package struct Core: ~Copyable {
   package var deadline: UInt64 {
     if shard.turn.hasMaintenance { return 0 }
     var next = min(connections.deadline, tasks.deadline, operations.deadline(now: monotonic))
-    next = min(min(next, journal.deadline), min(shard.usage.deadline, samples.deadline))
+    next = min(
+      min(next, min(journal.deadline, shard.store.trims.deadline)), min(shard.usage.deadline, samples.deadline))
     if tasks.areInUse { next = min(next, endpoints.deadline) }
     next = min(
       next, replicator.deadline, links.deadline, keyspace.deadline, shard.cluster.waitDeadline, shutdown.deadline)

@@ -42,8 +42,6 @@ struct CopyReader {
         (position, fullSince) = (position + header.length, nil)
       }
     }
-    // The journal still has messages that were trimmed since.
-    if shard.store.hasLogs { keyspace.nextTrim = 0 }
   }
 
   /// Returns false if the entry has to be tried again.

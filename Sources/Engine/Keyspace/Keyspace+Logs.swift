@@ -231,6 +231,7 @@ extension Keyspace {
     // This write eventually frees memory, so it may use the reserve.
     shard.store.isUrgent = true
     defer { shard.store.isUrgent = false }
+    shard.store.noteSettings(key)
     return try shard.store.put(key, value, time: shard.wall)
   }
 
@@ -243,12 +244,10 @@ extension Keyspace {
       let average = max(1, log.pointee.bytes / max(1, log.pointee.count))
       first = max(first, min(log.pointee.first + UInt64(surplus / average) + 1, log.pointee.end - 1))
     }
-    let step = min(1024, max(1, log.pointee.count / 16))
-    guard first >= old.first + UInt64(step) else { return }
+    guard first >= old.first + log.pointee.trimStep else { return }
     var settings = old
     settings.first = first
     _ = try? put(settings, key, &shard)
-    nextTrim = 0
   }
 
   // MARK: Retention
@@ -256,22 +255,41 @@ extension Keyspace {
   /// Frees trimmed messages once the settings record that trims them is committed. Each replica does this
   /// independently. The owner also enforces the age limit here.
   mutating func trimLogs(_ shard: inout Shard) {
-    nextTrim = shard.store.hasLogs ? shard.monotonic + 1_000_000_000 : .max
-    var budget = 20_000
-    for partition in shard.partitions where budget > 0 {
-      let id = PartitionID(UInt16(partition))
-      var log = shard.store.firstLog(in: id)
-      while let some = log {
-        let key = KeyRef.log(UnsafeRawBufferPointer(some.pointee.name))
-        let settings = logSettings(key, shard)
-        if settings.age > 0, shard.cluster.mayWrite(id) { trim(key, settings, &shard) }
-        if let record = shard.store.peek(key), shard.store.isCommitted(record, in: id) {
-          budget -= shard.store.trim(some, in: id, before: LogSettings(record.value).first, count: budget)
-        }
-        log = some.pointee.next
-      }
+    // In messages. Looking at a log costs as much as freeing 20.
+    var budget: Int = 5_000
+    while budget > 0, let name: [UInt8] = shard.store.trims.next(now: shard.monotonic) {
+      budget -= 20 + name.withUnsafeBytes { freeMessages(of: KeyRef.log($0), atMost: budget, &shard) }
     }
-    if budget <= 0 { nextTrim = 0 }
+  }
+
+  /// Returns how many messages it has freed, and schedules the next look at the log.
+  private mutating func freeMessages(of key: KeyRef, atMost limit: Int, _ shard: inout Shard) -> Int {
+    let id: PartitionID = key.partition
+    guard let log: UnsafeMutablePointer<MessageLog> = shard.store.messageLog(key.name, in: id) else { return 0 }
+    // The write that follows must not make it due again.
+    log.pointee.isTrimDue = true
+    if case let old = logSettings(key, shard), old.age > 0, shard.cluster.mayWrite(id) { trim(key, old, &shard) }
+    log.pointee.isTrimDue = false
+    guard let record: RecordView = shard.store.peek(key) else { return 0 }
+    let (settings, revision): (LogSettings, Revision) = (LogSettings(record.value), record.revision(in: id))
+    if shard.store.isCommitted(record, in: id) || log.pointee.pendingFirst.map({ shard.stillHas($0.record) }) != true {
+      log.pointee.pendingFirst = (settings.first, revision)
+    }
+    var freed: Int = 0
+    if let (first, basis) = log.pointee.pendingFirst, shard.store.isCommitted(basis.offset, in: id) {
+      freed = shard.store.trim(log, in: id, before: min(first, settings.first), count: limit)
+      if freed == limit { shard.store.trims.add(log) } else { log.pointee.pendingFirst = (settings.first, revision) }
+    }
+    if !shard.store.isCommitted(revision.offset, in: id) || log.pointee.first < min(settings.first, log.pointee.end) {
+      shard.store.trims.add(log, afterSeconds: 1)
+    } else if settings.age > 0,
+      let next = shard.store.message(at: log.pointee.first + log.pointee.trimStep - 1, of: log)
+    {
+      let remaining: UInt64 = settings.age - min(settings.age, shard.wall - min(shard.wall, next.time))
+      // The cluster's time may jump ahead of the monotonic clock.
+      shard.store.trims.add(log, afterSeconds: min(remaining / 1000 + 1, 600))
+    }
+    return freed
   }
 }
 

@@ -40,7 +40,6 @@ extension Keyspace {
     // This may be a retry after the replaced messages were freed.
     guard settings != old else { return old }
     try put(settings, key, &shard)
-    nextTrim = 0
     return settings
   }
 

@@ -22,13 +22,12 @@ package struct Keyspace: ~Copyable {
   /// Local copies of cached values that other nodes own.
   var cachedCopies = CopyTable()
   var events = EventQueue<Event>()
-  /// When `trimLogs` and `releaseRemovals` are due (monotonic nanoseconds).
-  var nextTrim = UInt64.max
+  /// When `releaseRemovals` is due (monotonic nanoseconds).
   var nextHoldReview = UInt64.max
   /// When `balanceResults` next forgets old results.
   var nextResultTrim = UInt64.max
 
-  @inline(__always) var deadline: UInt64 { min(nextTrim, min(nextHoldReview, nextResultTrim)) }
+  @inline(__always) var deadline: UInt64 { min(nextHoldReview, nextResultTrim) }
 
   func checkInvariants() -> String? {
     events.isEmpty ? results.checkInvariants() : "events of the keyspace were not handled"

@@ -132,6 +132,7 @@ extension Store {
     copy(record, to: target, room)
     p.pointee.cursor = target + room
     _ = publish(p, place, key, RecordView(target), room: room, expiry: expiry, time: time)
+    if key.mapCount == 1 { noteSettings(key) }
   }
 
   private mutating func append(

@@ -201,8 +201,7 @@ package struct Store: ~Copyable {
   package internal(set) var isShort = false
   /// Even writes that add no data should be refused.
   var isExhausted = false
-  /// Whether any partition has, or had, messages of ordered logs.
-  var hasLogs = false
+  var trims: TrimSchedule = TrimSchedule()
   /// What is put gives memory back in the end: it may take from the reserve.
   var isUrgent = false
   /// Flags of every record that is written, beside its own: see `Replicator.unsafelyAnswered`.

@@ -110,8 +110,7 @@ extension Core {
     turnTasks()
     if monotonic >= samples.deadline { samples.advance(&shard, slot: replicator.ownSlot) }
     if monotonic >= keyspace.nextHoldReview { keyspace.releaseRemovals(&shard) }
-    if shard.store.hasLogs, keyspace.nextTrim == .max { keyspace.nextTrim = monotonic + 1_000_000_000 }
-    if monotonic >= keyspace.nextTrim { keyspace.trimLogs(&shard) }
+    if monotonic >= shard.store.trims.deadline { keyspace.trimLogs(&shard) }
     if replicator.isReviewDue(now: monotonic) { reviewProgress() }
   }
 

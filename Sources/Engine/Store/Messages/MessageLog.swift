@@ -14,6 +14,11 @@ struct MessageLog {
   private(set) var end: UInt64
   /// Bytes of the messages' records.
   var bytes = 0
+  /// Its entries in the `TrimSchedule`.
+  var isTrimDue: Bool = false
+  var trimSecond: UInt64 = 0
+  /// A first position that applies once its settings record is committed. In a busy log, the newest one never is.
+  var pendingFirst: (position: UInt64, record: Revision)?
   /// The index's pages by their number in the process; those before `head` are given back. The page at `head` begins
   /// with position `start`.
   private var pages: [UInt32] = []
@@ -34,6 +39,8 @@ struct MessageLog {
 
   /// How many messages there are.
   var count: Int { Int(end - first) }
+  /// The fewest messages whose removal is worth a settings record.
+  var trimStep: UInt64 { UInt64(min(1024, max(1, count / 16))) }
   /// Pages of the index.
   var pageCount: Int { pages.count - head }
   /// Whether the next message needs another page.

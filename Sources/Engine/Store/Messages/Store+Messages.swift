@@ -1,3 +1,4 @@
+import Basics
 import Wire
 
 // Messages of ordered logs. They are records of the partition's log like all others, so replication, cleaning and
@@ -187,7 +188,6 @@ extension Store {
     log.initialize(to: MessageLog(name: name, at: place))
     log.pointee.next = p.pointee.logs
     p.pointee.logs = log
-    hasLogs = true
     return log
   }
 
@@ -201,10 +201,21 @@ extension Store {
     p.pointee.used &+= room
     liveBytes &+= room
     log.pointee.append(position(message), room: room, base)
+    // Its age may be limited.
+    if log.pointee.count == 1 { trims.add(log) }
     if notesChanges { replace(p, nil, by: offset) }
   }
 
   // MARK: Losing messages
+
+  /// Has the retention of a log looked at, if this key is that of its settings.
+  @inline(never)
+  mutating func noteSettings(_ key: KeyRef) {
+    guard UnsafeRawBufferPointer(start: key.map, count: key.mapCount).equals(KeyRef.logMark),
+      let log: UnsafeMutablePointer<MessageLog> = messageLog(key.name, in: key.partition)
+    else { return }
+    trims.add(log)
+  }
 
   /// Lets go of messages before a position, the first ones first, `count` at most; none that may be taken back. Nobody
   /// needs a tombstone for them: each copy does this by itself. Answers how many went.

@@ -1,0 +1,38 @@
+/// The logs whose retention has to be looked at, so that an append or an idle node pays nothing for other logs.
+///
+/// It holds names, since a log may be gone by the time it is due.
+struct TrimSchedule {
+  /// Those that are due now, and the others by the second of the monotonic clock.
+  private var due: [[UInt8]] = []
+  private var later: [UInt64: [[UInt8]]] = [:]
+  /// The last second whose logs were made due.
+  private var second: UInt64 = 0
+  /// When `next` has something to do (monotonic nanoseconds).
+  private(set) var deadline: UInt64 = .max
+
+  private static var nanoseconds: UInt64 { 1_000_000_000 }
+
+  /// Makes a log due now.
+  mutating func add(_ log: UnsafeMutablePointer<MessageLog>) {
+    if !exchange(&log.pointee.isTrimDue, with: true) { due.append(Array(log.pointee.name)) }
+    deadline = 0
+  }
+
+  /// Makes a log due in so many seconds, unless it will be before.
+  mutating func add(_ log: UnsafeMutablePointer<MessageLog>, afterSeconds delay: UInt64) {
+    guard log.pointee.trimSecond <= second || second + delay < log.pointee.trimSecond else { return }
+    log.pointee.trimSecond = second + delay
+    later[second + delay, default: []].append(Array(log.pointee.name))
+  }
+
+  /// Removes and returns the name of a log that is due. Call it until it returns nil, or again in the next turn.
+  mutating func next(now: UInt64) -> [UInt8]? {
+    if later.isEmpty { second = now / Self.nanoseconds }
+    while second < now / Self.nanoseconds {
+      second += 1
+      due += later.removeValue(forKey: second) ?? []
+    }
+    deadline = !due.isEmpty ? 0 : later.isEmpty ? .max : (second + 1) * Self.nanoseconds
+    return due.popLast()
+  }
+}
