@@ -130,19 +130,11 @@ extension Core {
       request.operation.body = UnsafeRawBufferPointer(start: box, count: request.operation.body.count)
       request.isBoxed = true
     }
-    let count = request.operation.isPlain ? MailRequest.plainCount : MemoryLayout<MailRequest>.stride
-    var size = count
-    request.forEachBuffer { size += $0.count }
-    let payload = shard.outboxes[core].begin(.request, size)
-    withUnsafeBytes(of: request) { payload.copyMemory(from: $0.baseAddress!, byteCount: count) }
-    var at = payload + count
-    request.forEachBuffer { buffer in
-      if buffer.count > 0 { at.copyMemory(from: buffer.baseAddress!, byteCount: buffer.count) }
-      at += buffer.count
-    }
+    request.write { shard.outboxes[core].begin(.request, $0) }
   }
 
-  private mutating func receiveRequest(_ payload: UnsafeRawPointer) {
+  /// - Parameter mayDefer: false for a request that comes from the `Backlog`.
+  mutating func receiveRequest(_ payload: UnsafeRawPointer, mayDefer: Bool = true) {
     withUnsafeTemporaryAllocation(of: MailRequest.self, capacity: 1) { room in
       let request = room.baseAddress!
       let count = MailRequest.isPlain(payload) ? MailRequest.plainCount : MemoryLayout<MailRequest>.stride
@@ -153,7 +145,9 @@ extension Core {
         at += buffer.count
       }
       let target = Requester(reply: request.pointee.target, core: Int(request.pointee.sender))
-      withUnsafePointer(to: request.pointee.operation) { execute($0, for: target) }
+      withUnsafePointer(to: request.pointee.operation) {
+        if !mayDefer || !operations.backlog.defers($0, for: target) { execute($0, for: target) }
+      }
       if request.pointee.isBoxed { request.pointee.operation.body.deallocate() }
       shard.turn.scratch.reset()
     }
@@ -167,7 +161,9 @@ extension Core {
       PlainRequest.read(request, into: operation)
       let (key, sender) = (operation.pointee.key, Int(request.pointee.sender))
       if !request.pointee.isPut {
-        if let record = shard.store.find(key, now: wall, hint: hint), record.hasPlainAnswer(limits) {
+        if operations.backlog.isEmpty, let record = shard.store.find(key, now: wall, hint: hint),
+          record.hasPlainAnswer(limits)
+        {
           let staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none
           return PlainReply.post(record, staleness, now: wall, for: request, to: &shard.outboxes[sender])
         }
@@ -181,6 +177,7 @@ extension Core {
           to: &shard.outboxes[sender])
       }
       if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
+      guard !operations.backlog.defers(operation, for: request.pointee.requester) else { return }
       execute(operation, for: request.pointee.requester)
       shard.turn.scratch.reset()
     }
@@ -244,6 +241,21 @@ extension Core {
 }
 
 extension MailRequest {
+  /// Writes it with its bytes into memory of the size that it asks for.
+  @inline(__always)
+  mutating func write(to allocate: (Int) -> UnsafeMutableRawPointer) {
+    let count = operation.isPlain ? MailRequest.plainCount : MemoryLayout<MailRequest>.stride
+    var size = count
+    forEachBuffer { size += $0.count }
+    let payload = allocate(size)
+    withUnsafeBytes(of: self) { payload.copyMemory(from: $0.baseAddress!, byteCount: count) }
+    var at = payload + count
+    forEachBuffer { buffer in
+      if buffer.count > 0 { at.copyMemory(from: buffer.baseAddress!, byteCount: buffer.count) }
+      at += buffer.count
+    }
+  }
+
   /// Visits every buffer whose bytes travel with the message, in their order.
   @inline(__always)
   mutating func forEachBuffer(_ body: (inout UnsafeRawBufferPointer) -> Void) {

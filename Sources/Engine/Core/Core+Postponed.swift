@@ -6,6 +6,14 @@ extension Core {
   /// What postponed operations need once per turn: an end where their time is over, another attempt, or the answer that
   /// can be given by now.
   mutating func turnOperations() {
+    if !operations.backlog.isEmpty {
+      // At least one operation, so that new edits cannot starve it.
+      operations.backlog.budget = isShuttingDown ? .max : max(0, operations.backlog.budget)
+      while let request: UnsafeMutableRawBufferPointer = operations.backlog.next() {
+        receiveRequest(request.baseAddress!, mayDefer: false)
+        request.deallocate()
+      }
+    }
     if operations.feed.isUsed { turnFeed() }
     if !operations.jobs.isEmpty { turnJobs() }
     if tasks.areInUse { endpoints.serveWorkers(&self) }

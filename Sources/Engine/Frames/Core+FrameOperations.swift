@@ -186,7 +186,7 @@ extension Core {
   ) {
     let partition = operation.pointee.key.partition
     if operation.pointee.kind == .get {
-      guard !operation.pointee.key.isCached,
+      guard operations.backlog.isEmpty, !operation.pointee.key.isCached,
         let record = shard.store.find(operation.pointee.key, now: wall, hint: hint),
         replies.writeFound(record, partition, entry, &connections, &shard)
       else {

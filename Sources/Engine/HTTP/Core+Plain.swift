@@ -136,7 +136,8 @@ extension Core {
       guard connection.pointee.state == .open else { return }
       start(&place, connection, PlainHead.maximumCount)
     }
-    guard let record = shard.store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
+    guard operations.backlog.isEmpty,
+      let record = shard.store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
       respondPlainly(&place, operation, record)
     else {
       finish(&place)
@@ -151,7 +152,9 @@ extension Core {
     _ request: UnsafeMutablePointer<BatchEntry>
   ) {
     request.initialize(to: BatchEntry(plain: operation.pointee.kind, connection, started: monotonic))
-    respond(connection, request, execute(operation))
+    guard !operations.backlog.isEmpty else { return respond(connection, request, execute(operation)) }
+    request.pointee.core = Int32(truncatingIfNeeded: index)
+    runAtLength(operation, request)
   }
 
   /// Answers with the record's value, unless its answer needs more than the usual fields or is sent from the log.

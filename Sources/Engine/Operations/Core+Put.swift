@@ -12,7 +12,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, over connection: UnsafeMutablePointer<Connection>?,
     hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
   ) -> PutResult? {
-    guard shard.cluster.mayWrite(operation.pointee.key.partition),
+    guard operations.backlog.isEmpty, shard.cluster.mayWrite(operation.pointee.key.partition),
       !shard.isReplicated || admitsReplicatedPut(operation, over: connection)
     else { return nil }
     return try? keyspace.putPlain(operation, hint: hint, valueHash: valueHash, &shard)

@@ -22,6 +22,13 @@ extension Core {
     if operations.postponed.count > 0, let connection, core < 0 || mayWait(operation), hasItsShare(connection) {
       return refuse(operation, .tooManyWaiting)
     }
+    if operations.backlog.mayDefer, core == index || core < 0 && shard.keepsOrder(of: operation),
+      let queue: Backlog.Source = operations.backlog.queue(for: operation, from: connection?.pointee.id, on: index)
+    {
+      let requester: Requester = Requester(reply: target(&self), core: index)
+      operations.backlog.append(operation, for: requester, to: queue)
+      return nil
+    }
     if core == index {
       return perform(operation) { core in Requester(reply: target(&core), core: core.index) }
     }
@@ -74,6 +81,9 @@ extension Core {
   @inline(never)
   private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if operation.pointee.kind == .lost { return replicator.lost(operation, &shard) }
+    if Operation.readsWholeValue(operation) {
+      operations.backlog.budget -= shard.store.peek(operation.pointee.key)?.value.count ?? 0
+    }
     let result = keyspace.execute(operation, &shard)
     if shard.logsRequests { operation.pointee.logIfRelayed(result, &shard) }
     drainKeyspace()
@@ -143,6 +153,11 @@ extension Core {
 }
 
 extension Shard {
+  /// Whether an operation for another node leaves through this core, behind the earlier ones on its key.
+  fileprivate func keepsOrder(of operation: UnsafePointer<Operation>) -> Bool {
+    operation.pointee.kind.isOrdered && !operation.pointee.isRelayed && isHere(operation.pointee.key.hash)
+  }
+
   /// The core that sends an operation to another node.
   @inline(__always)
   func relayingCore(of operation: UnsafePointer<Operation>) -> Int {

@@ -23,6 +23,7 @@ struct OperationState: ~Copyable {
   var jobs = JobTable()
   /// Large reads that wait for a later turn.
   var pacer = ReadPacer()
+  var backlog: Backlog = Backlog()
   var zoneReads = ZoneReads()
   /// Where an operation that waited is decoded.
   let retried = UnsafeMutablePointer<Operation>.allocate(capacity: 1)
@@ -36,7 +37,7 @@ struct OperationState: ~Copyable {
   @inline(__always) func deadline(now: UInt64) -> UInt64 {
     var next = min(held.nextTry, lastWordsDue)
     if let wheel = postponed.deadline { next = min(next, wheel * 1_000_000) }
-    if held.hasWoken || jobs.hasWoken { return 0 }
+    if held.hasWoken || jobs.hasWoken || !backlog.isEmpty { return 0 }
     next = min(next, jobs.deadline, pacer.deadline)
     if !copyRequests.isEmpty || !held.reads.isEmpty { next = min(next, now + 5_000_000) }
     return next

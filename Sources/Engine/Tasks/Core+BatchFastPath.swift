@@ -10,7 +10,8 @@ extension Core {
     _ operation: UnsafePointer<Operation>, addingTo results: inout BatchResults, at position: Int, limit: Int
   ) -> Bool {
     let key: KeyRef = operation.pointee.key
-    guard Operation.isPlain(operation), !key.isCached, destination(of: operation) == index else { return false }
+    guard operations.backlog.isEmpty, Operation.isPlain(operation), !key.isCached, destination(of: operation) == index
+    else { return false }
     let before: Int = results.byteCount
     let head: BatchResults.Head
     var value: UnsafeRawBufferPointer?

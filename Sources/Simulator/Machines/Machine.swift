@@ -123,6 +123,7 @@ final class Machine {
     for (core, var configuration) in configurations.enumerated() {
       configuration.journalBug = options.node.bug
       configuration.storeGeometry = options.storeGeometry
+      if let budget: Int = options.editBudget { configuration.editBudget = budget }
       #if DEBUG
         configuration.mutation = options.replicationMutation
       #endif

@@ -58,6 +58,8 @@ extension SimulationOptions {
     options.drawWorkload(&random)
     options.drawNetwork(&random)
     if options.has(.disks) { options.features!.formUnion(Feature.draw(Feature.ofDisks, &random).subtracting(disabled)) }
+    // Simulated values are too small to use up the default.
+    if random.permille(300) { options.editBudget = -1 }
     return options
   }
 

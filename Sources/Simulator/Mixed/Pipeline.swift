@@ -4,7 +4,7 @@ import Wire
 
 /// Pipelined requests on new keys, which must take effect in the order of their connection.
 ///
-/// Each key gets a write of "1", a read, a write of "2" and another read.
+/// Each key gets a write of "1", a read, a write of "2" and another read. For every other key, the first is an append.
 struct Pipeline {
   let keys: [String]
   let usesFrames: Bool
@@ -51,12 +51,17 @@ extension World {
     }
     let requests: [(key: String, value: String?)] = pipeline.keys.flatMap { key in Pipeline.values.map { (key, $0) } }
     guard pipeline.usesFrames else {
-      let bytes: [[UInt8]] = requests.map { Session.request($1 == nil ? "GET" : "PUT", "/\($0)", $1) }
+      let bytes: [[UInt8]] = requests.enumerated().map { index, request in
+        guard index % 8 > 0 else { return Session.request("POST", "/\(request.key)?op=append", request.value) }
+        return Session.request(request.value == nil ? "GET" : "PUT", "/\(request.key)", request.value)
+      }
       return openSession(host, bytes, completion: completion)
     }
-    let operations: [ClientOperation] = requests.map { key, value in
-      try! ClientOperation(
-        value == nil ? .get : .put, map: [], key: Array(key.utf8), value: Array((value ?? "").utf8),
+    let operations: [ClientOperation] = requests.indices.map { index in
+      let (key, value): (String, String?) = requests[index]
+      return try! ClientOperation(
+        index % 8 == 0 ? .append : value == nil ? .get : .put, map: [], key: Array(key.utf8),
+        value: Array((value ?? "").utf8),
         terms: ClientTerms())
     }
     open(Session(operations, sender: UniqueID(high: 1, low: chance.next()), completion: completion), to: host)
