@@ -54,6 +54,7 @@ final class JournalFiles {
 
   private func path(_ segment: JournalSegment) -> String { "\(directory)/\(segment.name)" }
 
+  private var reservePath: String { "\(directory)/reserve" }
   private var promisePath: String { "\(directory)/\(RunPromise.fileName)" }
 
   var bytes: Int { list.segments.reduce(0) { $0 + $1.length } }
@@ -246,7 +247,6 @@ final class JournalFiles {
 
   /// Stores a promise. A file holds the space for that, so that a node can restart on a full volume.
   func store(_ promise: RunPromise) throws(StorageError) {
-    let reserve: String = "\(directory)/reserve"
     func write() throws(StorageError) {
       // The list has the journal's id, and no longer names the segments of other data.
       try storeList()
@@ -254,12 +254,12 @@ final class JournalFiles {
     }
     files.remove(compactionPath + ".incomplete")
     do { try write() } catch {
-      files.remove(reserve)
+      files.remove(reservePath)
       try write()
     }
     // Random bytes, since a file system may compress zeros.
-    if files.isMissing(reserve) {
-      try? files.replace(reserve, with: (0..<4 * blockSize).map { _ in UInt8(truncatingIfNeeded: random.next()) })
+    if files.isMissing(reservePath) {
+      try? files.replace(reservePath, with: (0..<4 * blockSize).map { _ in UInt8(truncatingIfNeeded: random.next()) })
     }
   }
 
@@ -291,6 +291,7 @@ final class JournalFiles {
     // After a crash, the new file is deleted unless it has replaced the old one in the list.
     list.obsolete.append(new)
     defer { list.obsolete.removeAll { $0.name == new.name } }
+    if (try? storeList()) == nil { files.remove(reservePath) }
     try storeList()
     let (draft, source): (any Draft, SegmentReader) = (try files.createDraft(compactionPath), reader(of: old))
     var buffer: [UInt8] = []

@@ -81,7 +81,7 @@ package final class JournalWorker {
     if let (start, bytes) = lastCommit.take() {
       status.bytesPerMillisecond = bytes / Int(1 + (now - start) / 1_000_000)
     }
-    let next = isScanned ? min(write(now), load(), reclaimSpace(now)) : scan()
+    let next = isScanned ? work(now) : scan()
     status.steps += 1
     status.isBusy = next <= now
     (status.held, status.current) = (files.index.held, files.index.current)
@@ -92,6 +92,12 @@ package final class JournalWorker {
       queue.setAside += exchange(&files.setAside, with: [])
     }
     return next
+  }
+
+  private func work(_ now: UInt64) -> UInt64 {
+    // Manifests are written in any case, and must not take the space that a compaction needs.
+    if status.limit?.room ?? 1 <= 0, reclaimSpace(isUrgent: true, now) == 0 { return 0 }
+    return min(write(now), load(), reclaimSpace(isUrgent: status.failure != nil, now))
   }
 
   private func scan() -> UInt64 {
@@ -221,7 +227,9 @@ package final class JournalWorker {
       }
     }
     unreviewedBytes += commit.submittedBytes
-    if now >= nextReview || unreviewedBytes > min(1 << 20, status.freeBytes / 32) { try review(now) }
+    if now >= nextReview || status.limit != nil || unreviewedBytes > min(1 << 20, status.freeBytes / 32) {
+      try review(now)
+    }
   }
 
   /// Rotates and deletes segments, and starts a checkpoint when one is due.
@@ -253,13 +261,13 @@ package final class JournalWorker {
   }
 
   /// Compacts the segments of a volume that is nearly full, and notices when it has space again.
-  private func reclaimSpace(_ now: UInt64) -> UInt64 {
+  private func reclaimSpace(isUrgent: Bool, _ now: UInt64) -> UInt64 {
     guard loader == nil, !isProcessEnding else { return .max }
     let isShort: Bool = status.limit != nil || status.failure != nil && status.freeBytes < Self.lowSpace
     var mayStart: Bool = false
     // Each image that is replaced first makes the compaction free more.
-    if isShort { channel.update { mayStart = $0.isOpen && ($0.unsyncedBytes == 0 || status.failure != nil) } }
-    let hasWorked: Bool = reserve.compact(files, mayStart: mayStart && lastCommit == nil, now: now)
+    if isShort { channel.update { mayStart = $0.isOpen && (isUrgent || $0.unsyncedBytes == 0 && lastCommit == nil) } }
+    let hasWorked: Bool = reserve.compact(files, mayStart: mayStart, now: now)
     if hasWorked || isShort { measureSpace() }
     return hasWorked ? 0 : isShort ? now + Self.retryDelay : .max
   }

@@ -4,7 +4,7 @@
 /// the segments without the replaced images.
 struct SpaceReserve {
   /// The segments that the current compaction has yet to rewrite.
-  private var pending: ArraySlice<JournalSegment> = []
+  private var pending: [JournalSegment] = []
   /// The unneeded bytes that the last compaction could not remove.
   private var leftover: Int = 0
   private var retryAt: UInt64 = 0
@@ -21,9 +21,9 @@ struct SpaceReserve {
       guard mayStart, now >= retryAt, files.unneededBytes - leftover > Self.bytes(forJournal: files.bytes) / 8 else {
         return false
       }
-      pending = files.compactableSegments[...]
+      pending = files.compactableSegments
     }
-    guard let segment: JournalSegment = pending.popFirst() else { return false }
+    guard let segment: JournalSegment = pending.popLast() else { return false }
     // Other segments may fit, and make space for this one.
     do { try files.compact(segment) } catch { retryAt = now + Self.retryDelay }
     if pending.isEmpty { leftover = now < retryAt ? 0 : files.unneededBytes }
