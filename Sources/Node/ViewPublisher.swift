@@ -25,7 +25,7 @@ struct ViewPublisher {
     now: UInt64
   ) {
     output.leaseEnd = control.leaseEnd(now)
-    tracker.update(control, phase: phase, hasLease: control.holdsLease(now))
+    tracker.update(control, phase: phase, hasLease: control.holdsLease(now), now: now)
     let progress = tracker.progress
     let hasProgressed = progress != view.progress
     guard hasProgressed || now >= nextComparison || view.isAlone || isStopping || view.mayBeOutdated(by: control) else {

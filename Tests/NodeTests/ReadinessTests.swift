@@ -42,7 +42,7 @@ struct ReadinessTests {
     for (topology, phase) in steps {
       control.cluster = topology.cluster
       control.topology = topology
-      tracker.update(control, phase: phase, hasLease: true)
+      tracker.update(control, phase: phase, hasLease: true, now: 0)
     }
     let view = ClusterView(control, progress: tracker.progress)
     return NodeStatus(view, hasLease: true, hasStalledCore: false).problem == nil

@@ -126,6 +126,45 @@ private struct Cluster {
     #expect(cluster.topology.disks.areSettingsDurable)
   }
 
+  @Test("one journal is complete only if its cluster was closed, and has not continued")
+  func closing() throws {
+    var cluster = try Cluster()
+    var offer = Recovery.Offer(Cluster.id(1), .closed)
+    (offer.loaded, offer.current, offer.rank.generation) = (.all, .all, cluster.topology.generation)
+    func suffices() -> Bool {
+      RecoveryTally(0, in: cluster.topology, [.absent, .offered(offer), .absent, .absent, .absent]).hasSyncedWrites
+    }
+    let close = TopologyCommand.disks(.close(.all, generation: cluster.topology.generation))
+    #expect(try !cluster.apply(close) && !suffices())
+    for number in 0..<5 { try cluster.apply(.setState(Cluster.id(number), .leaving)) }
+    #expect(try cluster.apply(close) && suffices())
+    try cluster.apply(.addMember(Member(id: Cluster.id(5), peer: .none)))
+    #expect(!cluster.topology.isClosed && !suffices())
+  }
+
+  @Test("a plan to resume needs the promises of a majority, and withdraws copies that missed the previous cluster")
+  func plan() throws {
+    var (previous, next) = (try Cluster().topology, try Cluster())
+    previous.disks.sets = Array(repeating: previous.disks[0], count: partitionCount)
+    let offers = (0..<3).map { number in
+      var offer = Recovery.Offer(Cluster.id(number), .crashed)
+      (offer.loaded, offer.current) = (.all, .all)
+      offer.rank.generation = previous.generation - (number == 2 ? 1 : 0)
+      return offer
+    }
+    func plan() -> RecoveryPlan {
+      RecoveryPlan(resuming: previous, in: next.topology, offers: offers, mayBranch: false)
+    }
+    next.topology.disks.reports = []
+    try next.save(0)
+    #expect(plan().obstacle?.contains("n1, n2") == true && plan().roster.isEmpty)
+    try next.save(1)
+    var withdrawn = offers[2]
+    withdrawn.loaded = PartitionSet()
+    #expect(plan().obstacle == nil && plan().roster == previous.disks.roster)
+    #expect(plan().preparation.last == .offer(round: 0, withdrawn))
+  }
+
   @Test("a restart counts the copies of the disk set, not those of the synced set, and a clone once")
   func witnesses() throws {
     var cluster = try Cluster()

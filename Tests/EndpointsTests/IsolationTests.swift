@@ -40,7 +40,7 @@ struct IsolationTests {
   @Test("idle logs are not looked at, and every copy frees the messages of a busy one")
   func logs() {
     let cluster = TestCluster(3, factor: 3, owner: 0)
-    cluster.apply(.raiseLevel(1))
+    cluster.apply(.setLevel(1))
     cluster.publish()
     let client = cluster.nodes[0].connect()
     client.send(request("PUT", "/v1/logs/l", body: #"{"keep":{"messages":5}}"#))
