@@ -96,7 +96,7 @@ package final class JournalWorker {
 
   private func work(_ now: UInt64) -> UInt64 {
     // Manifests are written in any case, and must not take the space that a compaction needs.
-    if status.limit?.room ?? 1 <= 0, reclaimSpace(isUrgent: true, now) == 0 { return 0 }
+    if status.limit?.isCritical == true, reclaimSpace(isUrgent: true, now) == 0 { return 0 }
     return min(write(now), load(), reclaimSpace(isUrgent: status.failure != nil, now))
   }
 
@@ -256,7 +256,8 @@ package final class JournalWorker {
     policy.volumeBytes = files.bytes + min(status.freeBytes, .max / 2)
     let reserved: Int = SpaceReserve.bytes(forJournal: files.bytes)
     status.reservedBytes = max(policy.segmentSize, policy.peakBytes - files.bytes, 2 * reserved)
-    status.limit = status.freeBytes < reserved ? SpaceLimit(room: status.freeBytes - reserved / 2, files.index) : nil
+    status.limit =
+      status.freeBytes < reserved ? SpaceLimit(free: status.freeBytes, reserved: reserved, files.index) : nil
     if status.limit == nil { reserve.reset() }
   }
 

@@ -36,11 +36,16 @@ struct SpaceReserve {
 
 /// What a shard may write while the volume is below its reserve.
 package struct SpaceLimit: Sendable {
-  /// The bytes that it may still submit.
+  /// The bytes of images that it may still submit.
   package var room: Int
+  /// Whether the half of the reserve that is meant for compactions is in use.
+  package let isCritical: Bool
   private let saved: [CopyIndex.Image?]
 
-  init(room: Int, _ index: CopyIndex) { (self.room, saved) = (room, index.copies) }
+  init(free: Int, reserved: Int, _ index: CopyIndex) {
+    // Without some room for smaller images, a compaction would have nothing to remove.
+    (room, isCritical, saved) = (max(free - reserved / 2, free / 8), free < reserved / 2, index.copies)
+  }
 
   /// Whether a new image of a partition fits, and frees space or at least needs none in the end.
   ///

@@ -1,5 +1,6 @@
 """A journal whose data has outgrown its volume."""
 
+import shutil
 import subprocess
 
 import pytest
@@ -20,14 +21,17 @@ def small_site(site):
     subprocess.run(["umount", "--lazy", volume], check=True)
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-def test_the_journal_resumes_once_the_data_is_smaller(small_site, restarts):
+@pytest.mark.parametrize("event", ["none", "restart", "another file"])
+def test_the_journal_resumes_once_the_data_is_smaller(small_site, event):
     node, = small_site.start(0)
     put(node, "/first?sync=true", b"v")
     write(node, "v" * 2000, 25_000)
     until(lambda: metric(node, "kvd_journal_failed"), "the volume is full")
     assert b"No space left" in node.call("GET", "/readyz?verbose").body
-    if restarts:
+    if event == "another file":
+        volume = small_site.folder / "0"
+        (volume / "other").write_bytes(bytes(shutil.disk_usage(volume).free - 1_800_000))
+    elif event == "restart":
         kill([node])
         node, = small_site.start(0)
     # Half of the volume, and far more than its reserve.

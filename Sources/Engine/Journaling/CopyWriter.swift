@@ -75,7 +75,8 @@ struct CopyWriter: ~Copyable {
     if let limit {
       if admitsImage(of: part, results, shard) { enqueue(part) }
       // The last changes before a stop may use the reserve.
-      let mayGrow: Bool = limit.room > batch.bytes.count && (shard.cluster.isClosing || shard.isShuttingDown)
+      let mayGrow: Bool =
+        !limit.isCritical && limit.room > batch.bytes.count && (shard.cluster.isClosing || shard.isShuttingDown)
       guard mayGrow || copies[part].current!.end == shard.logEnd(of: id) else { return holdBack(part, &shard) }
     }
     let before = batch.bytes.count
