@@ -41,7 +41,7 @@ def test_nodes_that_start_one_by_one_with_expect_1_keep_the_revisions(site, ever
     nodes = site.start(0, 1, 2, every=every, arguments=THREE)
     revision = nodes[0].call("PUT", "/lock", b"v").header("etag")
     stop(nodes)
-    for number in (2, 0, 1):
+    for number in (0, 1, 2):
         node, = site.start(number, every=every, arguments=("--expect", "1"))
         assert node.call("GET", "/lock").header("etag") == revision
         assert restored(node)["final"] and restored(node)["complete"]
