@@ -80,9 +80,10 @@ extension EndpointState: EndpointService {
     for case let reader as WatchReader in core.registeredTasks {
       if let client = reader.client, !core.isRegistered(client.id) { return "a reader's client is gone" }
     }
-    for subscription in watches.subscriptions where !core.isRegistered(subscription.reader.id) {
+    for subscription in watches.maps.values.flatMap(\.subscriptions) where !core.isRegistered(subscription.reader.id) {
       return "a subscription isn't registered"
     }
+    for member in watches.members.elements where !core.isRegistered(member.id) { return "a channel's member is gone" }
     return watches.checkInvariants() ?? pools.checkInvariants()
   }
 }

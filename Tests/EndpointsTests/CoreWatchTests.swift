@@ -173,6 +173,62 @@ struct CoreWatchTests {
     node.checkAtRest()
   }
 
+  @Test("busy prefixes share one budget, and do not displace the history of a quiet prefix")
+  func sharedBudget() {
+    let node = TestNode(memory: 32 << 20)
+    _ = node.ask("PUT", "/v1/maps/default", body: "{\"history\":\"1MiB\"}")
+    let busy = (0..<8).map { Follower(node, "?prefix=busy\($0)") }
+    var quiet = Follower(node, "?prefix=quiet")
+    node.settle()
+    quiet.read(node.partition)
+    for gone in busy + [quiet] { gone.client.reset() }
+    for number in 0..<10 { _ = node.ask("PUT", "/quiet", body: "\(number)") }
+    for number in 0..<250 { _ = node.ask("PUT", "/busy\(number % 8)", body: String(repeating: "x", count: 20_000)) }
+    let budget = node.cores[0].state.watches.budget
+    #expect(budget.used > 1 << 20 && budget.used <= (2 << 20) + EventBudget.reserve)
+    var resumed = Follower(node, "?prefix=quiet", after: quiet)
+    node.settle()
+    resumed.read(node.partition)
+    #expect(resumed.names == [String](repeating: "put", count: 10) + ["mark"])
+    resumed.client.reset()
+    node.advance(140_000)
+    #expect(budget.used == 0)
+    node.checkAtRest()
+  }
+
+  @Test("a shared reader that falls behind stops reading keys that nobody watches")
+  func split() {
+    let node = TestNode()
+    var followers = ["a", "b", "c1", "c2"].map { Follower(node, "?prefix=\($0)") }
+    node.advance(100)
+    let writer = node.connect()
+    let keys = ["a", "b"] + (0..<40).map { "other\($0)" } + ["c1", "c2"]
+    let puts = keys.map { "{\"op\":\"put\",\"key\":\"\($0)\",\"value\":\"\(String(repeating: "x", count: 9_000))\"}" }
+    writer.send(request("POST", "/v1/batch", body: "[\(puts.joined(separator: ","))]"))
+    node.advance(3_000)
+    let prefixes = node.cores[0].state.watches.maps[[]]?.subscriptions.map(\.prefix) ?? []
+    #expect(prefixes.map { String(decoding: $0, as: UTF8.self) }.sorted() == ["a", "b", "c"])
+    for index in followers.indices {
+      followers[index].read(node.partition)
+      #expect(followers[index].names == ["mark", "put", "mark"])
+      followers[index].client.reset()
+    }
+    node.advance(70_000)
+    node.checkAtRest()
+  }
+
+  @Test("marks continue while several cores have changes all the time")
+  func marksUnderLoad() {
+    let node = TestNode(cores: 3)
+    var follower = Follower(node)
+    for number in 0..<400 {
+      _ = node.ask("PUT", "/k\(number)", body: "v")
+      node.advance(50)
+    }
+    follower.read(node.partition)
+    #expect(follower.names.count { $0 == "mark" } >= 4)
+  }
+
   @Test("what isn't understood is refused")
   func refusals() {
     let node = TestNode()

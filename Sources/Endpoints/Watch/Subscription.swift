@@ -1,145 +1,186 @@
+import Engine
 import Wire
 
-/// What all clients of a core are told that watch the same keys. Changes are asked for and made into events once, and
-/// each client gets them from here: one that takes them slowly a little later, and one that is too slow reads the logs
-/// by itself until it has caught up.
+/// Dispatches the changes that one reader fetches to the channels whose prefixes they match.
 final class Subscription {
   let reader: WatchReader
-  /// The latest events. Those before `head` are gone; the number of the one at `head` is `first`.
-  private var pieces: [WatchPiece] = []
-  private var head = 0
-  private(set) var first: UInt64 = 0
-  private(set) var bytes = 0
-  private var markText = EventText()
-  /// How far logs are known before the first of them.
-  private(set) var start: Watch
-  /// Its clients, and how many of them got everything up to the last one in this round.
-  var members: [WatchTask] = []
-  var served = 0
-  /// Whether more came meanwhile.
-  var isAgain = false
-  /// The member that hears next that the stream is alive.
-  var beat = 0
-  /// When its last client went (monotonic nanoseconds).
-  var deserted: UInt64 = 0
+  private let map: WatchedMap
+  private(set) var channels: Roster<WatchChannel> = Roster()
+  /// The channels that wait for the reader to refresh its offsets, and those that can be marked now.
+  private var unmarked: [WatchChannel] = []
+  private var due: [WatchChannel] = []
+  private var cachedMark: SharedMark?
+  /// The partitions that are being listed again after a reset.
+  private var relisting: Set<Int> = []
+  /// Where those listings ended. Deletions before these offsets were never dispatched.
+  private var resetOffsets: [Int: UInt64] = [:]
+  /// The highest offsets that the owners have reported to the readers of single clients.
+  private var confirmed: [UInt64]
 
-  /// Bytes of events that are always kept.
-  static var leastBytes: Int { 64 << 10 }
+  /// A map with this many subscriptions on a core is split no further, because the owners filter every change for each.
+  private static var splitLimit: Int { 32 }
 
-  init(_ reader: WatchReader) {
-    self.reader = reader
-    start = reader.watch.position
+  /// Starts reading the keys of `watch.topic` from its position.
+  init(_ watch: Watch, _ context: inout some TaskHost) {
+    reader = WatchReader(watch, client: nil, markedAt: context.monotonic)
+    map = context.state.watches.maps[watch.topic.map] ?? WatchedMap()
+    confirmed = watch.offsets
+    context.state.watches.maps[watch.topic.map] = map
+    map.subscriptions.append(self)
     reader.subscription = self
+    reader.start(&context)
   }
 
-  /// The number of the events that come next.
-  var next: UInt64 { first + UInt64(pieces.count - head) }
+  /// The prefix by which the owners filter its changes.
+  var prefix: [UInt8] { reader.watch.topic.prefix }
 
-  /// The events of a number that aren't gone, and their text.
-  subscript(number: UInt64) -> WatchPiece { pieces[head + Int(number - first)] }
-  func text(_ number: UInt64) -> EventText { pieces[head + Int(number - first)].text }
+  // MARK: Channels
 
-  /// A mark behind the last of them.
-  var mark: EventText {
-    if markText.isEmpty {
-      var piece = WatchPiece()
-      piece.appendMark(reader.watch.mark)
-      markText = piece.text
+  /// Opens a channel that receives all changes after the reader's position.
+  func addChannel(_ topic: WatchTopic, now: UInt64) -> WatchChannel {
+    var start: [UInt64] = reader.watch.offsets
+    for (partition, offset) in reader.watch.asOf { start[partition] = max(start[partition], offset) }
+    let channel: WatchChannel = WatchChannel(topic, start: start, now: now)
+    map.insert(channel)
+    adopt(channel)
+    return channel
+  }
+
+  private func adopt(_ channel: WatchChannel) {
+    channel.subscription = self
+    channels.insert(channel)
+    if channel.awaitsMark { unmarked.append(channel) }
+  }
+
+  /// Removes a channel. The subscription ends with its last one.
+  func remove(_ channel: WatchChannel, _ context: inout some TaskHost) {
+    channels.remove(channel)
+    map.remove(channel)
+    if unmarked.count > 2 * channels.count { unmarked.removeAll { $0.subscription == nil } }
+    if channels.isEmpty { stop(&context) }
+  }
+
+  private func stop(_ context: inout some TaskHost) {
+    (channels, unmarked, due) = (Roster(), [], [])
+    reader.subscription = nil
+    context.unregister(reader.id)
+    map.subscriptions.removeAll { $0 === self }
+    if map.subscriptions.isEmpty { context.state.watches.maps[reader.watch.topic.map] = nil }
+  }
+
+  /// Closes all channels. Their members either continue with readers of their own, or are disconnected.
+  func close(keepingStreams: Bool, _ context: inout some TaskHost) {
+    for channel in channels.elements {
+      for member in channel.members.elements {
+        if keepingStreams { member.detach(at: reader.watch.offsets, &context) } else { member.cancel(&context) }
+      }
+      channel.close(&context)
     }
-    return markText
   }
 
-  func append(_ piece: WatchPiece) {
-    markText = EventText()
-    if piece.text.isEmpty, bytes == 0, members.allSatisfy({ $0.next == next }) {
-      // Nobody lacks anything: the lists can be the same ones.
-      start = reader.watch.position
-      return
+  /// Replaces a subscription that falls behind with one for each next byte of its channels' prefixes, so that busy keys
+  /// no longer delay the others. Returns false if it stays as it is.
+  func split(_ context: inout some TaskHost) -> Bool {
+    let length: Int = prefix.count
+    guard map.subscriptions.count < Self.splitLimit || channels.count == 1,
+      channels.elements.contains(where: { $0.topic.prefix.count > length })
+    else { return false }
+    var groups: [[WatchChannel]] = Array(repeating: [], count: 257)
+    for channel in channels.elements {
+      groups[channel.topic.prefix.count > length ? Int(channel.topic.prefix[length]) : 256].append(channel)
     }
-    bytes += piece.text.size
-    pieces.append(piece)
-  }
-
-  /// Lets go of the oldest events.
-  func removeFirst() {
-    for place in pieces[head].places { start.set(place) }
-    bytes -= pieces[head].text.size
-    pieces[head] = WatchPiece()
-    head += 1
-    first += 1
-    if head > 64, head > pieces.count / 2 {
-      pieces.removeFirst(head)
-      head = 0
+    for group in groups where !group.isEmpty {
+      var common: [UInt8] = group[0].topic.prefix
+      for channel in group { while !channel.topic.prefix.starts(with: common) { common.removeLast() } }
+      let part: Subscription = Subscription(reader.watch.narrowed(to: common), &context)
+      (part.relisting, part.resetOffsets, part.confirmed) = (relisting, resetOffsets, confirmed)
+      for channel in group { part.adopt(channel) }
     }
-  }
-
-  /// Lets clients go. The others move up, so the round begins anew: whoever has everything costs little.
-  func removeMembers(where isGone: (WatchTask) -> Bool) {
-    members.removeAll(where: isGone)
-    served = 0
-  }
-
-  /// Whether somebody who knows logs up to these offsets lacks nothing but what is here. If they are the client's own
-  /// words, it can't know more than there is.
-  func covers(_ watch: Watch, isChecked: Bool) -> Bool {
-    guard watch.life == reader.watch.life else { return false }
-    for partition in 0..<partitionCount {
-      let known = watch.offsets[partition]
-      guard known >= start.asOf[partition] ?? start.offsets[partition] else { return false }
-      if !isChecked, known > reader.watch.offsets[partition] { return false }
-    }
+    stop(&context)
     return true
   }
 
-  /// Whether somebody who knows logs up to these offsets needs no others than everybody.
-  func isBeyond(_ known: [UInt64]) -> Bool {
-    for partition in 0..<partitionCount where known[partition] > reader.watch.offsets[partition] { return false }
-    return reader.watch.asOf.isEmpty
-  }
-}
+  // MARK: Positions
 
-/// Everybody who watches maps, on one core.
-struct WatchState {
-  /// The large values of watchers and followers.
-  var values = LargeValues()
-  /// The readers of subscriptions that may go on in the next turn, and those of single clients.
-  var ready: [WatchReader] = []
-  var catchingUp = CatchUpQueue()
-  /// By what they are about; and in a fixed order.
-  private var byTopic: [WatchTopic: Subscription] = [:]
-  private(set) var subscriptions: [Subscription] = []
-  /// When some clients hear next that their streams are alive (monotonic nanoseconds).
-  var nextBeat = UInt64.max
-  /// Whether some connections have ended.
-  var hasGone = false
-  /// Whether clients are still to get what came.
-  var isUnfinished = false
+  var isRelisting: Bool { !relisting.isEmpty }
 
-  subscript(topic: WatchTopic) -> Subscription? { byTopic[topic] }
-
-  mutating func add(_ subscription: Subscription) {
-    byTopic[subscription.reader.watch.topic] = subscription
-    subscriptions.append(subscription)
+  /// Whether a position refers to the reader's data, and is past all its resets.
+  func canContinue(from watch: Watch) -> Bool {
+    watch.life == reader.watch.life && !isRelisting && resetOffsets.allSatisfy { watch.offsets[$0.key] >= $0.value }
   }
 
-  mutating func remove(_ subscription: Subscription) {
-    byTopic[subscription.reader.watch.topic] = nil
-    subscriptions.removeAll { $0 === subscription }
+  /// Records offsets that the owners have reported.
+  func confirm(_ offsets: [UInt64]) { confirmed = zip(confirmed, offsets).map { max($0, $1) } }
+
+  /// Whether the logs are known to reach the offsets that a client claims.
+  func isConfirmed(_ offsets: [UInt64]) -> Bool {
+    offsets.indices.allSatisfy { offsets[$0] <= max(confirmed[$0], reader.watch.offsets[$0]) }
   }
 
-  /// When a turn is wanted for any of them (monotonic nanoseconds).
-  @inline(__always) var deadline: UInt64 {
-    !ready.isEmpty || isUnfinished || values.hasReleases ? 0 : min(nextBeat, catchingUp.deadline)
+  // MARK: Events
+
+  /// Whether a channel shows the value of this key.
+  func needsValue(of key: UnsafeRawBufferPointer) -> Bool {
+    var isNeeded: Bool = false
+    map.forEachChannel(of: key) { if $0.subscription === self, $0.topic.showsValues { isNeeded = true } }
+    return isNeeded
   }
 
-  /// What is wrong with them; nil if nothing is.
-  func checkInvariants() -> String? {
-    for subscription in subscriptions {
-      if subscription.served > subscription.members.count { return "more clients are served than there are" }
-      if subscription.members.contains(where: { $0.next < subscription.first || $0.next > subscription.next }) {
-        return "a client waits for events that are gone"
+  /// Publishes the changes of a page, after the reader has advanced past them.
+  func dispatch(_ changes: Watch.Changes, _ context: inout some TaskHost) {
+    cachedMark = nil
+    if !changes.resets.isEmpty { reset(changes.resets, &context) }
+    if isRelisting, reader.watch.isWhole {
+      for partition in exchange(&relisting, with: []) { resetOffsets[partition] = reader.watch.offsets[partition] }
+    }
+    var changed: [WatchChannel] = []
+    for record in changes.records {
+      map.forEachChannel(of: record.key) { channel in
+        guard channel.subscription === self else { return }
+        if channel.staged.events.isEmpty { changed.append(channel) }
+        channel.staged.append(record, showsValue: channel.topic.showsValues, &context)
       }
     }
-    return byTopic.count == subscriptions.count ? nil : "two subscriptions have one topic"
+    for channel in changed { channel.publish(exchange(&channel.staged, with: WatchPiece()), &context) }
+    if !changed.isEmpty { WatchState.deliver(&context) }
+  }
+
+  private func reset(_ partitions: [Int], _ context: inout some TaskHost) {
+    relisting.formUnion(partitions)
+    for partition in partitions { confirmed[partition] = 0 }
+    var chunk: WatchPiece = WatchPiece()
+    chunk.appendReset(partitions)
+    for channel in channels.elements { channel.publish(chunk, &context) }
+  }
+
+  // MARK: Marks
+
+  /// The mark of the reader's position.
+  var mark: SharedMark {
+    if cachedMark == nil { cachedMark = SharedMark(reader.watch) }
+    return cachedMark!
+  }
+
+  var needsMarks: Bool { !unmarked.isEmpty || !due.isEmpty }
+
+  func requestMark(for channel: WatchChannel) {
+    if !exchange(&channel.awaitsMark, with: true) { unmarked.append(channel) }
+  }
+
+  /// Schedules the requested marks, once the reader has refreshed its offsets.
+  func startMarking(_ context: inout some TaskHost) {
+    guard due.isEmpty, !unmarked.isEmpty else { return }
+    swap(&due, &unmarked)
+    context.state.watches.marking.append(self)
+  }
+
+  /// Marks at most `quota` channels, and schedules the rest.
+  func continueMarking(quota: inout Int, _ context: inout some TaskHost) {
+    while quota > 0, let channel: WatchChannel = due.popLast() {
+      quota -= 1
+      channel.awaitsMark = false
+      channel.mark(&context)
+    }
+    if !due.isEmpty { context.state.watches.marking.append(self) }
   }
 }

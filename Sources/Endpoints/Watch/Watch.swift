@@ -46,9 +46,18 @@ struct Watch {
     var hasNews = false
     var wantsPlaces = false
     var isCounting = false
+    /// Bytes of records that it has sent since the reader was last up to date.
+    var backlog: Int = 0
   }
 
-  let topic: WatchTopic
+  /// What a page adds to a position. The records point into the page.
+  struct Changes {
+    /// The partitions whose keys must be discarded first.
+    var resets: [Int] = []
+    var records: [RecordView] = []
+  }
+
+  private(set) var topic: WatchTopic
   /// Which data the offsets are of: see `ClusterState.life`.
   var life: UInt32
   /// By partition: the last record that is known; and of one that is being read from its beginning, up to where
@@ -66,12 +75,12 @@ struct Watch {
     self.life = life
   }
 
-  /// The same without those who are asked.
-  var position: Watch {
-    var position = Watch(topic, life: life)
-    position.offsets = offsets
-    position.asOf = asOf
-    return position
+  /// The same position and sources, for a new reader of a longer prefix.
+  func narrowed(to prefix: [UInt8]) -> Watch {
+    var copy: Watch = self
+    copy.topic = WatchTopic(map: topic.map, prefix: prefix)
+    for number in sources.indices { (copy.sources[number].isAsked, copy.sources[number].backlog) = (false, 0) }
+    return copy
   }
 
   /// Whether all partitions' logs are known to their ends.
@@ -128,6 +137,8 @@ struct Watch {
 
   /// All sources are to say how far their logs are.
   mutating func askForPlaces() { for number in sources.indices { sources[number].wantsPlaces = true } }
+  /// Whether a source that sent changes has yet to respond to that.
+  var awaitsPlaces: Bool { sources.contains { $0.hasNews && $0.wantsPlaces && !$0.isGone } }
   /// Whether one is yet to say it that told of changes.
   var hasNews: Bool { sources.contains { $0.hasNews && !$0.isGone } }
 
@@ -148,17 +159,14 @@ struct Watch {
 
   // MARK: Answers
 
-  /// Notes what a source says of its partitions, and makes events of it. False if it tells about none of them.
+  /// Notes what a source says of its partitions, and collects its changes. False if it tells about none of them.
   mutating func take(
-    _ page: ChangePage, _ records: UnsafeRawBufferPointer, from number: Int, into piece: inout WatchPiece,
-    largeValue: (RecordView) -> LargeValue
+    _ page: ChangePage, _ records: UnsafeRawBufferPointer, from number: Int, into changes: inout Changes
   ) -> Bool {
     let isFirst = !sources[number].isWhole
     let places = page.places.filter { source[$0.partition] == Int16(number) }
-    var touched = PartitionSet()
-    for place in places { touched.insert(place.partition) }
-    let resets = places.filter(\.resets).map(\.partition)
-    if !resets.isEmpty { reset(resets, into: &piece) }
+    changes.resets = places.filter(\.resets).map(\.partition)
+    for partition in changes.resets { set(ChangePage.Place(partition, 0)) }
     var rest = records
     let stub = page.stub(records)
     for index in 0..<page.count {
@@ -166,21 +174,21 @@ struct Watch {
       rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(record.room))
       let partition = Int(PartitionID(hash: record.hash).rawValue)
       guard source[partition] == Int16(number), record.offset.rawValue > offsets[partition] else { continue }
-      piece.append(record, PartitionID(UInt16(partition)), showsValue: topic.showsValues, largeValue: largeValue)
+      changes.records.append(record)
+      sources[number].backlog += record.room
       offsets[partition] = record.offset.rawValue
       sources[number].hasNews = true
-      touched.insert(partition)
     }
     for place in places {
       // While it tells for the first time, its places are how far the records go.
       let isOlder = !isFirst && !place.isAsOf && place.offset < offsets[place.partition]
       if !isOlder { set(place) }
     }
-    while let partition = touched.popFirst() { add(partition, to: &piece.places) }
     sources[number].feed = page.feed
     sources[number].next = page.next
     if page.isWhole {
       sources[number].isWhole = true
+      sources[number].backlog = 0
       if isFirst || sources[number].isCounting {
         sources[number].wantsPlaces = false
         sources[number].hasNews = false

@@ -14,13 +14,15 @@ struct WatchPiece {
 
   private(set) var text = EventText()
   private(set) var events: [Event] = []
-  /// How far logs are known behind it, those of which it says more than before.
-  var places: [ChangePage.Place] = []
 
-  /// An event about a key. `largeValue` supplies the value of a large record, which may be a stub.
-  mutating func append(
-    _ record: RecordView, _ partition: PartitionID, showsValue: Bool, largeValue: (RecordView) -> LargeValue
-  ) {
+  /// Bytes of memory, including large values and the headers of its arrays.
+  var footprint: Int {
+    text.size - text.bytes.count + text.bytes.capacity + events.capacity * MemoryLayout<Event>.stride + 96
+  }
+
+  /// An event about a key. The record may be a stub if its value is not shown, or is in `LargeValues`.
+  mutating func append(_ record: RecordView, showsValue: Bool, _ context: inout some TaskHost) {
+    let partition: PartitionID = PartitionID(hash: record.hash)
     let name: StaticString =
       switch record.kind {
       case .put: "put"
@@ -45,7 +47,7 @@ struct WatchPiece {
       }
       appendJSON(",\"value\":", to: &text.bytes)
       if record.isLarge {
-        text.append(largeValue(record), as: .json)
+        text.append(LargeValues.value(of: record, in: partition, isInLog: false, &context), as: .json)
       } else {
         let start = text.bytes.count
         if LogPage.append(record, to: &text.bytes) { appendJSON(",\"base64\":true", to: &text.bytes) }
@@ -84,15 +86,13 @@ struct WatchPiece {
     events.append(Event(partition: partition, offset: offset, end: text.bytes.count))
   }
 
-  /// What of it is news to somebody who knows logs up to these offsets. A mark may know less: `marks` says whether it
-  /// doesn't.
-  func text(beyond known: inout [UInt64], marks: Bool) -> EventText {
+  /// The events that a client at these offsets lacks. The chunk must have no mark.
+  func text(beyond known: inout SparseOffsets) -> EventText {
     var news = EventText()
     var start = 0
     for event in events {
-      if event.offset == 0 { known[event.partition] = 0 }
-      let isNews = event.offset == .max ? marks : event.offset == 0 || event.offset > known[event.partition]
-      if isNews { news.append(text, start..<event.end) }
+      if event.offset == 0 { known.reset(event.partition) }
+      if event.offset == 0 || event.offset > known[event.partition] { news.append(text, start..<event.end) }
       start = event.end
     }
     return news

@@ -9,7 +9,7 @@ final class WatchReader: RequestTask {
   /// Nil for a subscription.
   let client: WatchTask?
   weak var subscription: Subscription?
-  /// Whether there were events since the last mark, and whether it has asked how far all logs are.
+  /// Whether its client got events since the last mark, and whether it has asked how far all logs are.
   private(set) var hasChanges = false
   private var wantsPlaces = false
   /// When it last made a mark (monotonic nanoseconds); 0 for never.
@@ -19,13 +19,15 @@ final class WatchReader: RequestTask {
   private var failingSince: UInt64?
   /// Whether its client has no event id to resume with yet.
   var needsStartID = false
-  /// Whether it waits in the `CatchUpQueue`.
+  /// Whether it waits in the `CatchUpQueue`, or in `WatchState.ready`.
   var isQueued = false
   /// Nested calls of `receive`.
   private var depth = 0
 
   /// Nanoseconds until a source that failed is asked again, at most.
   private static var retryInterval: UInt64 { 100_000_000 }
+  /// Bytes that a subscription reads from a source without catching up before it is split: about ten round trips.
+  private static var maximumBacklog: Int { 128 << 10 }
 
   init(_ watch: Watch, client: WatchTask?, markedAt: UInt64) {
     (self.watch, self.client, self.markedAt) = (watch, client, markedAt)
@@ -47,7 +49,8 @@ final class WatchReader: RequestTask {
 
   /// Has it ask in this turn or a later one, once its client has taken what was written.
   private func proceed(_ context: inout some TaskHost) {
-    if let client { client.continueStream(&context) } else { context.state.watches.ready.append(self) }
+    if let client { return client.continueStream(&context) }
+    if !exchange(&isQueued, with: true) { context.state.watches.ready.append(self) }
   }
 
   func retryLater(_ context: inout some TaskHost) {
@@ -57,13 +60,10 @@ final class WatchReader: RequestTask {
     context.retry(id, within: Self.retryInterval, now: now)
   }
 
-  /// Milliseconds without a change after which a mark is set, and after which a subscription asks again at the latest;
-  /// and those after which there is a mark although changes continue.
+  /// Milliseconds without a change after which a mark is set, and after which a subscription asks again at the latest.
   private static var quiet: UInt64 { 1_000 }
 
   private static var longestWait: UInt64 { 10_000 }
-
-  private static var markInterval: UInt64 { 5_000 }
 
   /// Polls the idle sources, and looks for sources of the remaining partitions.
   func askAll(_ context: inout some TaskHost) {
@@ -91,6 +91,8 @@ final class WatchReader: RequestTask {
   }
 
   private func ask(_ number: Int, _ context: inout some TaskHost) {
+    // The result of another source may have ended this reader.
+    guard context.isRegistered(id) else { return }
     let source = watch.sources[number]
     var page = ChangePage()
     if source.isWhole {
@@ -102,7 +104,7 @@ final class WatchReader: RequestTask {
     }
     page.hasStubs = true
     page.wantsPlaces = source.isWhole && source.wantsPlaces
-    let wait = hasChanges || wantsPlaces ? Self.quiet : Self.longestWait
+    let wait = needsOffsets || wantsPlaces ? Self.quiet : Self.longestWait
     watch.setAsked(number, true)
     let (partition, timeout) = (PartitionID(UInt16(source.partition)), UInt32(page.wantsPlaces ? 0 : wait))
     let result = watch.topic.withOperation(page, partition, timeout: timeout) {
@@ -121,9 +123,11 @@ final class WatchReader: RequestTask {
     guard !context.cluster.isCutOff(now: context.monotonic, context.limits),
       isCurrent(watch.topic, &context)
     else { return end(&context) }
-    var chunk = WatchPiece()
     guard watch.life == context.cluster.life else {
       // What copies had is lost for good: all that there is now replaces what clients know.
+      if let subscription { return subscription.close(keepingStreams: true, &context) }
+      var chunk: WatchPiece = WatchPiece()
+      markedAt = 0
       watch.life = context.cluster.life
       watch.restart()
       watch.reset(Array(0..<partitionCount), into: &chunk)
@@ -142,23 +146,23 @@ final class WatchReader: RequestTask {
       return resumeSoon(&context)
     }
     let records = UnsafeRawBufferPointer(rebasing: result.value[min(page.recordsStart, result.value.count)...])
-    if watch.topic.showsValues, let stub = page.stub(records),
-      context.state.watches.values.find(stub, in: PartitionID(hash: stub.hash)) == nil
-    {
+    let missing: RecordView? = page.stub(records).flatMap { lacksValue(of: $0, &context) ? $0 : nil }
+    // After a split, the new readers request this page again.
+    if source.backlog + (missing?.value.count ?? 0) > Self.maximumBacklog, subscription?.split(&context) == true {
+      return
+    }
+    if let missing {
       watch.setAsked(number, true)
-      return LargeValues.fetch(stub, page: result.value, for: self, source: number, &context)
+      return LargeValues.fetch(missing, page: result.value, for: self, source: number, &context)
     }
-    let isTold = watch.take(page, records, from: number, into: &chunk) {
-      LargeValues.value(of: $0, in: PartitionID(hash: $0.hash), isInLog: false, &context)
+    var changes: Watch.Changes = Watch.Changes()
+    let isTold = watch.take(page, records, from: number, into: &changes)
+    if let subscription {
+      subscription.dispatch(changes, &context)
+      refreshOffsets(isQuiet: source.isWhole && page.isWhole && page.count == 0 && !source.isCounting, &context)
+    } else {
+      give(encode(changes, &context), &context)
     }
-    if !chunk.events.isEmpty { hasChanges = true }
-    let isQuiet = source.isWhole && page.isWhole && page.count == 0
-    if mayMark(isQuiet: isQuiet, &context) {
-      chunk.appendMark(watch.mark)
-      hasChanges = false
-      markedAt = context.monotonic
-    }
-    give(chunk, &context)
     guard isTold else { return retry(after: source, &context) }
     if !source.isWhole || watch.isWhole { failingSince = nil }
     // Some of its partitions are somebody else's by now.
@@ -185,34 +189,44 @@ final class WatchReader: RequestTask {
     topic.map.withUnsafeBytes { context.maps.marked(KeyRef.unmarked($0)).elementsEqual($0) }
   }
 
-  /// Whether clients are due a mark to resume from: when they have first caught up, and after
-  /// changes when it is quiet. Sources are asked first how far they are.
-  private func mayMark(isQuiet: Bool, _ context: inout some TaskHost) -> Bool {
-    guard watch.isWhole else { return false }
-    if client != nil {
-      return markedAt == 0 || hasChanges && context.monotonic >= markedAt + Self.quiet * 1_000_000
+  /// Whether the value of a stub must be fetched.
+  private func lacksValue(of stub: RecordView, _ context: inout some TaskHost) -> Bool {
+    (subscription?.needsValue(of: stub.key) ?? watch.topic.showsValues)
+      && context.state.watches.values.find(stub, in: PartitionID(hash: stub.hash)) == nil
+  }
+
+  /// The events for its client, with a mark if that has caught up.
+  private func encode(_ changes: Watch.Changes, _ context: inout some TaskHost) -> WatchPiece {
+    var chunk: WatchPiece = WatchPiece()
+    if !changes.resets.isEmpty { chunk.appendReset(changes.resets) }
+    for record in changes.records { chunk.append(record, showsValue: watch.topic.showsValues, &context) }
+    if !chunk.events.isEmpty { hasChanges = true }
+    if watch.isWhole, markedAt == 0 || hasChanges && context.monotonic >= markedAt + Self.quiet * 1_000_000 {
+      chunk.appendMark(watch.mark)
+      (hasChanges, markedAt) = (false, context.monotonic)
     }
+    return chunk
+  }
+
+  private var needsOffsets: Bool { watch.hasNews || subscription?.needsMarks == true }
+
+  /// Asks the sources for their offsets about once a second while there are changes, and then has marks sent.
+  private func refreshOffsets(isQuiet: Bool, _ context: inout some TaskHost) {
+    guard watch.isWhole else { return }
     if wantsPlaces {
-      guard !watch.hasNews else { return false }
-      wantsPlaces = false
-      return hasChanges
-    }
-    let isDue = isQuiet || context.monotonic >= markedAt + Self.markInterval * 1_000_000
-    if isDue, hasChanges || subscription?.members.contains(where: { $0.known != nil }) == true {
+      guard !watch.awaitsPlaces else { return }
+      (wantsPlaces, markedAt) = (false, context.monotonic)
+      subscription?.startMarking(&context)
+    } else if isQuiet || context.monotonic >= markedAt + Self.quiet * 1_000_000, needsOffsets {
       wantsPlaces = true
       watch.askForPlaces()
     }
-    return false
   }
 
   /// Ends the streams that it can't keep up to date. Their clients resume here or elsewhere.
   private func end(_ context: inout some TaskHost) {
-    let subscription = subscription
-    for member in client.map({ [$0] }) ?? subscription?.members ?? [] where member.isConnected(&context) {
-      member.cancel(&context)
-    }
-    subscription?.remove(&context)
-    self.subscription = nil
+    client?.cancel(&context)
+    subscription?.close(keepingStreams: false, &context)
   }
 
   /// Whether anybody still wants its events.
@@ -222,21 +236,18 @@ final class WatchReader: RequestTask {
   }
 
   private func give(_ chunk: WatchPiece, _ context: inout some TaskHost) {
-    if let subscription {
-      if !chunk.events.isEmpty || !chunk.places.isEmpty { subscription.publish(chunk, &context) }
-    } else if let stream = client?.stream {
-      if needsStartID, let first = chunk.events.first {
-        needsStartID = false
-        // A line of the first event, unless that is a mark.
-        if first.offset != .max { stream.rest.append(EventText(Array("id: ".utf8) + watch.startID + [10])) }
-      }
-      if context.memoryPressure == .critical {
-        let (cores, now) = (context.coreCount, context.monotonic)
-        context.state.watches.catchingUp.pause(afterBytes: chunk.text.bytes.count, cores: cores, now: now)
-      }
-      stream.rest.append(chunk.text)
-      stream.flush(&context)
+    guard let stream = client?.stream else { return }
+    if needsStartID, let first = chunk.events.first {
+      needsStartID = false
+      // A line of the first event, unless that is a mark.
+      if first.offset != .max { stream.rest.append(EventText(Array("id: ".utf8) + watch.startID + [10])) }
     }
+    if context.memoryPressure == .critical {
+      let (cores, now) = (context.coreCount, context.monotonic)
+      context.state.watches.catchingUp.pause(afterBytes: chunk.text.bytes.count, cores: cores, now: now)
+    }
+    stream.rest.append(chunk.text)
+    stream.flush(&context)
   }
 
   /// Continues in the next turn, or when the client has taken what was written. A client that has caught up joins the
@@ -246,7 +257,7 @@ final class WatchReader: RequestTask {
       if watch.isWhole { return client.join(after: self, &context) }
       if client.stream.isDrained(&context) { context.state.watches.catchingUp.append(self) }
     } else {
-      context.state.watches.ready.append(self)
+      proceed(&context)
     }
   }
 }

@@ -6,7 +6,7 @@ import Wire
 
 /// `GET /v1/watch`: the keys that a map has, a mark, and then every change.
 ///
-/// Until the client has caught up it has a `WatchReader` of its own. Then it shares a `Subscription` with all clients
+/// Until the client has caught up it has a `WatchReader` of its own. Then it shares a `WatchChannel` with all clients
 /// of the core that watch the same keys.
 final class WatchTask: HTTPTask, RequestTask {
   private enum Origin { case beginning, now, knownMark, unknownMark }
@@ -14,11 +14,13 @@ final class WatchTask: HTTPTask, RequestTask {
   /// Nil before `start`.
   private(set) var stream: StreamedResponse!
   private(set) weak var reader: WatchReader?
-  private weak var subscription: Subscription?
-  /// In a subscription: the number of the events that it gets next.
+  /// The channel that it is a member of, or that retains events for it while it catches up.
+  private var channel: WatchChannel?
+  private var isMember: Bool = false
+  /// The number of the channel's chunk that a member gets next.
   private(set) var next: UInt64 = 0
-  /// How far it knows each log, while that is further than the subscription.
-  private(set) var known: [UInt64]?
+  /// The offsets up to which it must skip the channel's events, because it already has them.
+  private var known: SparseOffsets = SparseOffsets()
   /// The number of the first events whose marks are newer than its own.
   private var marksFrom: UInt64 = 0
   private var wantsMark = false
@@ -79,10 +81,11 @@ final class WatchTask: HTTPTask, RequestTask {
     guard let (watch, events) = initial.take() else { preconditionFailure("a watch starts once") }
     stream = StreamedResponse(entry, for: self, defersHead: origin == .now, &context)
     guard stream != nil else { return }
-    // The subscription may still have all that the client has missed.
-    if origin == .knownMark, let shared = context.state.watches[watch.topic], shared.covers(watch, isChecked: false) {
+    attach(to: context.state.watches.channel(for: watch.topic, now: context.monotonic), &context)
+    // The channel may still have all that the client has missed.
+    if origin == .knownMark, let channel, channel.covers(watch), channel.subscription!.isConfirmed(watch.offsets) {
       wantsMark = true
-      return enter(shared, known: watch.offsets, &context)
+      return enter(channel, known: watch.offsets, &context)
     }
     stream.rest.append(events.text)
     readAlone(watch, markedAt: 0, &context)
@@ -100,18 +103,16 @@ final class WatchTask: HTTPTask, RequestTask {
 
   func cancel(_ context: inout some TaskHost) {
     var mark: [UInt8] = []
-    if let subscription, stream.rest.isEmpty, next == subscription.next, subscription.reader.hasChanges,
-      subscription.reader.watch.asOf.isEmpty, isConnected(&context)
+    if isMember, let channel, let subscription = channel.subscription, stream.rest.isEmpty, next == channel.events.next,
+      channel.changedAt != nil, subscription.reader.watch.asOf.isEmpty, isConnected(&context)
     {
       // So that the client resumes behind the last event, and not behind the last mark.
-      mark = subscription.mark.bytes
+      mark = currentMark(subscription).bytes
     }
     stream.end(with: mark, &context)
     if let reader { context.unregister(reader.id) }
-    guard subscription != nil else { return }
-    let now = context.monotonic
-    context.state.watches.hasGone = true
-    context.state.watches.scheduleBeat(now: now)
+    leave(&context)
+    attach(to: nil, &context)
   }
 
   func isConnected(_ context: inout some TaskHost) -> Bool { stream.client(&context) != nil }
@@ -119,7 +120,7 @@ final class WatchTask: HTTPTask, RequestTask {
   /// Writes or reads more, if the client has taken what was written.
   func continueStream(_ context: inout some TaskHost) {
     guard isConnected(&context) else { return }
-    if let subscription { return feed(from: subscription, &context) }
+    if isMember { return feed(&context) }
     guard stream.flush(&context), stream.isDrained(&context), let reader else { return }
     context.state.watches.catchingUp.append(reader)
   }
@@ -132,75 +133,93 @@ final class WatchTask: HTTPTask, RequestTask {
     reader.start(&context)
   }
 
-  // MARK: In a subscription
+  // MARK: In a channel
+
+  private func attach(to new: WatchChannel?, _ context: inout some TaskHost) {
+    new?.addClient(&context)
+    exchange(&channel, with: new)?.removeClient(&context)
+  }
 
   /// Its own reader has caught up.
   func join(after reader: WatchReader, _ context: inout some TaskHost) {
-    if let shared = context.state.watches[reader.watch.topic] {
-      guard shared.covers(reader.watch, isChecked: true) else {
-        // The subscription is further ahead than it keeps events.
-        reader.watch.restart()
-        return continueStream(&context)
-      }
-      enter(shared, known: reader.watch.offsets, &context)
-    } else {
-      var watch = Watch(reader.watch.topic, life: reader.watch.life)
-      watch.offsets = reader.watch.offsets
-      let shared = Subscription(WatchReader(watch, client: nil, markedAt: context.monotonic))
-      context.state.watches.add(shared)
-      shared.reader.start(&context)
-      enter(shared, known: watch.offsets, &context)
+    let channel: WatchChannel =
+      context.state.watches.channel(for: reader.watch.topic, now: context.monotonic)
+      ?? WatchState.subscribe(at: reader.watch, &context)
+    attach(to: channel, &context)
+    guard channel.covers(reader.watch) else {
+      // The retained events begin after the client's position, so its last mark is of no use with the history.
+      if channel.history(&context) > 0 { wantsMark = true }
+      reader.watch.restart()
+      let isBlocked: Bool = channel.subscription?.canContinue(from: reader.watch) == false
+      return isBlocked ? reader.retryLater(&context) : continueStream(&context)
     }
+    if reader.hasChanges { wantsMark = true }
+    channel.subscription?.confirm(reader.watch.offsets)
+    enter(channel, known: reader.watch.offsets, &context)
     context.unregister(reader.id)
   }
 
-  /// - Parameter known: how far the client knows each log, which the subscription covers.
-  private func enter(_ shared: Subscription, known: [UInt64], _ context: inout some TaskHost) {
-    (reader, subscription, self.known) = (nil, shared, known)
-    (next, marksFrom) = (shared.first, shared.next)
-    // It gets what it lacks now, and the rest with the others.
-    shared.members.append(self)
-    if shared.served == shared.members.count - 1 { shared.served += 1 }
-    let now = context.monotonic
-    context.state.watches.scheduleBeat(now: now)
-    feed(from: shared, &context)
+  /// - Parameter known: the client's position, which the channel covers.
+  private func enter(_ channel: WatchChannel, known: [UInt64], _ context: inout some TaskHost) {
+    (reader, isMember, self.known) = (nil, true, SparseOffsets(known))
+    (next, marksFrom) = (channel.events.first, channel.events.next)
+    let now: UInt64 = context.monotonic
+    channel.members.insert(self)
+    context.state.watches.members.insert(self)
+    context.state.watches.scheduleSweep(now: now)
+    feed(&context)
   }
 
-  /// The client is too slow for the subscription: it reads the logs by itself, from where it is.
-  func detach(from shared: Subscription, _ context: inout some TaskHost) {
-    var watch = shared.start
-    if let known {
-      for partition in 0..<partitionCount where watch.asOf[partition] == nil {
-        watch.offsets[partition] = max(watch.offsets[partition], known[partition])
-      }
-    }
-    (subscription, known) = (nil, nil)
+  private func leave(_ context: inout some TaskHost) {
+    (isMember, known) = (false, SparseOffsets())
+    channel?.members.remove(self)
+    context.state.watches.members.remove(self)
+  }
+
+  /// Has a member read the logs by itself, from the position before its next chunk.
+  func detach(at offsets: [UInt64], _ context: inout some TaskHost) {
+    guard let channel, let subscription = channel.subscription else { preconditionFailure("not a member") }
+    var watch: Watch = Watch(channel.topic, life: subscription.reader.watch.life)
+    watch.offsets = offsets
+    known.raise(&watch.offsets)
+    leave(&context)
     readAlone(watch, markedAt: context.monotonic, &context)
   }
 
-  /// Writes the events that the client has yet to get, as far as it takes them.
-  func feed(from shared: Subscription, _ context: inout some TaskHost) {
-    guard let client = stream.client(&context) else { return }
+  /// Writes the events that a member has yet to get, as far as it takes them.
+  func feed(_ context: inout some TaskHost) {
+    guard let client = stream.client(&context), let channel, let subscription = channel.subscription else { return }
     var isWritten = stream.flush(&context)
-    while isWritten, next < shared.next {
-      let number = next
-      next += 1
-      if known == nil {
-        stream.rest.append(shared.text(number))
-      } else {
-        let knowsAsMuch = number >= marksFrom && next == shared.next && shared.isBeyond(known!)
-        stream.rest.append(shared[number].text(beyond: &known!, marks: knowsAsMuch))
+    while isWritten, next < channel.events.next {
+      let entry: EventQueue.Entry = channel.events[next]
+      if known.isEmpty {
+        stream.rest.append(entry.chunk.text)
+      } else if entry.mark == nil {
+        stream.rest.append(entry.chunk.text(beyond: &known))
+      } else if next >= marksFrom {
+        // The shared mark may be behind the client's position.
+        wantsMark = true
       }
+      next += 1
       isWritten = stream.flush(&context)
     }
     guard isWritten else { return }
-    if let offsets = known, shared.isBeyond(offsets) { known = nil }
-    if wantsMark, shared.reader.watch.isWhole {
+    if !known.isEmpty { known.removeAll(reachedBy: subscription.reader.watch.offsets) }
+    if wantsMark, subscription.reader.watch.isWhole {
       wantsMark = false
-      stream.rest.append(shared.mark)
+      stream.rest.append(currentMark(subscription))
       isWritten = stream.flush(&context)
     }
+    if wantsMark || !known.isEmpty { subscription.requestMark(for: channel) }
     // With nothing left to write, the end of the send needs no turn.
     client.pointee.isResting = isWritten
+  }
+
+  /// The mark of a member that has taken all events of its channel.
+  private func currentMark(_ subscription: Subscription) -> EventText {
+    guard !known.isEmpty else { return subscription.mark.chunk.text }
+    var watch: Watch = subscription.reader.watch
+    known.raise(&watch.offsets)
+    return SharedMark(watch).chunk.text
   }
 }
