@@ -48,6 +48,7 @@ struct Watch {
     var isCounting = false
     /// Bytes of records that it has sent since the reader was last up to date.
     var backlog: Int = 0
+    var pace: PollPace = PollPace()
   }
 
   /// What a page adds to a position. The records point into the page.
@@ -183,6 +184,11 @@ struct Watch {
       // While it tells for the first time, its places are how far the records go.
       let isOlder = !isFirst && !place.isAsOf && place.offset < offsets[place.partition]
       if !isOlder { set(place) }
+    }
+    if !topic.prefix.isEmpty, !sources[number].isCounting {
+      sources[number].pace.record(changes: isFirst ? 0 : page.next &- sources[number].next, received: page.count)
+      // Skipped changes make the offsets stale too, and a new owner would reset them.
+      if sources[number].pace.isBusy { sources[number].hasNews = true }
     }
     sources[number].feed = page.feed
     sources[number].next = page.next

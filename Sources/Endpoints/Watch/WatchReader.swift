@@ -104,10 +104,12 @@ final class WatchReader: RequestTask {
     }
     page.hasStubs = true
     page.wantsPlaces = source.isWhole && source.wantsPlaces
-    let wait = needsOffsets || wantsPlaces ? Self.quiet : Self.longestWait
+    let wait = source.pace.timeout ?? (needsOffsets || wantsPlaces ? Self.quiet : Self.longestWait)
+    let isUnfiltered: Bool = source.isWhole && source.pace.timeout == nil && !page.wantsPlaces
+    let topic: WatchTopic = isUnfiltered ? WatchTopic(map: watch.topic.map, prefix: []) : watch.topic
     watch.setAsked(number, true)
     let (partition, timeout) = (PartitionID(UInt16(source.partition)), UInt32(page.wantsPlaces ? 0 : wait))
-    let result = watch.topic.withOperation(page, partition, timeout: timeout) {
+    let result = topic.withOperation(page, partition, timeout: timeout) {
       context.submit($0, replyTo: .task(id, element: UInt32(number), client: nil))
     }
     if let result { receive(result, element: number, &context) }
@@ -159,7 +161,8 @@ final class WatchReader: RequestTask {
     let isTold = watch.take(page, records, from: number, into: &changes)
     if let subscription {
       subscription.dispatch(changes, &context)
-      refreshOffsets(isQuiet: source.isWhole && page.isWhole && page.count == 0 && !source.isCounting, &context)
+      let hasTimedOut: Bool = source.isWhole && page.isWhole && page.count == 0 && !source.isCounting
+      refreshOffsets(isQuiet: hasTimedOut && watch.sources[number].pace.timeout == nil, &context)
     } else {
       give(encode(changes, &context), &context)
     }
