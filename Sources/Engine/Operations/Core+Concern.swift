@@ -121,6 +121,11 @@ extension Core {
     {
       return .makingRoom
     }
+    if shard.store.victimBytes > Limits.largeValue, operation.pointee.kind.isWrite, operation.pointee.storesValues,
+      shard.store.awaitsCommits(toWrite: body(operation))
+    {
+      return .awaitingCommits
+    }
     return nil
   }
 
@@ -324,6 +329,11 @@ extension Problem {
   static var makingRoom: Problem {
     Problem(
       .unavailable, "Not applied: memory is full, and eviction has not freed enough yet. Try again shortly.",
+      isTransient: true)
+  }
+  static var awaitingCommits: Problem {
+    Problem(
+      .unavailable, "Not applied: unconfirmed writes are using the remaining memory. Try again shortly.",
       isTransient: true)
   }
   static var concernNotMet: Problem {

@@ -46,6 +46,13 @@ extension Store {
     return value <= peek(key)?.value.count ?? -1 ? .replacement : .write
   }
 
+  /// Whether a write should wait for the memory of replaced values, which is free once their successors are committed.
+  /// It leaves the overdraft to the copies of other nodes' writes.
+  func awaitsCommits(toWrite bytes: Int) -> Bool {
+    let count: Int = PageAllocator.pages(bytes)
+    return !isEvicting && !fits(count) && fits(count - victimBytes >> PageAllocator.pageShift)
+  }
+
   /// Whether so much of the overdraft is used that cleaning has to accept small gains.
   var isDeepInOverdraft: Bool { isOverdrawn && !fits(overdraftPages / 2, for: .replacement) }
 }
