@@ -29,14 +29,9 @@ package enum JSONScanner {
   static func scan(
     _ bytes: UnsafeRawBufferPointer, maximumDepth: Int = JSONScanner.maximumDepth
   ) throws(JSONSyntaxError) -> Result {
+    let start = try valueStart(bytes)
+    let text = bytes.baseAddress!.assumingMemoryBound(to: UInt8.self)  // an empty text was refused
     let end = bytes.count
-    guard end > 0, let base = bytes.baseAddress else { throw JSONSyntaxError(0, .empty) }
-    let text = base.assumingMemoryBound(to: UInt8.self)
-    let start = JSONText.skipSpace(text, 0, end)
-    guard start < end else { throw JSONSyntaxError(end, .empty) }
-    if start == 0, end >= 3, text[0] == 0xEF, text[1] == 0xBB, text[2] == 0xBF {
-      throw JSONSyntaxError(0, .byteOrderMark)
-    }
     var result = Result(value: start..<start, depth: 0)
     let valueEnd = try scanValue(text, start, end, min(maximumDepth, JSONScanner.maximumDepth), &result.depth)
     let rest = JSONText.skipSpace(text, valueEnd, end)
@@ -45,8 +40,22 @@ package enum JSONScanner {
     return result
   }
 
+  /// The offset at which the value of a whole text begins.
+  @inline(always)
+  static func valueStart(_ bytes: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> Int {
+    let end = bytes.count
+    guard end > 0, let base = bytes.baseAddress else { throw JSONSyntaxError(0, .empty) }
+    let text = base.assumingMemoryBound(to: UInt8.self)
+    let start = JSONText.skipSpace(text, 0, end)
+    guard start < end else { throw JSONSyntaxError(end, .empty) }
+    if start == 0, end >= 3, text[0] == 0xEF, text[1] == 0xBB, text[2] == 0xBF {
+      throw JSONSyntaxError(0, .byteOrderMark)
+    }
+    return start
+  }
+
   /// The offset after the value at `start`, which is no white space and below `end`.
-  private static func scanValue(
+  static func scanValue(
     _ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int, _ maximumDepth: Int, _ deepest: inout Int
   ) throws(JSONSyntaxError) -> Int {
     var i = start
@@ -96,7 +105,7 @@ package enum JSONScanner {
   }
 
   /// The offset of the value after the member name at `start`.
-  @inline(__always)
+  @inline(always)
   private static func scanName(
     _ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int
   ) throws(JSONSyntaxError) -> Int {
@@ -110,8 +119,8 @@ package enum JSONScanner {
   }
 
   /// The offset after the string whose opening quote is at `start`.
-  @inline(__always)
-  private static func scanString(
+  @inline(always)
+  static func scanString(
     _ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int
   ) throws(JSONSyntaxError) -> Int {
     let i = JSONText.plainEnd(text, start &+ 1, end)
@@ -146,7 +155,7 @@ package enum JSONScanner {
   }
 
   /// The offset after the escape whose backslash is at `start`.
-  @inline(__always)
+  @inline(always)
   private static func scanEscape(
     _ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int
   ) throws(JSONSyntaxError) -> Int {
@@ -164,8 +173,8 @@ package enum JSONScanner {
   }
 
   /// The offset after the number or literal at `start`.
-  @inline(__always)
-  private static func scanScalar(
+  @inline(always)
+  static func scanScalar(
     _ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int
   ) throws(JSONSyntaxError) -> Int {
     switch text[start] {
@@ -178,7 +187,7 @@ package enum JSONScanner {
   }
 
   /// The offset after the literal at `start`, whose first byte is already known to be right.
-  @inline(__always)
+  @inline(always)
   private static func scanLiteral(
     _ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int, _ literal: StaticString
   ) throws(JSONSyntaxError) -> Int {
@@ -190,7 +199,7 @@ package enum JSONScanner {
   }
 
   /// The offset after the number at `start`: `[ "-" ] ( "0" / 1-9 *digit ) [ "." 1*digit ] [ e [ sign ] 1*digit ]`.
-  @inline(__always)
+  @inline(always)
   private static func scanNumber(
     _ text: UnsafePointer<UInt8>, _ start: Int, _ end: Int
   ) throws(JSONSyntaxError) -> Int {
@@ -212,7 +221,7 @@ package enum JSONScanner {
   }
 
   /// The offset after one or more digits at `i` of the number at `start`.
-  @inline(__always)
+  @inline(always)
   private static func scanDigits(
     _ text: UnsafePointer<UInt8>, _ first: Int, _ end: Int, _ start: Int
   ) throws(JSONSyntaxError) -> Int {
