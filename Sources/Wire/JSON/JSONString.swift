@@ -104,7 +104,9 @@ extension JSONValue {
     // Bytes that are the same up to here mean the same, but an escape must not be cut in two.
     while same < common {
       let byte = a.text[a.start &+ 1 &+ same]
-      if byte != b.text[b.start &+ 1 &+ same] || byte == 0x5C { break }
+      let other: UInt8 = b.text[b.start &+ 1 &+ same]
+      if byte == 0x5C || other == 0x5C { break }
+      if byte != other { return Int(byte) &- Int(other) }
       same &+= 1
     }
     var left = JSONStringBytes(a.text, a.start &+ 1 &+ same, a.end &- 1)
