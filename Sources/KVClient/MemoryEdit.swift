@@ -33,10 +33,10 @@ struct MemoryEdit {
     let pointer: JSONPointer
     do { pointer = try JSONPointer(view.pointer!) } catch { throw failure(error, .pointerGet) }
     let answer = document.withUnsafeBytes { document in
-      guard let root = try? JSONValue(validating: document) else {
+      guard let selection = try? JSONSelection(pointer, in: document) else {
         return ClientAnswer(error: 409, "The stored value is not JSON.")
       }
-      return root.value(at: pointer).map { ClientAnswer(status: 200, bytes: [UInt8]($0.bytes)) }
+      return selection.value.map { ClientAnswer(status: 200, bytes: [UInt8]($0.bytes)) }
         ?? ClientAnswer(error: 404, "The JSON value has nothing at this pointer.")
     }
     guard !answer.isFailure else { throw Failure(answer: answer) }

@@ -13,8 +13,8 @@ private func check(_ isRight: Bool, _ promise: StaticString) {
 /// The value that `pointer` names in `document`, which must be valid.
 private func read(_ pointer: JSONPointer, _ document: [UInt8]) -> [UInt8]? {
   document.withUnsafeBytes { bytes in
-    guard let value = try? JSONValue(validating: bytes) else { fatalError("an edit gave invalid JSON") }
-    return value.value(at: pointer).map { Array($0.bytes) }
+    guard let selection = try? JSONSelection(pointer, in: bytes) else { fatalError("an edit gave invalid JSON") }
+    return selection.value.map { Array($0.bytes) }
   }
 }
 
@@ -65,9 +65,12 @@ private func fuzzPatches(_ document: UnsafeRawBufferPointer, _ change: UnsafeRaw
 }
 
 private func fuzzReader(_ bytes: UnsafeRawBufferPointer) {
-  guard let value = try? JSONValue(validating: bytes) else { return }
-  var work = JSONWork(.max)
-  check((try? JSONEquality.equal(value, value, &work)) == true, "a value equals itself")
+  let index = try? JSONIndex(validating: bytes, maximumDepth: JSONScanner.maximumDepth)
+  let value = try? JSONValue(validating: bytes)
+  check(index?.root.value.range == value?.range, "cursor and scanner accept the same texts")
+  guard let index, let value else { return }
+  var equality = JSONEquality()
+  check(equality.equal(.text(index.root), index.root), "a value equals itself")
   _ = (value.integer, value.double, value.boolean)
   var decoded: [UInt8] = []
   if value.string(into: &decoded) {

@@ -166,7 +166,7 @@ import Testing
     #expect(
       refusal { _ = try set(utf8("/a"), in: utf8("{}"), to: utf8("12"), limits: limits) }?.cause == .limit(.result))
     #expect(try text(remove(utf8("/0"), from: utf8("[111,222,333]"), limits: limits)) == "[222,333]")
-    // A thousand times the same name costs a thousand walks.
+    // Only the removal of duplicates counts as work.
     let many = utf8("{" + Array(repeating: #""a":1"#, count: 1000).joined(separator: ",") + "}")
     #expect(try text(remove(utf8("/a"), from: many)) == "{}")
     limits = JSONLimits()

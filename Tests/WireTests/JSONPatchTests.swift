@@ -79,9 +79,6 @@ import Testing
     #expect(try merge(object(20_000, "null"), into: object(20_000, "1")) == "{}")
     #expect(try merge(object(20_000, "1"), into: "{}") == object(20_000, "1"))
     var limits = JSONLimits()
-    limits.work = 1000
-    #expect(refusal { _ = try merge(utf8(object(100, "1")), into: utf8("{}"), limits: limits) }?.cause == .limit(.work))
-    limits = JSONLimits()
     limits.result = 13
     #expect(try text(merge(utf8(#"{"b":2}"#), into: utf8(#"{"a":1}"#), limits: limits)) == #"{"a":1,"b":2}"#)
     #expect(
@@ -264,9 +261,5 @@ import Testing
       refusal { _ = try patch(repeated(#"{"op":"test","path":"","value":{}}"#, 10_001), utf8("{}")) }?.cause
         == .limit(.operations))
     #expect(throws: Never.self) { try patch(repeated(#"{"op":"test","path":"","value":{}}"#, 10_000), utf8("{}")) }
-    let large = utf8("[" + String(repeating: "0,", count: 50_000) + "0]")
-    let error = refusal { _ = try patch(repeated(#"{"op":"remove","path":"/0"}"#, 5_000), large) }
-    #expect(error?.cause == .limit(.work))
-    #expect((error?.operation ?? 0) > 50)
   }
 }

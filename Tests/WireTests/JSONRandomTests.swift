@@ -62,9 +62,7 @@ import Testing
         #expect(refusal { _ = try set(utf8(pointer), in: document, to: value) }?.cause == .malformed(.pointer))
         continue
       }
-      let range = try withJSON(document) { root in
-        try utf8(pointer).withUnsafeBytes { root.range(at: try JSONPointer($0)) }
-      }
+      let range = try selectedRange(pointer, in: document)
       #expect(try range.map { try JSONModel(Array(document[$0])) } == model.get(tokens), "\(context)")
 
       let written = outcome { try set(utf8(pointer), in: document, to: value) }
@@ -132,12 +130,7 @@ import Testing
     for _ in 0..<10_000 {
       let a = randomDocument(&random, size: 3)
       let b = randomDocument(&random, size: 3)
-      let isEqual = try withJSON(a) { x in
-        try withJSON(b) { y in
-          var work = JSONWork(.max)
-          return try JSONEquality.equal(x, y, &work)
-        }
-      }
+      let isEqual = refusal { _ = try patch(utf8(#"[{"op":"test","path":"","value":\#(text(b))}]"#), a) } == nil
       equal += isEqual ? 1 : 0
       #expect(try isEqual == (JSONModel(a) == JSONModel(b)), "\(text(a)) and \(text(b))")
     }

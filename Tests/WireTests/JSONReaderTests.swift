@@ -15,7 +15,7 @@ import Testing
       #expect(object.kind == .object && object.start == 1)
       var list: [JSONValue.Kind] = []
       try utf8("/list").withUnsafeBytes { path in
-        var elements = object.value(at: try JSONPointer(path))!.elements()
+        var elements = try JSONSelection(JSONPointer(path), in: object.bytes).value!.elements()
         while let element = elements.next() { list.append(element.kind) }
       }
       #expect(list == [.number, .array, .object, .string])

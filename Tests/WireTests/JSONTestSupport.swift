@@ -21,11 +21,13 @@ func withJSON<R>(_ bytes: [UInt8], _ body: (JSONValue) throws -> R) throws -> R 
 
 /// The bytes that a pointer names in a document.
 func get(_ pointer: String, in document: String) throws -> String? {
-  try withJSON(utf8(document)) { value in
-    try utf8(pointer).withUnsafeBytes { pointer in
-      let range = value.range(at: try JSONPointer(pointer))
-      return range.map { text(utf8(document)[$0]) }
-    }
+  try selectedRange(pointer, in: utf8(document)).map { text(utf8(document)[$0]) }
+}
+
+/// The offsets of the value that a pointer names in a document.
+func selectedRange(_ pointer: String, in document: [UInt8]) throws -> Range<Int>? {
+  try document.withUnsafeBytes { document in
+    try utf8(pointer).withUnsafeBytes { try JSONSelection(JSONPointer($0), in: document).value?.range }
   }
 }
 

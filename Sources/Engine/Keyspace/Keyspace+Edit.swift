@@ -9,16 +9,10 @@ extension Keyspace {
     guard record.value.count <= shard.limits.editedValue else { return OperationResult(.editTooLarge) }
     let value: JSONValue
     do {
-      let pointer = try JSONPointer(operation.pointee.options.pointer)
-      do {
-        let document = try JSONValue(validating: shard.turn.scratch.plainJSON(record.value))
-        guard let found = document.value(at: pointer) else { return OperationResult(.pointerNotFound) }
-        value = found
-      } catch {
-        return OperationResult(
-          shard.turn.problem(
-            .conflict, "The stored value is not JSON, at byte \(error.offset): \(error.reason.sentence)"))
+      guard let found = try select(operation, in: record, &shard).value else {
+        return OperationResult(.pointerNotFound)
       }
+      value = found
     } catch {
       return failed(error, operation.pointee.kind, &shard)
     }
@@ -32,15 +26,21 @@ extension Keyspace {
 
   /// Increments the number at a JSON Pointer. A missing number counts as 0.
   mutating func incrementInside(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
-    let old = pointerGet(operation, &shard)
-    guard old.status == .ok || old.status == .notFound else { return old }
-    guard let number = old.status == .ok ? Text.parseSigned(old.value.bytes) : 0 else {
+    var selection: JSONSelection?
+    if let record: RecordView = lookUp(operation.pointee.key, shard) {
+      guard record.value.count <= shard.limits.editedValue else { return OperationResult(.editTooLarge) }
+      do { selection = try select(operation, in: record, &shard) } catch {
+        return failed(error, operation.pointee.kind, &shard)
+      }
+    }
+    let old: JSONValue? = selection?.value
+    guard let number: Int64 = old == nil ? 0 : old?.integer else {
       return OperationResult(.notANumber)
     }
     var edited = operation.pointee
     edited.kind = .pointerSet
     do { edited.body = try sum(number, operation, &shard) } catch { return OperationResult(error) }
-    var result = edit(&edited, &shard)
+    var result = edit(&edited, &shard, selection: selection)
     if result.status.isSuccess {
       result.value = edited.body
       result.contentType = RecordContentType(code: ContentType.plainText)
@@ -48,8 +48,11 @@ extension Keyspace {
     return result
   }
 
-  /// Sets or removes at a pointer, or applies a patch.
-  mutating func edit(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+  /// Sets or removes at a pointer, or applies a patch. An increment passes the `selection` that it has read, and a
+  /// valid number as the body, so that the value isn't scanned again.
+  mutating func edit(
+    _ operation: UnsafePointer<Operation>, _ shard: inout Shard, selection: JSONSelection? = nil
+  ) -> OperationResult {
     let record = lookUp(operation.pointee.key, shard)
     let kind = operation.pointee.kind
     if record == nil && (kind == .jsonPatch || kind == .pointerRemove) { return OperationResult(.notFound) }
@@ -57,8 +60,14 @@ extension Keyspace {
     var edited: [UInt8] = []
     let old = record?.value
     let encoding = old.map { JSONEncoding(of: $0) }
+    var bounds: JSONLimits = JSONLimits()
+    bounds.result = shard.limits.editedValue
     do {
-      try apply(operation, to: old.map { shard.turn.scratch.plainJSON($0) }, into: &edited, &shard)
+      if let selection {
+        try JSONEdit.set(selection, to: JSONValue(valid: operation.pointee.body), limits: bounds, into: &edited)
+      } else {
+        try apply(operation, to: old.map { shard.turn.scratch.plainJSON($0) }, bounds, into: &edited, &shard)
+      }
       if let old, let encoding, !encoding.isPlain {
         edited = encoding.encode(edited)
         guard edited.count <= shard.limits.editedValue || edited.count < old.count else {
@@ -73,12 +82,17 @@ extension Keyspace {
     )
   }
 
+  /// Validates the record's value and follows the operation's pointer. The selection may refer to scratch memory.
+  private func select(
+    _ operation: UnsafePointer<Operation>, in record: RecordView, _ shard: inout Shard
+  ) throws(JSONEditError) -> JSONSelection {
+    try JSONSelection(JSONPointer(operation.pointee.options.pointer), in: shard.turn.scratch.plainJSON(record.value))
+  }
+
   private mutating func apply(
-    _ operation: UnsafePointer<Operation>, to old: UnsafeRawBufferPointer?, into edited: inout [UInt8],
-    _ shard: inout Shard
+    _ operation: UnsafePointer<Operation>, to old: UnsafeRawBufferPointer?, _ bounds: JSONLimits,
+    into edited: inout [UInt8], _ shard: inout Shard
   ) throws(JSONEditError) {
-    var bounds = JSONLimits()
-    bounds.result = shard.limits.editedValue
     let body = shard.turn.scratch.plainJSON(operation.pointee.body)
     switch operation.pointee.kind {
     case .pointerSet:

@@ -2,7 +2,7 @@
 ///
 /// An edit changes only the bytes of the value that the pointer names. All others stay as they are. It is atomic: it
 /// appends the whole edited document to its output, or throws and leaves the output unchanged. To read, use
-/// `JSONValue(validating:)` and then `value(at:)`.
+/// `JSONSelection`.
 package enum JSONEdit {
   /// Sets the value that `pointer` names.
   ///
@@ -22,12 +22,21 @@ package enum JSONEdit {
   ) throws(JSONEditError) {
     let value = try requestValue(value, limits)
     guard let document else {
-      let splice = try JSONSplice(creating: value, at: pointer, maximumDepth: limits.depth)
+      try limits.checkDepth(value.depth, at: pointer)
+      let splice: JSONSplice = JSONSplice(creating: value, at: pointer)
       return try append(splice, UnsafeRawBufferPointer(start: nil, count: 0), limits, to: &output)
     }
-    let root = try documentValue(document, limits)
-    let splice = try JSONSplice(put: value, at: pointer, in: root, .set, maximumDepth: limits.depth)
-    try append(splice, document, limits, to: &output)
+    try set(JSONSelection(pointer, in: document, limits: limits), to: value, limits: limits, into: &output)
+  }
+
+  /// Sets a value that was already selected, without scanning the document again.
+  ///
+  /// - Throws: `.conflict`, `.limit(.depth)` or `.limit(.result)`.
+  package static func set(
+    _ selection: JSONSelection, to value: JSONValue, limits: JSONLimits = JSONLimits(), into output: inout [UInt8]
+  ) throws(JSONEditError) {
+    try limits.checkDepth(value.depth, at: selection.pointer)
+    try append(JSONSplice(set: selection, to: value), selection.document, limits, to: &output)
   }
 
   /// Removes the value that `pointer` names, with one comma: the one after it, or for a last entry the one before it.
@@ -39,26 +48,25 @@ package enum JSONEdit {
     _ pointer: JSONPointer, from document: UnsafeRawBufferPointer,
     limits: JSONLimits = JSONLimits(), into output: inout [UInt8]
   ) throws(JSONEditError) {
-    let root = try documentValue(document, limits)
-    var matches = 0
-    let splice = try JSONSplice(remove: pointer, from: root, matches: &matches)
-    if matches == 1 { return try append(splice, document, limits, to: &output) }
-    var copy = JSONWorkingCopy(document, limits)
-    try copy.remove(pointer)
-    output.append(contentsOf: copy.bytes)
+    let selection: JSONSelection = try JSONSelection(pointer, in: document, limits: limits)
+    let splice: JSONSplice = try JSONSplice(remove: selection)
+    if selection.location.matches == 1 { return try append(splice, document, limits, to: &output) }
+    var tree: JSONTree = try JSONTree(validating: document, limits)
+    try tree.remove(pointer)
+    tree.write(to: &output)
   }
 
-  /// The document's value, or the error that names the document.
-  static func documentValue(
+  /// The indexed value of a patch, or the error that names the request.
+  static func patchValue(
     _ bytes: UnsafeRawBufferPointer, _ limits: JSONLimits
-  ) throws(JSONEditError) -> JSONValue {
-    do { return try JSONValue(validating: bytes, maximumDepth: limits.depth) } catch {
-      throw JSONEditError(.document(error))
+  ) throws(JSONEditError) -> JSONIndexedValue {
+    do { return try JSONIndex(validating: bytes, maximumDepth: limits.depth).root } catch {
+      throw JSONEditError(.request(error))
     }
   }
 
-  /// The value of a new value or patch, or the error that names the request.
-  static func requestValue(
+  /// A new value, or the error that names the request.
+  private static func requestValue(
     _ bytes: UnsafeRawBufferPointer, _ limits: JSONLimits
   ) throws(JSONEditError) -> JSONValue {
     do { return try JSONValue(validating: bytes, maximumDepth: limits.depth) } catch {
@@ -70,10 +78,10 @@ package enum JSONEdit {
     _ splice: JSONSplice, _ document: UnsafeRawBufferPointer, _ limits: JSONLimits, to output: inout [UInt8]
   ) throws(JSONEditError) {
     let count = document.count &- splice.cut.count &+ splice.insertion.count
-    guard count <= limits.result || count < document.count else { throw JSONEditError(.limit(.result)) }
+    try limits.checkSize(count, oldSize: document.count)
     output.reserveCapacity(output.count + count)
-    output.append(contentsOf: document[..<splice.cut.lowerBound])
+    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[..<splice.cut.lowerBound]))
     output.append(contentsOf: splice.insertion)
-    output.append(contentsOf: document[splice.cut.upperBound...])
+    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[splice.cut.upperBound...]))
   }
 }

@@ -143,8 +143,7 @@ extension JSONEditError.Limit {
   }
 }
 
-/// The bounds of one edit. With their defaults the worst edit of a document of 1 MiB that could be found takes about
-/// twenty-five milliseconds; a plain one takes one or two.
+/// The bounds of one edit.
 package struct JSONLimits: Equatable, Sendable {
   /// Arrays and objects inside each other, from 1 to `JSONScanner.maximumDepth`.
   package var depth = JSONScanner.maximumDepth
@@ -152,20 +151,21 @@ package struct JSONLimits: Equatable, Sendable {
   package var result = 1 << 20
   /// Operations of one JSON Patch.
   package var operations = 10_000
-  /// Bytes read, compared and moved by all steps of one edit; guards against quadratic requests.
+  /// The budget for removing members with duplicate names, the only work that the sizes of document and patch don't
+  /// bound. A duplicate costs twice the bytes of its object, but at most 1024, so the default allows at least 16,384.
   package var work = 16 << 20
 
   package init() {}
-}
 
-/// What is left of `JSONLimits.work`.
-struct JSONWork {
-  private var left: Int
+  /// Checks that a value of the given depth fits at `pointer`, each token of which stands for one container.
+  func checkDepth(_ valueDepth: Int, at pointer: JSONPointer) throws(JSONEditError) {
+    guard pointer.tokenCount + valueDepth <= min(depth, JSONScanner.maximumDepth) else {
+      throw JSONEditError(.limit(.depth))
+    }
+  }
 
-  init(_ limit: Int) { left = limit }
-
-  mutating func charge(_ bytes: Int) throws(JSONEditError) {
-    left -= bytes
-    if left < 0 { throw JSONEditError(.limit(.work)) }
+  /// Checks the size of an edited document. A document that is already too large may shrink.
+  func checkSize(_ size: Int, oldSize: Int) throws(JSONEditError) {
+    guard size <= result || size < oldSize else { throw JSONEditError(.limit(.result)) }
   }
 }

@@ -1,15 +1,12 @@
-/// JSON Merge Patch (RFC 7396): one walk over target and patch that copies the target's bytes and changes only the
-/// members that the patch names.
+/// JSON Merge Patch (RFC 7396). One scan validates the target and finds the members that the patch names. The bytes
+/// between those members are then copied.
 ///
 /// Members that the patch doesn't name keep their bytes and their order. A removed member takes one comma with it. New
 /// members go to the end of their object, in the order of the patch. New values are copied as they are written, without
 /// the nulls that RFC 7396 drops. If several members have the same name, the last one counts, in target and patch.
-///
-/// The patch's members are sorted once for each object, so merging n members into m costs (n + m) log n.
 package struct JSONMergePatch {
   private var output: [UInt8]
   private let limit: Int
-  private var work: JSONWork
 
   /// Appends `document` as changed by `patch`.
   ///
@@ -17,33 +14,38 @@ package struct JSONMergePatch {
   ///   - patch: a JSON text.
   ///   - document: the text to change; nil where there is none yet, which merges into an empty object.
   ///   - output: gets the changed document appended, or stays as it was when this throws.
-  /// - Throws: `.document`, `.request`, `.limit(.result)` or `.limit(.work)`.
+  /// - Throws: `.document`, `.request` or `.limit(.result)`.
   package static func apply(
     _ patch: UnsafeRawBufferPointer, to document: UnsafeRawBufferPointer?,
     limits: JSONLimits = JSONLimits(), into output: inout [UInt8]
   ) throws(JSONEditError) {
-    let change = try JSONEdit.requestValue(patch, limits)
+    let change = try JSONEdit.patchValue(patch, limits)
     guard let document else {
-      var merge = JSONMergePatch(limit: limits.result, work: limits.work)
+      var merge = JSONMergePatch(limit: limits.result)
       try merge.appendMerged(nil, change)
       return output.append(contentsOf: merge.output)
     }
-    let target = try JSONEdit.documentValue(document, limits)
-    // A document that is too large already may be made smaller.
-    var merge = JSONMergePatch(limit: max(limits.result, document.count), work: limits.work)
-    try merge.append(target, 0, target.start)
-    try merge.appendMerged(target, change)
-    try merge.append(target, target.end, document.count)
-    guard merge.output.count <= limits.result || merge.output.count < document.count else {
-      throw JSONEditError(.limit(.result))
+    let target: Target
+    do throws(JSONSyntaxError) {
+      var cursor: JSONCursor = try JSONCursor(document, maximumDepth: limits.depth)
+      target = try Target(&cursor, change)
+      try cursor.finish()
+    } catch {
+      throw JSONEditError(.document(error))
     }
-    output.append(contentsOf: merge.output)
+    // A document that is too large already may be made smaller.
+    var merge = JSONMergePatch(limit: max(limits.result, document.count))
+    merge.output.reserveCapacity(document.count + patch.count)
+    try merge.append(target.value, 0, target.value.start)
+    try merge.appendMerged(target, change)
+    try merge.append(target.value, target.value.end, document.count)
+    try limits.checkSize(merge.output.count, oldSize: document.count)
+    output = output.isEmpty ? merge.output : output + merge.output
   }
 
-  private init(limit: Int, work: Int) {
+  private init(limit: Int) {
     output = []
     self.limit = limit
-    self.work = JSONWork(work)
   }
 
   /// Appends the bytes of `value`'s text from `start` to `end`.
@@ -58,102 +60,97 @@ package struct JSONMergePatch {
   }
 
   /// Appends `MergePatch(target, patch)` of RFC 7396 §2. It recurses as deeply as the patch is nested.
-  private mutating func appendMerged(_ target: JSONValue?, _ patch: JSONValue) throws(JSONEditError) {
-    guard patch.kind == .object else { return try append(patch, patch.start, patch.end) }
-    var changes = Changes(sorted: try JSONSortedMembers(patch, &work))
-    var hasMembers = false
-    if let target, target.kind == .object {
-      // Two walks, in which each name is looked for by halving the changes.
-      let count = changes.sorted.members.count
-      try work.charge(2 &* target.count &* max(1, Int.bitWidth &- count.leadingZeroBitCount))
-      changes.match(target)
-      let rest = try appendKept(target, changes, &hasMembers)
-      try appendNew(patch, changes, hasMembers)
-      try append(target, rest, target.end)
+  private mutating func appendMerged(_ target: Target?, _ patch: JSONIndexedValue) throws(JSONEditError) {
+    guard patch.value.kind == .object else { return try append(patch.value, patch.value.start, patch.value.end) }
+    // For each member of the patch, the offset of the target's last member of that name.
+    var lastMatches: [Int?] = Array(repeating: nil, count: patch.childCount)
+    if let target, target.value.kind == .object {
+      for match in target.matches { lastMatches[match.change] = match.range.lowerBound }
+      try appendKept(target, patch, lastMatches)
+      try appendNew(patch, lastMatches, needsComma: target.keptEnd != nil)
+      try append(target.value, target.membersEnd, target.value.end)
     } else {
       try append(byte: 0x7B)
-      try appendNew(patch, changes, hasMembers)
+      try appendNew(patch, lastMatches, needsComma: false)
       try append(byte: 0x7D)
     }
   }
 
   /// Appends the target's opening brace and those of its members that stay, changed or not.
-  ///
-  /// - Returns: the end of the target's last value, from where its bytes are still to be appended.
   private mutating func appendKept(
-    _ target: JSONValue, _ changes: Changes, _ hasMembers: inout Bool
-  ) throws(JSONEditError) -> Int {
-    var copied = target.start  // bytes of the target before this are done with
-    var lastEnd = target.start &+ 1
-    var beforeComma = 0  // bytes of output up to the comma after the last member that stays
-    var walk = target.members()
-    var lastStays = false
-    while let member = walk.next() {
-      let change = changes.index(of: member.name)
-      let value = change.map { changes.sorted.members[$0].value }
-      lastStays = value?.kind != .null
-      if lastStays {
-        if let change, let value, changes.lastMatch[change] == member.name.start {
-          try append(target, copied, member.value.start)
-          try appendMerged(member.value, value)
-          copied = member.value.end
-        }
-        if member.comma >= 0 {
-          try append(target, copied, member.comma)
-          beforeComma = output.count
-          copied = member.comma
-        }
-        hasMembers = true
-      } else {
-        try append(target, copied, member.name.start)
-        copied = member.comma >= 0 ? member.comma &+ 1 : member.value.end
+    _ target: Target, _ patch: JSONIndexedValue, _ lastMatches: [Int?]
+  ) throws(JSONEditError) {
+    let end: Int = target.keptEnd ?? target.membersEnd
+    var copied: Int = target.value.start
+    for match in target.matches where match.range.lowerBound < end {
+      if patch[match.change].value.kind == .null {
+        try append(target.value, copied, match.range.lowerBound)
+        copied = match.range.upperBound
+      } else if lastMatches[match.change] == match.range.lowerBound {
+        try append(target.value, copied, match.target.value.start)
+        try appendMerged(match.target, patch[match.change])
+        copied = match.target.value.end
       }
-      lastEnd = member.value.end
     }
-    if lastStays || lastEnd == target.start &+ 1 {
-      try append(target, copied, lastEnd)
-    } else if hasMembers {
-      output.removeLast(output.count &- beforeComma)
-    }
-    return lastEnd
+    try append(target.value, copied, end)
   }
 
   /// Appends the patch's members that the target doesn't have, in the patch's order.
   private mutating func appendNew(
-    _ patch: JSONValue, _ changes: Changes, _ hasMembers: Bool
+    _ patch: JSONIndexedValue, _ lastMatches: [Int?], needsComma: Bool
   ) throws(JSONEditError) {
-    var needsComma = hasMembers
-    var walk = patch.members()
-    while let member = walk.next() {
-      guard member.value.kind != .null, let index = changes.index(of: member.name),
-        changes.lastMatch[index] < 0, changes.sorted.members[index].name.start == member.name.start
-      else { continue }
+    var needsComma: Bool = needsComma
+    for change in lastMatches.indices where lastMatches[change] == nil {
+      let member: JSONIndexedValue = patch[change]
+      if member.value.kind == .null || patch.isOverridden(change) { continue }
       if needsComma { try append(byte: 0x2C) }
-      try append(patch, member.name.start, member.name.end)
+      try append(member.name, member.name.start, member.name.end)
       try append(byte: 0x3A)
-      try appendMerged(nil, member.value)
+      try appendMerged(nil, member)
       needsComma = true
     }
   }
 
-  /// The members of one object of the patch, and which members of the target they change.
-  private struct Changes {
-    let sorted: JSONSortedMembers
-    /// For each change where the last member of its name begins in the target, or -1.
-    private(set) var lastMatch: [Int]
+  /// A member of the document that the patch names.
+  private struct Match {
+    /// The position of the patch's member.
+    let change: Int
+    /// The member's bytes, including the comma after it.
+    let range: Range<Int>
+    let target: Target
+  }
 
-    init(sorted: JSONSortedMembers) {
-      self.sorted = sorted
-      lastMatch = Array(repeating: -1, count: sorted.members.count)
-    }
+  /// A value of the document that is patched. Its members are only examined if both it and its patch are objects.
+  private struct Target {
+    let value: JSONValue
+    var matches: [Match] = []
+    /// The offset after the last member's value, or after the opening brace of an empty object.
+    var membersEnd: Int
+    /// The comma after the last member that stays, or the end of its value if no comma follows. Nil if none stays.
+    var keptEnd: Int?
 
-    mutating func match(_ target: JSONValue) {
-      var walk = target.members()
-      while let member = walk.next() {
-        if let index = sorted.index(of: member.name) { lastMatch[index] = member.name.start }
+    /// Reads the value at the cursor.
+    init(_ cursor: inout JSONCursor, _ patch: JSONIndexedValue) throws(JSONSyntaxError) {
+      let start: Int = cursor.offset
+      membersEnd = start + 1
+      var hasNext: Bool = false
+      if cursor.isAtObject, patch.value.kind == .object { hasNext = try cursor.enter() } else { try cursor.skipValue() }
+      while hasNext {
+        let name: JSONValue = try cursor.readName()
+        let change: Int? = patch.lastMember(named: name)
+        var target: Target?
+        if let change { target = try Target(&cursor, patch[change]) } else { try cursor.skipValue() }
+        membersEnd = cursor.offset
+        let comma: Int? = try cursor.nextEntry(inObject: true)
+        hasNext = comma != nil
+        if let change, let target {
+          let end: Int = comma.map { $0 + 1 } ?? membersEnd
+          matches.append(Match(change: change, range: name.start..<end, target: target))
+          if patch[change].value.kind == .null { continue }
+        }
+        keptEnd = comma ?? membersEnd
       }
+      value = JSONValue(cursor.text, start, cursor.offset)
     }
-
-    func index(of name: JSONValue) -> Int? { sorted.index(of: name) }
   }
 }

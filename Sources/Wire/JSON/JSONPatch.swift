@@ -1,4 +1,4 @@
-/// JSON Patch (RFC 6902): applies operations one after the other to a working copy, all or none.
+/// JSON Patch (RFC 6902): applies operations one after the other to a `JSONTree`, all or none.
 ///
 /// All operations are checked before the first one is applied. So a malformed patch can be distinguished from one that
 /// doesn't fit the document. Members that RFC 6902 doesn't define are ignored; one that it defines must not come twice.
@@ -20,11 +20,16 @@ package struct JSONPatch {
     _ patch: UnsafeRawBufferPointer, to document: UnsafeRawBufferPointer,
     limits: JSONLimits = JSONLimits(), into output: inout [UInt8]
   ) throws(JSONEditError) {
-    let patch = try JSONPatch(JSONEdit.requestValue(patch, limits), limits)
-    _ = try JSONEdit.documentValue(document, limits)
-    var copy = JSONWorkingCopy(document, limits)
-    try patch.apply(to: &copy)
-    output.append(contentsOf: copy.bytes)
+    let patch: JSONPatch = try JSONPatch(JSONEdit.patchValue(patch, limits), limits)
+    var pending: Range<Int> = patch.operations.indices
+    var limits: JSONLimits = limits
+    var edited: [UInt8] = try patch.apply(&pending, to: document, &limits)
+    while !pending.isEmpty {
+      edited = try edited.withUnsafeBufferPointer { (text) throws(JSONEditError) in
+        try patch.apply(&pending, to: UnsafeRawBufferPointer(text), &limits)
+      }
+    }
+    output = output.isEmpty ? edited : output + edited
   }
 
   /// One operation as it is written.
@@ -33,7 +38,7 @@ package struct JSONPatch {
     /// Where in `pointers` the unescaped pointers are.
     var path = 0..<0
     var from = 0..<0
-    var value: JSONValue?
+    var value: JSONIndexedValue?
   }
 
   private enum Kind {
@@ -64,29 +69,28 @@ package struct JSONPatch {
   // MARK: Form
 
   /// The operations of a patch.
-  private init(_ patch: JSONValue, _ limits: JSONLimits) throws(JSONEditError) {
-    guard patch.kind == .array else { throw JSONEditError(.malformed(.notAnArray)) }
-    var elements = patch.elements()
-    while let element = elements.next() {
+  private init(_ patch: JSONIndexedValue, _ limits: JSONLimits) throws(JSONEditError) {
+    guard patch.value.kind == .array else { throw JSONEditError(.malformed(.notAnArray)) }
+    for position in 0..<patch.childCount {
       guard operations.count < limits.operations else { throw JSONEditError(.limit(.operations)) }
-      do throws(JSONEditError) { operations.append(try operation(element)) } catch {
+      do throws(JSONEditError) { operations.append(try operation(patch[position])) } catch {
         throw JSONEditError(error.cause, operation: operations.count)
       }
     }
   }
 
-  private mutating func operation(_ element: JSONValue) throws(JSONEditError) -> Operation {
-    guard element.kind == .object else { throw JSONEditError(.malformed(.notAnObject)) }
+  private mutating func operation(_ element: JSONIndexedValue) throws(JSONEditError) -> Operation {
+    guard element.value.kind == .object else { throw JSONEditError(.malformed(.notAnObject)) }
     let fields = try Fields(element)
-    guard let name = fields.operation, name.kind == .string else {
+    guard let name = fields.operation?.value, name.kind == .string else {
       throw JSONEditError(.malformed(.missingOperation))
     }
     guard let kind = Kind(name) else { throw JSONEditError(.malformed(.unknownOperation)) }
     var operation = Operation(kind: kind)
-    guard let path = fields.path, path.kind == .string else { throw JSONEditError(.malformed(.missingPath)) }
+    guard let path = fields.path?.value, path.kind == .string else { throw JSONEditError(.malformed(.missingPath)) }
     operation.path = try appendPointer(path)
     if kind.needsFrom {
-      guard let from = fields.from, from.kind == .string else { throw JSONEditError(.malformed(.missingFrom)) }
+      guard let from = fields.from?.value, from.kind == .string else { throw JSONEditError(.malformed(.missingFrom)) }
       operation.from = try appendPointer(from)
       if kind == .move, try isInside(operation.path, operation.from) {
         throw JSONEditError(.malformed(.moveIntoItself))
@@ -101,14 +105,14 @@ package struct JSONPatch {
 
   /// The members of an operation that RFC 6902 defines.
   private struct Fields {
-    private(set) var operation: JSONValue?
-    private(set) var path: JSONValue?
-    private(set) var from: JSONValue?
-    private(set) var value: JSONValue?
+    private(set) var operation: JSONIndexedValue?
+    private(set) var path: JSONIndexedValue?
+    private(set) var from: JSONIndexedValue?
+    private(set) var value: JSONIndexedValue?
 
-    init(_ element: JSONValue) throws(JSONEditError) {
-      var members = element.members()
-      while let member = members.next() {
+    init(_ element: JSONIndexedValue) throws(JSONEditError) {
+      for position in 0..<element.childCount {
+        let member: JSONIndexedValue = element[position]
         if member.name.isString("op") {
           try Self.fill(&operation, member)
         } else if member.name.isString("path") {
@@ -121,9 +125,9 @@ package struct JSONPatch {
       }
     }
 
-    private static func fill(_ field: inout JSONValue?, _ member: JSONMember) throws(JSONEditError) {
+    private static func fill(_ field: inout JSONIndexedValue?, _ member: JSONIndexedValue) throws(JSONEditError) {
       guard field == nil else { throw JSONEditError(.malformed(.duplicateMember)) }
-      field = member.value
+      field = member
     }
   }
 
@@ -151,44 +155,45 @@ package struct JSONPatch {
 
   // MARK: Application
 
-  private func apply(to copy: inout JSONWorkingCopy) throws(JSONEditError) {
+  /// Applies pending operations until none is left or the tree needs compaction, and returns the edited text. The work
+  /// that was spent is deducted from `limits`.
+  private func apply(
+    _ pending: inout Range<Int>, to document: UnsafeRawBufferPointer, _ limits: inout JSONLimits
+  ) throws(JSONEditError) -> [UInt8] {
+    var tree: JSONTree = try JSONTree(validating: document, limits)
+    var equality: JSONEquality = JSONEquality()
     try pointers.withUnsafeBufferPointer { (pointers) throws(JSONEditError) in
-      for index in operations.indices {
-        do throws(JSONEditError) { try Self.apply(operations[index], pointers, to: &copy) } catch {
+      while !tree.needsCompaction, let index: Int = pending.popFirst() {
+        do throws(JSONEditError) { try Self.apply(operations[index], pointers, to: &tree, &equality) } catch {
           throw JSONEditError(error.cause, operation: index)
         }
       }
     }
+    limits.work = tree.remainingWork
+    var edited: [UInt8] = []
+    tree.write(to: &edited)
+    return edited
   }
 
   private static func apply(
-    _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, to copy: inout JSONWorkingCopy
+    _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, to tree: inout JSONTree,
+    _ equality: inout JSONEquality
   ) throws(JSONEditError) {
-    let path = try pointer(pointers, operation.path)
+    let path: JSONPointer = try pointer(pointers, operation.path)
     switch (operation.kind, operation.value) {
-    case (.add, let value?): try copy.put(value, at: path, .add)
-    case (.replace, let value?): try copy.put(value, at: path, .replace)
+    case (.add, let value?): try tree.add(.text(value), at: path)
+    case (.replace, let value?): try tree.replace(path, with: .text(value))
     case (.test, let value?):
-      guard try copy.test(value, at: path) else { throw JSONEditError(.testFailed) }
-    case (.remove, _): try copy.remove(path)
-    case (.copy, _):
-      let value = try copy.value(at: pointer(pointers, operation.from))
-      try copy.put(value, at: path, .add)
-    case (.move, _): try move(pointer(pointers, operation.from), path, in: &copy)
+      guard equality.equal(try tree.value(at: path), value) else { throw JSONEditError(.testFailed) }
+    case (.remove, _): try tree.remove(path)
+    case (.copy, _): try tree.add(tree.value(at: pointer(pointers, operation.from)), at: path)
+    case (.move, _):
+      let from: JSONPointer = try pointer(pointers, operation.from)
+      let value: JSONNode = try tree.value(at: from)
+      if from == path { return }
+      try tree.remove(from)
+      try tree.add(value, at: path)
     default: preconditionFailure("JSONPatch: an operation that needs a value was taken without one")
-    }
-  }
-
-  private static func move(
-    _ from: JSONPointer, _ path: JSONPointer, in copy: inout JSONWorkingCopy
-  ) throws(JSONEditError) {
-    let value = try copy.value(at: from)
-    if from == path { return }
-    // Removing moves the value's bytes away, so it is kept aside.
-    let bytes = [UInt8](value.bytes)
-    try copy.remove(from)
-    try bytes.withUnsafeBufferPointer { (buffer) throws(JSONEditError) in
-      try copy.put(JSONValue(buffer.baseAddress!, 0, buffer.count), at: path, .add)  // a value isn't empty
     }
   }
 }

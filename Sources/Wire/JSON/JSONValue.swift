@@ -108,8 +108,6 @@ package struct JSONMember {
   package let name: JSONValue
   /// The value.
   package let value: JSONValue
-  /// Where the comma after the value is, or -1 after the last member.
-  let comma: Int
 }
 
 /// A walk through the members of an object.
@@ -137,8 +135,7 @@ package struct JSONMembers {
     let valueEnd = JSONText.skipValue(text, start, end)
     let after = JSONText.skipSpace(text, valueEnd, end)
     let hasNext = JSONText.goesOn(text, after, end, 0x7D)
-    let member = JSONMember(
-      name: JSONValue(text, position, nameEnd), value: JSONValue(text, start, valueEnd), comma: hasNext ? after : -1)
+    let member = JSONMember(name: JSONValue(text, position, nameEnd), value: JSONValue(text, start, valueEnd))
     position = hasNext ? JSONText.skipSpace(text, after &+ 1, end) : end
     return member
   }

@@ -1,0 +1,86 @@
+import Testing
+
+@testable import Wire
+
+@Suite("Long JSON patches") struct JSONTreeTests {
+  private func array(_ elements: [String]) -> String { "[" + elements.joined(separator: ",") + "]" }
+
+  private func operation(_ name: String, _ path: String, from: String = "", value: String = "0") -> String {
+    #"{"op":"\#(name)","path":"\#(path)","from":"\#(from)","value":\#(value)}"#
+  }
+
+  @Test("insert and remove anywhere in a long array")
+  func longArray() throws {
+    var random: SplitMix64 = SplitMix64(seed: 1)
+    var elements: [String] = (0..<5_000).map { "\($0)" }
+    let document: String = array(elements)
+    let operations: [String] = (0..<10_000).map { step in
+      let index: Int = step % 2 == 0 ? 0 : random.below(elements.count)
+      if random.permille(300) {
+        elements.remove(at: index)
+        return operation("remove", "/\(index)")
+      }
+      elements.insert("-\(step)", at: index)
+      return operation("add", "/\(index)", value: "-\(step)")
+    }
+    #expect(try patch(array(operations), document) == array(elements))
+  }
+
+  @Test("give the same bytes as single pointer edits of a wide object with duplicates")
+  func wideObject() throws {
+    var random: SplitMix64 = SplitMix64(seed: 2)
+    let members: [String] = (0..<60).map { "\n\(text(randomString("k\(random.below(40))", &random))) : \($0)\t" }
+    let document: String = " {" + members.joined(separator: ",") + "} "
+    var expected: String = document
+    var operations: [String] = []
+    for step in 0..<300 {
+      let path: String = "/k\(random.below(50))"
+      let removes: Bool = try get(path, in: expected) != nil && random.permille(600)
+      expected = try removes ? remove(path, from: expected) : set(path, in: expected, to: "\(step)")
+      operations.append(operation(removes ? "remove" : "add", path, value: "\(step)"))
+      if step % 20 == 0 { operations.append(operation("test", "", value: expected)) }
+    }
+    #expect(try patch(array(operations), document) == expected)
+  }
+
+  @Test("copy, edit, move and test large values without changing the original")
+  func largeValues() throws {
+    let one: String = "1." + String(repeating: "0", count: 100_000)
+    let document: String = #"{"a":\#(array([one] + Array(repeating: "2", count: 10_000)))}"#
+    let round: [String] = [
+      operation("copy", "/b", from: "/a"), operation("remove", "/b/0"), operation("move", "/c", from: "/b"),
+      operation("test", "/a/0", value: "1"), operation("test", "/c/0", value: "2"), operation("remove", "/c"),
+    ]
+    #expect(try patch(array((0..<300).flatMap { _ in round }), document) == document)
+  }
+
+  @Test("keep their edits and the numbers of their operations across a compaction")
+  func compaction() throws {
+    let (open, close): (String, String) = (String(repeating: "[", count: 127), String(repeating: "]", count: 127))
+    let path: String = String(repeating: "/0", count: 127) + "/-"
+    let numbers: [String] = (0..<300).map { "\($0)" }
+    let operations: [String] = numbers.map { operation("add", path, value: $0) }
+    #expect(try patch(array(operations), open + "[]" + close) == open + array(numbers) + close)
+    let tooDeep: String = array(operations + [operation("add", path, value: "[]")])
+    #expect(refusal { _ = try patch(tooDeep, open + "[]" + close) } == JSONEditError(.limit(.depth), operation: 300))
+  }
+
+  @Test("know that a value is shallower after its deepest part is removed")
+  func depth() throws {
+    var limits: JSONLimits = JSONLimits()
+    limits.depth = 3
+    let document: [UInt8] = utf8("[[1,[],2],[]]")
+    let copy: String = operation("copy", "/1/0", from: "/0")
+    let deep: [UInt8] = utf8(array([operation("remove", "/0/0"), copy]))
+    #expect(refusal { _ = try patch(deep, document, limits: limits) }?.cause == .limit(.depth))
+    let shallow: [UInt8] = utf8(array([operation("remove", "/0/1"), copy]))
+    #expect(try text(patch(shallow, document, limits: limits)) == "[[1,2],[[1,2]]]")
+  }
+
+  @Test("merge many members into a large object")
+  func largeMerge() throws {
+    let large: String = #""large":"\#(String(repeating: "x", count: 1_000_000))""#
+    let members: String = (0..<1_000).map { #""\#($0)":0"# }.joined(separator: ",")
+    #expect(try merge("{\(members)}", into: "{\(large)}") == "{\(large),\(members)}")
+  }
+}
