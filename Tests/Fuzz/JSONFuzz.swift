@@ -68,9 +68,13 @@ private func fuzzReader(_ bytes: UnsafeRawBufferPointer) {
   let index = try? JSONIndex(validating: bytes, maximumDepth: JSONScanner.maximumDepth)
   let value = try? JSONValue(validating: bytes)
   check(index?.root.value.range == value?.range, "cursor and scanner accept the same texts")
-  guard let index, let value else { return }
-  var equality = JSONEquality()
-  check(equality.equal(.text(index.root), index.root), "a value equals itself")
+  guard let value else { return }
+  do {
+    var tree: JSONTree = try JSONTree(validating: bytes, JSONLimits())
+    try tree.test(JSONPointer(UnsafeRawBufferPointer(start: nil, count: 0)), equals: value)
+  } catch {
+    check(false, "a value equals itself")
+  }
   _ = (value.integer, value.double, value.boolean)
   var decoded: [UInt8] = []
   if value.string(into: &decoded) {

@@ -166,12 +166,12 @@ import Testing
     #expect(
       refusal { _ = try set(utf8("/a"), in: utf8("{}"), to: utf8("12"), limits: limits) }?.cause == .limit(.result))
     #expect(try text(remove(utf8("/0"), from: utf8("[111,222,333]"), limits: limits)) == "[222,333]")
-    // Only the removal of duplicates counts as work.
+    // Duplicates are removed in one pass.
     let many = utf8("{" + Array(repeating: #""a":1"#, count: 1000).joined(separator: ",") + "}")
     #expect(try text(remove(utf8("/a"), from: many)) == "{}")
     limits = JSONLimits()
     limits.work = 100_000
-    #expect(refusal { _ = try remove(utf8("/a"), from: many, limits: limits) }?.cause == .limit(.work))
+    #expect(try text(remove(utf8("/a"), from: many, limits: limits)) == "{}")
     // A pointer can be far longer than a document is deep.
     let long = String(repeating: "/a", count: 100_000)
     #expect(refusal { _ = try set(utf8(long), in: utf8("{}"), to: utf8("1")) }?.cause == .limit(.depth))

@@ -12,7 +12,7 @@ import Testing
   @Test("insert and remove anywhere in a long array")
   func longArray() throws {
     var random: SplitMix64 = SplitMix64(seed: 1)
-    var elements: [String] = (0..<5_000).map { "\($0)" }
+    var elements: [String] = (0..<9_000).map { "\($0)" }
     let document: String = array(elements)
     let operations: [String] = (0..<10_000).map { step in
       let index: Int = step % 2 == 0 ? 0 : random.below(elements.count)
@@ -51,11 +51,42 @@ import Testing
       operation("copy", "/b", from: "/a"), operation("remove", "/b/0"), operation("move", "/c", from: "/b"),
       operation("test", "/a/0", value: "1"), operation("test", "/c/0", value: "2"), operation("remove", "/c"),
     ]
-    #expect(try patch(array((0..<300).flatMap { _ in round }), document) == document)
+    // Each round expands another copy and rereads the number.
+    #expect(try patch(array((0..<15).flatMap { _ in round }), document) == document)
+    #expect(refusal { _ = try patch(array((0..<300).flatMap { _ in round }), document) }?.cause == .limit(.work))
   }
 
-  @Test("keep their edits and the numbers of their operations across a compaction")
-  func compaction() throws {
+  @Test("continue with splices when copies of a small value exhaust the tree")
+  func exhaustedTree() throws {
+    let (open, close): (String, String) = (String(repeating: "[", count: 128), String(repeating: "]", count: 128))
+    let path: String = String(repeating: "/0", count: 128)
+    let operations: [String] = (1...1_000).flatMap {
+      [operation("copy", ""), operation("replace", path, value: "\($0)")]
+    }
+    #expect(try patch(array(operations), open + "0" + close) == open + "1000" + close)
+    let failing: String = array(operations + [operation("test", path)])
+    #expect(refusal { _ = try patch(failing, open + "0" + close) } == JSONEditError(.testFailed, operation: 2_000))
+  }
+
+  @Test("edit each of 10,000 nested records")
+  func records() throws {
+    func records(_ tags: String) -> String {
+      array((0..<10_000).map { #"{"id":\#($0),"name":"abcdefgh","x":1,"a":{"k":1,"b":{"t":[\#(tags)],"c":"hello"}}}"# })
+    }
+    let operations: [String] = (0..<10_000).map { operation("add", "/\($0)/a/b/t/1") }
+    #expect(try patch(array(operations), records("1,2")) == records("1,0,2"))
+  }
+
+  @Test("empty and refill the chunks of an array", arguments: [false, true])
+  func emptyChunks(fromEnd: Bool) throws {
+    let removals: [String] = (0..<8_192).map { operation("remove", "/\(fromEnd ? 8_191 - $0 : 0)") }
+    let operations: [String] = removals + [operation("add", "/-"), operation("add", "/0", value: "2")]
+    let space: String = String(repeating: " ", count: fromEnd ? 1 : 8_192)
+    #expect(try patch(array(operations), array(Array(repeating: " 1", count: 8_192))) == "[2,0\(space)]")
+  }
+
+  @Test("edit at the maximum depth")
+  func maximumDepth() throws {
     let (open, close): (String, String) = (String(repeating: "[", count: 127), String(repeating: "]", count: 127))
     let path: String = String(repeating: "/0", count: 127) + "/-"
     let numbers: [String] = (0..<300).map { "\($0)" }

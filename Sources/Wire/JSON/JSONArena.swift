@@ -1,63 +1,62 @@
-/// White space between the tokens of an edited container.
-enum JSONSpace {
-  case text(UnsafeRawBufferPointer)
-  /// Two runs that a removal made adjacent, by their index in a `JSONArena`.
-  case joined(index: Int, size: Int)
+/// Growable storage that is addressed by 32-bit indices. Unlike an array, it needs no uniqueness check for a write.
+struct JSONArena<Element: BitwiseCopyable>: ~Copyable {
+  /// Valid until the arena grows.
+  private(set) var base: UnsafeMutablePointer<Element>
+  private var capacity: Int
+  /// Lowering the count frees the newest elements.
+  var count: Int32 = 0
 
-  static var empty: JSONSpace { .text(UnsafeRawBufferPointer(start: nil, count: 0)) }
-
-  var size: Int {
-    switch self {
-    case .text(let bytes): bytes.count
-    case .joined(_, let size): size
-    }
-  }
-}
-
-/// Owns the text of a `JSONTree` that is neither in the document nor in the patch: new names and joined white space.
-final class JSONArena {
-  private var labels: [UnsafeMutableRawBufferPointer] = []
-  private var joins: [(first: JSONSpace, second: JSONSpace)] = []
-
-  deinit { for label in labels { label.deallocate() } }
-
-  /// The token as a JSON string, followed by a colon. It is valid as long as the arena.
-  func label(for token: JSONPointerToken) -> UnsafeRawBufferPointer {
-    var bytes: [UInt8] = []
-    token.appendName(to: &bytes)
-    bytes.append(0x3A)
-    let label: UnsafeMutableRawBufferPointer = .allocate(byteCount: bytes.count, alignment: 1)
-    label.copyBytes(from: bytes)
-    labels.append(label)
-    return UnsafeRawBufferPointer(label)
+  init(capacity: Int) {
+    self.capacity = Self.roundUp(capacity)
+    base = .allocate(capacity: self.capacity)
   }
 
-  /// The string in a result of `label(for:)`.
-  static func name(in label: UnsafeRawBufferPointer) -> JSONValue {
-    JSONValue(valid: UnsafeRawBufferPointer(rebasing: label.dropLast()))
+  deinit { base.deallocate() }
+
+  var byteCount: Int { Int(count) * MemoryLayout<Element>.stride }
+
+  subscript(index: Int32) -> Element {
+    unsafeAddress { UnsafePointer(address(index)) }
+    unsafeMutableAddress { address(index) }
   }
 
-  /// Concatenates white space in constant time.
-  func join(_ first: JSONSpace, _ second: JSONSpace) -> JSONSpace {
-    if first.size == 0 { return second }
-    if second.size == 0 { return first }
-    joins.append((first, second))
-    return .joined(index: joins.count - 1, size: first.size + second.size)
+  /// Adds uninitialized elements, and returns the index of the first one.
+  @inline(always)
+  mutating func allocate(_ added: Int32) -> Int32 {
+    if Int(count + added) > capacity { grow(to: Self.roundUp(2 * Int(count + added))) }
+    count += added
+    return count - added
   }
 
-  /// Appends white space. It doesn't recurse, because joins can be nested thousands deep.
-  func write(_ space: JSONSpace, to output: inout [UInt8]) {
-    var pending: [JSONSpace] = []
-    var next: JSONSpace? = space
-    while let space: JSONSpace = next {
-      switch space {
-      case .text(let bytes):
-        output.append(contentsOf: bytes)
-        next = pending.popLast()
-      case .joined(let index, _):
-        pending.append(joins[index].second)
-        next = joins[index].first
-      }
-    }
+  @discardableResult @inline(always)
+  mutating func append(_ element: Element) -> Int32 {
+    let index: Int32 = allocate(1)
+    self[index] = element
+    return index
+  }
+
+  /// Copies elements between ranges that may overlap.
+  mutating func copy(_ length: Int32, from source: Int32, to target: Int32) {
+    precondition(max(source, target) + length <= count)
+    (base + Int(target)).update(from: base + Int(source), count: Int(length))
+  }
+
+  @inline(always)
+  private func address(_ index: Int32) -> UnsafeMutablePointer<Element> {
+    precondition(UInt32(bitPattern: index) < UInt32(bitPattern: count))
+    return base + Int(index)
+  }
+
+  /// A large arena reserves 12 MiB at once. Unused pages take no memory, whereas growing holds two copies.
+  private static func roundUp(_ capacity: Int) -> Int {
+    let stride: Int = MemoryLayout<Element>.stride
+    return capacity * stride < 256 << 10 ? capacity : max(capacity, (12 << 20) / stride)
+  }
+
+  private mutating func grow(to newCapacity: Int) {
+    let grown: UnsafeMutablePointer<Element> = .allocate(capacity: newCapacity)
+    grown.initialize(from: base, count: Int(count))
+    base.deallocate()
+    (base, capacity) = (grown, newCapacity)
   }
 }

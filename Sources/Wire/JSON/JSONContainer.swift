@@ -1,90 +1,202 @@
-/// An editable array or object that is copied in constant time. It treats white space exactly as `JSONSplice` does.
-struct JSONContainer {
-  let original: JSONIndexedValue
-  private(set) var entries: JSONEntryList?
-  /// The white space before the closing bracket.
-  private(set) var closingSpace: JSONSpace
-  /// The label and latest ID of each name that was ever added, sorted by name. The values are unused.
-  private var addedNames: JSONEntryList?
-  private var addedMembers: Int = 0
-  private var removedNames: Int = 0
+// The arrays and objects that a pointer has entered. They treat white space exactly as `JSONSplice` does.
+//
+// A container has one 32-bit slot for each entry: the offset of its text, or the complement of its index in `entries`
+// once a pointer has reached it. A removed member keeps its slot and leading space, so that positions stay valid.
+extension JSONTree {
+  typealias Span = JSONSource.Span
 
-  init(_ original: JSONIndexedValue) {
-    self.original = original
-    let span: JSONIndex.Span = original.span
-    let count: Int = original.childCount
-    entries = count == 0 ? nil : JSONEntryList(original, 0..<count, maximumDepth: span.depth - 1)
-    closingSpace = .text(original.bytes(span.valueStart + 1 + Int32(entries?.size ?? 0), span.valueEnd - 1))
+  struct Value {
+    /// The start of the original text, and the current size.
+    var text: Span
+    /// The nesting depth; an upper bound if the value is edited.
+    var depth: Int32
+    /// The index in `containers`, or -1 if the value isn't expanded.
+    var container: Int32 = -1
+    var isEdited: Bool = false
   }
 
-  var count: Int { entries?.count ?? 0 }
-
-  /// The entry at a position below `count`.
-  subscript(position: Int) -> JSONEntry {
-    get { entries![position] }
-    set { entries = entries!.replacing(position, with: newValue) }
+  /// An element, a member or the root.
+  struct Entry {
+    var leadingSpace: Span = Span()
+    /// A member's text before its value: the name, the colon and white space.
+    var label: Span = Span()
+    /// The white space before the next comma. Empty for a last entry.
+    var trailingSpace: Span = Span()
+    var value: Value
   }
 
-  /// Inserts an element directly before the one at `position`, or directly after the last one.
-  mutating func insertElement(_ value: JSONNode, at position: Int) {
-    var entry: JSONEntry = JSONEntry(id: 0, value: value)
-    if position < count { entry.leadingSpace = self[position].leadingSpace }
-    if entry.leadingSpace.size > 0 { self[position].leadingSpace = .empty }
-    entries = entries?.inserting(entry, at: position) ?? JSONEntryList(entry)
+  /// Adjacent slots. A long array has several chunks, which bounds what an insertion moves. An object has one.
+  struct Chunk {
+    var start: Int32
+    var count: Int32 = 0
+    var capacity: Int32 = 0
   }
 
-  /// Removes an entry up to the comma after it, or a last entry from the comma before it.
-  mutating func removeEntry(at position: Int, _ arena: JSONArena) {
-    let space: JSONSpace = self[position].leadingSpace
-    entries = entries!.replacing(position, with: nil)
-    if position < count {
-      if space.size > 0 { self[position].leadingSpace = arena.join(space, self[position].leadingSpace) }
-    } else if position == 0 {
-      closingSpace = arena.join(space, closingSpace)
-    } else if self[position - 1].trailingSpace.size > 0 {
-      closingSpace = arena.join(self[position - 1].trailingSpace, closingSpace)
-      self[position - 1].trailingSpace = .empty
+  struct Container {
+    let firstChunk: Int32
+    /// The number of slots. The last one is never a removed member.
+    var count: Int32 = 0
+    var closingSpace: Span = Span()
+    /// An object's hash table, stored in `slots`. Its count includes deleted cells.
+    var names: Chunk = Chunk(start: 0)
+
+    var isObject: Bool { names.capacity > 0 }
+  }
+
+  /// Added to the offset in the slot of a removed member.
+  static var removed: Int32 { 1 << 30 }
+
+  /// Finds the entries of the container whose text is at `start`, and returns its index.
+  mutating func expand(_ start: Int32) -> Int32 {
+    let isObject: Bool = source.bytes[start] == 0x7B
+    var container: Container = Container(firstChunk: chunks.count)
+    var offset: Int32 = source.skipSpace(start + 1)
+    repeat {
+      var chunk: Chunk = Chunk(start: slots.count)
+      while source.bytes[offset] | 0x20 != 0x7D, isObject || chunk.count < 4096 {
+        slots.append(offset)
+        chunk.count += 1
+        offset = source.skipSpace(source.value(at: isObject ? source.skipLabel(offset) : offset).text.end)
+        if source.bytes[offset] == 0x2C { offset = source.skipSpace(offset + 1) }
+      }
+      _ = slots.allocate(chunk.count / 16)
+      chunk.capacity = slots.count - chunk.start
+      chunks.append(chunk)
+      container.count += chunk.count
+    } while source.bytes[offset] | 0x20 != 0x7D
+    source.scannedBytes += 4 * Int(container.count)
+    container.closingSpace = source.space(before: offset)
+    let index: Int32 = containers.append(container)
+    if isObject { indexNames(index) }
+    return index
+  }
+
+  /// The index of the entry at a position.
+  @inline(always)
+  mutating func entry(_ position: Int32, of container: Int32) -> Int32 {
+    let slot: Int32 = locate(position, in: container).slot
+    if slots[slot] >= 0 { slots[slot] = ~entries.append(readEntry(slots[slot], containers[container].isObject)) }
+    return ~slots[slot]
+  }
+
+  @inline(always)
+  private mutating func readEntry(_ slot: Int32, _ isMember: Bool) -> Entry {
+    if slot < 0 { return entries[~slot] }
+    let value: Value = source.value(at: isMember ? source.skipLabel(slot) : slot)
+    let end: Int32 = source.skipSpace(value.text.end)
+    return Entry(
+      leadingSpace: source.space(before: slot), label: Span(start: slot, count: value.text.start - slot),
+      trailingSpace: Span(start: value.text.end, count: source.bytes[end] == 0x2C ? end - value.text.end : 0),
+      value: value)
+  }
+
+  /// The slot at a position, or if `inserting`, the one after that of the previous position.
+  @inline(always)
+  private func locate(_ position: Int32, in container: Int32, inserting: Bool = false) -> (chunk: Int32, slot: Int32) {
+    var (chunk, rest): (Int32, Int32) = (containers[container].firstChunk, position)
+    while inserting ? rest > chunks[chunk].count : rest >= chunks[chunk].count {
+      rest &-= chunks[chunk].count
+      chunk &+= 1
     }
+    return (chunk, chunks[chunk].start + rest)
   }
 
-  // MARK: Objects
-
-  /// The number of distinct member names.
-  var nameCount: Int { original.nameCount + addedMembers - removedNames }
-
-  /// The position of the last member called `name`.
-  func lastMember(named name: JSONValue) -> Int? {
-    guard let id: Int = addedNames?.search(name).id ?? original.lastMember(named: name) else { return nil }
-    return entries?.position(ofID: id)
-  }
-
-  /// Appends a member whose name the object doesn't have.
-  mutating func appendMember(_ name: JSONPointerToken, _ value: JSONNode, _ arena: JSONArena) {
-    var entry: JSONEntry = JSONEntry(
-      id: original.childCount + addedMembers, label: arena.label(for: name), value: value)
-    addedMembers += 1
-    entries = entries?.inserting(entry, at: count) ?? JSONEntryList(entry)
-    entry.value = .text(original)  // the list of names must not keep a replaced value alive
-    let (position, oldID): (Int, Int?) = addedNames?.search(JSONArena.name(in: entry.label)) ?? (0, nil)
-    if oldID == nil {
-      addedNames = addedNames?.inserting(entry, at: position) ?? JSONEntryList(entry)
-    } else {
-      addedNames = addedNames?.replacing(position, with: entry)
+  /// Inserts an entry directly before the one at `position`, or directly after the last one. Returns the added bytes.
+  mutating func insert(_ new: Entry, at position: Int32, in container: Int32) -> Int32 {
+    var new: Entry = new
+    if position < containers[container].count {
+      let next: Int32 = entry(position, of: container)
+      swap(&new.leadingSpace, &entries[next].leadingSpace)
     }
+    let (index, slot): (Int32, Int32) = locate(position, in: container, inserting: true)
+    var chunk: Chunk = chunks[index]
+    let offset: Int32 = slot - chunk.start
+    if chunk.count == chunk.capacity {
+      chunk.capacity += chunk.count / 4 + 1
+      chunk.start = slots.allocate(chunk.capacity)
+      slots.copy(chunk.count, from: chunks[index].start, to: chunk.start)
+    }
+    slots.copy(chunk.count - offset, from: chunk.start + offset, to: chunk.start + offset + 1)
+    slots[chunk.start + offset] = ~entries.append(new)
+    chunk.count += 1
+    chunks[index] = chunk
+    containers[container].count += 1
+    return new.label.count + new.value.text.count + (containers[container].count > 1 ? 1 : 0)
   }
 
-  /// Removes the member at `position` and all earlier members of its name. Calls `willRemoveDuplicate` for the latter.
-  mutating func removeMember(
-    at position: Int, _ arena: JSONArena, willRemoveDuplicate: (JSONContainer) throws(JSONEditError) -> Void
-  ) throws(JSONEditError) {
-    var id: Int = self[position].id
-    removeEntry(at: position, arena)
-    removedNames += 1
-    while id < original.childCount, let duplicate: Int = original.duplicate(before: id) {
-      try willRemoveDuplicate(self)
-      // Members of one name are only ever removed together, so the duplicate still exists.
-      removeEntry(at: entries!.position(ofID: duplicate)!, arena)
-      id = duplicate
+  /// Removes an entry up to the comma after it, or a last entry from the comma before it. Returns the removed bytes.
+  mutating func removeEntry(at position: Int32, in container: Int32) -> Int32 {
+    let (chunk, slot): (Int32, Int32) = locate(position, in: container)
+    let isObject: Bool = containers[container].isObject
+    let isLast: Bool = position == containers[container].count - 1
+    let old: Entry = readEntry(slots[slot], isObject)
+    let size: Int32 = old.label.count + old.value.text.count + old.trailingSpace.count
+    source.scannedBytes += 8
+    if isObject && !isLast {
+      slots[slot] = Self.removed + old.label.start
+      return size + 1
     }
+    var space: Span = old.leadingSpace
+    var dropped: Int32 = 1
+    while isObject, dropped <= position, slots[slot - dropped] >= Self.removed {
+      space = source.join(source.space(before: slots[slot - dropped] - Self.removed), space)
+      dropped += 1
+    }
+    slots.copy(chunks[chunk].start + chunks[chunk].count - slot - 1, from: slot + 1, to: slot)
+    chunks[chunk].count -= dropped
+    containers[container].count -= dropped
+    if !isLast {
+      let next: Int32 = entry(position, of: container)
+      entries[next].leadingSpace = source.join(space, entries[next].leadingSpace)
+      return size + 1
+    }
+    let closingSpace: Span = containers[container].closingSpace
+    if dropped > position {
+      containers[container].closingSpace = source.join(space, closingSpace)
+      return size
+    }
+    // The new last entry reuses the storage of the removed one, since one operation can remove many duplicates.
+    if slots[slot] == ~(entries.count - 1) { entries.count -= 1 }
+    let last: Int32 = entry(position - dropped, of: container)
+    containers[container].closingSpace = source.join(entries[last].trailingSpace, closingSpace)
+    entries[last].trailingSpace = Span()
+    return size + space.count + 1
+  }
+
+  /// Appends the current text of a value to the source.
+  mutating func write(_ value: Value) {
+    guard value.isEdited else { return source.write(value.text) }
+    let container: Container = containers[value.container]
+    source.bytes.append(container.isObject ? 0x7B : 0x5B)
+    var (chunk, remaining): (Int32, Int32) = (container.firstChunk, container.count)
+    while remaining > 0 {
+      var slot: Int32 = chunks[chunk].start
+      let end: Int32 = slot + chunks[chunk].count
+      while slot < end {
+        defer { slot += 1 }
+        remaining -= 1
+        if slots[slot] >= Self.removed {
+          source.write(source.space(before: slots[slot] - Self.removed))
+          continue
+        }
+        // Adjacent offsets are adjacent in the text, because a removal leaves a marker or reads the next entry.
+        let first: Int32 = slot
+        while slots[first] >= 0, slot + 1 < end, (0..<Self.removed).contains(slots[slot + 1]) { slot += 1 }
+        remaining -= slot - first
+        let entry: Entry = readEntry(slots[slot], container.isObject)
+        if slot > first {
+          let start: Int32 = source.space(before: slots[first]).start
+          source.write(Span(start: start, count: entry.leadingSpace.start - start))
+        }
+        source.write(entry.leadingSpace)
+        source.write(entry.label)
+        if entry.value.isEdited { write(entry.value) } else { source.write(entry.value.text) }
+        source.write(entry.trailingSpace)
+        if remaining > 0 { source.bytes.append(0x2C) }
+      }
+      chunk += 1
+    }
+    source.write(container.closingSpace)
+    source.bytes.append(container.isObject ? 0x7D : 0x5D)
   }
 }

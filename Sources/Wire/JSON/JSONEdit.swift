@@ -43,20 +43,34 @@ package enum JSONEdit {
   ///
   /// Where an object has several members of that name all are removed, so that nothing is there afterwards.
   ///
-  /// - Throws: `.document`, `.missing`, `.conflict(.wholeDocument)` for the empty pointer, or `.limit(.work)`.
+  /// - Throws: `.document`, `.missing`, or `.conflict(.wholeDocument)` for the empty pointer.
   package static func remove(
     _ pointer: JSONPointer, from document: UnsafeRawBufferPointer,
     limits: JSONLimits = JSONLimits(), into output: inout [UInt8]
   ) throws(JSONEditError) {
-    let selection: JSONSelection = try JSONSelection(pointer, in: document, limits: limits)
-    let splice: JSONSplice = try JSONSplice(remove: selection)
-    if selection.location.matches == 1 { return try append(splice, document, limits, to: &output) }
-    var tree: JSONTree = try JSONTree(validating: document, limits)
-    try tree.remove(pointer)
-    tree.write(to: &output)
+    try remove(JSONSelection(pointer, in: document, limits: limits), limits, into: &output)
   }
 
-  /// The indexed value of a patch, or the error that names the request.
+  /// Removes a value that was already selected.
+  static func remove(_ selection: JSONSelection, _ limits: JSONLimits, into output: inout [UInt8]) throws(JSONEditError)
+  {
+    let document: UnsafeRawBufferPointer = selection.document
+    let splice: JSONSplice = try JSONSplice(remove: selection)
+    if selection.location.matches == 1 { return try append(splice, document, limits, to: &output) }
+    // A tree of the object alone removes all duplicates in one pass.
+    let path: UnsafeRawBufferPointer = UnsafeRawBufferPointer(
+      start: selection.pointer.text, count: selection.pointer.count)
+    let slash: Int = path.lastIndex(of: 0x2F)!
+    let parent: JSONPointer = try JSONPointer(UnsafeRawBufferPointer(rebasing: path[..<slash]))
+    let object: JSONValue = try JSONSelection(parent, in: document, limits: limits).value!
+    var tree: JSONTree = try JSONTree(validating: object.bytes, limits)
+    try tree.remove(JSONPointer(UnsafeRawBufferPointer(rebasing: path[slash...])))
+    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[..<object.start]))
+    tree.write(to: &output)
+    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[object.end...]))
+  }
+
+  /// The indexed value of a merge patch, or the error that names the request.
   static func patchValue(
     _ bytes: UnsafeRawBufferPointer, _ limits: JSONLimits
   ) throws(JSONEditError) -> JSONIndexedValue {
@@ -65,8 +79,8 @@ package enum JSONEdit {
     }
   }
 
-  /// A new value, or the error that names the request.
-  private static func requestValue(
+  /// A new value or a JSON Patch, or the error that names the request.
+  static func requestValue(
     _ bytes: UnsafeRawBufferPointer, _ limits: JSONLimits
   ) throws(JSONEditError) -> JSONValue {
     do { return try JSONValue(validating: bytes, maximumDepth: limits.depth) } catch {
@@ -74,7 +88,8 @@ package enum JSONEdit {
     }
   }
 
-  private static func append(
+  /// Appends `document` as changed by `splice`.
+  static func append(
     _ splice: JSONSplice, _ document: UnsafeRawBufferPointer, _ limits: JSONLimits, to output: inout [UInt8]
   ) throws(JSONEditError) {
     let count = document.count &- splice.cut.count &+ splice.insertion.count

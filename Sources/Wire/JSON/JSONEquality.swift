@@ -1,45 +1,66 @@
 import CXXHash
 
-/// Equality of JSON values as the `test` operation of a JSON Patch defines it (RFC 6902 §4.6): numbers by exact decimal
-/// value, strings by their characters, arrays in order, objects by their members in any order. Of members with the same
-/// name the last one counts.
-///
-/// The amortized cost of a successful comparison depends on the expected value, however long the other one's text is.
-struct JSONEquality {
-  /// Parsed numbers by address. A number with a million zeros can equal a short one, and be tested many times.
-  private var longNumbers: [UnsafeRawPointer?: JSONNumber] = [:]
-
-  /// Whether two values are equal. It recurses as deeply as they are nested, which validation has bounded.
-  mutating func equal(_ node: JSONNode, _ expected: JSONIndexedValue) -> Bool {
-    let b: JSONValue = expected.value
-    guard node.kind == b.kind else { return false }
-    if case .text(let text) = node {
-      let a: JSONValue = text.value
-      if a.count == b.count, kvd_equal(a.text + a.start, b.text + b.start, a.count) != 0 { return true }
-      switch a.kind {
-      case .null, .boolean: return false
-      case .number: return number(a) == JSONNumber(b)
-      case .string: return JSONValue.compareStrings(a, b) == 0
-      case .array, .object: break
-      }
-    }
-    let children: Range<Int> = 0..<expected.childCount
-    if b.kind == .array {
-      return node.childCount == children.count && children.allSatisfy { equal(node[$0], expected[$0]) }
-    }
-    var nameCount: Int = 0
-    for child in children where !expected.isOverridden(child) {
-      guard let position: Int = node.lastMember(named: expected[child].name), equal(node[position], expected[child])
-      else { return false }
-      nameCount += 1
-    }
-    return nameCount == node.childCount || nameCount == node.nameCount
+// Equality of JSON values as the `test` operation of a JSON Patch defines it (RFC 6902 §4.6): numbers by exact decimal
+// value, strings by their characters, arrays in order, objects by their members in any order. Of members with the same
+// name the last one counts.
+extension JSONTree {
+  /// - Throws: `.missing`, `.testFailed` or `.limit(.work)`.
+  mutating func test(_ pointer: JSONPointer, equals expected: JSONValue) throws(JSONEditError) {
+    let found: Span = try snapshot(value(at: pointer)).text
+    if JSONValue.haveSameText(JSONValue(source.bytes.base, Int(found.start), Int(found.end)), expected) { return }
+    var (a, b): (Int32, Int32) = (found.start, try load(expected).text.start)
+    guard equal(&a, &b) else { throw JSONEditError(.testFailed) }
   }
 
-  private mutating func number(_ value: JSONValue) -> JSONNumber {
-    guard value.count > 64 else { return JSONNumber(value) }
-    let number: JSONNumber = longNumbers[value.bytes.baseAddress] ?? JSONNumber(value)
-    longNumbers[value.bytes.baseAddress] = number
-    return number
+  /// Compares the values at two offsets, and moves past them if they are equal. It recurses as deeply as they nest.
+  private mutating func equal(_ a: inout Int32, _ b: inout Int32) -> Bool {
+    let kind: JSONValue.Kind = JSONValue(source.bytes.base, Int(a), Int(a) + 1).kind
+    guard kind == JSONValue(source.bytes.base, Int(b), Int(b) + 1).kind else { return false }
+    if kind == .array {
+      repeat {
+        (a, b) = (source.skipSpace(a + 1), source.skipSpace(b + 1))
+        if source.bytes[a] != 0x5D, source.bytes[b] != 0x5D, !equal(&a, &b) { return false }
+        (a, b) = (source.skipSpace(a), source.skipSpace(b))
+        guard source.bytes[a] == source.bytes[b] else { return false }
+      } while source.bytes[a] == 0x2C
+      (a, b) = (a + 1, b + 1)
+      return true
+    }
+    let x: JSONValue = JSONValue(source.bytes.base, Int(a), Int(source.value(at: a).text.end))
+    let y: JSONValue = JSONValue(source.bytes.base, Int(b), Int(source.value(at: b).text.end))
+    (a, b) = (Int32(x.end), Int32(y.end))
+    if JSONValue.haveSameText(x, y) { return true }
+    switch kind {
+    case .number: return JSONNumber(x) == JSONNumber(y)
+    case .string: return JSONValue.compareStrings(x, y) == 0
+    case .object: return objectsAreEqual(x, y)
+    default: return false
+    }
+  }
+
+  private mutating func objectsAreEqual(_ x: JSONValue, _ y: JSONValue) -> Bool {
+    let counts: (Int32, Int32, Int32) = (slots.count, chunks.count, containers.count)
+    defer { (slots.count, chunks.count, containers.count) = counts }
+    let (left, right): (Int32, Int32) = (expand(Int32(x.start)), expand(Int32(y.start)))
+    let members: Int32 = containers[left].count + containers[right].count
+    source.scannedBytes += 32
+    plainWork += x.count + y.count + min(x.count, y.count) + 18 * Int(members)
+    guard containers[left].names.count == containers[right].names.count else { return false }
+    let hasDuplicates: Bool = containers[right].names.count < containers[right].count
+    for position in 0..<containers[right].count {
+      let name: UnsafeRawBufferPointer = name(at: nameStart(position, of: right))
+      if hasDuplicates, member(name, of: right) != position { continue }
+      guard let match: Int32 = member(name, of: left) else { return false }
+      var a: Int32 = source.skipLabel(nameStart(match, of: left))
+      var b: Int32 = source.skipLabel(nameStart(position, of: right))
+      guard equal(&a, &b) else { return false }
+    }
+    return true
+  }
+}
+
+extension JSONValue {
+  static func haveSameText(_ a: JSONValue, _ b: JSONValue) -> Bool {
+    a.count == b.count && kvd_equal(a.text + a.start, b.text + b.start, a.count) != 0
   }
 }

@@ -151,9 +151,10 @@ package struct JSONLimits: Equatable, Sendable {
   package var result = 1 << 20
   /// Operations of one JSON Patch.
   package var operations = 10_000
-  /// The budget for removing members with duplicate names, the only work that the sizes of document and patch don't
-  /// bound. A duplicate costs twice the bytes of its object, but at most 1024, so the default allows at least 16,384.
+  /// A patch is never too expensive if applying it to a plain text would scan and move at most this many bytes.
   package var work = 16 << 20
+  /// The bytes that the `JSONTree` of any other patch may scan, and may allocate: by default, 8 times the size limit.
+  var treeWork: Int { work / 2 * min(max(result >> 10, 1 << 10), 16 << 10) / 1024 }
 
   package init() {}
 

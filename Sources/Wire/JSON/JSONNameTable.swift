@@ -7,13 +7,11 @@ final class JSONNameTable {
   fileprivate var linearSearches: Int = 4
   /// The position of the last member of each name.
   fileprivate var last: [Name: Int32] = [:]
-  /// For each member, the position of the previous member of the same name, or -1.
-  fileprivate var previous: [Int32] = []
 
   fileprivate func fill(from object: JSONIndexedValue) {
-    guard previous.isEmpty else { return }
+    guard self.last.isEmpty else { return }
     var last: [Name: Int32] = Dictionary(minimumCapacity: object.childCount)
-    previous = (0..<object.childCount).map { last.updateValue(Int32($0), forKey: Name(string: object[$0].name)) ?? -1 }
+    for position in 0..<object.childCount { last[Name(string: object[position].name)] = Int32(position) }
     self.last = last
     linearSearches = 0
   }
@@ -38,28 +36,15 @@ private struct Name: Hashable {
 extension JSONIndexedValue {
   /// The position of the last member called `name`.
   func lastMember(named name: JSONValue) -> Int? {
-    guard let table: JSONNameTable = tableForSearch() else { return search(name, before: childCount) }
+    guard let table: JSONNameTable = tableForSearch() else { return search(name) }
     return table.last[Name(string: name)].map { Int($0) }
-  }
-
-  /// The position of the nearest earlier member with the same name as the member at `position`.
-  func duplicate(before position: Int) -> Int? {
-    guard let table: JSONNameTable = tableForSearch() else { return search(self[position].name, before: position) }
-    return table.previous[position] < 0 ? nil : Int(table.previous[position])
   }
 
   /// Whether a later member has the same name as the member at `position`, and so overrides it.
   func isOverridden(_ position: Int) -> Bool { lastMember(named: self[position].name) != position }
 
-  /// The number of distinct member names.
-  var nameCount: Int {
-    guard let table: JSONNameTable = table() else { return (0..<childCount).count { !isOverridden($0) } }
-    table.fill(from: self)
-    return table.last.count
-  }
-
-  private func search(_ name: JSONValue, before end: Int) -> Int? {
-    (0..<end).last { JSONValue.compareStrings(self[$0].name, name) == 0 }
+  private func search(_ name: JSONValue) -> Int? {
+    (0..<childCount).last { JSONValue.compareStrings(self[$0].name, name) == 0 }
   }
 
   private func table() -> JSONNameTable? {

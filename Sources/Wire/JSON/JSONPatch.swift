@@ -20,16 +20,17 @@ package struct JSONPatch {
     _ patch: UnsafeRawBufferPointer, to document: UnsafeRawBufferPointer,
     limits: JSONLimits = JSONLimits(), into output: inout [UInt8]
   ) throws(JSONEditError) {
-    let patch: JSONPatch = try JSONPatch(JSONEdit.patchValue(patch, limits), limits)
-    var pending: Range<Int> = patch.operations.indices
-    var limits: JSONLimits = limits
-    var edited: [UInt8] = try patch.apply(&pending, to: document, &limits)
-    while !pending.isEmpty {
-      edited = try edited.withUnsafeBufferPointer { (text) throws(JSONEditError) in
-        try patch.apply(&pending, to: UnsafeRawBufferPointer(text), &limits)
+    let parsed: JSONPatch = try JSONPatch(JSONEdit.requestValue(patch, limits), limits)
+    var index: Int = 0
+    do throws(JSONEditError) {
+      try parsed.pointers.withUnsafeBufferPointer { (pointers) throws(JSONEditError) in
+        let edited: [UInt8] = try parsed.apply(from: &index, pointers, to: document, patchSize: patch.count, limits)
+        output = output.isEmpty ? edited : output + edited
       }
+    } catch {
+      if case .document = error.cause { throw error }
+      throw JSONEditError(error.cause, operation: index)
     }
-    output = output.isEmpty ? edited : output + edited
   }
 
   /// One operation as it is written.
@@ -38,7 +39,7 @@ package struct JSONPatch {
     /// Where in `pointers` the unescaped pointers are.
     var path = 0..<0
     var from = 0..<0
-    var value: JSONIndexedValue?
+    var value: JSONValue?
   }
 
   private enum Kind {
@@ -69,28 +70,29 @@ package struct JSONPatch {
   // MARK: Form
 
   /// The operations of a patch.
-  private init(_ patch: JSONIndexedValue, _ limits: JSONLimits) throws(JSONEditError) {
-    guard patch.value.kind == .array else { throw JSONEditError(.malformed(.notAnArray)) }
-    for position in 0..<patch.childCount {
+  private init(_ patch: JSONValue, _ limits: JSONLimits) throws(JSONEditError) {
+    guard patch.kind == .array else { throw JSONEditError(.malformed(.notAnArray)) }
+    var elements = patch.elements()
+    while let element = elements.next() {
       guard operations.count < limits.operations else { throw JSONEditError(.limit(.operations)) }
-      do throws(JSONEditError) { operations.append(try operation(patch[position])) } catch {
+      do throws(JSONEditError) { operations.append(try operation(element)) } catch {
         throw JSONEditError(error.cause, operation: operations.count)
       }
     }
   }
 
-  private mutating func operation(_ element: JSONIndexedValue) throws(JSONEditError) -> Operation {
-    guard element.value.kind == .object else { throw JSONEditError(.malformed(.notAnObject)) }
+  private mutating func operation(_ element: JSONValue) throws(JSONEditError) -> Operation {
+    guard element.kind == .object else { throw JSONEditError(.malformed(.notAnObject)) }
     let fields = try Fields(element)
-    guard let name = fields.operation?.value, name.kind == .string else {
+    guard let name = fields.operation, name.kind == .string else {
       throw JSONEditError(.malformed(.missingOperation))
     }
     guard let kind = Kind(name) else { throw JSONEditError(.malformed(.unknownOperation)) }
     var operation = Operation(kind: kind)
-    guard let path = fields.path?.value, path.kind == .string else { throw JSONEditError(.malformed(.missingPath)) }
+    guard let path = fields.path, path.kind == .string else { throw JSONEditError(.malformed(.missingPath)) }
     operation.path = try appendPointer(path)
     if kind.needsFrom {
-      guard let from = fields.from?.value, from.kind == .string else { throw JSONEditError(.malformed(.missingFrom)) }
+      guard let from = fields.from, from.kind == .string else { throw JSONEditError(.malformed(.missingFrom)) }
       operation.from = try appendPointer(from)
       if kind == .move, try isInside(operation.path, operation.from) {
         throw JSONEditError(.malformed(.moveIntoItself))
@@ -105,14 +107,14 @@ package struct JSONPatch {
 
   /// The members of an operation that RFC 6902 defines.
   private struct Fields {
-    private(set) var operation: JSONIndexedValue?
-    private(set) var path: JSONIndexedValue?
-    private(set) var from: JSONIndexedValue?
-    private(set) var value: JSONIndexedValue?
+    private(set) var operation: JSONValue?
+    private(set) var path: JSONValue?
+    private(set) var from: JSONValue?
+    private(set) var value: JSONValue?
 
-    init(_ element: JSONIndexedValue) throws(JSONEditError) {
-      for position in 0..<element.childCount {
-        let member: JSONIndexedValue = element[position]
+    init(_ element: JSONValue) throws(JSONEditError) {
+      var members = element.members()
+      while let member = members.next() {
         if member.name.isString("op") {
           try Self.fill(&operation, member)
         } else if member.name.isString("path") {
@@ -125,9 +127,9 @@ package struct JSONPatch {
       }
     }
 
-    private static func fill(_ field: inout JSONIndexedValue?, _ member: JSONIndexedValue) throws(JSONEditError) {
+    private static func fill(_ field: inout JSONValue?, _ member: JSONMember) throws(JSONEditError) {
       guard field == nil else { throw JSONEditError(.malformed(.duplicateMember)) }
-      field = member
+      field = member.value
     }
   }
 
@@ -155,45 +157,95 @@ package struct JSONPatch {
 
   // MARK: Application
 
-  /// Applies pending operations until none is left or the tree needs compaction, and returns the edited text. The work
-  /// that was spent is deducted from `limits`.
+  /// Returns the edited text. After an error, `index` is the operation that failed.
   private func apply(
-    _ pending: inout Range<Int>, to document: UnsafeRawBufferPointer, _ limits: inout JSONLimits
+    from index: inout Int, _ pointers: UnsafeBufferPointer<UInt8>, to document: UnsafeRawBufferPointer, patchSize: Int,
+    _ limits: JSONLimits
   ) throws(JSONEditError) -> [UInt8] {
-    var tree: JSONTree = try JSONTree(validating: document, limits)
-    var equality: JSONEquality = JSONEquality()
-    try pointers.withUnsafeBufferPointer { (pointers) throws(JSONEditError) in
-      while !tree.needsCompaction, let index: Int = pending.popFirst() {
-        do throws(JSONEditError) { try Self.apply(operations[index], pointers, to: &tree, &equality) } catch {
-          throw JSONEditError(error.cause, operation: index)
-        }
+    var limits: JSONLimits = limits
+    var text: [UInt8] = []
+    if operations.count == 1 {
+      try Self.splice(operations[0], pointers, document, &limits, into: &text)
+      index = 1
+    } else {
+      var tree: JSONTree = try JSONTree(validating: document, patchSize: patchSize, limits)
+      while index < operations.count, !tree.isExhausted || tree.plainWork > limits.work {
+        try Self.apply(operations[index], pointers, to: &tree)
+        index += 1
       }
+      tree.write(to: &text)
+      limits.work -= tree.plainWork
     }
-    limits.work = tree.remainingWork
-    var edited: [UInt8] = []
-    tree.write(to: &edited)
-    return edited
+    // An exhausted tree must not grow further, so the rest of `limits.work` is spent on splices.
+    while index < operations.count {
+      let operation: Operation = operations[index]
+      let isMove: Bool = operation.kind == .move && !pointers[operation.from].elementsEqual(pointers[operation.path])
+      let isRead: Bool = operation.kind == .test || operation.kind == .move
+      let cost: Int = text.count * (isMove || operation.kind == .copy ? 3 : isRead ? 1 : 2)
+      guard text.count <= limits.work else { throw JSONEditError(.limit(.work)) }
+      var edited: [UInt8] = []
+      try text.withUnsafeBufferPointer { (text) throws(JSONEditError) in
+        try Self.splice(operation, pointers, UnsafeRawBufferPointer(text), &limits, into: &edited)
+      }
+      text = edited
+      limits.work -= cost
+      index += 1
+    }
+    return text
   }
 
   private static func apply(
-    _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, to tree: inout JSONTree,
-    _ equality: inout JSONEquality
+    _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, to tree: inout JSONTree
   ) throws(JSONEditError) {
     let path: JSONPointer = try pointer(pointers, operation.path)
-    switch (operation.kind, operation.value) {
-    case (.add, let value?): try tree.add(.text(value), at: path)
-    case (.replace, let value?): try tree.replace(path, with: .text(value))
-    case (.test, let value?):
-      guard equality.equal(try tree.value(at: path), value) else { throw JSONEditError(.testFailed) }
-    case (.remove, _): try tree.remove(path)
-    case (.copy, _): try tree.add(tree.value(at: pointer(pointers, operation.from)), at: path)
-    case (.move, _):
-      let from: JSONPointer = try pointer(pointers, operation.from)
-      let value: JSONNode = try tree.value(at: from)
+    let from: JSONPointer = try pointer(pointers, operation.from)
+    switch operation.kind {
+    case .add, .replace: try tree.put(tree.load(operation.value!), at: path, replacing: operation.kind == .replace)
+    case .test: try tree.test(path, equals: operation.value!)
+    case .remove: try tree.remove(path)
+    case .copy: try tree.put(tree.snapshot(tree.value(at: from)), at: path)
+    case .move:
+      let value: JSONTree.Value = try tree.value(at: from)
       if from == path { return }
       try tree.remove(from)
-      try tree.add(value, at: path)
-    default: preconditionFailure("JSONPatch: an operation that needs a value was taken without one")
+      try tree.put(value, at: path)
+    }
+  }
+
+  /// Applies one operation directly to the text. The work of comparing objects is deducted from `limits`.
+  private static func splice(
+    _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, _ document: UnsafeRawBufferPointer,
+    _ limits: inout JSONLimits, into output: inout [UInt8]
+  ) throws(JSONEditError) {
+    let path: JSONPointer = try pointer(pointers, operation.path)
+    let first: JSONPointer = operation.kind.needsFrom ? try pointer(pointers, operation.from) : path
+    let selection: JSONSelection = try JSONSelection(first, in: document, limits: limits)
+    func add(_ value: JSONValue, at target: JSONSelection) throws(JSONEditError) {
+      try limits.checkDepth(value.depth, at: path)
+      try JSONEdit.append(JSONSplice(add: value, at: target), target.document, limits, to: &output)
+    }
+    switch (operation.kind, selection.value) {
+    case (.add, _): try add(operation.value!, at: selection)
+    case (_, nil):
+      if operation.kind == .replace { try limits.checkDepth(operation.value!.depth, at: path) }
+      throw JSONEditError(.missing)
+    case (.replace, _): try JSONEdit.set(selection, to: operation.value!, limits: limits, into: &output)
+    case (.remove, _): try JSONEdit.remove(selection, limits, into: &output)
+    case (.test, let found?):
+      if !JSONValue.haveSameText(found, operation.value!) {
+        var tree: JSONTree = try JSONTree(validating: found.bytes, limits)
+        try tree.test(pointer(pointers, 0..<0), equals: operation.value!)
+        limits.work -= tree.plainWork - found.count
+      }
+      output.append(contentsOf: document)
+    case (.copy, let found?): try add(found, at: JSONSelection(path, in: document, limits: limits))
+    case (.move, let found?):
+      if first == path { return output.append(contentsOf: document) }
+      var rest: [UInt8] = []
+      try JSONEdit.remove(selection, limits, into: &rest)
+      try rest.withUnsafeBufferPointer { (rest) throws(JSONEditError) in
+        try add(found, at: JSONSelection(path, in: UnsafeRawBufferPointer(rest), limits: limits))
+      }
     }
   }
 }

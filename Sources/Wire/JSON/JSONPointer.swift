@@ -107,7 +107,7 @@ struct JSONPointerToken {
   }
 
   /// The meaning of the byte or escape at `i`, which moves behind it.
-  private func nextByte(_ i: inout Int) -> UInt8 {
+  func nextByte(_ i: inout Int) -> UInt8 {
     let byte = text[i]
     i &+= 1
     guard byte == 0x7E else { return byte }

@@ -27,6 +27,20 @@ struct JSONSplice {
     }
   }
 
+  /// The change that sets a member or inserts an element, in a container that must exist (RFC 6902 §4.1).
+  ///
+  /// - Throws: `.missing` or `.conflict`.
+  init(add value: JSONValue, at selection: JSONSelection) throws(JSONEditError) {
+    try self.init(set: selection, to: value)
+    let location: JSONLocation = selection.location
+    if location.outcome != .found {
+      if selection.pointer.token(at: location.token).end < selection.pointer.count { throw JSONEditError(.missing) }
+    } else if selection.pointer.count > 0, location.entry == location.value.lowerBound {
+      cut = location.entry..<location.entry
+      insertion.append(0x2C)
+    }
+  }
+
   /// The document that consists of `value` at `pointer` and the containers around it, as an insertion.
   init(creating value: JSONValue, at pointer: JSONPointer) {
     appendNested(value, pointer, 0)

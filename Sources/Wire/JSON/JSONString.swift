@@ -21,6 +21,9 @@ package struct JSONStringBytes {
     self.end = end
   }
 
+  /// Whether the closing quote is next, for a reader that doesn't know where the string ends.
+  var isAtQuote: Bool { pending == 0 && text[i] == 0x22 }
+
   /// The next byte, or -1 after the last one.
   @inline(__always)
   mutating func next() -> Int {

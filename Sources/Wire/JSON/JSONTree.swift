@@ -1,167 +1,189 @@
-/// A document under a series of edits. An edit rebuilds only the containers on its path, and moves no text.
-///
-/// The texts of the document and of all values put into it must stay valid. Discard the tree after an error.
-struct JSONTree {
-  private let document: UnsafeRawBufferPointer
-  /// The original root value, without the white space around it.
-  private let rootRange: Range<Int>
-  private var root: JSONNode
+/// A document under a series of edits. A container is expanded when a pointer first enters it, and is then edited in
+/// place. Copies share only text, which never changes. Discard the tree after an error.
+struct JSONTree: ~Copyable {
+  var source: JSONSource
+  /// The first entry is the root.
+  var entries: JSONArena<Entry>
+  var containers: JSONArena<Container>
+  var chunks: JSONArena<Chunk>
+  var slots: JSONArena<Int32>
+  var decodedName: JSONArena<UInt8> = JSONArena(capacity: 64)
+  /// Random for each process, so that a client can't choose names that collide.
+  let hashSeed: UInt64 = UInt64(truncatingIfNeeded: Hasher().finalize())
+  /// The entries of the containers that the latest pointer entered.
+  private var path: JSONArena<Int32> = JSONArena(capacity: JSONScanner.maximumDepth)
   private let limits: JSONLimits
-  private let arena: JSONArena = JSONArena()
-  /// The initial state of each wide container that was edited, by address, so that its copies share split runs.
-  private var opened: [UnsafeRawPointer?: JSONContainer] = [:]
-  private var rebuiltContainers: Int = 0
-  /// What is left of `JSONLimits.work`.
-  private(set) var remainingWork: Int
+  /// The bytes that the operations so far would have scanned and moved in a plain text.
+  var plainWork: Int = 0
 
   /// - Throws: `.document`.
-  init(validating document: UnsafeRawBufferPointer, _ limits: JSONLimits) throws(JSONEditError) {
-    let index: JSONIndex
-    do { index = try JSONIndex(validating: document, maximumDepth: limits.depth) } catch {
+  init(validating document: UnsafeRawBufferPointer, patchSize: Int = 0, _ limits: JSONLimits) throws(JSONEditError) {
+    source = JSONSource(capacity: 2 * (document.count + patchSize) + 256)
+    entries = JSONArena(capacity: patchSize / 8 + 8)
+    containers = JSONArena(capacity: patchSize / 8 + 8)
+    chunks = JSONArena(capacity: patchSize / 8 + 8)
+    slots = JSONArena(capacity: document.count / 2 + 16)
+    self.limits = limits
+    let root: Value
+    do { root = try source.parse(source.append(document), maximumDepth: limits.depth) } catch {
       throw JSONEditError(.document(error))
     }
-    self.document = document
-    self.limits = limits
-    rootRange = index.root.value.range
-    root = .text(index.root)
-    remainingWork = limits.work
+    let rest: Span = Span(start: root.text.end, count: Int32(document.count) - root.text.end)
+    entries.append(Entry(leadingSpace: Span(count: root.text.start), trailingSpace: rest, value: root))
   }
 
-  /// Whether the tree should be written and parsed again to free its nodes. The threshold grows with the document, so
-  /// that compaction adds only a constant cost to each rebuilt container.
-  var needsCompaction: Bool { rebuiltContainers > max(size, 1 << 20) / 32 }
-
-  private var size: Int { document.count - rootRange.count + root.size }
+  private var size: Int {
+    Int(entries[0].leadingSpace.count + entries[0].value.text.count + entries[0].trailingSpace.count)
+  }
 
   /// Appends the edited document.
-  func write(to output: inout [UInt8]) {
-    output.reserveCapacity(output.count + size)
-    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[..<rootRange.lowerBound]))
-    root.write(to: &output, arena)
-    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[rootRange.upperBound...]))
+  mutating func write(to output: inout [UInt8]) {
+    let start: Int = Int(source.bytes.count)
+    source.write(entries[0].leadingSpace)
+    write(entries[0].value)
+    source.write(entries[0].trailingSpace)
+    precondition(Int(source.bytes.count) == start + size)
+    output.append(contentsOf: UnsafeBufferPointer(start: source.bytes.base + start, count: size))
+  }
+
+  /// Counts the cost of a step in a plain text, and refuses the step if both budgets of `JSONLimits` are spent.
+  private mutating func charge(_ plainBytes: Int) throws(JSONEditError) {
+    plainWork += plainBytes
+    if plainWork > limits.work, isExhausted { throw JSONEditError(.limit(.work)) }
+  }
+
+  /// Whether `JSONLimits.treeWork` is spent.
+  var isExhausted: Bool {
+    let memory: Int = source.byteCount + entries.byteCount + containers.byteCount + chunks.byteCount + slots.byteCount
+    return max(memory, source.scannedBytes) > limits.treeWork
+  }
+
+  // MARK: Values
+
+  /// Copies a value of the patch into the source.
+  mutating func load(_ value: JSONValue) throws(JSONEditError) -> Value { try parse(source.append(value.bytes)) }
+
+  /// An independent copy of a value, with its exact depth. It takes constant time unless the value is edited.
+  mutating func snapshot(_ value: Value) throws(JSONEditError) -> Value {
+    guard value.isEdited else { return Value(text: value.text, depth: value.depth) }
+    let start: Int32 = source.bytes.count
+    write(value)
+    source.scannedBytes += 3 * Int(value.text.count)
+    return try parse(Span(start: start, count: value.text.count))
+  }
+
+  private mutating func parse(_ text: Span) throws(JSONEditError) -> Value {
+    do { return try source.parse(text, maximumDepth: limits.depth) } catch { throw JSONEditError(.request(error)) }
   }
 
   // MARK: Operations
 
-  /// - Throws: `.missing`.
-  func value(at pointer: JSONPointer) throws(JSONEditError) -> JSONNode {
-    try existingPath(pointer).last.map { $0.parent[$0.position] } ?? root
+  /// - Throws: `.missing` or `.limit(.work)`.
+  mutating func value(at pointer: JSONPointer) throws(JSONEditError) -> Value {
+    try charge(size)
+    let index: Int32 = entry(try resolveExisting(pointer))
+    return entries[index].value
   }
 
-  /// Sets a member or inserts an element (RFC 6902 §4.1).
+  /// Sets a member or inserts an element (RFC 6902 §4.1), or replaces a value that must exist (§4.3).
   ///
-  /// - Throws: `.missing`, `.conflict`, `.limit(.depth)` or `.limit(.result)`.
-  mutating func add(_ value: JSONNode, at pointer: JSONPointer) throws(JSONEditError) {
+  /// - Throws: `.missing`, `.conflict` or `.limit`.
+  mutating func put(_ value: Value, at pointer: JSONPointer, replacing: Bool = false) throws(JSONEditError) {
+    let oldSize: Int = size
+    try charge(2 * oldSize + Int(value.text.count))
+    var value: Value = value
+    if (try? limits.checkDepth(Int(value.depth), at: pointer)) == nil { value.depth = try snapshot(value).depth }
     try limits.checkDepth(Int(value.depth), at: pointer)
-    var path: [Step] = try path(pointer)
-    guard let step: Step = path.popLast() else { return try store(value, at: path) }
-    var container: JSONContainer = open(step.parent)
-    if step.parent.kind == .array {
-      container.insertElement(value, at: step.position)
-    } else if step.exists {
-      container[step.position].value = value
+    let step: Step? = try replacing ? resolveExisting(pointer) : resolve(pointer)
+    let growth: Int32
+    if let step, !replacing, !containers[step.container].isObject {
+      growth = insert(Entry(value: value), at: step.position, in: step.container)
+    } else if let step, !step.exists {
+      growth = appendMember(step.token, value, to: step.container)
     } else {
-      container.appendMember(step.token, value, arena)
+      let index: Int32 = entry(step)
+      growth = value.text.count - entries[index].value.text.count
+      entries[index].value = value
     }
-    try store(.edited(container), at: path)
-  }
-
-  /// - Throws: `.missing`, `.limit(.depth)` or `.limit(.result)`.
-  mutating func replace(_ pointer: JSONPointer, with value: JSONNode) throws(JSONEditError) {
-    try limits.checkDepth(Int(value.depth), at: pointer)
-    try store(value, at: existingPath(pointer))
+    try updatePath(growth: growth, depth: value.depth, oldSize: oldSize)
   }
 
   /// Removes an element, or all members of a name.
   ///
   /// - Throws: `.missing`, `.conflict(.wholeDocument)` or `.limit(.work)`.
   mutating func remove(_ pointer: JSONPointer) throws(JSONEditError) {
-    var path: [Step] = try existingPath(pointer)
-    guard let step: Step = path.popLast() else { throw JSONEditError(.conflict(.wholeDocument)) }
-    var container: JSONContainer = open(step.parent)
-    if step.parent.kind == .array {
-      container.removeEntry(at: step.position, arena)
-    } else {
-      try container.removeMember(at: step.position, arena) { (object) throws(JSONEditError) in
-        remainingWork -= min(2 * JSONNode.edited(object).size, 1024)
-        if remainingWork < 0 { throw JSONEditError(.limit(.work)) }
-      }
-    }
-    try store(.edited(container), at: path)
+    try charge(2 * size)
+    guard let step: Step = try resolveExisting(pointer) else { throw JSONEditError(.conflict(.wholeDocument)) }
+    let removed: Int32 =
+      containers[step.container].isObject
+      ? removeMembers(name(step.token), of: step.container) : removeEntry(at: step.position, in: step.container)
+    try updatePath(growth: -removed, depth: 0, oldSize: size)
   }
 
   // MARK: Paths
 
   /// One resolved token of a pointer.
   private struct Step {
-    let parent: JSONNode
+    let container: Int32
     let token: JSONPointerToken
-    /// The position of the child; the number of children if it would have to be appended.
-    let position: Int
-
-    var exists: Bool { position < parent.childCount }
+    /// The position of the child; the number of slots if it would have to be appended.
+    let position: Int32
+    let exists: Bool
   }
 
-  /// Resolves a pointer. Only its last step may lead to a child that doesn't exist.
-  private func path(_ pointer: JSONPointer) throws(JSONEditError) -> [Step] {
-    var path: [Step] = []
-    var node: JSONNode = root
-    var offset: Int = 0
+  @inline(always)
+  private mutating func entry(_ step: Step?) -> Int32 {
+    guard let step else { return 0 }
+    return entry(step.position, of: step.container)
+  }
+
+  /// Fills `path`, and returns the last step, or nil for the root. Only that step may lead to a missing child.
+  private mutating func resolve(_ pointer: JSONPointer) throws(JSONEditError) -> Step? {
+    path.count = 0
+    var (parent, offset): (Int32, Int) = (0, 0)
     while offset < pointer.count {
-      if let step: Step = path.last {
-        guard step.exists else { throw JSONEditError(.missing) }
-        node = node[step.position]
+      guard entries[parent].value.depth > 0 else { throw JSONEditError(.conflict(.scalar)) }
+      if entries[parent].value.container < 0 {
+        entries[parent].value.container = expand(entries[parent].value.text.start)
       }
+      path.append(parent)
+      let container: Int32 = entries[parent].value.container
       let token: JSONPointerToken = pointer.token(at: offset)
-      path.append(Step(parent: node, token: token, position: try Self.position(of: token, in: node)))
-      offset = token.end
+      let count: Int32 = containers[container].count
+      var position: Int32 = count
+      if containers[container].isObject {
+        let name: UnsafeRawBufferPointer = name(token)
+        position = member(name, of: container) ?? count
+      } else if !token.isPastEnd {
+        guard let index: Int = token.index else { throw JSONEditError(.conflict(.notAnIndex)) }
+        guard index <= Int(count) else { throw JSONEditError(.conflict(.beyondEnd)) }
+        position = Int32(index)
+      }
+      if token.end == pointer.count {
+        return Step(container: container, token: token, position: position, exists: position < count)
+      }
+      guard position < count else { throw JSONEditError(.missing) }
+      (parent, offset) = (entry(position, of: container), token.end)
     }
-    return path
+    return nil
   }
 
-  private func existingPath(_ pointer: JSONPointer) throws(JSONEditError) -> [Step] {
-    guard let path: [Step] = try? path(pointer), path.last?.exists != false else { throw JSONEditError(.missing) }
-    return path
+  private mutating func resolveExisting(_ pointer: JSONPointer) throws(JSONEditError) -> Step? {
+    let step: Step?
+    do { step = try resolve(pointer) } catch { throw JSONEditError(.missing) }
+    guard step?.exists != false else { throw JSONEditError(.missing) }
+    return step
   }
 
-  private static func position(of token: JSONPointerToken, in node: JSONNode) throws(JSONEditError) -> Int {
-    switch node.kind {
-    case .object:
-      var name: [UInt8] = []
-      token.appendName(to: &name)
-      return name.withUnsafeBytes { node.lastMember(named: JSONValue(valid: $0)) } ?? node.childCount
-    case .array:
-      if token.isPastEnd { return node.childCount }
-      guard let index: Int = token.index else { throw JSONEditError(.conflict(.notAnIndex)) }
-      guard index <= node.childCount else { throw JSONEditError(.conflict(.beyondEnd)) }
-      return index
-    default: throw JSONEditError(.conflict(.scalar))
+  /// Records a change at the end of `path` in all containers around it.
+  private mutating func updatePath(growth: Int32, depth: Int32, oldSize: Int) throws(JSONEditError) {
+    for level in 0..<path.count {
+      var value: Value = entries[path[level]].value
+      value.text.count += growth
+      value.depth = max(value.depth, depth + path.count - level)
+      value.isEdited = true
+      entries[path[level]].value = value
     }
-  }
-
-  /// Replaces the value at the end of `path`, and rebuilds its ancestors.
-  private mutating func store(_ value: JSONNode, at path: [Step]) throws(JSONEditError) {
-    var node: JSONNode = value
-    for step in path.reversed() {
-      var container: JSONContainer = open(step.parent)
-      container[step.position].value = node
-      node = .edited(container)
-    }
-    let oldSize: Int = size
-    root = node
     try limits.checkSize(size, oldSize: oldSize)
-  }
-
-  /// An editable copy of an array or object.
-  private mutating func open(_ node: JSONNode) -> JSONContainer {
-    rebuiltContainers += 1
-    switch node {
-    case .edited(let container): return container
-    case .text(let text):
-      guard text.childCount > 32 else { return JSONContainer(text) }
-      let container: JSONContainer = opened[text.value.bytes.baseAddress] ?? JSONContainer(text)
-      opened[text.value.bytes.baseAddress] = container
-      return container
-    }
   }
 }
