@@ -82,7 +82,8 @@ extension Core {
   private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if operation.pointee.kind == .lost { return replicator.lost(operation, &shard) }
     if Operation.readsWholeValue(operation) {
-      operations.backlog.budget -= shard.store.peek(operation.pointee.key)?.value.count ?? 0
+      operations.backlog.budget -=
+        operation.pointee.body.count + (shard.store.peek(operation.pointee.key)?.value.count ?? 0)
     }
     let result = keyspace.execute(operation, &shard)
     if shard.logsRequests { operation.pointee.logIfRelayed(result, &shard) }
