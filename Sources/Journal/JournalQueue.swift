@@ -233,9 +233,12 @@ package struct JournalQueue: Sendable {
   }
 
   /// Has the journal record up to when it has all changes: the cluster's `time`, unless a shard is behind.
-  package mutating func stamp(time: UInt64, now: UInt64) {
+  ///
+  /// - Parameter needsCommit: false if the stamp only goes along with other entries.
+  package mutating func stamp(time: UInt64, needsCommit: Bool, now: UInt64) {
     let behind: UInt64 = (now - lanes.reduce(now) { min($0, $1.behindSince ?? now) }) / 1_000_000
-    (stamp, queuedSince, wakesWorker) = (time - min(time, behind), queuedSince ?? now, true)
+    stamp = time - min(time, behind)
+    if needsCommit { (queuedSince, wakesWorker) = (queuedSince ?? now, true) }
   }
 
   /// Sets the `barrier`.

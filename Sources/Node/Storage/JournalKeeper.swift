@@ -142,11 +142,10 @@ struct JournalKeeper {
     channel.update { queue in
       let batches: UInt64 = queue.lanes.reduce(0) { $0 + $1.submitted }
       let hasChanges: Bool = batches != stamped.batches || recordedVersion != stamped.version
-      // A commit that is pending anyway takes the stamp for free.
-      let interval: UInt64 = queue.hasWork && hasChanges ? 0 : hasChanges ? Self.stampInterval : idleInterval
-      guard hasChanges || status.current != .all, context.now >= stamped.now + interval else { return }
-      stamped = (recordedVersion, batches, context.now)
-      queue.stamp(time: context.time, now: context.now)
+      guard hasChanges || status.current != .all else { return }
+      let isDue: Bool = context.now >= stamped.now + (hasChanges ? Self.stampInterval : idleInterval)
+      if isDue { stamped = (recordedVersion, batches, context.now) }
+      queue.stamp(time: context.time, needsCommit: isDue, now: context.now)
     }
   }
 
