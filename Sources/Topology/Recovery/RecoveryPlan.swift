@@ -4,6 +4,7 @@ import Wire
 /// Decides from the offers which partitions can continue, and what they may have lost. The leader of a running cluster
 /// and the restorer of a new one both use it.
 package struct RecoveryPlan {
+  /// The partitions that continue.
   package private(set) var resolution: Recovery.Resolution = Recovery.Resolution()
   /// The steps that must precede the resolution, unless an operator forces it.
   package private(set) var preparation: [Recovery.Step] = []
