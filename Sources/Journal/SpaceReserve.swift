@@ -5,7 +5,7 @@
 struct SpaceReserve {
   /// The segments that the current compaction has yet to rewrite.
   private var pending: [JournalSegment] = []
-  /// The unneeded bytes that the last compaction could not remove.
+  /// Of the bytes that were unneeded when the last compaction began, those that it has not removed.
   private var leftover: Int = 0
   private var retryAt: UInt64 = 0
 
@@ -18,15 +18,17 @@ struct SpaceReserve {
   /// Rewrites one segment if a compaction is under way or worth starting. Returns whether it has tried to.
   mutating func compact(_ files: JournalFiles, mayStart: Bool, now: UInt64) -> Bool {
     if pending.isEmpty {
+      if mayStart { leftover = min(leftover, files.unneededBytes) }
       guard mayStart, now >= retryAt, files.unneededBytes - leftover > Self.bytes(forJournal: files.bytes) / 8 else {
         return false
       }
-      pending = files.compactableSegments
+      (pending, leftover) = (files.compactableSegments, files.unneededBytes)
     }
     guard let segment: JournalSegment = pending.popLast() else { return false }
+    let before: Int = files.bytes
     // Other segments may fit, and make space for this one.
     do { try files.compact(segment) } catch { retryAt = now + Self.retryDelay }
-    if pending.isEmpty { leftover = now < retryAt ? 0 : files.unneededBytes }
+    leftover = now < retryAt ? 0 : max(0, leftover - (before - files.bytes))
     return true
   }
 

@@ -104,6 +104,22 @@ import Wire
     #expect(others == ["journal", "promise", "reserve"])
   }
 
+  @Test("images that are replaced during a compaction cause another one")
+  func repeatedCompaction() throws {
+    let writer = scan().files
+    for sequence in 0..<3 as Range<UInt32> {
+      try commit(sequence, to: writer)
+      writer.closeSegment()
+    }
+    var reserve = SpaceReserve()
+    _ = reserve.compact(writer, mayStart: true, now: 0)
+    var buffers: [[UInt8]] = [[]]
+    for partition in 0..<4 { EntryHeader(.release, partition: partition).append(to: &buffers[0]) }
+    try writer.commit(&buffers, keepsTimes: true)
+    while reserve.compact(writer, mayStart: true, now: 0) {}
+    #expect(writer.compactableSegments.allSatisfy { $0.length < 400 })
+  }
+
   @Test("a promise survives a power failure")
   func promise() throws {
     var chance = Chance(seed: 1)

@@ -38,7 +38,7 @@ struct JournalKeeper {
 
   /// Nanoseconds between two stamps while the journal changes.
   private static var stampInterval: UInt64 { 1_000_000_000 }
-  private static var noSpace: String { "No space left on device; delete keys, free space on the volume, or enlarge it" }
+  private static var noSpace: String { "No space left on device; free space on the volume, enlarge it, or delete keys" }
 
   init(_ channel: any JournalChannel, timeout: UInt64, now: UInt64) {
     (self.channel, self.timeout, progressAt, polledAt) = (channel, timeout, now, now)
