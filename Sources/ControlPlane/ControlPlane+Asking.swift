@@ -4,6 +4,7 @@ import Topology
 extension ControlPlane {
   /// Asks the cluster to move everything away from this node and to remove it; ends with `restart(.left)`.
   package func leave() {
+    nextRequest = 0
     isLeaving = true
     nextHello = 0
     mayWantRequest = true

@@ -299,6 +299,9 @@ extension ControlPlane {
     switch request {
     case .leave where member.state == .down && topology.permits(.writeFloor):
       if !member.hasAskedToLeave { propose(.requestLeave(source), now) }
+    case .leave where member.state == .active && topology.maintainsDiskSets && topology.memberCount > 1:
+      if planner.leavers == nil { planner.leavers = ([], now + 2 * settings.heartbeat) }
+      if !planner.leavers!.ids.contains(source) { planner.leavers!.ids.append(source) }
     case .leave:
       // Older levels cannot record the request of a member that is down, so it leaves once it holds nothing.
       let mayLeave = member.state != .down || !holdsPartitions(source, topology) && !topology.isClosing

@@ -106,7 +106,7 @@ extension ControlPlane {
         $0.id, weight: $0.weight, zone: settings.has(.placesWithoutZones) ? "" : $0.zone, position: position($0))
     }
     guard !members.isEmpty else { return }
-    guard mayPlace(members, now), !mayBeStopping(topology) else {
+    guard mayPlace(members, now) else {
       plan.isWaiting = true
       return
     }
@@ -208,14 +208,6 @@ extension ControlPlane {
     where entry.isActive && !entry.synced.contains(where: { topology.members[Int($0)]?.state == .leaving }) {
       if !assignment[partition].isFull { assignment[partition].append(MemberSlot(leaver)) }
     }
-  }
-
-  /// Whether the first requests to leave are so recent that the other members may be stopping too. Their copies stay
-  /// until then, so that each journal is complete after a stop of all.
-  private func mayBeStopping(_ topology: Topology) -> Bool {
-    let leavers: [Member] = topology.members.compactMap(\.self).filter { $0.state == .leaving }
-    return topology.maintainsDiskSets && !leavers.isEmpty
-      && leavers.allSatisfy { timers.timeInState(of: $0.id) < settings.placementDelay }
   }
 
   /// Whether the ring may be computed for these members now: not while newcomers keep coming.

@@ -10,6 +10,9 @@ import Wire
 struct Planner: Sendable {
   /// Nodes that asked to be members, or told their name and addresses.
   var newcomers: [Member] = []
+  /// Members with journals that have asked to leave, and when that is proposed. If all members are stopping, their
+  /// requests then take effect together: no copy moves, and each journal stays complete.
+  var leavers: (ids: [NodeID], due: UInt64)?
   /// The term in which this node began to plan.
   var term = Term(0)
   /// Members that this leader has seen with all their copies.
@@ -78,6 +81,11 @@ extension ControlPlane {
     if !planner.newcomers.isEmpty { admitNewcomers(parts.topology, now) }
     if isTime {
       planner.nextLook = now + settings.heartbeat
+      if let (ids, due) = planner.leavers, now >= due {
+        planner.leavers = nil
+        for node in ids where parts.topology.member(node)?.state == .active { propose(.setState(node, .leaving), now) }
+        return applyCommitted(now)
+      }
       planRoster(parts.topology, now)
       planMembers(parts.topology, now)
       measureData(parts.topology)
