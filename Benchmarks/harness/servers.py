@@ -98,8 +98,10 @@ def kvd(name="kvd", io="auto", cores="1", on=machine.SERVER_CORE, memory="4GiB",
         seconds=20):
     """The shipped binary with nothing set but its ports, cores and memory (and `io`, to measure the other backend)."""
     port, peer_port = machine.free_port(), machine.free_port()
+    # A node waits 2 s before it uses a directory that was written under another cluster name.
+    cluster = f"bench-{os.getpid()}-{'saved' if '--data-dir' in options else port}"
     command = [binary or machine.BINARY, "serve", "--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peer_port}",
-               "--cores", cores, "--memory", memory, "--cluster", f"bench-{os.getpid()}-{port}", *options]
+               "--cores", cores, "--memory", memory, "--cluster", cluster, *options]
     if io != "auto":
         command += ["--io", io]
     return Server(name, command, port, cores=on, peer_port=peer_port, ready="/readyz", seconds=seconds)
