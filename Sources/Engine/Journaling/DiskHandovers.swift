@@ -81,16 +81,24 @@ struct DiskHandovers {
 
   /// Continues with the disks that are ready, and has the others asked again.
   mutating func retry(_ shard: borrowing Shard) {
-    for part in waiting.elements { advance(part, shard) }
+    for part in waiting.elements {
+      // A disk of the new set may have failed. Nothing was requested yet, so the others can form another set.
+      if let handover: Handover = handovers[part], successor(part, handover, shard) != nil {
+        handovers[part]!.phase = .copying
+      }
+      advance(part, shard)
+    }
     unasked = waiting
+  }
+
+  private func successor(_ part: Int, _ handover: Handover, _ shard: borrowing Shard) -> SlotList? {
+    shard.journalState.disks![part + shard.partitions.lowerBound].successor(
+      wanted: handover.wanted, saved: handover.saved, floor: floor)
   }
 
   private mutating func advance(_ part: Int, _ shard: borrowing Shard) {
     var handover: Handover = handovers[part]!
-    let set: DiskSet = shard.journalState.disks![part + shard.partitions.lowerBound]
-    if case .copying = handover.phase,
-      let next: SlotList = set.successor(wanted: handover.wanted, saved: handover.saved, floor: floor)
-    {
+    if case .copying = handover.phase, let next: SlotList = successor(part, handover, shard) {
       handover.phase = .catchingUp(next)
       if exchange(&handover.end, with: shard.logEnd(of: shard.partition(part))) != handover.end {
         handover.saved = []
