@@ -15,7 +15,7 @@ struct CheckpointPolicy {
 
   var liveBytes: Int { sizes.reduce(0) { $0 + ($1 ?? 0) } }
   /// A segment must fit into the `SpaceReserve`.
-  var segmentSize: Int { min(max(liveBytes / 16, slack / 2), max(volumeBytes / 32, 512 << 10), 256 << 20) }
+  var segmentSize: Int { min(max(liveBytes / 16, slack / 2), max(volumeBytes / 64, 512 << 10), 256 << 20) }
   /// The disk space that the journal may need.
   var peakBytes: Int { liveBytes * 5 / 2 + 2 * slack }
 

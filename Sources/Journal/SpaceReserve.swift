@@ -18,10 +18,11 @@ struct SpaceReserve {
   /// Rewrites one segment if a compaction is under way or worth starting. Returns whether it has tried to.
   mutating func compact(_ files: JournalFiles, mayStart: Bool, now: UInt64) -> Bool {
     if pending.isEmpty {
-      if mayStart { leftover = min(leftover, files.unneededBytes) }
-      guard mayStart, now >= retryAt, files.unneededBytes - leftover > Self.bytes(forJournal: files.bytes) / 8 else {
-        return false
-      }
+      guard mayStart, now >= retryAt else { return false }
+      leftover = min(leftover, files.unneededBytes)
+      // With little space left, waiting for a larger gain would leave too little for a segment.
+      let (reserved, free): (Int, Int) = (Self.bytes(forJournal: files.bytes), files.freeBytes ?? .max)
+      guard files.unneededBytes - leftover > (free < reserved / 2 ? free / 16 : reserved / 8) else { return false }
       (pending, leftover) = (files.compactableSegments, files.unneededBytes)
     }
     guard let segment: JournalSegment = pending.popLast() else { return false }
