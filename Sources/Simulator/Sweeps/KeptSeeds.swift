@@ -83,5 +83,11 @@ extension SimulationOptions {
     20087,
     // A leaver exited although a member that was out of service had not taken its vote.
     31580,
+    // The proof of a member's death ended with its successor.
+    60369,
+    // No member answered a newcomer during an election.
+    61190,
+    // A vote went to a machine that had been lost long before.
+    62687,
   ]
 }
