@@ -196,8 +196,8 @@ class Start:
             if "Valkey" in seconds:
                 ratio = seconds["kvd"].over(seconds["Valkey"])
                 result.bars.append(at_most(f"time until ready with {keys:,} keys, to Valkey", ratio, 1))
-        result.notes.append("One node on both cores, beside Valkey with its append-only file. All starts but the first "
-                            "read from the page cache.")
+        result.notes.append("One node on both cores, beside Valkey with a freshly rewritten append-only file. "
+                            "All starts but the first read from the page cache.")
         return result
 
     @staticmethod
@@ -208,6 +208,9 @@ class Start:
             with starters[name](folder, on=BOTH_CORES) as server:
                 fill(server, Load(keys=keys))
                 wait_for_checkpoints([server])
+                if name == "Valkey":
+                    valkey_command(server, "BGREWRITEAOF")
+                    wait_for_checkpoints([server])
                 Restart.stop(server)
         for _ in range(options.rounds):
             for name, samples in seconds.items():
