@@ -43,7 +43,8 @@ def test_many_stalled_clients_stay_within_the_bound(start, cores, count, data):
 
 
 def send_from_many(stack, node, count, data):
-    clients = [stack.enter_context(node.connect()) for _ in range(count)]
+    # The node serves all of them in turns, so even the first may wait for many seconds of its CPU time.
+    clients = [stack.enter_context(node.connect(timeout=90)) for _ in range(count)]
     for client in clients:
         client.send(data)
     return clients
