@@ -1,5 +1,6 @@
 """Synced writes survive any order of stops and starts, and readiness includes the disk."""
 
+import contextlib
 import resource
 import shutil
 import signal
@@ -70,7 +71,17 @@ def test_a_founder_without_a_directory_leaves_a_cluster_with_synced_writes(site)
     diskless = Node("--cluster", site.cluster, *THREE, io=site.io, is_ready=False)
     site.started.append(diskless)
     nodes = site.start(0, 1, arguments=THREE)
-    assert diskless.wait(20) == 1 and "needs --data-dir" in str(diskless.lines)
+
+    def stays_out():
+        """It exits if it became a member before the journals were read, and is refused otherwise."""
+        if diskless.process.poll() is not None:
+            return diskless.wait(20) == 1 and "needs --data-dir" in str(diskless.lines)
+        with contextlib.suppress(OSError):
+            return "need --data-dir on every node" in report(diskless)
+        return False
+
+    until(stays_out, "the node exits or says why it waits", 30)
+
     put(nodes[0], "/new?sync=true", b"v")
     assert get(nodes[0], "/k") == b"v"
 

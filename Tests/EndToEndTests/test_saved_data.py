@@ -121,8 +121,10 @@ def test_a_snapshot_that_is_ahead_of_the_journal_is_set_aside(site):
     node, = site.start(0, every="1s")
     put(node, "/early?sync=true", b"v")
     journal = {path: path.read_bytes() for path in site.files(0, "journal*")}
-    put(node, "/late", b"v")
-    until_saved(node)
+    # The first write may get into a snapshot that began earlier. Such a file is set aside only when it is rotated out.
+    for key in ("/late", "/later"):
+        put(node, key, b"v")
+        until_saved(node)
     kill([node])
     for path, contents in journal.items():
         path.write_bytes(contents)
