@@ -24,8 +24,11 @@ extension ControlPlane {
     }
     strangers.note(sender: beacon.source, at: address, now)
     guard hello.isMember else { return successors.note(seeker: beacon.source, now) }
-    guard beacon.cluster == cluster, parts.hasTopology else { return }
-    if parts.topology.slot(of: beacon.source) != nil {
+    guard parts.hasTopology else { return }
+    let isKnown: Bool = parts.topology.slot(of: beacon.source) != nil
+    if beacon.cluster != cluster {
+      if isKnown || pending.contains(where: { $0.id == beacon.source }) { successors.note(outsider: beacon.source) }
+    } else if isKnown {
       successors.note(participant: beacon.source)
     } else if hello.index > parts.raft.applied, !pendingMembers.contains(where: { $0.id == beacon.source }) {
       strangers.note(beacon.source, at: address, index: hello.index, now)

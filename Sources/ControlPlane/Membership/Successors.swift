@@ -22,6 +22,8 @@ struct Successors: Sendable {
   private var directories: [(id: NodeID, directory: UInt64)] = []
   /// Members that were heard taking part in the cluster. A node never becomes a seeker again under the same id.
   private var participants: Set<NodeID> = []
+  /// Members that were heard taking part in another cluster instead.
+  private var outsiders: Set<NodeID> = []
   private let silence: UInt64
   /// How long another one must have been heard there. Longer than it takes to join a cluster that has a leader: so
   /// whoever still seeks one there hears none either.
@@ -70,11 +72,15 @@ struct Successors: Sendable {
   /// A member sent something that only a node with a log sends.
   mutating func note(participant: NodeID) { participants.insert(participant) }
 
-  /// Whether a node has nothing of any cluster, not even a log: a leader that is gone may have made it a member, but it
-  /// never heard of that. It says so again and again, so this was after the leader's end, which takes longer to prove.
-  /// If a participant says so, the datagram was delayed or replayed.
+  /// A member has announced that it belongs to another cluster. It cannot join this one under the same id.
+  mutating func note(outsider: NodeID) { outsiders.insert(outsider) }
+
+  /// Whether a node has nothing of this cluster, not even a log: a leader that is gone may have made it a member, but
+  /// it never heard of that. A seeker says so again and again, so this was after the leader's end, which takes longer
+  /// to prove. If a participant says so, the datagram was delayed or replayed.
   func isBlank(_ node: NodeID, _ now: UInt64) -> Bool {
-    !participants.contains(node) && seekers.contains { $0.id == node && now < $0.heard + silence }
+    guard !participants.contains(node) else { return false }
+    return outsiders.contains(node) || seekers.contains { $0.id == node && now < $0.heard + silence }
   }
 
   /// An operator counts this member as dead.
@@ -94,6 +100,7 @@ struct Successors: Sendable {
     places.removeAll { !isMember($0.member) }
     givenUp.removeAll { !isMember($0) }
     participants = participants.filter(isMember)
+    outsiders = outsiders.filter(isMember)
   }
 
   /// Whether a member is dead, or was given up.

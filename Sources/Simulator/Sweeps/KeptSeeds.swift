@@ -89,5 +89,7 @@ extension SimulationOptions {
     61190,
     // A vote went to a machine that had been lost long before.
     62687,
+    // The last survivor waited for a new member that had joined a rival instead.
+    82695,
   ]
 }
