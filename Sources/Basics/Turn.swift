@@ -25,6 +25,9 @@ package struct Turn: ~Copyable {
   /// Bytes of large values that all streams of a core classify and encode in one turn: a few milliseconds at worst.
   package static var streamBytes: Int { 512 << 10 }
 
+  /// Waiting requests that one turn wakes, and as many that it times out. Each may cost a send.
+  package static var responses: Int { 64 }
+
   package init(_ chance: Chance) {
     self.chance = chance
     date = .allocate(byteCount: 32, alignment: 8)

@@ -45,7 +45,10 @@ private struct FakeContext: TaskContext, ~Copyable {
   var health: CoreHealthSample { CoreHealthSample(shard, stalledCores: samples.stalledCores) }
   func core(of partition: PartitionID) -> Int { shard.core(of: partition) }
   func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) { shard.prefetchKeys(hashes, isWrite: isWrite) }
-  func tryFastPath(_: UnsafePointer<Operation>, addingTo _: inout BatchResults, at _: Int, limit _: Int) -> Bool {
+  func tryFastPath(
+    _: UnsafePointer<Operation>, from _: UnsafeMutablePointer<Connection>, addingTo _: inout BatchResults, at _: Int,
+    limit _: Int
+  ) -> Bool {
     false
   }
   func isOverloaded(_ core: Int) -> Bool { shard.isOverloaded(core) }

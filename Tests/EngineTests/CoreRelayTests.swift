@@ -238,7 +238,7 @@ struct CoreRelayTests {
     let key = cluster.key(of: 0)
     cluster.own(cluster.nodes[0].partition(of: key), 1)
     cluster.publish(to: [0])
-    // By then the write is not sent ahead on its own: see `RelayBarriers`.
+    // By then the write is not sent ahead on its own: see `PartitionQueue`.
     cluster.advance(cluster.nodes[0].limits.linkRefresh + 10)
     // Both are under way when the other node hears of the write.
     for pipe in cluster.pipes { pipe.isDead = true }

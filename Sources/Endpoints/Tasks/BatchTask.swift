@@ -39,14 +39,8 @@ final class BatchTask: HTTPTask, RequestTask {
   func start(_ context: inout some TaskHost) {
     guard var request = request.take() else { preconditionFailure("a batch starts once") }
     byteLimits = (context.limits.batchAnswer, context.limits.collectedBytes)
-    if let atomic = request.atomic {
-      for item in request.items where context.cluster.routes.hasPeers && item.operation.kind.isWrite {
-        entry.connection.pointee.noteWrite(item.operation.key.hash)
-      }
-      request.items = [BatchRequest.Item(operation: atomic)]
-    }
+    if let atomic = request.atomic { request.items = [BatchRequest.Item(operation: atomic)] }
     if request.items.isEmpty { return finish(results.finish(context.configuration), &context) }
-    if context.cluster.routes.hasPeers { order(&request.items) }
     let granted: Int = context.buffers.takeGrant(in: .batches, for: .connection(connection))
     capacity = readsValues ? granted : min(granted, BufferBudget.overhead(ofBatch: bodyBytes))
     context.buffers.adjust(.batches, by: capacity - granted)
@@ -67,7 +61,8 @@ final class BatchTask: HTTPTask, RequestTask {
       let operation = (UnsafeRawPointer(items.baseAddress! + index) + offset).assumingMemoryBound(to: Operation.self)
       if let problem = items[index].problem {
         add(OperationResult(problem), index, &context)
-      } else if context.tryFastPath(operation, addingTo: &results, at: index, limit: fastLimit) {
+      } else if context.tryFastPath(operation, from: entry.connection, addingTo: &results, at: index, limit: fastLimit)
+      {
         if index == items.count - 1, results.isComplete { respond(results.finish(context.configuration), &context) }
       } else if !overloaded.isEmpty, overloaded.contains(context.destination(of: operation)) {
         add(OperationResult(.overloaded), index, &context)
@@ -75,22 +70,6 @@ final class BatchTask: HTTPTask, RequestTask {
         if !add(result, index, mayDefer: result.isInLog, &context) {
           deferred.append((result, context.pin(result.value), index))
         }
-      }
-    }
-  }
-
-  /// Makes reads see earlier writes of their keys, in the batch or on its connection.
-  private func order(_ items: inout [BatchRequest.Item]) {
-    // The requests before this one have left the core's batch, so all that is pending has a gap.
-    if entry.connection.pointee.output.gaps == 0, !isAtomic { entry.connection.pointee.writtenKeys = 0 }
-    guard let lastRead = items.indices.last(where: { !items[$0].operation.kind.isWrite }) else { return }
-    var written = Set<UInt64>()
-    for index in 0...lastRead where items[index].problem == nil {
-      let hash = items[index].operation.key.hash
-      if items[index].operation.kind.isWrite {
-        written.insert(hash)
-      } else if written.contains(hash) || entry.connection.pointee.mayHaveWritten(hash) {
-        items[index].operation.readBehindWrites()
       }
     }
   }

@@ -51,9 +51,6 @@ extension RequestTask where Self: HTTPTask {
   func submit(_ operation: UnsafePointer<Operation>, element: Int, _ context: inout some TaskHost) -> OperationResult? {
     let client = context.findConnection(connection)
     let destination = Destination(rawValue: context.destination(of: operation))
-    if operation.pointee.kind.isWrite, destination.rawValue < 0 || context.leaseProblem == nil {
-      client?.pointee.noteWrite(operation.pointee.key.hash)
-    }
     return context.submit(operation, at: destination, over: client, mayQueue: true) {
       client?.pointee.elements += 1
       return target(element: element, &$0)

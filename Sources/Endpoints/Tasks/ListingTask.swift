@@ -83,7 +83,7 @@ final class ListingTask: HTTPTask, RequestTask {
     func node(_ partition: UInt16) -> Destination {
       var operation = Operation(kind: .list, key: KeyRef.listing(mark, mark, PartitionID(partition)))
       // Only owners know what a cache has.
-      if map.first == KeyRef.cacheMark { operation.readBehindWrites() }
+      if map.first == KeyRef.cacheMark { operation.readAtOwner() }
       // All cores of this node count as one: each stops at its own end.
       return Destination(rawValue: min(0, context.destination(of: &operation)))
     }

@@ -62,9 +62,7 @@ package struct Connection {
   var isQueued: Bool = false
   /// Monotonic milliseconds: the last byte received or taken by the client, and the start of the current phase.
   var activity: UInt64
-  /// The keys of its writes that may not have been executed yet, a bit for several of them. Cleared when it has no
-  /// answers waiting; see `Core.mustFollow`.
-  package var writtenKeys: UInt64 = 0
+  var pendingWrites: PendingWrites = PendingWrites()
   /// The stream that it carries, by the id of its task; 0 for none.
   package var stream: UInt32 = 0
   /// Its last request is of a page of another origin that may see the answer.
@@ -113,11 +111,6 @@ package struct Connection {
     connection.state = .free
     return connection
   }
-
-  /// Notes a write that may go to another node, or wait for an owner.
-  @inline(__always) package mutating func noteWrite(_ hash: UInt64) { writtenKeys |= 1 &<< (hash &>> 16 & 63) }
-  /// Whether a write to a key has been noted. False positives are possible.
-  @inline(__always) package func mayHaveWritten(_ hash: UInt64) -> Bool { writtenKeys &>> (hash &>> 16 & 63) & 1 == 1 }
 
   /// What its client has shown is good no more.
   mutating func forgetCredential() {

@@ -74,7 +74,6 @@ struct PeerState {
   var pausedLong: UnsafeMutablePointer<LongValue>?
   var pausedRecord: UnsafeMutablePointer<LongRecord>?
   var interleaver = Interleaver()
-  var relayedWrites = RelayedWrites()
   /// The chunk whose tail is a page that results are being added to, that page, and how many bytes it has. Only while
   /// the chunk is the output's last and still has that tail.
   var pageChunk: UnsafeMutablePointer<Chunk>?
@@ -144,14 +143,14 @@ struct PendingRequests {
     return firstNumber + UInt64(items.count - 1 - head)
   }
 
-  /// The id of the oldest request with an unanswered write; `.max` if there is none.
-  mutating func oldestWrite() -> UInt64 {
-    guard !isEmpty else { return .max }
+  /// The numbers from the oldest request with an unanswered write to the newest request; nil without such a write.
+  mutating func writingRequests() -> ClosedRange<UInt64>? {
+    guard !isEmpty else { return nil }
     // The newest request may get more operations, so the cursor does not pass it.
     let newest = firstNumber + UInt64(items.count - 1 - head)
     firstWriter = max(firstWriter, firstNumber)
     while firstWriter < newest, self[firstWriter].writes == 0 { firstWriter += 1 }
-    return self[firstWriter].writes > 0 ? self[firstWriter].id : .max
+    return self[firstWriter].writes > 0 ? firstWriter...newest : nil
   }
 
   /// The request of this number, which must wait still.

@@ -83,11 +83,9 @@ extension Core {
     // After a stall that was long ago. The writes that have queued up since must be refused, not applied minutes late.
     if !hasLease { shard.cluster.leaseLost = min(monotonic, shard.cluster.leaseEnd) }
     // Those who wait for news would hear none from now on.
-    if !hasLease, operations.held.hasReaders {
-      for partition in shard.partitions { operations.held.wake(PartitionID(UInt16(partition))) }
-    }
+    if !hasLease { operations.readers.wakeAll { _ in true } }
     // What waited for the lease goes on.
-    if hasLease { operations.held.retryOwners(shard.cluster.routes) }
+    if hasLease { operations.retryOwners(shard.cluster.routes) }
   }
 
   // MARK: Waiting for the cluster

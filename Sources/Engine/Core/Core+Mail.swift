@@ -146,7 +146,7 @@ extension Core {
       }
       let target = Requester(reply: request.pointee.target, core: Int(request.pointee.sender))
       withUnsafePointer(to: request.pointee.operation) {
-        if !mayDefer || !operations.backlog.defers($0, for: target) { execute($0, for: target) }
+        if !mayDefer || !operations.defers($0, for: target, shard) { execute($0, for: target) }
       }
       if request.pointee.isBoxed { request.pointee.operation.body.deallocate() }
       shard.turn.scratch.reset()
@@ -161,7 +161,7 @@ extension Core {
       PlainRequest.read(request, into: operation)
       let (key, sender) = (operation.pointee.key, Int(request.pointee.sender))
       if !request.pointee.isPut {
-        if operations.backlog.isEmpty, let record = shard.store.find(key, now: wall, hint: hint),
+        if operations.queue.backlog.isEmpty, let record = shard.store.find(key, now: wall, hint: hint),
           record.hasPlainAnswer(limits)
         {
           let staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none
@@ -177,7 +177,7 @@ extension Core {
           to: &shard.outboxes[sender])
       }
       if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
-      guard !operations.backlog.defers(operation, for: request.pointee.requester) else { return }
+      guard !operations.defers(operation, for: request.pointee.requester, shard) else { return }
       execute(operation, for: request.pointee.requester)
       shard.turn.scratch.reset()
     }

@@ -6,10 +6,10 @@ extension Core {
   /// What postponed operations need once per turn: an end where their time is over, another attempt, or the answer that
   /// can be given by now.
   mutating func turnOperations() {
-    if !operations.backlog.isEmpty {
+    if !operations.queue.backlog.isEmpty {
       // At least one operation, so that new edits cannot starve it.
-      operations.backlog.budget = isShuttingDown ? .max : max(0, operations.backlog.budget)
-      while let request: UnsafeMutableRawBufferPointer = operations.backlog.next() {
+      operations.queue.backlog.budget = isShuttingDown ? .max : max(0, operations.queue.backlog.budget)
+      while let request: UnsafeMutableRawBufferPointer = operations.takeFromBacklog(&shard) {
         receiveRequest(request.baseAddress!, mayDefer: false)
         request.deallocate()
       }
@@ -18,9 +18,12 @@ extension Core {
     if !operations.jobs.isEmpty { turnJobs() }
     if tasks.areInUse { endpoints.serveWorkers(&self) }
     // Whoever waits still has nothing to hear of: its time may be over.
-    if operations.held.hasWoken { retryHeld() }
+    if operations.readers.hasWoken { retryWoken() }
     if operations.postponed.count > 0 { expirePostponed() }
-    if !operations.held.isEmpty || !operations.held.reads.isEmpty { retryHeld() }
+    if !operations.queue.isOpen { retryHeld() }
+    if !operations.readers.awaitingRevision.isEmpty {
+      for read in exchange(&operations.readers.awaitingRevision, with: []) where !retry(read) { read.deallocate() }
+    }
     if operations.pacer.isActive { executePacedReads() }
     if !operations.copyRequests.isEmpty { settleCopies() }
     if !operations.lastWords.isEmpty { giveLastWords() }
@@ -53,11 +56,19 @@ extension Core {
     operations.pacer.endDraining(now: monotonic)
   }
 
-  /// Tries those that wait, when a moment has passed, and reads whenever something may have come; at the end of a turn,
-  /// when the batch is empty.
+  @inline(never)
+  private mutating func retryWoken() {
+    for _ in 0..<Turn.responses {
+      guard let reader: HeldOperation = operations.readers.takeWoken() else { return }
+      if !retry(reader) { reader.deallocate() }
+    }
+  }
+
+  /// Tries the operations of the queue if they are due; at the end of a turn, when the batch is empty.
+  @inline(never)
   private mutating func retryHeld() {
-    if operations.held.barriers.lift(operations.postponed, now: monotonicMilliseconds) { operations.held.nextTry = 0 }
-    for operation in operations.held.takeDue(now: monotonic) {
+    operations.queue.backlog.budget = isShuttingDown ? .max : max(0, operations.queue.backlog.budget)
+    for operation in operations.queue.takeDue(operations.postponed, now: monotonic) {
       connections.collectedBytes -= operation.valueCount
       if retry(operation) {
         connections.collectedBytes += operation.valueCount
@@ -86,7 +97,7 @@ extension Core {
     guard let reason = operations.postponed.find(waiter.token)?.pointee.result else { return drop(waiter) }
     guard isDue(waiter.wait) else {
       if case .revision = waiter.wait {
-        operations.held.append(waiter)
+        operations.readers.awaitingRevision.append(waiter)
         return true
       }
       return settle(reason, waiter)
@@ -116,12 +127,18 @@ extension Core {
       LogSettings(record.value).base != known.base
     {
       guard shard.store.isCommitted(record, in: waiter.partition) || !shard.cluster.hasLease else {
-        operations.held.append(waiter)
+        operations.addReader(waiter, key: nil, shard.store)
         return true
       }
       guard shard.cluster.hasLease else { return settle(OperationResult(.readOnlyRead), waiter) }
       complete(waiter.token, LogSettings(record.value).startPage(&shard.turn.scratch))
       return false
+    }
+    if operations.queue.backlog.budget < 0, operation.pointee.kind.isWrite, Operation.readsWholeValue(operation),
+      reason.isTransientFailure
+    {
+      defer { if !operations.queue.isOpen { operations.queue.nextTry = 0 } }
+      return settle(reason, waiter)
     }
     let isPaced = operation.pointee.kind == .readMessages && !operations.pacer.admitsMessages
     if place.rawValue == index, shard.isReplicated, mayWait(operation), !isPaced {
@@ -153,7 +170,7 @@ extension Core {
       // say that nothing has changed. Readers leave half of the capacity to writes.
       waiter.wait = .owner
       operations.postponed.change(waiter.token, .owner, refusal)
-      hasCapacity = operations.held.count < limits.heldOperations / 2
+      hasCapacity = operations.queue.count < limits.heldOperations / 2
     }
     guard hasCapacity, refusal.problem.isTransient, !isShuttingDown,
       shard.cluster.hasLease || shard.awaitsLease(isRelayed: waiter.isRelayed)
@@ -162,7 +179,11 @@ extension Core {
       complete(waiter.token, isDeposed ? shard.wrongOwner(waiter.partition) : refusal)
       return drop(waiter)
     }
-    keep(waiter)
+    if case .revision = waiter.wait {
+      operations.readers.awaitingRevision.append(waiter)
+    } else {
+      operations.enqueue(waiter, shard)
+    }
     return true
   }
 }

@@ -53,7 +53,7 @@ extension Core {
     guard !isShuttingDown else { return }
     runBatch()
     shard.isShuttingDown = true
-    operations.held.barriers.disable()
+    operations.queue.shutDown()
     shutdown.graceEnd = shard.cluster.isLeaving ? monotonic + UInt64(limits.leaveGrace) * 1_000_000 : 0
     if !closesIdle { shutdown.deadline = 0 }  // else everything was closed at once
     endClusterWait()

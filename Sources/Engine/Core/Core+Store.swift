@@ -17,7 +17,7 @@ extension Core {
     let limit = shard.store.isReturningMemory ? 0 : shard.configuration.surplusLimit
     if shard.store.isReturningMemory || shard.store.hasSurplus(beyond: limit) { discardSurplus(beyond: limit) }
     shard.store.updateQuota()
-    connections.publishTransit(queuedBytes: operations.jobs.bytes &+ operations.held.bytes, shard)
+    connections.publishTransit(queuedBytes: operations.jobs.bytes &+ operations.queue.bytes, shard)
     if shard.store.hasExcess { shard.discardExcess() }
     if let range = shard.store.takeWanted() { shard.effects.append(.populate(range)) }
   }

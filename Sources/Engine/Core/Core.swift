@@ -107,7 +107,7 @@ package struct Core: ~Copyable {
     }
     shard.turn.messages.reset()
     shard.turn.streamBudget = Turn.streamBytes
-    operations.backlog.budget = shard.configuration.editBudget
+    operations.queue.backlog.budget = shard.configuration.editBudget
     shard.metrics.count(.turns)
     shard.metrics.longestTurn = longestTurn
     shard.store.updateQuota()

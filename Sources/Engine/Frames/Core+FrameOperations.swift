@@ -91,14 +91,7 @@ extension Core {
     } catch {
       return refuse(operation: operation, entry.pointee, error)
     }
-    let isWrite = operation.pointee.kind.isWrite
-    if !isWrite, !peer.pointee.relayedWrites.isEmpty, frames.followsWrite(of: operation.pointee.key.hash, peer) {
-      operation.pointee.readBehindWrites()
-    }
     let owner = destination(of: operation)
-    if isWrite, shard.cluster.routes.hasPeers, !frame.isForwarded, shard.mayDelayWrites {
-      peer.pointee.relayedWrites.note(operation.pointee.key.hash, request: frame.id)
-    }
     entry.pointee.core = Int32(truncatingIfNeeded: owner)
     let fetch = frames.fetches + frames.count
     if owner == index, operation.pointee.kind != .takeJob {
@@ -186,7 +179,7 @@ extension Core {
   ) {
     let partition = operation.pointee.key.partition
     if operation.pointee.kind == .get {
-      guard operations.backlog.isEmpty, !operation.pointee.key.isCached,
+      guard operations.queue.admits(read: operation, from: entry.pointee.connection), !operation.pointee.key.isCached,
         let record = shard.store.find(operation.pointee.key, now: wall, hint: hint),
         replies.writeFound(record, partition, entry, &connections, &shard)
       else {

@@ -213,7 +213,7 @@ extension Core {
       }
       operations.postponed.postpone(entry.token, to: deadline)
       operations.postponed.change(entry.token, .owner, result)
-      operations.held.wake(
+      operations.readers.wake(
         HeldOperation(token: entry.token, partition: pending.partition, bytes: RequestForm(operation).copy()))
       return true
     }
@@ -222,8 +222,8 @@ extension Core {
   /// Whether the result is of a read that should see a write which came back meanwhile: both went to one node, but that
   /// executed only the second. Reading again changes nothing.
   private func isBehindHeld(_ entry: LinkFrame.Entry, _ frame: UnsafeMutablePointer<LinkFrame>) -> Bool {
-    guard !operations.held.isEmpty, let answer = operations.postponed.find(entry.token), !answer.pointee.kind.isWrite,
-      operations.held.hasReturned(answer.pointee.partition, before: answer.pointee.serial)
+    guard !operations.queue.isOpen, let answer = operations.postponed.find(entry.token), !answer.pointee.kind.isWrite,
+      operations.queue.hasReturned(answer.pointee.partition, before: answer.pointee.serial)
     else { return false }
     let concern = OperationView(frame.pointee.base + Int(entry.offset)).concern
     return concern.map { $0.read != .local } ?? false

@@ -84,7 +84,7 @@ extension Core {
     peer.pointee.hasSent = false
     link.pointee.health.connected(skipsProbe: shard.has(.skipsLinkProbe))
     links.hasChanged = true
-    operations.held.retryOwners(shard.cluster.routes)
+    operations.retryOwners(shard.cluster.routes)
     shard.metrics.count(.linksOpened)
     links.nextTick = min(links.nextTick, deadline(of: link))
   }

@@ -134,9 +134,6 @@ extension Core {
     }
     frames.entries.initialize(to: entry)
     frames.entries.pointee.core = Int32(truncatingIfNeeded: destination(of: operation))
-    if shard.cluster.routes.hasPeers, !isRelayed, shard.mayDelayWrites {
-      entry.connection.pointee.peer!.pointee.relayedWrites.note(operation.pointee.key.hash, request: entry.id)
-    }
     frames.count = 1
   }
 

@@ -19,7 +19,7 @@ extension Core {
     let isCutOff = operation.pointee.kind.isWrite && !shard.cluster.hasLease
     let isRead = !operation.pointee.kind.isWrite
     // Behind one of its partition that waits, since it came later.
-    let isLater = keepsOrder && !operations.held.isEmpty && operations.held.has(operation.pointee.key)
+    let isLater = keepsOrder && operations.queue.blocks(operation.pointee.key)
     guard let index = place.link, !isLater else {
       if shard.cluster.isStalled(operation.pointee.key.partition) {
         return OperationResult(isRead ? .stalledRead : isCutOff ? shard.noLease : .stalled)
@@ -92,8 +92,7 @@ extension Core {
     if let deadline = operations.postponed.find(token)?.pointee.deadline {
       if !operation.pointee.hasOptions { operation.pointee.options = OperationOptions() }
       operation.pointee.hasOptions = true
-      let now = monotonicMilliseconds
-      operation.pointee.options.timeout = UInt32(clamping: max(deadline, now + 1) - now)
+      operation.pointee.options.timeout = shard.timeout(until: deadline)
       operations.postponed.postpone(token, to: deadline + UInt64(limits.linkGrace))
     }
     operations.postponed.change(token, .relay, OperationResult(status: .unknownResult))
@@ -107,9 +106,8 @@ extension Core {
   ) -> UnsafeMutablePointer<LinkFrame> {
     if RelayedPoll.mayWait(operation) {
       operations.postponed.markRelayedPoll(token)
-    } else if operations.held.barriers.wantsProbes(now: monotonicMilliseconds) {
-      operations.held.barriers.probe(
-        with: operation, token, deadline: monotonicMilliseconds + UInt64(limits.linkGrace))
+    } else {
+      operations.queue.relayed(operation, token, shard)
     }
     if operations.zoneReads.isEnabled, operation.pointee.kind.isWrite {
       operations.zoneReads.noteSentWrite(token, to: operation.pointee.key.partition, operations.postponed)
@@ -313,7 +311,7 @@ extension Core {
     let moved: Problem =
       version == 0
       ? isWrite ? .ownerUnreachable : .ownerUnreachableRead : isWrite ? .ownerMoved : .ownerMovedRead
-    guard operations.held.count < limits.waitingAnswers else { return complete(entry.token, OperationResult(moved)) }
+    guard operations.queue.count < limits.waitingAnswers else { return complete(entry.token, OperationResult(moved)) }
     shard.metrics.count(.relayRetries)
     if operations.zoneReads.isEnabled, answer.pointee.kind.readsOneKey {
       operations.zoneReads.noteReturnedRead(of: answer.pointee.partition, now: monotonicMilliseconds)
@@ -330,7 +328,8 @@ extension Core {
     bytes.copyMemory(from: UnsafeRawBufferPointer(start: view.base, count: bytes.count))
     let partition = answer.pointee.partition
     operations.postponed.change(entry.token, .owner, OperationResult(moved))
-    keep(HeldOperation(token: entry.token, partition: partition, bytes: bytes, wait: news(version)))
+    operations.enqueue(
+      HeldOperation(token: entry.token, partition: partition, bytes: bytes, wait: news(version)), shard)
   }
 
   /// What an operation that comes back waits for.
@@ -363,7 +362,7 @@ extension Core {
     let remaining = UInt32(clamping: answer.deadline - min(answer.deadline, monotonicMilliseconds))
     if operation.pointee.mayLongPoll {
       operation.pointee.options.timeout = remaining
-    } else if operation.pointee.hasOptions, !operation.pointee.kind.isWrite {
+    } else if operation.pointee.hasExplicitTimeout || operation.pointee.hasOptions && !operation.pointee.kind.isWrite {
       operation.pointee.options.timeout = max(remaining, 1)
     }
     free(answer)

@@ -25,7 +25,7 @@ extension Core {
     case .deposed(let token): concernFailed(token, .ownerDeposed)
     case .readInterrupted(let token): repeatRead(token)
     case .committed(let partition): wakeReaders(partition)
-    case .ownerChanged(let partition): operations.held.wake(partition)
+    case .ownerChanged(let partition): operations.readers.wakeAll(of: partition)
     case .ownersChanged:
       resetFeed()
       moveJobs()

@@ -65,7 +65,7 @@ extension Core {
     guard topology.version != shard.cluster.routes.version || !isSameNode else { return }
     runBatch()
     // Whoever waits for an owner may have one now.
-    operations.held.retryOwners(shard.cluster.routes)
+    operations.retryOwners(shard.cluster.routes)
     let isSame = !shard.cluster.routes.entries.isEmpty && isSameNode && topology.members == shard.cluster.routes.members
     shard.cluster.node = me
     shard.cluster.id = id
@@ -76,16 +76,7 @@ extension Core {
     if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
-    let now = monotonicMilliseconds
-    let moved = operations.held.barriers.adopt(shard.cluster.routes, changed: changed, now: now, limits)
-    if !moved.isEmpty {
-      operations.held.barriers.block(
-        moved, behind: links.pendingTokens(in: topology), operations.postponed, deadline: now + UInt64(limits.linkGrace)
-      )
-      operations.held.barriers.blockKeys(
-        of: moved, in: links.all.flatMap(\.pendingFrames), operations.postponed,
-        deadline: now + UInt64(limits.linkSilence + limits.linkGrace))
-    }
+    operations.queue.adopt(topology, changed: changed, links, operations.postponed, shard)
     operations.zoneReads.adopt(
       topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()

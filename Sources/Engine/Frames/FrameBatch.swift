@@ -68,14 +68,3 @@ struct FrameBatch: ~Copyable {
     if blocks.count < Self.keptBlocks { blocks.append(block) } else { block.deallocate() }
   }
 }
-
-extension FrameBatch {
-  /// Whether a client's write of this key may be on its way to another node, or in the batch; see `RelayedWrites`.
-  @inline(never)
-  func followsWrite(of hash: UInt64, _ peer: UnsafeMutablePointer<PeerState>) -> Bool {
-    let request = peer.pointee.relayedWrites.lastRequest(hash)
-    if request >= peer.pointee.pending.oldestWrite() { return true }
-    let first = (0..<count).first { entries[$0].connection.pointee.peer == peer }
-    return first.map { request >= entries[$0].id } ?? false
-  }
-}

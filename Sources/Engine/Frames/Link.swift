@@ -137,6 +137,14 @@ extension UnsafeMutablePointer where Pointee == Link {
   /// The frames that are sent or queued, and wait for results.
   var pendingFrames: [UnsafeMutablePointer<LinkFrame>] { pointee.flight.compactMap { $0 } + pointee.queue }
 
+  /// The operations in those frames that have no result yet.
+  var unansweredOperations: [(token: WaitToken, view: OperationView)] {
+    pendingFrames.flatMap { (frame: UnsafeMutablePointer<LinkFrame>) -> [(token: WaitToken, view: OperationView)] in
+      let entries: [LinkFrame.Entry] = (0..<frame.pointee.count).map { frame.pointee.entries[$0] }
+      return entries.filter { !$0.isDone }.map { ($0.token, OperationView(frame.pointee.base + Int($0.offset))) }
+    }
+  }
+
   /// The frame of this id that still waits for results.
   func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {
     guard id >= pointee.flightStart, id - pointee.flightStart < UInt64(pointee.flight.count) else { return nil }

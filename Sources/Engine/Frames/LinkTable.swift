@@ -17,20 +17,6 @@ package struct LinkTable: ~Copyable {
   var nextTick = UInt64.max
   var cork = LinkCork()
 
-  /// The operations that are queued or sent and have no reply yet. Those for members that are down are left out,
-  /// because waiting for them would only delay a failover.
-  func pendingTokens(in topology: Topology) -> [WaitToken] {
-    var tokens: [WaitToken] = []
-    for link in all where link.pointee.operations > 0 && topology.member(link.pointee.node)?.state != .down {
-      for frame in link.pendingFrames {
-        for position in 0..<frame.pointee.count where !frame.pointee.entries[position].isDone {
-          tokens.append(frame.pointee.entries[position].token)
-        }
-      }
-    }
-    return tokens
-  }
-
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
     for (index, link) in all.enumerated() {

@@ -35,7 +35,7 @@ extension Core {
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
-    let isOwn = !shard.cluster.routes.hasPeers || mayTakePlain(hash, isPut, connection)
+    let isOwn = !shard.cluster.routes.hasPeers || mayTakePlain(hash, isPut)
     guard isOwn || isPut else { return 0 }
     let operation = requests.operations + requests.count
     operation.pointee.setPlain(
@@ -74,14 +74,11 @@ extension Core {
   }
 
   /// Whether a plain request goes the short way although other nodes own or copy partitions: one that reads what this
-  /// node has a copy of, or writes what it owns. Every PUT is noted on its connection.
+  /// node has a copy of, or writes what it owns.
   @inline(__always)
-  private func mayTakePlain(
-    _ hash: UInt64, _ isPut: Bool, _ connection: UnsafeMutablePointer<Connection>
-  ) -> Bool {
+  private func mayTakePlain(_ hash: UInt64, _ isPut: Bool) -> Bool {
     let route = shard.cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
-    guard isPut else { return route.pointee.isReadable && !mustFollow(connection, hash) }
-    noteWrite(connection, hash)
+    guard isPut else { return route.pointee.isReadable }
     return route.pointee.owner == Routes.own && shard.cluster.gate == .open
   }
 
@@ -136,7 +133,7 @@ extension Core {
       guard connection.pointee.state == .open else { return }
       start(&place, connection, PlainHead.maximumCount)
     }
-    guard operations.backlog.isEmpty,
+    guard operations.queue.admits(read: operation, from: connection),
       let record = shard.store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
       respondPlainly(&place, operation, record)
     else {
@@ -152,7 +149,9 @@ extension Core {
     _ request: UnsafeMutablePointer<BatchEntry>
   ) {
     request.initialize(to: BatchEntry(plain: operation.pointee.kind, connection, started: monotonic))
-    guard !operations.backlog.isEmpty else { return respond(connection, request, execute(operation)) }
+    if operations.queue.admits(read: operation, from: connection) {
+      return respond(connection, request, execute(operation))
+    }
     request.pointee.core = Int32(truncatingIfNeeded: index)
     runAtLength(operation, request)
   }

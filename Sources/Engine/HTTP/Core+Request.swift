@@ -66,13 +66,6 @@ extension Core {
       Fingerprint.assign(to: operation)
     }
     request.pointee.route = operation.pointee.kind.route
-    if shard.cluster.routes.hasPeers {
-      if operation.pointee.kind.isWrite {
-        noteWrite(connection, operation.pointee.key.hash)
-      } else if mustFollow(connection, operation.pointee.key.hash) {
-        operation.pointee.readBehindWrites()
-      }
-    }
     var core = destination(of: operation)
     let isPlain =
       operation.pointee.takesFastPath && request.pointee.keepAlive && head.pointee.http11
@@ -86,28 +79,6 @@ extension Core {
     request.pointee.isPlain = isPlain && core == index
     request.pointee.isPlainElsewhere = isPlain && core != index && core >= 0
     joinBatch(core == index ? operation.pointee.key.hash : nil, isWrite: operation.pointee.kind != .get)
-  }
-
-  /// Keeps later reads behind a write, unless the node refuses all writes at once. Only the key's shard knows whether
-  /// even a write to this node's partition has to wait, for a handover or for the lease.
-  @inline(__always)
-  func noteWrite(_ connection: UnsafeMutablePointer<Connection>, _ hash: UInt64) {
-    if shard.mayDelayWrites { connection.pointee.noteWrite(hash) }
-  }
-
-  /// Whether a read of this key comes behind an unanswered write of the same connection: requests that are sent without
-  /// waiting are done as if one after the other, unless all only read (RFC 9112, section 9.3.2).
-  @inline(__always)
-  func mustFollow(_ connection: UnsafeMutablePointer<Connection>, _ hash: UInt64) -> Bool {
-    guard connection.pointee.writtenKeys != 0 else { return false }
-    // Those that are in the batch still have no place among the answers.
-    if connection.pointee.output.gaps == 0 && !isInBatch(connection) { connection.pointee.writtenKeys = 0 }
-    return connection.pointee.mayHaveWritten(hash)
-  }
-
-  private func isInBatch(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-    for position in 0..<requests.count where requests.entries[position].connection == connection { return true }
-    return false
   }
 
   /// Counts the operation that was written behind the batch's last, and fetches ahead: what leads to its own record if
@@ -175,7 +146,7 @@ extension Core {
     }
     let place = Destination(rawValue: Int(request.pointee.core))
     if request.pointee.isPlainElsewhere, PlainRequest.fits(operation), !shard.isOverloaded(place.rawValue),
-      operations.postponed.count == 0 || !hasItsShare(connection)
+      operations.postponed.count == 0 || !hasItsShare(connection), !connection.order(operation, shard)
     {
       let gap = responses.openGap(connection, request, &connections, &shard)
       if operation.pointee.kind == .put { gap.keep(operation.pointee.key) }
@@ -208,7 +179,8 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ request: UnsafePointer<BatchEntry>, _ place: Destination
   ) -> OperationResult? {
     guard operation.pointee.hasOptions, operation.pointee.options.redirects, operation.pointee.kind == .get,
-      operation.pointee.options.readLevel == .local, let link = place.link,
+      operation.pointee.options.readLevel == .local, !request.pointee.connection.hasPendingWrite(before: operation),
+      let link = place.link,
       let member = shard.cluster.view?.topology?.member(links[link].pointee.node), member.http != .none
     else { return nil }
     let scheme = request.pointee.connection.pointee.isEncrypted ? "https" : "http"
@@ -228,11 +200,6 @@ extension Core {
     respond(request.connection, request, OperationResult(problem))
     shard.turn.scratch.reset()
   }
-}
-
-extension Shard {
-  /// False if the node refuses all writes at once.
-  @inline(__always) var mayDelayWrites: Bool { cluster.hasLease || awaitsLease() || cluster.isLeaving }
 }
 
 extension UnsafeRawBufferPointer {

@@ -218,8 +218,8 @@ package struct Operation {
     self.body = body
   }
 
-  /// Makes a read see the writes before it: it goes to the owner behind them, and not to this node's copy.
-  package mutating func readBehindWrites() {
+  /// Makes a read go to the owner, and not to this node's copy.
+  package mutating func readAtOwner() {
     if !hasOptions { options = OperationOptions() }
     hasOptions = true
     if options.readLevel == .local { options.readLevel = .committed }

@@ -122,7 +122,7 @@ extension Core {
     let readers = operations.feed.all
     operations.feed = ChangeFeed()
     beginFeed()
-    for reader in readers { operations.held.wake(reader) }
+    for reader in readers { operations.readers.wake(reader) }
   }
 
   /// A partition has records that nobody can take back.
@@ -136,8 +136,8 @@ extension Core {
     if !shard.isReplicated {
       var touched: [Int] = []
       shard.store.takeTouched { touched.append($0) }
-      for part in touched where operations.held.hasReaders {
-        operations.held.wake(shard.partition(part))
+      for part in touched where operations.readers.isWaiting {
+        operations.readers.wakeChanged(in: shard.partition(part), shard.store)
       }
       for part in touched { operations.feed.changed.insert(part) }
     }
@@ -155,7 +155,7 @@ extension Core {
         let map = ChangeFeed.number(of: records[index].map)
         guard !records[index].isMessage, operations.feed.follows(map) else { continue }
         operations.feed.note(ChangeFeed.Change(map: map, record: shard.store.bookmark(records[index], in: id)))
-        for reader in operations.feed.take(map, changed: records[index].key) { operations.held.wake(reader) }
+        for reader in operations.feed.take(map, changed: records[index].key) { operations.readers.wake(reader) }
       }
       operations.feed.seen[part] = end
     }
@@ -173,10 +173,8 @@ extension Core {
     advanceFeed()
     guard monotonic >= operations.nextForget else { return }
     operations.nextForget = monotonic + ChangeFeed.interval
-    // Where no answer waits, those who are left have had theirs.
-    if operations.postponed.count == 0 { for reader in operations.held.takeReaders() { reader.deallocate() } }
-    if shard.isReplicated || !operations.held.hasReaders {
-      for reader in operations.feed.forget(now: monotonic) { operations.held.wake(reader) }
+    if shard.isReplicated || !operations.readers.isWaiting {
+      for reader in operations.feed.forget(now: monotonic) { operations.readers.wake(reader) }
     }
     shard.store.isWatched = operations.feed.isUsed
     keepRemovals()

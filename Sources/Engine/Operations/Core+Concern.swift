@@ -91,7 +91,7 @@ extension Core {
     if operation.pointee.kind.isWrite {
       if shard.cluster.isClosing { return .closing }
       // Behind one of its partition that waits, since it came later.
-      if !operations.held.isEmpty, operations.held.has(operation.pointee.key) { return .fenced }
+      if operations.queue.blocks(operation.pointee.key) { return .fenced }
       // The node that sent it on knows already that the cluster takes writes.
       if operation.pointee.isRelayed, shard.cluster.gate == .holdsWrites, shard.cluster.routes.owns(partition) {
         return .notYetWritable(isTransient: true)
@@ -238,7 +238,11 @@ extension Core {
         give(answer, answer.result)
         continue
       }
-      if answer.kind == .readChanges, answer.reason == .message { renewChanges(answer.result) }
+      if answer.reason == .message { operations.readers.noteExpiry(in: answer.partition, operations.postponed) }
+      // A reader that was woken has changes yet to see.
+      if answer.kind == .readChanges, answer.reason == .message, !operations.readers.hasWoken {
+        renewChanges(answer.result)
+      }
       // A node that is cut off cannot see the jobs of others. Told that there are none, its workers would stay.
       if answer.kind == .takeJob, !shard.cluster.hasLease, !isWindingDown, case .http = answer.target.reply {
         give(answer, OperationResult(shard.noLease))

@@ -18,13 +18,13 @@ extension Core {
     else { return false }
     // A snapshot asks again by itself, and nobody's writes are to wait behind it.
     guard operation.pointee.kind != .list, operation.pointee.kind != .readPartition,
-      operations.held.count < limits.heldOperations, operations.postponed.count < limits.waitingAnswers
+      operations.queue.count < limits.heldOperations, operations.postponed.count < limits.waitingAnswers
     else { return false }
     if let staged = operation.pointee.staged {
       return connections.collectedBytes + staged.value.count <= limits.collectedBytes
     }
-    return operations.held.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= limits.linkBytes
-      && (operations.held.bytes < TransitBudget.granularity || connections.isBelow(percent: 100))
+    return operations.queue.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= limits.linkBytes
+      && (operations.queue.bytes < TransitBudget.granularity || connections.isBelow(percent: 100))
   }
 
   /// Keeps an operation that `mayHold`, until it can be executed or its time is over.
@@ -39,7 +39,7 @@ extension Core {
       bytes: RequestForm(operation).copy())
     if let staged = operation.pointee.staged { waiter.value = .staged(staged) }
     connections.collectedBytes += waiter.valueCount
-    keep(waiter)
+    operations.enqueue(waiter, shard)
   }
 
   /// A long value that another node didn't execute is free again: it waits until it can be sent once more. Whether it
@@ -47,7 +47,7 @@ extension Core {
   mutating func hold(_ frame: UnsafeMutablePointer<LinkFrame>) -> Bool {
     guard let attempt = frame.pointee.again, let answer = operations.postponed.find(attempt.token) else { return false }
     let count = frame.pointee.valueCount
-    guard operations.held.count < limits.heldOperations, connections.collectedBytes + count <= limits.collectedBytes
+    guard operations.queue.count < limits.heldOperations, connections.collectedBytes + count <= limits.collectedBytes
     else {
       complete(attempt.token, OperationResult(.ownerMoved))
       return false
@@ -68,16 +68,8 @@ extension Core {
     shard.metrics.count(.held)
     operations.postponed.change(attempt.token, .owner, OperationResult(.ownerMoved))
     connections.collectedBytes += count
-    keep(waiter)
+    operations.enqueue(waiter, shard)
     return true
   }
 
-  /// Keeps an operation on, or again.
-  mutating func keep(_ operation: HeldOperation) {
-    var operation = operation
-    operation.serial = operations.postponed.find(operation.token)?.pointee.serial ?? 0
-    operations.held.append(operation)
-    let interval = shard.cluster.hasLease ? HeldOperations.interval : HeldOperations.leaselessInterval
-    operations.held.nextTry = min(operations.held.nextTry, monotonic + interval)
-  }
 }

@@ -12,7 +12,7 @@ extension Core {
     _ operation: UnsafePointer<Operation>, over connection: UnsafeMutablePointer<Connection>?,
     hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
   ) -> PutResult? {
-    guard operations.backlog.isEmpty, shard.cluster.mayWrite(operation.pointee.key.partition),
+    guard operations.queue.backlog.isEmpty, shard.cluster.mayWrite(operation.pointee.key.partition),
       !shard.isReplicated || admitsReplicatedPut(operation, over: connection)
     else { return nil }
     return try? keyspace.putPlain(operation, hint: hint, valueHash: valueHash, &shard)
@@ -33,7 +33,7 @@ extension Core {
   @inline(__always)
   private func mayPut(_ operation: UnsafePointer<Operation>) -> Bool {
     let gate = shard.cluster.gate
-    guard shard.cluster.hasLease, operations.held.isEmpty, !shard.store.isEvicting,
+    guard shard.cluster.hasLease, operations.queue.isOpen, !shard.store.isEvicting,
       gate == .open || !(shard.cluster.isClosing || gate == .holdsWrites && operation.pointee.isRelayed)
     else { return false }
     return replicator.takesPuts(in: operation.pointee.key.partition, shard)

@@ -119,10 +119,9 @@ extension Core {
       target(&self), .message, operation.pointee.kind, partition, deadline: monotonicMilliseconds + time,
       now: monotonicMilliseconds, result: result)
     let bytes = withUnsafePointer(to: kept) { RequestForm($0).copy() }
-    operations.held.append(
-      HeldOperation(
-        token: token, partition: partition, isRelayed: operation.pointee.isRelayed, bytes: bytes, wait: .message))
-    operations.dropReaders(of: partition)
+    let reader = HeldOperation(
+      token: token, partition: partition, isRelayed: operation.pointee.isRelayed, bytes: bytes, wait: .message)
+    operations.addReader(reader, key: revision == nil ? operation.pointee.key.hash : nil, shard.store)
     if revision != nil { replicator.touch(shard.part(partition)) }
     return nil
   }
@@ -139,7 +138,7 @@ extension Core {
   /// A partition has messages that nobody can take back any more: those who wait for some look again.
   @inline(__always)
   mutating func wakeReaders(_ partition: PartitionID) {
-    if operations.held.hasReaders { operations.held.wake(partition) }
+    if operations.readers.isWaiting { operations.readers.wakeChanged(in: partition, shard.store) }
     noteChange(of: partition)
   }
 }

@@ -35,7 +35,7 @@ extension Core {
     guard options.readLevel != .local else { return execute(operation) }
     let partition = operation.pointee.key.partition
     // Behind a write that waits, since it came later.
-    if !operations.held.isEmpty, operations.held.has(operation.pointee.key) { return OperationResult(.noOwnerRead) }
+    if operations.queue.blocks(operation.pointee.key) { return OperationResult(.noOwnerRead) }
     let part = shard.part(partition)
     guard let owner = shard.replicas![part].owner, owner.isActive else {
       if operation.pointee.isRelayed { return shard.wrongOwner(partition) }
@@ -121,7 +121,7 @@ extension Core {
     // The node that relayed it does that.
     guard let request = read.takeRequest() else { return give(read, shard.wrongOwner(read.partition)) }
     let moved = OperationResult(.ownerMovedRead)
-    guard operations.held.count < limits.heldOperations else {
+    guard operations.queue.count < limits.heldOperations else {
       request.deallocate()
       return give(read, moved)
     }
@@ -133,8 +133,8 @@ extension Core {
     operations.postponed.inheritSerial(token, from: read)
     // It is due at once, and goes ahead of the operations that were held after it arrived.
     let wait = HeldOperation.Wait.news(after: 0, known: 0, since: monotonicMilliseconds)
-    keep(HeldOperation(token: token, partition: read.partition, bytes: request, wait: wait))
-    operations.held.nextTry = 0
+    operations.enqueue(HeldOperation(token: token, partition: read.partition, bytes: request, wait: wait), shard)
+    operations.queue.nextTry = 0
   }
 
   // MARK: min-revision
@@ -144,7 +144,7 @@ extension Core {
     let token = operations.postponed.add(
       target, .revision, operation.pointee.kind, operation.pointee.key.partition, deadline: deadline(of: operation),
       now: monotonicMilliseconds, result: OperationResult(.revisionNotReached))
-    operations.held.append(
+    operations.readers.awaitingRevision.append(
       HeldOperation(
         token: token, partition: operation.pointee.key.partition, isRelayed: operation.pointee.isRelayed,
         bytes: RequestForm(operation).copy(), wait: .revision(operation.pointee.options.minRevision)))

@@ -18,15 +18,21 @@ extension Core {
     _ operation: UnsafePointer<Operation>, at place: Destination, over connection: UnsafeMutablePointer<Connection>?,
     mayQueue: Bool = false, _ target: (inout Core) -> ReplyTarget
   ) -> OperationResult? {
+    var (operation, place): (UnsafePointer<Operation>, Destination) = (operation, place)
+    if let connection, connection.order(operation, shard) {
+      operation = Operation.followingWrites(operation, &shard.turn.scratch)
+      place = Destination(rawValue: destination(of: operation))
+    }
     var core = place.rawValue
     if operations.postponed.count > 0, let connection, core < 0 || mayWait(operation), hasItsShare(connection) {
       return refuse(operation, .tooManyWaiting)
     }
-    if operations.backlog.mayDefer, core == index || core < 0 && shard.keepsOrder(of: operation),
-      let queue: Backlog.Source = operations.backlog.queue(for: operation, from: connection?.pointee.id, on: index)
+    if operations.queue.backlog.mayDefer, core == index || core < 0 && shard.keepsOrder(of: operation),
+      let queue: Backlog.Source = operations.queue.backlog.queue(
+        for: operation, from: connection?.pointee.id, on: index)
     {
       let requester: Requester = Requester(reply: target(&self), core: index)
-      operations.backlog.append(operation, for: requester, to: queue)
+      operations.addToBacklog(operation, for: requester, queue, shard)
       return nil
     }
     if core == index {
@@ -82,7 +88,7 @@ extension Core {
   private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if operation.pointee.kind == .lost { return replicator.lost(operation, &shard) }
     if Operation.readsWholeValue(operation) {
-      operations.backlog.budget -=
+      operations.queue.backlog.budget -=
         operation.pointee.body.count + (shard.store.peek(operation.pointee.key)?.value.count ?? 0)
     }
     let result = keyspace.execute(operation, &shard)

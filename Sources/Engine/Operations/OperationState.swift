@@ -7,7 +7,8 @@ struct OperationState: ~Copyable {
   /// beside their tokens.
   var postponed = PostponedOperations()
   /// Operations that aren't executed yet.
-  var held = HeldOperations()
+  var queue: OperationQueue = OperationQueue()
+  var readers: WaitingReaders = WaitingReaders()
   /// Answers, of any core, that wait for this core's copies; and memory of that list for the next turn, empty.
   var copyRequests: [CopyRequest] = []
   var spareCopyRequests: [CopyRequest] = []
@@ -23,23 +24,22 @@ struct OperationState: ~Copyable {
   var jobs = JobTable()
   /// Large reads that wait for a later turn.
   var pacer = ReadPacer()
-  var backlog: Backlog = Backlog()
   var zoneReads = ZoneReads()
   /// Where an operation that waited is decoded.
   let retried = UnsafeMutablePointer<Operation>.allocate(capacity: 1)
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {
-    postponed.checkInvariants() ?? held.checkInvariants() ?? jobs.checkInvariants()
+    postponed.checkInvariants() ?? queue.checkInvariants() ?? jobs.checkInvariants()
   }
 
   /// When a turn is wanted for any of them (monotonic nanoseconds). Inlined, as a call would get a copy of them all.
   @inline(__always) func deadline(now: UInt64) -> UInt64 {
-    var next = min(held.nextTry, lastWordsDue)
+    var next = min(queue.nextTry, lastWordsDue)
     if let wheel = postponed.deadline { next = min(next, wheel * 1_000_000) }
-    if held.hasWoken || jobs.hasWoken || !backlog.isEmpty { return 0 }
+    if readers.hasWoken || jobs.hasWoken || !queue.backlog.isEmpty { return 0 }
     next = min(next, jobs.deadline, pacer.deadline)
-    if !copyRequests.isEmpty || !held.reads.isEmpty { next = min(next, now + 5_000_000) }
+    if !copyRequests.isEmpty || !readers.awaitingRevision.isEmpty { next = min(next, now + 5_000_000) }
     return next
   }
 
@@ -53,13 +53,30 @@ struct OperationState: ~Copyable {
     jobs.shorten(senders: deadlines)
   }
 
-  /// Lets go of readers whose time is over. They are looked for when the others have doubled, so each costs little.
-  mutating func dropReaders(of partition: PartitionID) {
-    guard OperationState.hasDoubled(held.readerCount(of: partition)) else { return }
-    for reader in held.takeReaders(of: partition) where isAwaited(reader) { held.append(reader) }
+  /// Keeps an operation in the queue of its partition, or again.
+  mutating func enqueue(_ operation: HeldOperation, _ shard: borrowing Shard) {
+    queue.append(numbered(operation), shard)
   }
 
-  /// The same of those who wait for changes of a map's keys with this prefix.
+  /// See `WaitingReaders.add`.
+  mutating func addReader(_ reader: HeldOperation, key: UInt64?, _ store: borrowing Store) {
+    readers.add(numbered(reader), key: key, store)
+  }
+
+  private func numbered(_ operation: HeldOperation) -> HeldOperation {
+    var operation: HeldOperation = operation
+    operation.serial = postponed.find(operation.token)?.pointee.serial ?? 0
+    return operation
+  }
+
+  /// An owner may have become reachable. Tries all operations again, and the readers that wait at this node's copy
+  /// because they could not be sent to their owner: a copy does not wake them.
+  mutating func retryOwners(_ routes: borrowing Routes) {
+    if !queue.isOpen { queue.nextTry = 0 }
+    readers.wakeAll { !routes.owns($0) }
+  }
+
+  /// Frees the readers of a prefix that have timed out, whenever their number has doubled.
   mutating func dropReaders(ofMap map: UInt64, _ prefix: UnsafeRawBufferPointer) {
     guard OperationState.hasDoubled(feed.readerCount(of: map, prefix)) else { return }
     for reader in feed.take(map, prefix) where isAwaited(reader) { feed.wait(map, prefix, reader) }
@@ -95,6 +112,6 @@ struct OperationState: ~Copyable {
 
   deinit {
     retried.deallocate()
-    for operation in held.all + feed.all { operation.deallocate() }
+    for operation in feed.all { operation.deallocate() }
   }
 }

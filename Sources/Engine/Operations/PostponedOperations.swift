@@ -188,10 +188,7 @@ struct PostponedOperations: ~Copyable {
   /// Makes the deadline final if the operation has an explicit timeout. That of a long poll excludes the transfer.
   @inline(__always)
   mutating func fixDeadline(_ token: WaitToken, of operation: UnsafePointer<Operation>) {
-    guard operation.pointee.hasOptions, operation.pointee.options.timeout > 0, !operation.pointee.mayLongPoll else {
-      return
-    }
-    entries[token.index].hasFixedDeadline = true
+    if operation.pointee.hasExplicitTimeout { entries[token.index].hasFixedDeadline = true }
   }
 
   /// Allows for a result that is still in transit, unless the deadline is final.
@@ -291,7 +288,7 @@ struct PostponedOperations: ~Copyable {
   /// When the wheel must be turned next, in monotonic milliseconds; nil while nothing waits.
   @inline(__always) var deadline: UInt64? { count == 0 ? nil : (tick + 1) * Self.tickMilliseconds }
 
-  /// Turns the wheel and answers who has waited too long.
+  /// Turns the wheel, and returns up to `Turn.responses` operations that have waited too long.
   mutating func expired(now: UInt64) -> [WaitToken] {
     guard count > 0 else { return [] }
     let last = now / Self.tickMilliseconds
@@ -306,6 +303,10 @@ struct PostponedOperations: ~Copyable {
       while index >= 0 {
         let answer = entries + Int(index)
         if answer.pointee.deadline <= now {
+          guard late.count < Turn.responses else {
+            tick -= 1
+            return late
+          }
           late.append(WaitToken(index: Int(index), generation: answer.pointee.generation))
         }
         index = answer.pointee.next

@@ -21,7 +21,7 @@ struct ShutdownWaits {
     guard now >= nextScan, operations.postponed.count > 0 else { return }
     nextScan = now + Self.interval
     // The other node sends these polls to the partition's next owner, so that its clients keep waiting.
-    for reader in operations.held.all where reader.isRelayed {
+    for reader in operations.readers.all where reader.isRelayed {
       guard operations.postponed.find(reader.token)?.pointee.reason == .message else { continue }
       operations.postponed.change(reader.token, .owner, shard.wrongOwner(reader.partition))
       operations.postponed.postpone(reader.token, to: now)

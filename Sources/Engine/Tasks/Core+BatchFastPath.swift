@@ -7,10 +7,11 @@ extension Core {
   /// changes nothing, if it needs `submit`.
   @inline(never)
   package mutating func tryFastPath(
-    _ operation: UnsafePointer<Operation>, addingTo results: inout BatchResults, at position: Int, limit: Int
+    _ operation: UnsafePointer<Operation>, from client: UnsafeMutablePointer<Connection>,
+    addingTo results: inout BatchResults, at position: Int, limit: Int
   ) -> Bool {
     let key: KeyRef = operation.pointee.key
-    guard operations.backlog.isEmpty, Operation.isPlain(operation), !key.isCached, destination(of: operation) == index
+    guard Operation.isPlain(operation), !key.isCached, destination(of: operation) == index
     else { return false }
     let before: Int = results.byteCount
     let head: BatchResults.Head
@@ -21,7 +22,8 @@ extension Core {
       head = BatchResults.Head(status: stored.status, revision: stored.revision(in: key.partition))
     } else {
       let capacity: Int = min(limit - before, shard.configuration.limits.collectedBytes - connections.collectedBytes)
-      guard let record = shard.store.find(key, now: wall), !record.isTouched,
+      guard operations.queue.admits(read: operation, from: client), let record = shard.store.find(key, now: wall),
+        !record.isTouched,
         record.value.count &+ BatchResults.Head.maximumCount <= capacity
       else { return false }
       let staleness: Staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none

@@ -35,7 +35,6 @@ extension Core {
     operation.pointee.body = body
     Fingerprint.assign(to: operation)
     let place = Destination(rawValue: destination(of: operation))
-    if place.rawValue < 0 { connection.pointee.noteWrite(operation.pointee.key.hash) }
     if operation.pointee.options.range?.count == JobOptions.unanswered {
       // Nothing says when it has arrived, so a request from another core could overtake it.
       connection.pointee.mobility = .pinned

@@ -125,7 +125,8 @@ package protocol TaskContext: ~Copyable {
   ///
   /// - Parameter limit: the most bytes that a value may bring the results to.
   mutating func tryFastPath(
-    _ operation: UnsafePointer<Operation>, addingTo results: inout BatchResults, at index: Int, limit: Int
+    _ operation: UnsafePointer<Operation>, from client: UnsafeMutablePointer<Connection>,
+    addingTo results: inout BatchResults, at index: Int, limit: Int
   ) -> Bool
 
   /// Why an operation can't be sent to another node now; nil if `relay` may send it.

@@ -1,0 +1,148 @@
+import Basics
+import Topology
+import Wire
+
+/// Operations that wait for a later turn, because edits of large values have used up the budget of this one.
+///
+/// Each client has a queue, and the queues take turns. All later operations of a client join its queue, which keeps
+/// their order; other clients are served at once.
+struct Backlog: ~Copyable {
+  enum Source: Hashable {
+    case client(core: Int, ConnectionID?)
+    /// A link carries many clients, whose order matters only within a partition.
+    case relayed(PartitionID)
+  }
+
+  struct Request {
+    /// A `MailRequest` with its bytes.
+    let bytes: UnsafeMutableRawBufferPointer
+    /// Keeps the deadline of an explicit timeout.
+    let timer: WaitToken?
+
+    var mail: UnsafeMutablePointer<MailRequest> { bytes.baseAddress!.assumingMemoryBound(to: MailRequest.self) }
+  }
+
+  private struct Queue {
+    var requests: ArraySlice<Request> = []
+    var partitions: PartitionSet = PartitionSet()
+  }
+
+  private var queues: [Source: Queue] = [:]
+  private var rotation: ArraySlice<Source> = []
+  private var bytes: Int = 0
+  /// Bytes of values that edits may still read in this turn.
+  var budget: Int = 0
+
+  /// Beyond so many bytes, operations are executed whatever the budget.
+  private static var capacity: Int { 4 << 20 }
+
+  deinit { for queue in queues.values { for request in queue.requests { request.bytes.deallocate() } } }
+
+  /// The fast paths are open only while this holds.
+  @inline(__always) var isEmpty: Bool { bytes == 0 }
+  @inline(__always) var mayDefer: Bool { bytes > 0 || budget < 0 }
+
+  /// The queue that an operation has to join; nil if it may be executed now.
+  @inline(never)
+  func queue(for operation: UnsafePointer<Operation>, from connection: ConnectionID?, on core: Int) -> Source? {
+    let partition: PartitionID = operation.pointee.key.partition
+    let source: Source = operation.pointee.isRelayed ? .relayed(partition) : .client(core: core, connection)
+    if queues[source] != nil || budget < 0 && Operation.readsWholeValue(operation) { return source }
+    // A job without an answer does not name its client.
+    guard connection == nil, operation.pointee.kind.isOrdered else { return nil }
+    return rotation.first { queues[$0]!.partitions.contains(Int(partition.rawValue)) }
+  }
+
+  fileprivate mutating func append(
+    _ operation: UnsafePointer<Operation>, for target: Requester, to source: Source, timer: WaitToken?
+  ) {
+    var request = MailRequest(
+      target: target.reply, sender: UInt32(target.core), isBoxed: false, operation: operation.pointee)
+    if queues[source] == nil { rotation.append(source) }
+    queues[source, default: Queue()].partitions.insert(Int(operation.pointee.key.partition.rawValue))
+    request.write { size in
+      let buffer: UnsafeMutableRawBufferPointer = .allocate(byteCount: size, alignment: 16)
+      queues[source]!.requests.append(Request(bytes: buffer, timer: timer))
+      bytes += size
+      return buffer.baseAddress!
+    }
+  }
+
+  /// Removes the next request, which the caller executes and frees. Nil once the budget is spent.
+  mutating func next() -> Request? {
+    guard budget >= 0 || bytes > Self.capacity, let source: Source = rotation.popFirst() else { return nil }
+    let request: Request = queues[source]!.requests.removeFirst()
+    if queues[source]!.requests.isEmpty { queues[source] = nil } else { rotation.append(source) }
+    bytes -= request.bytes.count
+    budget -= request.bytes.count
+    return request
+  }
+}
+
+extension OperationState {
+  /// Queues an operation of another core if it has to wait, and returns whether it did.
+  @inline(__always)
+  mutating func defers(_ operation: UnsafePointer<Operation>, for target: Requester, _ shard: borrowing Shard) -> Bool {
+    guard queue.backlog.mayDefer,
+      let source: Backlog.Source = queue.backlog.queue(for: operation, from: target.reply.connection, on: target.core)
+    else { return false }
+    addToBacklog(operation, for: target, source, shard)
+    return true
+  }
+
+  @inline(never)
+  mutating func addToBacklog(
+    _ operation: UnsafePointer<Operation>, for target: Requester, _ source: Backlog.Source, _ shard: borrowing Shard
+  ) {
+    var timer: WaitToken?
+    if operation.pointee.hasExplicitTimeout {
+      let now: UInt64 = shard.monotonicMilliseconds
+      timer = postponed.add(
+        target, .owner, operation.pointee.kind, operation.pointee.key.partition,
+        deadline: now + UInt64(operation.pointee.options.timeout), now: now, result: OperationResult(.queuedTooLong))
+    }
+    queue.backlog.append(operation, for: target, to: source, timer: timer)
+  }
+
+  /// The next request of the backlog that has not timed out, with the rest of its timeout.
+  mutating func takeFromBacklog(_ shard: inout Shard) -> UnsafeMutableRawBufferPointer? {
+    while let request: Backlog.Request = queue.backlog.next() {
+      guard let timer: WaitToken = request.timer else { return request.bytes }
+      if let deadline: UInt64 = postponed.remove(timer)?.deadline {
+        request.mail.pointee.operation.options.timeout = shard.timeout(until: deadline)
+        return request.bytes
+      }
+      if let staged: StagedValue = request.mail.pointee.operation.staged { shard.discard(staged) }
+      request.bytes.deallocate()
+    }
+    return nil
+  }
+}
+
+extension Shard {
+  /// The milliseconds until a monotonic deadline; at least 1, since 0 selects the default timeout.
+  func timeout(until deadline: UInt64) -> UInt32 {
+    UInt32(clamping: max(deadline, monotonicMilliseconds + 1) - monotonicMilliseconds)
+  }
+}
+
+extension Problem {
+  fileprivate static var queuedTooLong: Problem {
+    Problem(.unavailable, "Not applied: the timeout passed while earlier requests were being executed. Try again.")
+  }
+}
+
+extension Operation {
+  /// Whether its client has limited how long it may take. The timeout of a long poll is its wait instead.
+  @inline(__always) var hasExplicitTimeout: Bool { hasOptions && options.timeout > 0 && !mayLongPoll }
+
+  /// Whether its cost depends on the size of the stored value, however small the request is.
+  @inline(__always)
+  static func readsWholeValue(_ operation: UnsafePointer<Operation>) -> Bool {
+    switch operation.pointee.kind {
+    case .append, .touch, .pointerGet, .pointerSet, .pointerRemove, .mergePatch, .jsonPatch: true
+    case .increment: operation.pointee.hasOptions && !operation.pointee.options.pointer.isEmpty
+    default: false
+    }
+  }
+}
