@@ -70,7 +70,7 @@ extension EndpointState: EndpointService {
   func logWarnings(_ core: inout Core) {
     let report = core.report
     for line in warningLog.lines(for: report.nodeWarnings, node: report.nodeName, now: core.monotonic) {
-      core.log(line.level, line.text)
+      core.shard.log(line.level, line.text)
     }
   }
 
@@ -78,12 +78,13 @@ extension EndpointState: EndpointService {
 
   func checkInvariants(_ core: borrowing Core) -> String? {
     for case let reader as WatchReader in core.registeredTasks {
-      if let client = reader.client, !core.isRegistered(client.id) { return "a reader's client is gone" }
+      if let client = reader.client, !core.tasks.contains(client.id) { return "a reader's client is gone" }
     }
-    for subscription in watches.maps.values.flatMap(\.subscriptions) where !core.isRegistered(subscription.reader.id) {
+    for subscription in watches.maps.values.flatMap(\.subscriptions) where !core.tasks.contains(subscription.reader.id)
+    {
       return "a subscription isn't registered"
     }
-    for member in watches.members.elements where !core.isRegistered(member.id) { return "a channel's member is gone" }
+    for member in watches.members.elements where !core.tasks.contains(member.id) { return "a channel's member is gone" }
     return watches.checkInvariants() ?? pools.checkInvariants()
   }
 }
@@ -96,7 +97,7 @@ extension TaskContext where Self: ~Copyable {
   /// The cores that a task may wait for. A stalled core would never respond.
   var responsiveCores: [Int] {
     let stalled = health.stalledCores
-    return (0..<coreCount).filter { !stalled.contains($0) }
+    return (0..<shard.coreCount).filter { !stalled.contains($0) }
   }
 }
 

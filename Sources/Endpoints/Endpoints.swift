@@ -73,7 +73,7 @@ extension Endpoint {
         if !core.cluster.isRestoring { task.sampleRecords(&core.shard) }
         return task.start(&core)
       }
-      try core.access.checkAllMaps(request.entry.connection, .read)
+      try core.connections.access.checkAllMaps(request.entry.connection, .read)
       try SnapshotTask(request, &core).start(&core)
     })
 }

@@ -73,7 +73,7 @@ extension Endpoint {
         key = Array(value)
       } else if name.equals("map") {
         guard !value.isEmpty else { throw .badMapName }
-        try core.checkMapName(value.bytes)
+        try core.shard.checkMapName(value.bytes)
         map = value.equals("default") ? [] : Array(value)
       } else {
         throw core.unknownParameter(name, known: "key, map")
@@ -128,10 +128,10 @@ extension Endpoint {
     add(AccessState.cookie)
     if request.head.pointee.method == .delete {
       add("; Max-Age=0")
-    } else if core.access.isGuarded {
+    } else if core.connections.access.isGuarded {
       let field = UnsafeRawBufferPointer(start: request.bytes, slice: request.head.pointee.authorization)
       guard let token = AccessState.bearerToken(field) else { throw .noToken }
-      guard let key = core.access.table.grant(for: token)?.sessionKey else { throw .unknownToken }
+      guard let key = core.connections.access.table.grant(for: token)?.sessionKey else { throw .unknownToken }
       line += Session(key: key, now: core.wall).text.utf8
     }
     add("; Path=/; HttpOnly; SameSite=Strict")

@@ -333,7 +333,9 @@ struct CoreLogTests {
     }
     let digests = cluster.nodes.map { node in
       (0..<node.count).reduce(into: UInt64(0)) { sum, core in
-        if node.cores[core].shard.partitions.contains(partition) { sum = node.cores[core].liveDigest(of: partition) }
+        if node.cores[core].shard.partitions.contains(partition) {
+          sum = node.cores[core].shard.liveDigest(of: partition)
+        }
       }
     }
     #expect(digests[0] != 0 && digests.allSatisfy { $0 == digests[0] }, "\(digests)")

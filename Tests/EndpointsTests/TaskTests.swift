@@ -37,72 +37,28 @@ private struct FakeContext: TaskContext, ~Copyable {
   }
 
   var configuration: CoreConfiguration { shard.configuration }
-  var coreCount: Int { shard.coreCount }
   var maps: MapTable {
     _read { yield keyspace.maps }
   }
-  var access: AccessState { connections.access }
   var health: CoreHealthSample { CoreHealthSample(shard, stalledCores: samples.stalledCores) }
-  func core(of partition: PartitionID) -> Int { shard.core(of: partition) }
-  func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) { shard.prefetchKeys(hashes, isWrite: isWrite) }
   func tryFastPath(
     _: UnsafePointer<Operation>, from _: UnsafeMutablePointer<Connection>, addingTo _: inout BatchResults, at _: Int,
     limit _: Int
   ) -> Bool {
     false
   }
-  func isOverloaded(_ core: Int) -> Bool { shard.isOverloaded(core) }
-  func checkMapName(_ name: RawSpan) throws(Problem) { try shard.checkMapName(name) }
-  mutating func log(_ level: LogLevel, _ fields: [UInt8]) { shard.log(level, fields) }
-
   var cluster: ClusterState {
     _read { yield shard.cluster }
   }
   var peers: [PeerLink] { links.all.filter { $0.pointee.isWanted }.map(PeerLink.init) }
   func peer(at link: Int) -> PeerLink { PeerLink(links[link]) }
-  func label(of node: NodeID) -> String { shard.label(of: node) }
-  var noCluster: Problem { shard.noCluster }
-  var leaseProblem: Problem? { shard.cluster.hasLease || shard.awaitsLease() ? nil : shard.noLease }
-  mutating func propose(_ command: TopologyCommand) { shard.propose(command) }
-
-  mutating func register(_ task: any RequestTask) { tasks.add(task) }
-  mutating func unregister(_ id: UInt32) { tasks.remove(id) }
-  func isRegistered(_ id: UInt32) -> Bool { tasks[id] != nil }
-  mutating func wake(_ id: UInt32) { tasks.wake(id) }
-  mutating func sleep(_ id: UInt32, until time: UInt64) { tasks.sleep(id, until: time) }
-  mutating func retry(_ id: UInt32, within interval: UInt64, now: UInt64) {
-    tasks.retry(id, within: interval, now: now)
-  }
-  mutating func waitForView(_ id: UInt32, until time: UInt64) { tasks.waitForView(id, until: time) }
-  var tasksWaitingForView: Int { tasks.waitingForView.count }
-
-  func findConnection(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>? { connections.find(id) }
-  mutating func write(_ bytes: RawSpan, to connection: UnsafeMutablePointer<Connection>) {
-    connections.write(bytes, to: connection)
-  }
-  mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) { connections.markDirty(connection) }
-  mutating func flushFirst(_ id: ConnectionID) { connections.flushFirst(id) }
   mutating func recordFailure(
     _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64
   ) {}
-  mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
   var buffers: BufferBudget {
     _read { yield connections.budget }
     _modify { yield &connections.budget }
   }
-  var collectedBytes: Int {
-    _read { yield connections.collectedBytes }
-    _modify { yield &connections.collectedBytes }
-  }
-  func hasCapacity(forResponse count: Int) -> Bool {
-    connections.hasCapacity(forResponse: count, limit: limits.collectedBytes)
-  }
-  mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference {
-    connections.share(block, as: key)
-  }
-  mutating func retainShared(_ key: SharedBuffers.Key) -> SharedBuffers.Reference? { connections.shared.retain(key) }
-  mutating func pin(_ value: UnsafeRawBufferPointer) -> Pin { shard.pin(value) }
-
   var mayPostpone: Bool { true }
 
   func destination(of operation: UnsafePointer<Operation>) -> Int { 0 }

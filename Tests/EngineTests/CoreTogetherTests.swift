@@ -40,7 +40,7 @@ struct CoreTogetherTests {
 
   /// Whether a node's log of the map's partition ends among records that belong together.
   private func endsWithin(_ node: TestNode) -> Bool {
-    for core in 0..<node.count where node.cores[core].executes(partition) {
+    for core in 0..<node.count where node.cores[core].shard.executes(partition) {
       var list = RecordList()
       let id = PartitionID(UInt16(partition))
       _ = node.cores[core].shard.store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)

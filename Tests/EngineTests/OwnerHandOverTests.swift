@@ -145,7 +145,7 @@ struct OwnerHandOverTests {
     cluster.apply(.place([.init(partition: PartitionID(UInt16(number)), replicas: [1, 0, 2])]))
     cluster.publish()
     func state(_ node: Int) -> Core.PartitionState {
-      let core = (0..<cores).first { cluster.nodes[node].cores[$0].executes(number) }!
+      let core = (0..<cores).first { cluster.nodes[node].cores[$0].shard.executes(number) }!
       return cluster.nodes[node].cores[core].inspect(number)
     }
     // The owner has asked, and nobody has answered it: the value's time comes.

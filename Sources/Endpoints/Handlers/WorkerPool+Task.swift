@@ -6,7 +6,7 @@ import Wire
 // worker that is busy.
 extension WorkerPool: RequestTask {
   func start(_ context: inout some TaskHost) {
-    context.register(self)
+    context.tasks.add(self)
     context.state.pools.add(self)
   }
 
@@ -17,7 +17,7 @@ extension WorkerPool: RequestTask {
   /// Whether a worker still waits.
   private func isThere(_ worker: Worker, _ context: inout some TaskHost) -> Bool {
     guard let pending = context.pending(worker.token) else { return false }
-    return pending.target.reply.connection.flatMap { context.findConnection($0) }?.pointee.state == .open
+    return pending.target.reply.connection.flatMap { context.connections.find($0) }?.pointee.state == .open
   }
 
   /// The node goes down: its workers go elsewhere.
@@ -32,7 +32,7 @@ extension WorkerPool: RequestTask {
   /// Which node, or core of this node, has the jobs of a partition; nil if none has.
   private func jobSource(_ partition: Int, _ context: inout some TaskHost) -> Int? {
     let owner = context.cluster.routes.isRouted ? context.cluster.routes.table[partition].owner : Routes.own
-    if owner == Routes.own { return context.core(of: PartitionID(UInt16(partition))) }
+    if owner == Routes.own { return context.shard.core(of: PartitionID(UInt16(partition))) }
     return owner == Routes.nobody ? nil : Int(owner) + partitionCount
   }
 
@@ -122,7 +122,7 @@ extension WorkerPool: RequestTask {
       // One that has hung up has probably gone, and its job would wait for `limits.jobTimeout`.
       let connected = workers.firstIndex {
         guard let target = context.pending($0.token)?.target else { return false }
-        return target.reply.connection.flatMap { context.findConnection($0) }?.pointee.hasHungUp == false
+        return target.reply.connection.flatMap { context.connections.find($0) }?.pointee.hasHungUp == false
       }
       let worker = workers.remove(at: connected ?? 0)
       guard isThere(worker, &context) else { continue }
@@ -169,7 +169,7 @@ extension WorkerPools {
     guard now >= context.state.pools.nextSweep else { return }
     for pool in context.state.pools.all where pool.workers.isEmpty && pool.asked == 0 && now >= pool.usedAt + lifetime {
       context.state.pools.remove(pool)
-      context.unregister(pool.id)
+      context.tasks.remove(pool.id)
     }
     context.state.pools.nextSweep = context.state.pools.isEmpty ? .max : now + lifetime
     if context.state.pools.isEmpty { context.state.pools.nextRetry = .max }

@@ -121,7 +121,7 @@ final class LogReadTask: HTTPTask, RequestTask {
     switch verdict {
     case .readAgain:
       suspend(&context)
-      return context.wake(id)
+      return context.tasks.wake(id)
     case .refuse: (result, page) = (OperationResult(.copyCannotTell), nil)
     case .show: break
     }
@@ -152,23 +152,23 @@ final class LogReadTask: HTTPTask, RequestTask {
     guard page.byteCount > Limits.largeValue else {
       if mayWait, page.byteCount > Self.sharedBytes {
         let key = page.key(form, in: partition)
-        let body = context.retainShared(key) ?? context.share(page.body(form), as: key)
+        let body = context.connections.shared.retain(key) ?? context.connections.share(page.body(form), as: key)
         result.value = body.bytes
         return finish(result, pin: body.pin, &context)
       }
       result.value = page.body(form)
-      context.collectedBytes += result.value.count
+      context.connections.collectedBytes += result.value.count
       return finish(result, pin: .counted, &context)
     }
     // Many clients may read the same large page.
     var key = page.key(form, in: partition)
     key.pool = .pages
-    var body = context.retainShared(key)
+    var body = context.connections.shared.retain(key)
     if body == nil, context.hasCapacity(forResponse: page.byteCount) {
       // The page is read again after a wait, and the end of the log has moved by then.
       if reader.range.from == .max, let first = page.message(0) { reader.range.from = page.position(of: first) }
       guard reservePage(bytes: page.byteCount, &context) else { return }
-      body = context.share(page.body(form), as: key)
+      body = context.connections.share(page.body(form), as: key)
     }
     guard let body else { return fail(.overloaded) }
     result.value = body.bytes
@@ -182,7 +182,7 @@ final class LogReadTask: HTTPTask, RequestTask {
     guard stream.client(&context) != nil else { return }
     let now = context.monotonic
     if result.status == .unavailable, result.message.elementsEqual(Problem.overloaded.message) {
-      return context.retry(id, within: Self.retryInterval, now: now)
+      return context.tasks.retry(id, within: Self.retryInterval, now: now)
     }
     guard let page else {
       stream.rest.append(EventText(Array(": ".utf8) + result.message + [UInt8(ascii: "\n")]))
@@ -194,7 +194,7 @@ final class LogReadTask: HTTPTask, RequestTask {
       !context.hasCapacity(forResponse: message.value.count),
       context.state.watches.values.find(message, in: partition) == nil
     {
-      return context.retry(id, within: Self.retryInterval, now: now)
+      return context.tasks.retry(id, within: Self.retryInterval, now: now)
     }
     let marksPositions = context.cluster.hasNodeWithoutCursors
     let events = reader.events(of: page, marksPositions: marksPositions) {
@@ -207,9 +207,9 @@ final class LogReadTask: HTTPTask, RequestTask {
   func resume(_ context: inout some TaskHost) {
     guard let stream else {
       if awaitsMemory, !takePage(&context) { return }
-      guard let client = context.findConnection(connection), client.pointee.state == .open else {
+      guard let client = context.connections.find(connection), client.pointee.state == .open else {
         releaseReservation(&context)
-        return context.unregister(id)
+        return context.tasks.remove(id)
       }
       // A client that hangs up while it waits is released in time, but this one did so before.
       if client.pointee.hasHungUp { reader.timeout = min(reader.timeout, context.limits.waitAfterHangUp) }

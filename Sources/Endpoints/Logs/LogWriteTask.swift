@@ -72,7 +72,7 @@ final class LogWriteTask: HTTPTask, RequestTask {
     }
     suspend(&context)
     let now = context.monotonic
-    context.retry(id, within: Self.retryInterval, now: now)
+    context.tasks.retry(id, within: Self.retryInterval, now: now)
   }
 
   func resume(_ context: inout some TaskHost) {
@@ -82,7 +82,7 @@ final class LogWriteTask: HTTPTask, RequestTask {
   }
 
   private func mayRetry(_ context: inout some TaskHost) -> Bool {
-    guard let client = context.findConnection(connection) else { return false }
+    guard let client = context.connections.find(connection) else { return false }
     if client.pointee.hasHungUp {
       deadline = min(deadline, entry.started / 1_000_000 + context.limits.waitAfterHangUp)
     }

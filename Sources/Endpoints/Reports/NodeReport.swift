@@ -30,7 +30,7 @@ extension NodeReport {
   init(_ context: borrowing some TaskHost) {
     self.init(
       nodeName: context.configuration.name, node: context.cluster.node, version: context.configuration.version,
-      coreCount: context.coreCount,
+      coreCount: context.shard.coreCount,
       uptime: (context.monotonic - (context.turn.startedAt ?? context.monotonic)) / 1_000_000_000,
       view: context.cluster.view, members: context.cluster.routes.members, hasLease: context.cluster.hasLease,
       stalledCopies: context.state.stalledCopies, stalledCores: context.health.stalledCores)

@@ -23,13 +23,13 @@ struct RecoveryRequest {
       guard let view: ClusterView = core.cluster.view, view.awaitedData != nil else {
         throw Problem(.conflict, "No node is waiting for a snapshot.")
       }
-      core.propose(.recover(try step(for: view)))
+      core.shard.propose(.recover(try step(for: view)))
       return nil
     }
     guard !names.isEmpty, names.count <= Topology.maximumMembers else { throw .nobodyLost }
     guard let view = core.cluster.view else { throw .nothingToRecover }
     // A member that is still joining may have the longest log, so that it has to lead the survivors.
-    guard let topology = view.topology else { throw core.noCluster }
+    guard let topology = view.topology else { throw core.shard.noCluster }
     let hasDownMember = topology.members.contains { $0?.state == .down }
     guard topology.stalledCount > 0 || !core.cluster.hasLease || hasDownMember else { throw .nothingToRecover }
     let own = core.cluster.node

@@ -16,7 +16,7 @@ final class RestoreTask: HTTPTask, RequestTask {
 
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     let connection = request.entry.connection
-    try context.access.checkAllMaps(connection, .write)
+    try context.connections.access.checkAllMaps(connection, .write)
     // A node that another one has replaced as the restorer must not bring back what clients have removed since.
     if request.head.pointee.field("kvd-node", in: request.bytes) != nil, !context.cluster.isRestoring {
       throw Problem(.conflict, "The cluster is not restoring a snapshot.")
@@ -43,15 +43,15 @@ final class RestoreTask: HTTPTask, RequestTask {
     for block in restore.blocks { count += try Self.check(block, restore, &context) }
     guard count <= context.limits.batchOperations else { throw .tooManyOperations }
     // What takes an admin elsewhere does so here, too.
-    if restore.isForAdmins { try context.access.checkAllMaps(connection, .admin) }
+    if restore.isForAdmins { try context.connections.access.checkAllMaps(connection, .admin) }
     if let epoch, let command = context.cluster.view?.topology?.command(toExceed: epoch) {
       guard context.cluster.permits(.restarts) else {
         throw Problem(.conflict, "epoch needs version 0.3.0 or later on all nodes.")
       }
-      context.propose(command)
+      context.shard.propose(command)
       throw Problem(.unavailable, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
     }
-    guard !(0..<context.coreCount).contains(where: { context.isOverloaded($0) }) else { throw .overloaded }
+    guard !(0..<context.shard.coreCount).contains(where: { context.shard.isOverloaded($0) }) else { throw .overloaded }
     self.restore = restore
     super.init(request.entry)
   }
@@ -62,7 +62,7 @@ final class RestoreTask: HTTPTask, RequestTask {
   {
     switch block {
     case .map(let name, let text):
-      try context.checkMapName(name.bytes)
+      try context.shard.checkMapName(name.bytes)
       var settings = try MapSettings(text)
       let isDefault = name.equals("default")
       let current = context.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
@@ -78,7 +78,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     case .records(var records):
       var count = 0
       while let record = records.next() {
-        try context.checkMapName(KeyRef.unmarked(record.map).bytes)
+        try context.shard.checkMapName(KeyRef.unmarked(record.map).bytes)
         let key = record.key
         guard key.count <= context.limits.key else { throw .keyTooLong }
         guard Text.isUTF8(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count) else { throw .keyNotText }
@@ -88,7 +88,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     case .log(let chunk):
       guard !chunk.name.isEmpty else { throw .badLogName }
       let name = context.turn.scratch.copy(chunk.name)
-      try context.checkMapName(name.bytes)
+      try context.shard.checkMapName(name.bytes)
       restore.hasLogs = true
       return chunk.count
     case .results(_, let bytes):

@@ -73,7 +73,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
     for _ in 0..<Self.pagesPerTurn {
       guard let client = stream?.client(&context), client.pointee.output.isEmpty else { return }
       guard context.monotonic >= snapshot.notBefore else {
-        return context.sleep(id, until: snapshot.notBefore)
+        return context.tasks.sleep(id, until: snapshot.notBefore)
       }
       guard let request = snapshot.question else { return complete(client, &context) }
       if snapshot.kind == .partial {
@@ -94,19 +94,19 @@ final class SnapshotTask: HTTPTask, RequestTask {
       isReading = false
       guard add(result, request, isHere: true, &context) else { return }
     }
-    context.wake(id)
+    context.tasks.wake(id)
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
     guard element == 0 else {
       readAhead?.receive(result, id: UInt32(element), life: context.cluster.life, now: context.monotonic)
-      if exchange(&awaitsPage, with: false) { context.wake(id) }
+      if exchange(&awaitsPage, with: false) { context.tasks.wake(id) }
       return
     }
     isReading = false
     guard let request = snapshot.question, add(result, request, isHere: false, &context) else { return }
     // Otherwise it resumes when the client has taken what was written.
-    if stream!.isDrained(&context) { context.wake(id) }
+    if stream!.isDrained(&context) { context.tasks.wake(id) }
   }
 
   func cancel(_ context: inout some TaskHost) { stream?.end(&context) }
@@ -209,7 +209,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
       abort("maps in mode atomic change too fast", &context)
     } else if now < snapshot.progressAt + Self.timeout {
       snapshot.notBefore = now + Self.retryInterval
-      context.sleep(id, until: snapshot.notBefore)
+      context.tasks.sleep(id, until: snapshot.notBefore)
     } else {
       abort("a partition can't be read from a majority of its copies", &context)
     }
@@ -262,7 +262,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
     // A value of another core's or node's is copied.
     result.isInLog = given.isInLog && isHere
     let count = result.value.count
-    guard result.isInLog || context.collectedBytes + count <= context.limits.collectedBytes else {
+    guard result.isInLog || context.connections.collectedBytes + count <= context.limits.collectedBytes else {
       return false
     }
     let start = snapshot.bareRecords.last!.withUnsafeBytes { bare in
@@ -274,7 +274,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
     }
     let padding = RecordLayout.padded(start.count + count) - start.count - count
     beginChunk(start.count + count + padding, connection, &context)
-    start.withUnsafeBytes { context.write($0.bytes, to: connection) }
+    start.withUnsafeBytes { context.connections.write($0.bytes, to: connection) }
     if count > 0 {
       context.attach(result.value, isInLog: result.isInLog, to: connection)
     }
@@ -296,7 +296,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
       text += Array((String(count, radix: 16) + "\r\n").utf8)
       snapshot.owed = Array("\r\n".utf8)
     }
-    text.withUnsafeBytes { context.write($0.bytes, to: connection) }
+    text.withUnsafeBytes { context.connections.write($0.bytes, to: connection) }
   }
 
   /// Writes a block, or several.
@@ -307,7 +307,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
     text.withUnsafeBytes { text in
       // Few bytes are copied into the page, more of them into a block behind it: a page takes a send of its own.
       let first = UnsafeRawBufferPointer(rebasing: text.prefix(text.count > Chunk.capacity ? 8 : text.count))
-      context.write(first.bytes, to: connection)
+      context.connections.write(first.bytes, to: connection)
       guard first.count < text.count else { return }
       var rest = OperationResult(status: .ok)
       rest.value = UnsafeRawBufferPointer(rebasing: text[first.count...])
@@ -321,7 +321,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
     snapshot.writer.end(to: &text)
     send(text, client, &context)
     let end = snapshot.owed + (snapshot.isChunked ? Array("0\r\n\r\n".utf8) : [])
-    context.write(end.span.bytes, to: client)
+    context.connections.write(end.span.bytes, to: client)
     stream?.end(&context)
   }
 
@@ -331,7 +331,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
     line.add("message", "a snapshot was aborted: \(reason)")
     line.add("type", "SNAPSHOT")
     line.add("partition", snapshot.partition)
-    context.log(.warning, line.bytes)
+    context.shard.log(.warning, line.bytes)
     stream?.end(&context)
   }
 }

@@ -33,7 +33,7 @@ struct BatchRequest {
       (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
       options.sync = common.sync
     }
-    let (limits, access) = (context.limits, context.access)
+    let (limits, access) = (context.limits, context.connections.access)
     let blank = Item(operation: Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0))))
     items.reserveCapacity(min(body.count / 24, 128))
     while true {
@@ -127,7 +127,7 @@ struct BatchRequest {
     _ access: AccessState, keyLimit: Int,
     _ context: inout some TaskHost
   ) throws(Problem) {
-    if !given.map.isEmpty { try context.checkMapName(given.map.bytes) }
+    if !given.map.isEmpty { try context.shard.checkMapName(given.map.bytes) }
     let isDefault = given.map.isEmpty || given.map.equals("default")
     let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : context.maps.marked(given.map)
     try given.fill(&item.operation, in: map, scratch: &context.turn.scratch)

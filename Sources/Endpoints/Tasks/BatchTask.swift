@@ -50,12 +50,13 @@ final class BatchTask: HTTPTask, RequestTask {
 
   private func submit(_ items: UnsafeBufferPointer<BatchRequest.Item>, _ context: inout some TaskHost) {
     // Checked once: the batch is bounded, and refusing half of it would help nobody.
-    let overloaded = (0..<context.coreCount).filter { $0 != context.index && context.isOverloaded($0) }
+    let overloaded = (0..<context.shard.coreCount).filter { $0 != context.index && context.shard.isOverloaded($0) }
     let hashes = items.indices.map { items[$0].operation.key.hash }
     let fastLimit: Int = min(byteLimits.response, capacity)
     for index in items.indices {
       if index % Self.groupSize == 0 {
-        context.prefetchKeys(hashes[index...].prefix(Self.groupSize), isWrite: items[index].operation.kind.isWrite)
+        context.shard.prefetchKeys(
+          hashes[index...].prefix(Self.groupSize), isWrite: items[index].operation.kind.isWrite)
       }
       let offset = MemoryLayout<BatchRequest.Item>.offset(of: \.operation)!
       let operation = (UnsafeRawPointer(items.baseAddress! + index) + offset).assumingMemoryBound(to: Operation.self)
@@ -68,7 +69,7 @@ final class BatchTask: HTTPTask, RequestTask {
         add(OperationResult(.overloaded), index, &context)
       } else if let result = submit(operation, element: index, &context) {
         if !add(result, index, mayDefer: result.isInLog, &context) {
-          deferred.append((result, context.pin(result.value), index))
+          deferred.append((result, context.shard.pin(result.value), index))
         }
       }
     }
@@ -168,7 +169,7 @@ extension BatchResults {
     // counter, at most 20 bytes, always fits.
     let before = byteCount
     let inResponse = limits.response - before
-    let onCore = limits.core - context.collectedBytes
+    let onCore = limits.core - context.connections.collectedBytes
     let capacity = result.status.isError || result.value.count <= 20 ? Int.max : min(inResponse, onCore)
     if before &+ result.value.count > reservedBytes, capacity != .max, result.value.count <= capacity {
       return .needsMemory
@@ -176,7 +177,7 @@ extension BatchResults {
     if !add(result, at: index, capacity: capacity) {
       add(OperationResult(onCore < inResponse ? .overloaded : .batchAnswerTooLarge), at: index)
     }
-    context.collectedBytes += (isComplete ? 0 : byteCount) - before
+    context.connections.collectedBytes += (isComplete ? 0 : byteCount) - before
     return isComplete ? .complete : .added
   }
 }

@@ -85,7 +85,7 @@ final class CatalogTask: HTTPTask, RequestTask {
   private func proceed(_ context: inout some TaskHost) {
     guard queued.isEmpty else {
       suspend(&context)
-      return context.wake(id)
+      return context.tasks.wake(id)
     }
     guard pending.isEmpty else { return }
     let body = request.subject == .maps ? page.mapsText(context.maps.entries) : page.logsText()

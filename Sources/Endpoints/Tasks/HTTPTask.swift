@@ -27,7 +27,7 @@ extension RequestTask where Self: HTTPTask {
   /// task outlives that.
   func suspend(_ context: inout some TaskHost) {
     guard id == 0 else { return }
-    context.register(self)
+    context.tasks.add(self)
     gap = context.openGap(entry)
   }
 
@@ -39,7 +39,7 @@ extension RequestTask where Self: HTTPTask {
 
   /// Submits an operation for the client. Returns its result, or nil if `receive` gets that later.
   func submit(_ operation: Operation, _ context: inout some TaskHost) -> OperationResult? {
-    let client = context.findConnection(connection)
+    let client = context.connections.find(connection)
     return withUnsafePointer(to: operation) { operation in
       let destination = Destination(rawValue: context.destination(of: operation))
       return context.submit(operation, at: destination, over: client, mayQueue: false) { target(&$0) }
@@ -49,7 +49,7 @@ extension RequestTask where Self: HTTPTask {
   /// Submits one of many operations, which are queued however busy their cores are. One that is pending counts in the
   /// connection's `elements` until `didReceiveElement`.
   func submit(_ operation: UnsafePointer<Operation>, element: Int, _ context: inout some TaskHost) -> OperationResult? {
-    let client = context.findConnection(connection)
+    let client = context.connections.find(connection)
     let destination = Destination(rawValue: context.destination(of: operation))
     return context.submit(operation, at: destination, over: client, mayQueue: true) {
       client?.pointee.elements += 1
@@ -61,7 +61,7 @@ extension RequestTask where Self: HTTPTask {
     withUnsafePointer(to: operation) { submit($0, element: element, &context) }
   }
 
-  func didReceiveElement(_ context: inout some TaskHost) { context.findConnection(connection)?.pointee.elements -= 1 }
+  func didReceiveElement(_ context: inout some TaskHost) { context.connections.find(connection)?.pointee.elements -= 1 }
 
   func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
     if result.delay != .none { delay = result.delay }
@@ -83,7 +83,7 @@ extension RequestTask where Self: HTTPTask {
   /// Takes the memory that the task has waited for. Without it, or without a client, it finishes and returns false.
   func takePage(_ context: inout some TaskHost) -> Bool {
     let bytes: Int = context.buffers.takeGrant(in: .pages, for: .task(id))
-    let isAbandoned: Bool = awaitsMemory && context.findConnection(connection) == nil
+    let isAbandoned: Bool = awaitsMemory && context.connections.find(connection) == nil
     (reservation, awaitsMemory) = ((.pages, bytes), false)
     if bytes > 0, !isAbandoned { return true }
     finish(OperationResult(.overloaded), &context)
@@ -98,7 +98,7 @@ extension RequestTask where Self: HTTPTask {
   func finish(_ result: OperationResult, pin: Pin = .none, _ context: inout some TaskHost) {
     releaseReservation(&context)
     guard let gap else { return context.respond(entry, result, pin: pin) }
-    context.unregister(id)
+    context.tasks.remove(id)
     var result = result
     if result.delay == .none { result.delay = delay }
     context.finish(gap, result, pin: pin)
@@ -120,7 +120,7 @@ extension RequestTask where Self: HTTPTask {
     }
     result.value = body.withUnsafeBytes { $0.heapCopy() }
     _ = consume body
-    context.collectedBytes += result.value.count
+    context.connections.collectedBytes += result.value.count
     reservation?.bytes -= result.value.count
     finish(result, pin: Pin(reservedIn: pool), &context)
   }

@@ -68,7 +68,7 @@ final class ListingTask: HTTPTask, RequestTask {
     if context.cluster.routes.isRouted, case let node = limitSlice(&context), node.rawValue < 0 {
       result = relay(to: node, options, &context)
     } else {
-      let core = context.core(of: PartitionID(slice.partition))
+      let core = context.shard.core(of: PartitionID(slice.partition))
       result = context.ask(core, CoreQuery(kind: .list(slice), map: map, prefix: prefix, options: options)) {
         target(&$0)
       }
@@ -132,10 +132,10 @@ final class ListingTask: HTTPTask, RequestTask {
     guard let next, slice.keys > 0, slotsLeft > 0, keys.count < (sorted == nil ? Keyspace.pageBytes : Self.valuesBytes)
     else { return finishPage(next: next, &context) }
     (slice.partition, slice.tag) = next
-    let isElsewhere = context.core(of: PartitionID(next.partition)) != context.index
+    let isElsewhere = context.shard.core(of: PartitionID(next.partition)) != context.index
     if isElsewhere, !context.cluster.routes.isRouted { return resume(&context) }
     suspend(&context)
-    context.wake(id)
+    context.tasks.wake(id)
   }
 
   private func append(_ elements: some Collection<UInt8>) {

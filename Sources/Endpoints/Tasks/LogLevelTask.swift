@@ -10,7 +10,7 @@ final class LogLevelTask: HTTPTask, RequestTask {
 
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     let isChange = request.entry.method == .post
-    if isChange { try context.access.checkAllMaps(request.entry.connection, .admin) }
+    if isChange { try context.connections.access.checkAllMaps(request.entry.connection, .admin) }
     var level: LogLevel?
     try context.readQuery(request.head, request.bytes) { (context, name, value) throws(Problem) in
       guard isChange, name.equals("level") else {
@@ -30,7 +30,7 @@ final class LogLevelTask: HTTPTask, RequestTask {
     context.configuration.logControl?.level = newLevel
     pending = context.responsiveCores
     // A stalled core gets the query too, but nobody waits for it.
-    for core in 0..<context.coreCount {
+    for core in 0..<context.shard.coreCount {
       let result = context.ask(core, CoreQuery(kind: .reloadLogLevel)) {
         pending.contains(core) ? target(element: core, &$0) : .nobody
       }

@@ -38,7 +38,7 @@ final class LostWritesTask: HTTPTask, RequestTask {
     page.partitions = context.cluster.routes.entries
     page.restored = context.cluster.view?.topology?.recovery.json
     let query = CoreQuery(kind: .lost(limit: UInt32(page.limit)), prefix: cursor)
-    for core in 0..<context.coreCount {
+    for core in 0..<context.shard.coreCount {
       let part = context.ask(core, query) { target(element: Self.ownNode, &$0) }
       if let part { _ = page.add(part.value) } else { pending += 1 }
     }
@@ -54,7 +54,7 @@ final class LostWritesTask: HTTPTask, RequestTask {
 
   private func add(_ result: OperationResult, from link: Int, _ context: inout some TaskHost) {
     let node = context.peer(at: link).node
-    let name = context.label(of: node)
+    let name = context.shard.label(of: node)
     guard result.status == .ok, let next = page.add(result.value) else {
       page.nodes.removeAll { $0 == name }
       return page.missing.append(name)
@@ -66,7 +66,7 @@ final class LostWritesTask: HTTPTask, RequestTask {
   /// Asks another node for the ledger of its core that has a partition.
   private func ask(_ link: Int, partition: Int, _ context: inout some TaskHost) {
     let (node, isUp) = (context.peer(at: link).node, context.peer(at: link).state == .up)
-    guard isUp, context.mayPostpone else { return page.missing.append(context.label(of: node)) }
+    guard isUp, context.mayPostpone else { return page.missing.append(context.shard.label(of: node)) }
     pending += 1
     let target = target(element: link, &context)
     // A record's key can't be empty.

@@ -48,10 +48,10 @@ final class MapSettingsTask: RequestTask {
     guard !settings.limitsMemory || context.cluster.permits(.mapMemory) else { throw .needs(.mapMemory) }
     guard !settings.syncs || context.cluster.permits(.syncedWrites) else { throw .needs(.syncedWrites) }
     if let view = context.cluster.view {
-      guard let topology = view.topology, !view.isForming else { throw context.noCluster }
+      guard let topology = view.topology, !view.isForming else { throw context.shard.noCluster }
       guard settings.replicas <= UInt16(topology.copies) else { throw .tooManyReplicas }
       if let problem = context.leaseProblem { throw problem }
-      guard context.tasksWaitingForView < ClusterLimits.mapRequests else { throw .overloaded }
+      guard context.tasks.waitingForView.count < ClusterLimits.mapRequests else { throw .overloaded }
     }
     let hasDisks: Bool = context.cluster.view?.topology?.usesDiskSets == true
     guard sync != .required || hasDisks else {
@@ -68,7 +68,7 @@ final class MapSettingsTask: RequestTask {
   /// Waits until all cores of this node have at least this version of a map's settings.
   private init(_ map: UnsafeRawBufferPointer, awaiting version: UInt64, _ context: inout some TaskHost) throws(Problem)
   {
-    guard context.tasksWaitingForView < ClusterLimits.mapRequests else { throw .overloaded }
+    guard context.tasks.waitingForView.count < ClusterLimits.mapRequests else { throw .overloaded }
     entry = MapEntry(name: [UInt8](map), settings: MapSettings())
     entry.settings.version = version
     phase = .following
@@ -91,7 +91,7 @@ final class MapSettingsTask: RequestTask {
       } else {
         // A node that has no topology yet would report the defaults.
         if let view = context.cluster.view, view.topology == nil {
-          return OperationResult(context.noCluster)
+          return OperationResult(context.shard.noCluster)
         }
         return result(MapEntry(name: [UInt8](map), settings: context.maps.settings(of: map)), &context)
       }
@@ -100,13 +100,13 @@ final class MapSettingsTask: RequestTask {
     }
     task.replyTo = target(&context)
     // It continues in the next turn, so that it cannot reply in the middle of a frame batch.
-    context.register(task)
-    context.wake(task.id)
+    context.tasks.add(task)
+    context.tasks.wake(task.id)
     return nil
   }
 
   func start(_ context: inout some TaskHost) {
-    context.register(self)
+    context.tasks.add(self)
     resume(&context)
   }
 
@@ -119,13 +119,13 @@ final class MapSettingsTask: RequestTask {
     case .initial:
       phase = .proposed
       entry.settings.version = current.version
-      context.waitForView(id, until: deadline)
-      context.propose(.setMap(entry))
-      if awaitsDisks { context.propose(.markWritten) }
+      context.tasks.waitForView(id, until: deadline)
+      context.shard.propose(.setMap(entry))
+      if awaitsDisks { context.shard.propose(.markWritten) }
     case .proposed where current.version == entry.settings.version,
       .proposed where awaitsDisks && context.cluster.view?.topology?.disks.areSettingsDurable == false,
       .following where current.version < entry.settings.version:
-      guard context.monotonic >= deadline else { return context.waitForView(id, until: deadline) }
+      guard context.monotonic >= deadline else { return context.tasks.waitForView(id, until: deadline) }
       finish(OperationResult(.settingsUnknown), &context)
     case .proposed:
       // Several instances of a program may set the same settings at once. That is not a conflict.
@@ -147,9 +147,9 @@ final class MapSettingsTask: RequestTask {
         links.append(link.index)
       }
     }
-    phase = .confirming(links.count + context.coreCount)
+    phase = .confirming(links.count + context.shard.coreCount)
     for link in links { requestConfirmation(over: link, &context) }
-    for core in 0..<context.coreCount {
+    for core in 0..<context.shard.coreCount {
       let query = CoreQuery(kind: .setMap(entry.settings), map: entry.name)
       let result = context.ask(core, query) { _ in .task(id, element: 0, client: nil) }
       if let result { receive(result, element: 0, &context) }
@@ -187,7 +187,7 @@ final class MapSettingsTask: RequestTask {
   }
 
   private func finish(_ result: OperationResult, _ context: inout some TaskHost) {
-    context.unregister(id)
+    context.tasks.remove(id)
     context.finish(replyTo, result, pin: .none)
   }
 }

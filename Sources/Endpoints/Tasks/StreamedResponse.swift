@@ -45,12 +45,12 @@ final class StreamedResponse {
     let text = [UInt8](unsafeUninitializedCapacity: ResponseHead.maximumCount + ResponseHead.sharedCount) {
       $1 = head.write(into: $0.baseAddress!, date: date)
     }
-    if defersHead, !entry.isHead { framing.head = text } else { context.write(text.span.bytes, to: client) }
+    if defersHead, !entry.isHead { framing.head = text } else { context.connections.write(text.span.bytes, to: client) }
     framing.isChunked = head.chunked && hasEvents
     context.countResponse(entry.route, .ok)
     client.pointee.isLast = true
     guard !entry.isHead else { return nil }
-    context.register(owner)
+    context.tasks.add(owner)
     (connection, task) = (client.pointee.id, owner.id)
     client.pointee.stream = owner.id
     // The response is never complete.
@@ -59,7 +59,7 @@ final class StreamedResponse {
 
   /// The connection, while it is open and carries this stream.
   func client(_ context: inout some TaskHost) -> UnsafeMutablePointer<Connection>? {
-    guard let client = context.findConnection(connection), client.pointee.state == .open else { return nil }
+    guard let client = context.connections.find(connection), client.pointee.state == .open else { return nil }
     return client.pointee.stream == task ? client : nil
   }
 
@@ -76,7 +76,7 @@ final class StreamedResponse {
     client.pointee.isResting = false
     var budget = context.turn.streamBudget
     rest.drain(capacity: Self.unsentBytes - client.pointee.output.unsent, budget: &budget) { events in
-      framing.write(events) { context.write($0.bytes, to: client) }
+      framing.write(events) { context.connections.write($0.bytes, to: client) }
       wroteAt = context.monotonic
     }
     context.turn.streamBudget = budget
@@ -84,19 +84,19 @@ final class StreamedResponse {
     // Otherwise it continues when a send completes.
     if client.pointee.output.isEmpty, !isYielding {
       isYielding = true
-      context.wake(task)
+      context.tasks.wake(task)
     }
     return false
   }
 
   /// Removes its task. If the connection is open, it ends behind what was written, and these last events.
   func end(with events: [UInt8] = [], _ context: inout some TaskHost) {
-    context.unregister(task)
+    context.tasks.remove(task)
     guard let client = client(&context) else { return }
-    events.withUnsafeBytes { framing.write($0) { context.write($0.bytes, to: client) } }
-    framing.finish(isInsideEvent: !rest.isEmpty) { context.write($0.bytes, to: client) }
+    events.withUnsafeBytes { framing.write($0) { context.connections.write($0.bytes, to: client) } }
+    framing.finish(isInsideEvent: !rest.isEmpty) { context.connections.write($0.bytes, to: client) }
     client.pointee.stream = 0
     client.pointee.output.gaps -= 1
-    context.markDirty(client)
+    context.connections.markDirty(client)
   }
 }

@@ -24,7 +24,7 @@ extension RequestTask where Self: HTTPTask {
     operation.options.listing = FrameListing(partition: first.rawValue, end: UInt16(partitionCount), keys: 1, slots: 1)
     operation.options.timeout = UInt32(context.limits.linkGreeting)
     guard case .link(let link) = node else {
-      let core = Destination(rawValue: context.core(of: first))
+      let core = Destination(rawValue: context.shard.core(of: first))
       return context.submit(&operation, at: core, over: nil, mayQueue: true) { target(element: element, &$0) }
     }
     let isUp = context.peer(at: link).isUp

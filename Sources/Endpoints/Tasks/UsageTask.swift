@@ -29,7 +29,7 @@ final class UsageTask: HTTPTask, RequestTask {
     nodes = [Node(id: context.cluster.node, name: context.configuration.name, source: .local)]
     for link in context.peers {
       let id = link.node
-      nodes.append(Node(id: id, name: context.label(of: id), source: .link(link.index)))
+      nodes.append(Node(id: id, name: context.shard.label(of: id), source: .link(link.index)))
     }
     // Older versions don't know the request.
     let asked = context.cluster.permits(.summaries) ? nodes.count : 1

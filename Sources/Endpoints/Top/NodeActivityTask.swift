@@ -17,8 +17,8 @@ final class NodeActivityTask: RequestTask {
 
   /// Defers the work, so that the reply is never written in the middle of a batch of frames.
   func start(_ context: inout some TaskHost) {
-    context.register(self)
-    context.wake(id)
+    context.tasks.add(self)
+    context.tasks.wake(id)
   }
 
   func resume(_ context: inout some TaskHost) {
@@ -35,7 +35,7 @@ final class NodeActivityTask: RequestTask {
     if let part = try? ActivityReport(decoding: result.value) { report.merge(part) }
     pending -= 1
     guard pending == 0 else { return }
-    context.unregister(id)
+    context.tasks.remove(id)
     let bytes = report.encoded(rows: request.limit)
     bytes.withUnsafeBytes { context.finish(replyTo, OperationResult(value: $0), pin: .none) }
   }

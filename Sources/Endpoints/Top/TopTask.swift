@@ -29,7 +29,7 @@ final class TopTask: HTTPTask, RequestTask {
   func start(_ context: inout some TaskHost) {
     let (own, peers) = (context.cluster.node, context.peers)
     page.nodes = [TopPage.Node(id: own, name: context.configuration.name)]
-    for link in peers { page.nodes.append(TopPage.Node(id: link.node, name: context.label(of: link.node))) }
+    for link in peers { page.nodes.append(TopPage.Node(id: link.node, name: context.shard.label(of: link.node))) }
     // Older versions don't know the request.
     let asked = context.cluster.permits(.activity) ? peers : []
     pending = 1 + asked.count

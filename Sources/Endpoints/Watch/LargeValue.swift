@@ -98,10 +98,10 @@ struct LargeValues {
   ) -> LargeValue {
     var kept = SharedBuffers.Reference(bytes: bytes, pin: pin)
     if pin.kind == .none, isInLog {
-      let pin = context.pin(bytes)
+      let pin = context.shard.pin(bytes)
       kept = SharedBuffers.Reference(bytes: bytes, pin: pin)
     } else if pin.kind == .none {
-      kept = context.share(bytes.heapCopy(), as: key)
+      kept = context.connections.share(bytes.heapCopy(), as: key)
     }
     let value = LargeValue(
       kept.bytes, key: key, pin: kept.pin, isJSON: isJSON, releases: context.state.watches.values.releases)
@@ -147,7 +147,7 @@ private final class ValueFetch: RequestTask {
   }
 
   func start(_ context: inout some TaskHost) {
-    context.register(self)
+    context.tasks.add(self)
     context.state.watches.values.fetches[key] = self
     let partition = key.revision.partition
     var request = ChangePage()
@@ -164,7 +164,7 @@ private final class ValueFetch: RequestTask {
   }
 
   func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
-    context.unregister(id)
+    context.tasks.remove(id)
     context.state.watches.values.fetches[key] = nil
     // A link delivers the value alone.
     let bytes = result.form.isRecord ? RecordView(result.value.baseAddress!).value : result.value

@@ -63,7 +63,7 @@ final class Subscription {
   private func stop(_ context: inout some TaskHost) {
     (channels, unmarked, due) = (Roster(), [], [])
     reader.subscription = nil
-    context.unregister(reader.id)
+    context.tasks.remove(reader.id)
     map.subscriptions.removeAll { $0 === self }
     if map.subscriptions.isEmpty { context.state.watches.maps[reader.watch.topic.map] = nil }
   }

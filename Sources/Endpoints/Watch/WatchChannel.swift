@@ -118,7 +118,7 @@ final class WatchChannel {
     while quota > 0, let member: WatchTask = members.next() {
       quota -= 1
       member.feed(&context)
-      if isUrgent { context.flushFirst(member.connection) }
+      if isUrgent { context.connections.flushFirst(member.connection) }
     }
     guard members.isRoundComplete else { return context.state.watches.deliveries.append(self) }
     isScheduled = false

@@ -37,7 +37,7 @@ final class WatchReader: RequestTask {
   var holdsPage: Bool { watch.sources.contains { $0.isAsked } || client?.stream.rest.isEmpty == false }
 
   func start(_ context: inout some TaskHost) {
-    context.register(self)
+    context.tasks.add(self)
     proceed(&context)
   }
 
@@ -57,7 +57,7 @@ final class WatchReader: RequestTask {
     guard !isRetrying else { return }
     isRetrying = true
     let now = context.monotonic
-    context.retry(id, within: Self.retryInterval, now: now)
+    context.tasks.retry(id, within: Self.retryInterval, now: now)
   }
 
   /// Milliseconds without a change after which a mark is set, and after which a subscription asks again at the latest.
@@ -78,12 +78,12 @@ final class WatchReader: RequestTask {
       // All partitions of that owner, or of that core of this node; it says which of them it has.
       let owner = context.cluster.routes.table[partition].owner
       let isOwn = !context.cluster.routes.isRouted || owner == Routes.own
-      let origin = isOwn ? context.core(of: PartitionID(UInt16(partition))) : Int(owner) + partitionCount
+      let origin = isOwn ? context.shard.core(of: PartitionID(UInt16(partition))) : Int(owner) + partitionCount
       guard tried.insert(origin).inserted else { continue }
       let number = watch.addSource(partition) { other in
         guard isOwn else { return context.cluster.routes.table[other].owner == owner }
         return (!context.cluster.routes.isRouted || context.cluster.routes.table[other].owner == Routes.own)
-          && context.core(of: PartitionID(UInt16(other))) == origin
+          && context.shard.core(of: PartitionID(UInt16(other))) == origin
       }
       guard let number else { return }
       ask(number, &context)
@@ -92,7 +92,7 @@ final class WatchReader: RequestTask {
 
   private func ask(_ number: Int, _ context: inout some TaskHost) {
     // The result of another source may have ended this reader.
-    guard context.isRegistered(id) else { return }
+    guard context.tasks.contains(id) else { return }
     let source = watch.sources[number]
     var page = ChangePage()
     if source.isWhole {
@@ -118,7 +118,7 @@ final class WatchReader: RequestTask {
   /// Handles a source's result.
   func receive(_ result: OperationResult, element number: Int, _ context: inout some TaskHost) {
     guard isWanted(&context) else {
-      context.unregister(id)
+      context.tasks.remove(id)
       return
     }
     watch.setAsked(number, false)
@@ -246,7 +246,7 @@ final class WatchReader: RequestTask {
       if first.offset != .max { stream.rest.append(EventText(Array("id: ".utf8) + watch.startID + [10])) }
     }
     if context.memoryPressure == .critical {
-      let (cores, now) = (context.coreCount, context.monotonic)
+      let (cores, now) = (context.shard.coreCount, context.monotonic)
       context.state.watches.catchingUp.pause(afterBytes: chunk.text.bytes.count, cores: cores, now: now)
     }
     stream.rest.append(chunk.text)

@@ -81,7 +81,7 @@ struct WatchState {
   private static func continueReaders(_ context: inout some TaskHost) {
     let ready: ArraySlice<WatchReader> = context.state.watches.ready.prefix(readersPerTurn)
     context.state.watches.ready.removeFirst(ready.count)
-    for reader in ready where context.isRegistered(reader.id) {
+    for reader in ready where context.tasks.contains(reader.id) {
       reader.isQueued = false
       reader.askAll(&context)
       context.turn.scratch.reset()
@@ -92,7 +92,9 @@ struct WatchState {
       let now: UInt64 = context.monotonic
       guard let reader: WatchReader = context.state.watches.catchingUp.next(now: now) else { break }
       // Another source may have answered meanwhile. The reader is queued again when its client has taken that.
-      if context.isRegistered(reader.id), reader.client?.stream.isDrained(&context) != false { reader.askAll(&context) }
+      if context.tasks.contains(reader.id), reader.client?.stream.isDrained(&context) != false {
+        reader.askAll(&context)
+      }
       context.turn.scratch.reset()
     }
   }

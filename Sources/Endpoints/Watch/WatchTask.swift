@@ -40,7 +40,7 @@ final class WatchTask: HTTPTask, RequestTask {
     var showsValues = true
     try context.readQuery(request.head, request.bytes) { (context, word, value) throws(Problem) in
       if word.equals("map") {
-        try context.checkMapName(value.bytes)
+        try context.shard.checkMapName(value.bytes)
         map = value.equals("default") ? [] : [UInt8](value)
       } else if word.equals("prefix") {
         guard value.count <= context.limits.key else { throw .keyTooLong }
@@ -54,7 +54,7 @@ final class WatchTask: HTTPTask, RequestTask {
         throw context.unknownParameter(word, known: "map, prefix, from and values")
       }
     }
-    try context.access.check(request.entry.connection, .read, map)
+    try context.connections.access.check(request.entry.connection, .read, map)
     let isCache = map.withUnsafeBytes { context.maps.settings(of: $0).mode == .cache }
     guard !isCache else { throw Problem(.invalid, "A cache can't be watched: its values are not replicated.") }
     if context.maps.hasModes { map = map.withUnsafeBytes { [UInt8](context.maps.marked($0)) } }
@@ -110,7 +110,7 @@ final class WatchTask: HTTPTask, RequestTask {
       mark = currentMark(subscription).bytes
     }
     stream.end(with: mark, &context)
-    if let reader { context.unregister(reader.id) }
+    if let reader { context.tasks.remove(reader.id) }
     leave(&context)
     attach(to: nil, &context)
   }
@@ -156,7 +156,7 @@ final class WatchTask: HTTPTask, RequestTask {
     if reader.hasChanges { wantsMark = true }
     channel.subscription?.confirm(reader.watch.offsets)
     enter(channel, known: reader.watch.offsets, &context)
-    context.unregister(reader.id)
+    context.tasks.remove(reader.id)
   }
 
   /// - Parameter known: the client's position, which the channel covers.

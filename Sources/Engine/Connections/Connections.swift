@@ -10,7 +10,7 @@ package struct Connections: ~Copyable {
   /// Connections that were opened and not yet closed.
   private(set) var open = 0
   /// Access control for the clients.
-  var access = AccessState(AccessTable())
+  package var access = AccessState(AccessTable())
   /// Memory for output.
   var chunks = ChunkPool()
   /// Connections with output to flush when the turn ends.
@@ -22,7 +22,7 @@ package struct Connections: ~Copyable {
   /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.
-  var collectedBytes = 0
+  package var collectedBytes = 0
   var budget = BufferBudget()
   var transit: TransitBudget = TransitBudget()
   var windows: FrameWindows = FrameWindows()
@@ -30,7 +30,7 @@ package struct Connections: ~Copyable {
   /// Bounds the unparsed input of blocked connections.
   package var throttle: InputThrottle = InputThrottle()
   /// Large responses and values that several connections send.
-  var shared = SharedBuffers()
+  package var shared = SharedBuffers()
   var hangUps = HangUps()
   /// Suspended connections that the owner must move to a core without partitions. It empties the list in each turn.
   package var recalled: [ConnectionID] = []
@@ -83,7 +83,7 @@ package struct Connections: ~Copyable {
   }
 
   /// Flushes this connection before the others, if it was the last to be marked dirty.
-  mutating func flushFirst(_ id: ConnectionID) {
+  package mutating func flushFirst(_ id: ConnectionID) {
     if let last = dirty.last, last == id.index { dirty.swapAt(0, dirty.count - 1) }
   }
 
@@ -110,7 +110,7 @@ package struct Connections: ~Copyable {
 
   /// The connection with this id; nil if it has closed.
   @inline(__always)
-  func find(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>? {
+  package func find(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>? {
     guard Int(id.index) < high else { return nil }
     let connection = slots + Int(id.index)
     return connection.pointee.id == id && connection.pointee.state != .free ? connection : nil
@@ -120,7 +120,7 @@ package struct Connections: ~Copyable {
 
   /// Schedules a flush of the connection at the end of the turn.
   @inline(__always)
-  mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) {
+  package mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>) {
     if !connection.pointee.isDirty {
       connection.pointee.isDirty = true
       dirty.append(connection.pointee.id.index)
@@ -149,7 +149,7 @@ package struct Connections: ~Copyable {
   }
 
   /// Copies bytes to the end of the output. They may span chunks.
-  mutating func write(_ bytes: RawSpan, to connection: UnsafeMutablePointer<Connection>) {
+  package mutating func write(_ bytes: RawSpan, to connection: UnsafeMutablePointer<Connection>) {
     var offset = 0
     while offset < bytes.byteCount {
       let chunk = reserve(connection, min(bytes.byteCount - offset, 64))

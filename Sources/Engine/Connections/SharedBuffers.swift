@@ -45,7 +45,7 @@ package struct SharedBuffers: ~Copyable {
   }
 
   /// Another reference to the buffer with this key; nil if there is none.
-  mutating func retain(_ key: Key) -> Reference? {
+  package mutating func retain(_ key: Key) -> Reference? {
     guard let id = ids[key] else { return nil }
     entries[id]!.references += 1
     return Reference(bytes: entries[id]!.bytes, pin: Pin(kind: .shared, core: 0, segment: id))
@@ -72,7 +72,7 @@ package struct SharedBuffers: ~Copyable {
 
 extension Connections {
   /// Takes over a heap block that isn't counted yet. It is freed at once if a buffer with this key exists.
-  mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference {
+  package mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference {
     if let existing = shared.retain(key) {
       block.deallocate()
       return existing

@@ -130,23 +130,26 @@ extension Core {
   /// Why a write of a partition doesn't happen here.
   @inline(never)
   mutating func refuseWrite(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    let result = refusalOfWrite(operation)
+    let result = shard.refusalOfWrite(operation)
     if let staged = operation.pointee.staged, !shard.isReplicated || !mayHold(result, operation) {
       shard.discard(staged)
     }
     return result
   }
 
-  private mutating func refusalOfWrite(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    if shard.cluster.isClosing { return OperationResult(.closing) }
+}
+
+extension Shard {
+  fileprivate mutating func refusalOfWrite(_ operation: UnsafePointer<Operation>) -> OperationResult {
+    if cluster.isClosing { return OperationResult(.closing) }
     let partition = operation.pointee.key.partition
     let mayKnowMore =
-      shard.cluster.gate != .open || shard.cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
-    if operation.pointee.isRelayed && mayKnowMore { return shard.wrongOwner(partition) }
-    guard let view = shard.cluster.view, let topology = view.topology, !view.isForming else {
-      return OperationResult(shard.noCluster)
+      cluster.gate != .open || cluster.routes.table[Int(partition.rawValue)].owner != Routes.own
+    if operation.pointee.isRelayed && mayKnowMore { return wrongOwner(partition) }
+    guard let view = cluster.view, let topology = view.topology, !view.isForming else {
+      return OperationResult(noCluster)
     }
-    guard shard.cluster.hasLease else { return OperationResult(shard.noLease) }
+    guard cluster.hasLease else { return OperationResult(noLease) }
     let entry = topology.partitions[Int(partition.rawValue)]
     guard topology.takesWrites || topology.isRestoring else {
       return OperationResult(isShuttingDown ? .goingDown : .notYetWritable(isTransient: false))
@@ -157,6 +160,6 @@ extension Core {
     let message =
       "Not applied: partition \(partition.rawValue) of this key is owned by \(member.name) at "
       + "\(member.clientHTTP). Send the write there."
-    return OperationResult(shard.turn.problem(.unavailable, message))
+    return OperationResult(turn.problem(.unavailable, message))
   }
 }

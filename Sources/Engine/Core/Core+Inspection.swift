@@ -53,17 +53,6 @@ extension Core {
     return name.withUnsafeBytes { map in Int(KeyRef(map: map, key: map).partition.rawValue) }
   }
 
-  /// Whether this core has a partition.
-  package func executes(_ partition: Int) -> Bool { shard.partitions.contains(partition) }
-
-  /// Whether this core would accept a write to one of its partitions, regardless of the lease.
-  package func takesWrites(_ partition: Int) -> Bool {
-    guard shard.cluster.owned[partition] != 0 else { return false }
-    guard shard.isReplicated else { return true }
-    guard let owner = shard.owner(of: PartitionID(UInt16(partition))) else { return false }
-    return owner.isActive && owner.successor == nil
-  }
-
   /// The state of one of this core's partitions.
   package func inspect(_ partition: Int) -> PartitionState {
     let id = PartitionID(UInt16(partition))
@@ -79,21 +68,41 @@ extension Core {
       lastEpoch: replicas[part].replica.end.epoch)
   }
 
+}
+
+extension KeyRef {
+  /// The sort key of a partition's table, and so the order of unsorted listings and snapshots.
+  package var hashOrder: UInt64 { TableLayout.tag(hash) }
+}
+
+extension Shard {
+  /// Whether this core has a partition.
+  package func executes(_ partition: Int) -> Bool { partitions.contains(partition) }
+
+  /// Whether this core would accept a write to one of its partitions, regardless of the lease.
+  package func takesWrites(_ partition: Int) -> Bool {
+    guard cluster.owned[partition] != 0 else { return false }
+    guard isReplicated else { return true }
+    guard let owner = owner(of: PartitionID(UInt16(partition))) else { return false }
+    return owner.isActive && owner.successor == nil
+  }
+
   /// The latest record of a key of the map "default": its offset, and the revision that clients see. Nil if there is
   /// none, or if it expires.
   package func lastingRecord(of key: String) -> (offset: Offset, revision: Revision)? {
     Array(key.utf8).withUnsafeBytes {
       let key = KeyRef($0)
-      guard let record = shard.store.peek(key), record.isPut, !record.hasExpiry else { return nil }
+      guard let record = store.peek(key), record.isPut, !record.hasExpiry else { return nil }
       return (record.offset, record.tag(in: key.partition))
     }
   }
 
   /// Describes the owner's view of a partition's copies; nil if this node is not the owner.
   package func account(of partition: Int) -> String? {
-    guard let owner = shard.owner(of: PartitionID(UInt16(partition))) else { return nil }
+    guard let owner = owner(of: PartitionID(UInt16(partition))) else { return nil }
     let followers = owner.followers.map { "\($0.slot) \($0.phase) at \($0.acked.rawValue)" }.joined(separator: ", ")
-    return "last \(inspect(partition).last.rawValue), committed \(owner.committed.rawValue), acknowledged "
+    return
+      "last \(store.nextOffset(of: PartitionID(UInt16(partition))).previous.rawValue), committed \(owner.committed.rawValue), acknowledged "
       + "\(owner.acknowledged.rawValue), \(owner.pending == nil ? "" : "asks for another set, ")"
       + "\(owner.successor.map { "hands over to \($0), " } ?? "")copies: \(followers)"
   }
@@ -106,7 +115,7 @@ extension Core {
     var next: Offset? = first
     while let from = next {
       list.removeAll()
-      next = shard.store.scan(PartitionID(UInt16(partition)), from: from, maximumBytes: 1 << 20, into: &list)
+      next = store.scan(PartitionID(UInt16(partition)), from: from, maximumBytes: 1 << 20, into: &list)
       for index in 0..<list.count {
         let record = list[index]
         visit(record.epoch, record.offset, xxh3(record.base, count: record.length, seed: 0))
@@ -118,10 +127,10 @@ extension Core {
   package mutating func liveDigest(of partition: Int) -> UInt64 {
     var list = RecordList()
     let id = PartitionID(UInt16(partition))
-    _ = shard.store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
+    _ = store.scan(id, from: Offset(1), maximumBytes: .max, into: &list)
     var latest: [UInt64: UInt64] = [:]
     // A dead value may stay in the log after its tombstone was cleaned away.
-    for index in 0..<list.count where shard.store.isNeeded(list[index], of: id) {
+    for index in 0..<list.count where store.isNeeded(list[index], of: id) {
       let record = list[index]
       latest[record.hash] = record.hasValue ? xxh3(record.base, count: record.length, seed: 0) : nil
     }
@@ -129,9 +138,4 @@ extension Core {
     for (key, digest) in latest { sum &+= (key ^ digest) &* 0x9E37_79B9_7F4A_7C15 }
     return sum
   }
-}
-
-extension KeyRef {
-  /// The sort key of a partition's table, and so the order of unsorted listings and snapshots.
-  package var hashOrder: UInt64 { TableLayout.tag(hash) }
 }

@@ -118,21 +118,6 @@ extension Core {
 
   // MARK: Requests
 
-  /// Sends an operation to the core that owns its key.
-  mutating func forward(_ operation: UnsafePointer<Operation>, to core: Int, _ target: ReplyTarget) {
-    shard.metrics.count(.forwarded)
-    if let staged = operation.pointee.staged { shard.store.lend(staged) }
-    var request = MailRequest(
-      target: target, sender: UInt32(index), isBoxed: false, operation: operation.pointee)
-    if request.operation.body.count > limits.copiedValue * 4 {
-      let box = UnsafeMutableRawPointer.allocate(byteCount: request.operation.body.count, alignment: 16)
-      box.copyMemory(from: request.operation.body.baseAddress!, byteCount: request.operation.body.count)
-      request.operation.body = UnsafeRawBufferPointer(start: box, count: request.operation.body.count)
-      request.isBoxed = true
-    }
-    request.write { shard.outboxes[core].begin(.request, $0) }
-  }
-
   /// - Parameter mayDefer: false for a request that comes from the `Backlog`.
   mutating func receiveRequest(_ payload: UnsafeRawPointer, mayDefer: Bool = true) {
     withUnsafeTemporaryAllocation(of: MailRequest.self, capacity: 1) { room in
@@ -195,33 +180,6 @@ extension Core {
     }
   }
 
-  mutating func reply(to core: Int, _ target: ReplyTarget, _ result: OperationResult, isShared: Bool = false) {
-    var reply = MailReply(target: target, pin: .none, result: result)
-    var copied: Int = limits.copiedValue
-    // One batch can ask for tens of megabytes of small values at once.
-    if case .task = target, shard.outboxes[core].count > Limits.largeValue, !result.isInPlace { copied /= 16 }
-    if result.value.count > copied && result.isInLog {
-      let segment = shard.store.pin(result.value)
-      reply.pin = Pin(kind: .segment, core: UInt16(index), segment: segment)
-    }
-    if result.isInPlace {
-      reply.pin = Pin(kind: .segment, core: UInt16(index), segment: shard.store.pin(InPlaceChange(result).record))
-    } else if result.value.count > limits.copiedValue * 4 && !result.isInLog {
-      // What isn't in the log is too large for a mailbox: a block that the reader frees.
-      let block = UnsafeMutableRawBufferPointer.allocate(byteCount: result.value.count, alignment: 16)
-      block.copyMemory(from: result.value)
-      reply.result.value = UnsafeRawBufferPointer(block)
-      (reply.pin, reply.isShared) = (.heap, isShared)
-    }
-    let value = reply.pin.kind == .none || result.isInPlace ? result.value.count : 0
-    let literal = Int(result.contentType.literalCount)
-    let payload = shard.outboxes[core].begin(.reply, MemoryLayout<MailReply>.stride + value + literal)
-    payload.storeBytes(of: reply, as: MailReply.self)
-    let at = payload + MemoryLayout<MailReply>.stride
-    if literal > 0 { at.copyMemory(from: result.contentType.literal!, byteCount: literal) }
-    if value > 0 { (at + literal).copyMemory(from: result.value.baseAddress!, byteCount: value) }
-  }
-
   private mutating func receiveReply(_ payload: UnsafeRawPointer) {
     let reply = payload.load(as: MailReply.self)
     var result = reply.result
@@ -276,5 +234,49 @@ extension MailRequest {
     body(&operation.options.ifNoneMatch)
     body(&operation.options.pointer)
     body(&operation.options.idempotencyKey)
+  }
+}
+
+extension Shard {
+  /// Sends an operation to the core that owns its key.
+  mutating func forward(_ operation: UnsafePointer<Operation>, to core: Int, _ target: ReplyTarget) {
+    metrics.count(.forwarded)
+    if let staged = operation.pointee.staged { store.lend(staged) }
+    var request = MailRequest(
+      target: target, sender: UInt32(index), isBoxed: false, operation: operation.pointee)
+    if request.operation.body.count > limits.copiedValue * 4 {
+      let box = UnsafeMutableRawPointer.allocate(byteCount: request.operation.body.count, alignment: 16)
+      box.copyMemory(from: request.operation.body.baseAddress!, byteCount: request.operation.body.count)
+      request.operation.body = UnsafeRawBufferPointer(start: box, count: request.operation.body.count)
+      request.isBoxed = true
+    }
+    request.write { outboxes[core].begin(.request, $0) }
+  }
+
+  mutating func reply(to core: Int, _ target: ReplyTarget, _ result: OperationResult, isShared: Bool = false) {
+    var reply = MailReply(target: target, pin: .none, result: result)
+    var copied: Int = limits.copiedValue
+    // One batch can ask for tens of megabytes of small values at once.
+    if case .task = target, outboxes[core].count > Limits.largeValue, !result.isInPlace { copied /= 16 }
+    if result.value.count > copied && result.isInLog {
+      let segment = store.pin(result.value)
+      reply.pin = Pin(kind: .segment, core: UInt16(index), segment: segment)
+    }
+    if result.isInPlace {
+      reply.pin = Pin(kind: .segment, core: UInt16(index), segment: store.pin(InPlaceChange(result).record))
+    } else if result.value.count > limits.copiedValue * 4 && !result.isInLog {
+      // What isn't in the log is too large for a mailbox: a block that the reader frees.
+      let block = UnsafeMutableRawBufferPointer.allocate(byteCount: result.value.count, alignment: 16)
+      block.copyMemory(from: result.value)
+      reply.result.value = UnsafeRawBufferPointer(block)
+      (reply.pin, reply.isShared) = (.heap, isShared)
+    }
+    let value = reply.pin.kind == .none || result.isInPlace ? result.value.count : 0
+    let literal = Int(result.contentType.literalCount)
+    let payload = outboxes[core].begin(.reply, MemoryLayout<MailReply>.stride + value + literal)
+    payload.storeBytes(of: reply, as: MailReply.self)
+    let at = payload + MemoryLayout<MailReply>.stride
+    if literal > 0 { at.copyMemory(from: result.contentType.literal!, byteCount: literal) }
+    if value > 0 { (at + literal).copyMemory(from: result.value.baseAddress!, byteCount: value) }
   }
 }

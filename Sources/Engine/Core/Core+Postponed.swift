@@ -78,24 +78,11 @@ extension Core {
     }
   }
 
-  /// Whether what an operation waits for may have come. If the topology that was announced doesn't come, it goes
-  /// without.
-  private func isDue(_ wait: HeldOperation.Wait) -> Bool {
-    switch wait {
-    case .owner, .message: return true
-    case .revision(let revision): return shard.hasReached(revision)
-    case .news(let version, let known, let since):
-      let age = monotonicMilliseconds - since
-      if shard.cluster.routes.version < version { return age >= UInt64(limits.linkRefresh) }
-      return shard.cluster.routes.version > known || age >= UInt64(limits.linkRetry)
-    }
-  }
-
   /// Tries one; whether it is kept.
   private mutating func retry(_ waiter: HeldOperation) -> Bool {
     // Its time was over, or its client is gone.
-    guard let reason = operations.postponed.find(waiter.token)?.pointee.result else { return drop(waiter) }
-    guard isDue(waiter.wait) else {
+    guard let reason = operations.postponed.find(waiter.token)?.pointee.result else { return shard.drop(waiter) }
+    guard shard.isDue(waiter.wait) else {
       if case .revision = waiter.wait {
         operations.readers.awaitingRevision.append(waiter)
         return true
@@ -108,7 +95,7 @@ extension Core {
       try read(waiter.bytes, value: waiter.value, into: operation)
     } catch {
       complete(waiter.token, OperationResult(error))
-      return drop(waiter)
+      return shard.drop(waiter)
     }
     operation.pointee.isRelayed = waiter.isRelayed
     let place = Destination(rawValue: destination(of: operation))
@@ -141,7 +128,7 @@ extension Core {
       return settle(reason, waiter)
     }
     let isPaced = operation.pointee.kind == .readMessages && !operations.pacer.admitsMessages
-    if place.rawValue == index, shard.isReplicated, mayWait(operation), !isPaced {
+    if place.rawValue == index, shard.isReplicated, shard.mayWait(operation), !isPaced {
       // A read changes nothing: whether it can be answered is seen by trying.
       let refusal: OperationResult? =
         operation.pointee.kind.isWrite
@@ -152,19 +139,13 @@ extension Core {
     return false
   }
 
-  /// Lets go of the value of one that isn't executed.
-  private mutating func drop(_ waiter: HeldOperation) -> Bool {
-    if case .staged(let staged) = waiter.value { shard.discard(staged) }
-    return false
-  }
-
   /// Keeps an operation that still can't be executed, unless it never can.
   private mutating func settle(_ refusal: OperationResult, _ waiter: HeldOperation) -> Bool {
     var waiter = waiter
     var hasCapacity = true
     if case .message = waiter.wait {
       #if DEBUG
-        if shard.configuration.mutation == .forgetsWakeUp { return drop(waiter) }
+        if shard.configuration.mutation == .forgetsWakeUp { return shard.drop(waiter) }
       #endif
       // A reader that was woken now waits for an owner: no commit may come to wake it again, and its timeout must not
       // say that nothing has changed. Readers leave half of the capacity to writes.
@@ -177,7 +158,7 @@ extension Core {
     else {
       let isDeposed = waiter.isRelayed && !shard.cluster.hasLease && !isShuttingDown
       complete(waiter.token, isDeposed ? shard.wrongOwner(waiter.partition) : refusal)
-      return drop(waiter)
+      return shard.drop(waiter)
     }
     if case .revision = waiter.wait {
       operations.readers.awaitingRevision.append(waiter)
@@ -185,5 +166,26 @@ extension Core {
       operations.enqueue(waiter, shard)
     }
     return true
+  }
+}
+
+extension Shard {
+  /// Whether what an operation waits for may have come. If the topology that was announced doesn't come, it goes
+  /// without.
+  fileprivate func isDue(_ wait: HeldOperation.Wait) -> Bool {
+    switch wait {
+    case .owner, .message: return true
+    case .revision(let revision): return hasReached(revision)
+    case .news(let version, let known, let since):
+      let age = monotonicMilliseconds - since
+      if cluster.routes.version < version { return age >= UInt64(limits.linkRefresh) }
+      return cluster.routes.version > known || age >= UInt64(limits.linkRetry)
+    }
+  }
+
+  /// Lets go of the value of one that isn't executed.
+  fileprivate mutating func drop(_ waiter: HeldOperation) -> Bool {
+    if case .staged(let staged) = waiter.value { discard(staged) }
+    return false
   }
 }

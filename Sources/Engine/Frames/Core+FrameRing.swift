@@ -10,13 +10,14 @@ extension Core {
   {
     let known = operation.pointee.options.range?.from ?? 0
     let timeout = UInt64(operation.pointee.options.timeout)
-    guard known == ringVersion, timeout > 0, !isShuttingDown, operations.postponed.count < limits.waitingAnswers else {
-      return ringResult(known: known)
+    guard known == shard.ringVersion, timeout > 0, !isShuttingDown, operations.postponed.count < limits.waitingAnswers
+    else {
+      return shard.ringResult(known: known)
     }
     shard.metrics.count(.readsParked)
     let token = operations.postponed.add(
       target(&self), .message, .readRing, operation.pointee.key.partition, deadline: monotonicMilliseconds + timeout,
-      now: monotonicMilliseconds, result: ringResult(known: known))
+      now: monotonicMilliseconds, result: shard.ringResult(known: known))
     operations.ringReaders.append(token)
     operations.dropRingReaders()
     return nil
@@ -27,30 +28,25 @@ extension Core {
     guard !operations.ringReaders.isEmpty else { return }
     let readers = operations.ringReaders
     operations.ringReaders = []
-    let result = ringResult(known: 0)
+    let result = shard.ringResult(known: 0)
     for reader in readers { complete(reader, result) }
     shard.turn.scratch.reset()
   }
 
+}
+
+extension Shard {
   /// A core without a cluster has everything, for ever.
-  private var ringVersion: UInt64 { max(shard.cluster.routes.version, 1) }
+  fileprivate var ringVersion: UInt64 { max(cluster.routes.version, 1) }
 
-  private mutating func ringResult(known: UInt64) -> OperationResult {
-    var page = RingPage(cluster: shard.cluster.id, version: ringVersion)
-    if known != page.version { fill(&page) }
-    var result = OperationResult(status: .ok)
-    result.value = shard.turn.scratch.copy(page.bytes)
-    return result
-  }
-
-  private func fill(_ page: inout RingPage) {
-    guard !shard.cluster.routes.entries.isEmpty else {
-      page.nodes = [RingPage.Node(id: shard.cluster.node, address: .none, name: Array(shard.configuration.name.utf8))]
+  fileprivate func fill(_ page: inout RingPage) {
+    guard !cluster.routes.entries.isEmpty else {
+      page.nodes = [RingPage.Node(id: cluster.node, address: .none, name: Array(configuration.name.utf8))]
       page.owners = [UInt16](repeating: 0, count: partitionCount)
       return
     }
-    var places = [UInt16](repeating: RingPage.nobody, count: shard.cluster.routes.members.count)
-    for (slot, member) in shard.cluster.routes.members.enumerated() {
+    var places = [UInt16](repeating: RingPage.nobody, count: cluster.routes.members.count)
+    for (slot, member) in cluster.routes.members.enumerated() {
       guard let member else { continue }
       places[slot] = UInt16(page.nodes.count)
       page.nodes.append(
@@ -58,8 +54,16 @@ extension Core {
           id: member.id, address: member.peer, state: member.state.rawValue, name: Array(member.label.utf8),
           advertised: member.advertised.binary))
     }
-    page.owners = shard.cluster.routes.entries.map { entry in
+    page.owners = cluster.routes.entries.map { entry in
       entry.isActive ? entry.owner.map { places[Int($0)] } ?? RingPage.nobody : RingPage.nobody
     }
+  }
+
+  fileprivate mutating func ringResult(known: UInt64) -> OperationResult {
+    var page = RingPage(cluster: cluster.id, version: ringVersion)
+    if known != page.version { fill(&page) }
+    var result = OperationResult(status: .ok)
+    result.value = turn.scratch.copy(page.bytes)
+    return result
   }
 }

@@ -419,7 +419,7 @@ extension Core {
     connection.pointee.isLast = true
     detach(connection)
     connection.pointee.activity = monotonicMilliseconds  // the client has its time to take the reason
-    logClose(connection, peer.pointee.lastID, reason)
+    shard.logClose(connection, peer.pointee.lastID, reason)
     peer.pointee.farewell = reason
     if connection.pointee.output.gaps == 0 { writeFarewell(connection, peer) }
   }
@@ -445,15 +445,6 @@ extension Core {
     refuse(connection, .goingDown)
   }
 
-  @inline(never)
-  private mutating func logClose(_ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ reason: CloseReason) {
-    shard.log(.debug, "connection refused", type: "FRAME") {
-      $0.add("reason", "\(reason)")
-      $0.add("detail", "\(reason.sentence)")
-      $0.add("request", id)
-      $0.add("connection", connection.pointee.id.index)
-    }
-  }
 }
 
 extension CloseReason {
@@ -462,6 +453,18 @@ extension CloseReason {
 }
 
 extension Shard {
+  @inline(never)
+  fileprivate mutating func logClose(
+    _ connection: UnsafeMutablePointer<Connection>, _ id: UInt64, _ reason: CloseReason
+  ) {
+    log(.debug, "connection refused", type: "FRAME") {
+      $0.add("reason", "\(reason)")
+      $0.add("detail", "\(reason.sentence)")
+      $0.add("request", id)
+      $0.add("connection", connection.pointee.id.index)
+    }
+  }
+
   /// Whether the frame has requests that wait for the cluster; what nodes say among themselves never does.
   fileprivate mutating func mustWaitForCluster(
     _ peer: UnsafeMutablePointer<PeerState>, _ bytes: UnsafeRawPointer, _ count: Int

@@ -18,7 +18,7 @@ extension Core {
       endIfRemoved(link)
     case .close:
       guard CloseFrame.read(frame) != nil else { return refuse(connection, .malformed) }
-      logClosed(frame, link)
+      shard.logClosed(frame, link)
       unlink(connection, executed: frame.id)
     case .ack: refuse(connection, .unknownKind)  // nothing asks for one
     default: refuse(connection, .malformed)
@@ -32,7 +32,7 @@ extension Core {
     let link = links[peer.pointee.link]
     guard link.pointee.connection == connection.pointee.id, link.pointee.state == .greeting else { return }
     if frame.kind == .close, frame.isIntact(.none) {
-      logClosed(frame, link)
+      shard.logClosed(frame, link)
       return unlink(connection, executed: 0)
     }
     guard frame.kind == .welcome else { return refuse(connection, .noGreeting) }
@@ -341,11 +341,14 @@ extension Core {
     complete(value.token, linkLost(value.token))
   }
 
+}
+
+extension Shard {
   @inline(never)
-  private mutating func logClosed(_ frame: FrameView, _ link: UnsafeMutablePointer<Link>) {
+  fileprivate mutating func logClosed(_ frame: FrameView, _ link: UnsafeMutablePointer<Link>) {
     guard let close = CloseFrame.read(frame) else { return }
     let detail = close.sentence
-    shard.log(.info, "link closed by the other node", type: "LINK") {
+    log(.info, "link closed by the other node", type: "LINK") {
       $0.add("node", "\(link.pointee.node)")
       $0.add("reason", close.reason)
       $0.add("detail", utf8: detail.bytes)

@@ -15,7 +15,7 @@ extension Core {
   mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>, keepsOrder: Bool)
     -> OperationResult?
   {
-    if operation.pointee.isRelayed, !relaysOn { return shard.wrongOwner(operation.pointee.key.partition) }
+    if operation.pointee.isRelayed, !shard.relaysOn { return shard.wrongOwner(operation.pointee.key.partition) }
     let isCutOff = operation.pointee.kind.isWrite && !shard.cluster.hasLease
     let isRead = !operation.pointee.kind.isWrite
     // Behind one of its partition that waits, since it came later.
@@ -41,15 +41,6 @@ extension Core {
       return OperationResult(.ownerBusy)
     }
     return nil
-  }
-
-  /// A planted bug.
-  private var relaysOn: Bool {
-    #if DEBUG
-      return shard.configuration.mutation == .relaysOn
-    #else
-      return false
-    #endif
   }
 
   /// Whether a node can be asked for a read. One that is cut off asks only those that it heard of lately: what a link
@@ -80,7 +71,7 @@ extension Core {
     // The owner keeps the time; this node only makes sure that somebody answers.
     let token = operations.postponed.add(
       target, .relay, operation.pointee.kind, operation.pointee.key.partition,
-      deadline: deadline(of: operation) + UInt64(limits.linkGrace), now: monotonicMilliseconds,
+      deadline: shard.deadline(of: operation) + UInt64(limits.linkGrace), now: monotonicMilliseconds,
       result: OperationResult(status: .unknownResult))
     operations.postponed.fixDeadline(token, of: operation)
     write(operation, token, to: links[link])
@@ -125,62 +116,17 @@ extension Core {
       link.pointee.hasInterleaved && link.pointee.isBehindInterleaved(partition, queued: link.pointee.queue.count)
     link.pointee.operations += 1
     if operation.pointee.staged != nil || form.value.count > limits.stagedBody {
-      let frame = writeLong(operation, form, token, to: link)
+      let frame = link.writeLong(operation, form, token)
       if isBehind || frame.pointee.valueCount > limits.uninterruptedValue {
         (frame.pointee.partition, link.pointee.hasInterleaved) = (partition, true)
       }
       return frame
     }
     let room = form.room
-    let frame = frame(of: link, behind: isBehind ? partition : nil, room: room)
+    let frame = link.frame(behind: isBehind ? partition : nil, room: room)
     form.write(to: frame.pointee.base + frame.pointee.end)
     frame.pointee.add(token, room: room)
     link.pointee.bytes += room
-    return frame
-  }
-
-  /// The frame that takes `room` bytes more: the open one while it has room.
-  ///
-  /// - Parameter partition: the operation's, if it must stay behind an interleaved value.
-  private mutating func frame(of link: UnsafeMutablePointer<Link>, behind partition: PartitionID?, room: Int)
-    -> UnsafeMutablePointer<LinkFrame>
-  {
-    let most = link.pointee.frameLimit > 0 ? min(LinkFrame.blockCount, link.pointee.frameLimit) : 4096
-    if let open = link.pointee.queue.last(where: { $0.pointee.partition == partition }), !open.pointee.isLong,
-      open.pointee.end + room <= min(most, open.pointee.capacity), open.pointee.count < Int(UInt16.max)
-    {
-      return open
-    }
-    let frame = UnsafeMutablePointer<LinkFrame>.allocate(capacity: 1)
-    frame.initialize(to: LinkFrame(capacity: max(LinkFrame.blockCount, FrameLayout.headCount + room)))
-    frame.pointee.partition = partition
-    link.pointee.queue.append(frame)
-    return frame
-  }
-
-  /// An operation whose value follows its frame: a staged value is sent from where it is, another is copied once.
-  private mutating func writeLong(
-    _ operation: UnsafePointer<Operation>, _ form: RequestForm, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
-  ) -> UnsafeMutablePointer<LinkFrame> {
-    let body = operation.pointee.staged?.value ?? form.value
-    let hash = operation.pointee.staged?.valueHash ?? xxh3(body.baseAddress, count: body.count, seed: 0)
-    let frame = UnsafeMutablePointer<LinkFrame>.allocate(capacity: 1)
-    frame.initialize(
-      to: LinkFrame(
-        capacity: RequestWriter.longCount(map: form.map.count, key: form.key.count, terms: form.terms)))
-    let count = RequestWriter.writeLong(
-      form.kind, .reply, map: form.map, key: form.key, value: body.count, hash: hash, terms: form.terms,
-      to: frame.pointee.base + FrameLayout.headCount)
-    frame.pointee.isLong = true
-    frame.pointee.valueCount = body.count
-    frame.pointee.staged = operation.pointee.staged
-    if operation.pointee.staged == nil {
-      frame.pointee.block = .allocate(byteCount: max(1, body.count), alignment: 16)
-      frame.pointee.block!.copyMemory(from: body.baseAddress!, byteCount: body.count)
-    }
-    frame.pointee.add(token, room: count)
-    link.pointee.queue.append(frame)
-    link.pointee.bytes += frame.pointee.end - FrameLayout.headCount + body.count
     return frame
   }
 
@@ -239,31 +185,18 @@ extension Core {
     chunk.end.copyMemory(from: base, byteCount: copied)
     connections.advance(connection, chunk, copied)
     if copied < length {
-      lend(frame, UnsafeRawBufferPointer(start: base + copied, count: length - copied), chunk, connection)
+      frame.lend(UnsafeRawBufferPointer(start: base + copied, count: length - copied), chunk, connection)
     }
     guard frame.pointee.isLong, frame.pointee.valueCount > 0 else { return }
     let value = frame.pointee.value
-    if chunk.pointee.tail == nil { return lend(frame, value, chunk, connection) }
+    if chunk.pointee.tail == nil { return frame.lend(value, chunk, connection) }
     // A send starts with bytes of a page.
     let next = connections.chunks.take()
     connection.pointee.output.append(next)
     let lead = min(8, value.count)
     next.end.copyMemory(from: value.baseAddress!, byteCount: lead)
     connections.advance(connection, next, lead)
-    if lead < value.count { lend(frame, UnsafeRawBufferPointer(rebasing: value[lead...]), next, connection) }
-  }
-
-  /// Makes bytes of a frame the tail of a chunk.
-  private mutating func lend(
-    _ frame: UnsafeMutablePointer<LinkFrame>, _ bytes: UnsafeRawBufferPointer, _ chunk: UnsafeMutablePointer<Chunk>,
-    _ connection: UnsafeMutablePointer<Connection>
-  ) {
-    frame.pointee.holds += 1
-    chunk.pointee.tail = bytes.baseAddress
-    chunk.pointee.tailCount = bytes.count
-    chunk.pointee.pin = Pin(kind: .frame, core: 0, segment: 0)
-    chunk.pointee.frame = frame
-    connection.pointee.output.unsent += bytes.count
+    if lead < value.count { frame.lend(UnsafeRawBufferPointer(rebasing: value[lead...]), next, connection) }
   }
 
   private mutating func refuseTooLong(
@@ -287,7 +220,7 @@ extension Core {
   /// Gives an answer that waits for another node, if anybody still waits for it.
   @inline(__always)
   package mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin = .none) {
-    guard let target = operations.postponed.removeIfBare(token, newerThan: latestDelayed) else {
+    guard let target = operations.postponed.removeIfBare(token, newerThan: shard.latestDelayed) else {
       return removeAndGive(token, result, pin: pin)
     }
     deliver(target, result, pin: pin)
@@ -329,12 +262,7 @@ extension Core {
     let partition = answer.pointee.partition
     operations.postponed.change(entry.token, .owner, OperationResult(moved))
     operations.enqueue(
-      HeldOperation(token: entry.token, partition: partition, bytes: bytes, wait: news(version)), shard)
-  }
-
-  /// What an operation that comes back waits for.
-  func news(_ version: UInt64) -> HeldOperation.Wait {
-    .news(after: version, known: shard.cluster.routes.version, since: monotonicMilliseconds)
+      HeldOperation(token: entry.token, partition: partition, bytes: bytes, wait: shard.news(version)), shard)
   }
 
   /// Reads an operation that was kept as in a REQUEST; what it points to is in those bytes and in scratch memory.
@@ -365,9 +293,25 @@ extension Core {
     } else if operation.pointee.hasExplicitTimeout || operation.pointee.hasOptions && !operation.pointee.kind.isWrite {
       operation.pointee.options.timeout = max(remaining, 1)
     }
-    free(answer)
-    if core != index { return forward(operation, to: core, answer.target.reply) }
+    shard.free(answer)
+    if core != index { return shard.forward(operation, to: core, answer.target.reply) }
     execute(operation, for: answer.target)
+  }
+}
+
+extension Shard {
+  /// A planted bug.
+  fileprivate var relaysOn: Bool {
+    #if DEBUG
+      return configuration.mutation == .relaysOn
+    #else
+      return false
+    #endif
+  }
+
+  /// What an operation that comes back waits for.
+  func news(_ version: UInt64) -> HeldOperation.Wait {
+    .news(after: version, known: cluster.routes.version, since: monotonicMilliseconds)
   }
 }
 

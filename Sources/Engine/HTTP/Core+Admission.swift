@@ -4,15 +4,6 @@ import Wire
 
 // Batches and large bodies wait, unread, until `BufferBudget` has memory for them.
 extension Core {
-  /// Blocks the connection if this request has to wait. `count` bytes of it have arrived.
-  @inline(never)
-  mutating func mustWaitForMemory(
-    _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
-    _ count: Int
-  ) -> Bool {
-    connections.mustWait(connection, head, bytes, count, endpointTable, &shard)
-  }
-
   /// Continues or refuses the requests that have waited.
   @inline(never)
   mutating func resumeQueued() {

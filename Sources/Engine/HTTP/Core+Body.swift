@@ -93,7 +93,7 @@ extension Core {
   ) throws(Problem) {
     guard count > 0 else { return }
     body.pointee.received += count
-    guard body.pointee.received <= body.pointee.limit.bytes else { throw tooLong(body.pointee.limit) }
+    guard body.pointee.received <= body.pointee.limit.bytes else { throw shard.tooLong(body.pointee.limit) }
     if body.pointee.staged != nil {
       do {
         while body.pointee.staged!.capacity - body.pointee.staged!.filled < count {
@@ -183,13 +183,6 @@ extension Core {
       advice: endpoint.advice)
   }
 
-  /// The refusal of a body, which says how long it may be.
-  mutating func tooLong(_ limit: BodyLimit) -> Problem {
-    let name = limit.name.utf8CodeUnitCount > 0 ? " (\(limit.name))" : ""
-    return shard.turn.problem(
-      .tooLarge, "The body exceeds the limit of \(limit.bytes) bytes\(name).\(limit.advice)")
-  }
-
   private mutating func planBody(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
   ) throws(Problem) -> BodyPlan {
@@ -205,7 +198,7 @@ extension Core {
       let operation = requests.operations  // the batch is empty, so its first slot is free to try the request out
       try KeyRequest.prepare(head, bytes, map: map, key: key, maps: keyspace.maps, into: operation, &shard)
       let limit = bodyLimit(operation.pointee.kind)
-      guard head.pointee.contentLength <= limit.bytes else { throw tooLong(limit) }
+      guard head.pointee.contentLength <= limit.bytes else { throw shard.tooLong(limit) }
       guard operation.pointee.kind == .put, head.pointee.chunked || head.pointee.contentLength >= limits.stagedBody
       else {
         return BodyPlan(staged: nil, limit: limit)
@@ -229,8 +222,17 @@ extension Core {
         case .map where head.pointee.method == .post: bodyLimit(OperationKind.append)
         default: BodyLimit(bytes: 64 << 10, name: "")
         }
-      guard head.pointee.contentLength <= limit.bytes else { throw tooLong(limit) }
+      guard head.pointee.contentLength <= limit.bytes else { throw shard.tooLong(limit) }
       return BodyPlan(staged: nil, limit: limit)
     }
+  }
+}
+
+extension Shard {
+  /// The refusal of a body, which says how long it may be.
+  mutating func tooLong(_ limit: BodyLimit) -> Problem {
+    let name = limit.name.utf8CodeUnitCount > 0 ? " (\(limit.name))" : ""
+    return turn.problem(
+      .tooLarge, "The body exceeds the limit of \(limit.bytes) bytes\(name).\(limit.advice)")
   }
 }

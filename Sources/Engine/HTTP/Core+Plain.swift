@@ -35,7 +35,7 @@ extension Core {
     else { return 0 }
     let key = UnsafeRawPointer(bytes + 5)
     let hash = keyHash(key, count: keyCount, mapCount: 0)
-    let isOwn = !shard.cluster.routes.hasPeers || mayTakePlain(hash, isPut)
+    let isOwn = !shard.cluster.routes.hasPeers || shard.mayTakePlain(hash, isPut)
     guard isOwn || isPut else { return 0 }
     let operation = requests.operations + requests.count
     operation.pointee.setPlain(
@@ -71,15 +71,6 @@ extension Core {
     request.pointee.core = Int32(truncatingIfNeeded: core == index ? destination(of: operation) : core)
     (request.pointee.isPlain, request.pointee.isPlainElsewhere) = (false, core != index)
     joinBatch(nil, isWrite: true)
-  }
-
-  /// Whether a plain request goes the short way although other nodes own or copy partitions: one that reads what this
-  /// node has a copy of, or writes what it owns.
-  @inline(__always)
-  private func mayTakePlain(_ hash: UInt64, _ isPut: Bool) -> Bool {
-    let route = shard.cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
-    guard isPut else { return route.pointee.isReadable }
-    return route.pointee.owner == Routes.own && shard.cluster.gate == .open
   }
 
   /// Keeps the tail of a head that was parsed, if a template can stand for it. After heads that no template fitted it
@@ -302,5 +293,16 @@ extension BatchEntry {
       connection: connection, route: kind.route, isHead: false, keepAlive: true, isHTTP10: false, isPlain: true,
       method: kind == .put ? .put : .get, core: 0, started: started,
       path: UnsafeRawBufferPointer(start: nil, count: 0))
+  }
+}
+
+extension Shard {
+  /// Whether a plain request goes the short way although other nodes own or copy partitions: one that reads what this
+  /// node has a copy of, or writes what it owns.
+  @inline(__always)
+  fileprivate func mayTakePlain(_ hash: UInt64, _ isPut: Bool) -> Bool {
+    let route = cluster.routes.table + Int(PartitionID(hash: hash).rawValue)
+    guard isPut else { return route.pointee.isReadable }
+    return route.pointee.owner == Routes.own && cluster.gate == .open
   }
 }

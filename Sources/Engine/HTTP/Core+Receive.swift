@@ -140,7 +140,7 @@ extension Core {
         return used
       }
       if requests.head.pointee.method == .post,
-        mustWaitForMemory(connection, requests.head, bytes + used, count &- used)
+        connections.mustWait(connection, requests.head, bytes + used, count &- used, endpointTable, &shard)
       {
         return used
       }
@@ -149,7 +149,9 @@ extension Core {
       let bodyCount = requests.head.pointee.contentLength
       let rest = count &- used &- headCount
       if requests.head.pointee.chunked || bodyCount > rest {
-        if mustWaitForMemory(connection, requests.head, bytes + used, count &- used) { return used }
+        if connections.mustWait(connection, requests.head, bytes + used, count &- used, endpointTable, &shard) {
+          return used
+        }
         used = used &+ headCount &+ beginBody(connection, requests.head, bytes + used, rest)
         if connection.pointee.isLast { return count }
         if connection.pointee.body != nil { return used }

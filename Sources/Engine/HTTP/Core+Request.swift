@@ -51,7 +51,7 @@ extension Core {
       return dispatchFailed(error, head.pointee.method)
     }
     let limit = bodyLimit(operation.pointee.kind)
-    guard body.count <= limit.bytes else { return dispatchFailed(tooLong(limit), head.pointee.method) }
+    guard body.count <= limit.bytes else { return dispatchFailed(shard.tooLong(limit), head.pointee.method) }
     // The body of a read or a removal has no meaning (RFC 9110, sections 9.3.1 and 9.3.5).
     operation.pointee.body = operation.pointee.kind.hasValue ? body : UnsafeRawBufferPointer(start: nil, count: 0)
     if let staged {

@@ -49,14 +49,6 @@ extension Core {
 
   // MARK: At the owner
 
-  /// Why a cached key can't be read here now: whoever is cut off, or gives the partition away, may be out of date.
-  func cacheRefusal(_ partition: PartitionID) -> Problem? {
-    guard shard.cluster.routes.owns(partition) else { return nil }
-    guard shard.cluster.hasLease else { return .readOnlyRead }
-    guard let owner = shard.owner(of: partition) else { return nil }
-    return owner.isActive && owner.successor == nil ? nil : .notConfirmable
-  }
-
   /// Has copies of the key dropped, and the answer given then.
   mutating func waitForCopies(
     _ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester
@@ -66,9 +58,19 @@ extension Core {
     let readers = replicator.readers(of: shard.part(key.partition), shard)
     let token = operations.postponed.add(
       target, .copies, operation.pointee.kind, key.partition,
-      deadline: max(deadline(of: operation), readers.until / 1_000_000 + 1), now: monotonicMilliseconds,
+      deadline: max(shard.deadline(of: operation), readers.until / 1_000_000 + 1), now: monotonicMilliseconds,
       result: result)
     replicator.notifyInvalidated(token, key, &shard)
     drainReplicator()
+  }
+}
+
+extension Shard {
+  /// Why a cached key can't be read here now: whoever is cut off, or gives the partition away, may be out of date.
+  func cacheRefusal(_ partition: PartitionID) -> Problem? {
+    guard cluster.routes.owns(partition) else { return nil }
+    guard cluster.hasLease else { return .readOnlyRead }
+    guard let owner = owner(of: partition) else { return nil }
+    return owner.isActive && owner.successor == nil ? nil : .notConfirmable
   }
 }

@@ -5,10 +5,6 @@ import Wire
 // Changes of maps, at the owner of their partitions. A reader says how far it knows each partition's log, and gets what
 // came behind that; from then on a number in the core's feed is enough, and only changes of its map cost it anything.
 extension Core {
-  /// Bytes of records that one answer has, or little more; and of logs that one looks through.
-  private static var pageBytes: Int { 12 << 10 }
-  private static var scanBytes: Int { 1 << 20 }
-
   /// Reads changes; nil if there are none yet, and the reader waits for the first one.
   @inline(never)
   mutating func readChanges(
@@ -29,11 +25,11 @@ extension Core {
     var records = RecordList(capacity: 8)
     let isFollowing = operations.feed.remembers(request.feed, from: request.next)
     if isFollowing {
-      page = laterChanges(request, map, key, into: &records)
+      page = operations.feed.laterChanges(request, map, key, into: &records, shard)
     } else if request.places.isEmpty {
       page = ChangePage()  // the reader says how far it knows the logs
     } else {
-      page = changes(behind: request.places, key, into: &records)
+      page = operations.feed.changes(behind: request.places, key, into: &records, shard)
     }
     page.count = records.count
     page.keyspace = key.isAtomic ? 2 : key.isCached ? 3 : 1
@@ -95,7 +91,7 @@ extension Core {
     let bytes = withUnsafePointer(to: kept) { RequestForm($0).copy() }
     let reader = HeldOperation(
       token: token, partition: partition, isRelayed: operation.pointee.isRelayed, bytes: bytes, wait: .message)
-    let prefix = Core.prefix(operation.pointee.key)
+    let prefix = ChangeFeed.prefix(operation.pointee.key)
     operations.feed.wait(map, prefix, reader)
     operations.dropReaders(ofMap: map, prefix)
     return nil
@@ -107,13 +103,7 @@ extension Core {
     shard.store.isWatched = true
     let seen = shard.partitions.map { shard.store.committedOffset(of: PartitionID(UInt16($0))) }
     operations.feed.begin(UInt32(truncatingIfNeeded: shard.turn.chance.next()), seen: seen)
-    keepRemovals()
-  }
-
-  /// Without other nodes nobody needs removals, but for those who watch or take a snapshot.
-  private mutating func keepRemovals() {
-    guard !shard.isReplicated else { return }
-    for part in shard.partitions { shard.updateTombstoneFloor(of: PartitionID(UInt16(part))) }
+    shard.keepRemovals()
   }
 
   /// The partitions that this core has to tell about changed, or a map's mode did: all readers start over.
@@ -177,121 +167,16 @@ extension Core {
       for reader in operations.feed.forget(now: monotonic) { operations.readers.wake(reader) }
     }
     shard.store.isWatched = operations.feed.isUsed
-    keepRemovals()
+    shard.keepRemovals()
   }
 
-  // MARK: Pages
+}
 
-  /// What keys begin with that are asked for: it comes behind a mark.
-  private static func prefix(_ key: KeyRef) -> UnsafeRawBufferPointer {
-    UnsafeRawBufferPointer(start: key.key + 1, count: key.keyCount - 1)
-  }
-
-  private func matches(_ record: RecordView, _ key: KeyRef) -> Bool {
-    #if DEBUG
-      if shard.configuration.mutation == .skipsChanges, record.offset.rawValue % 8 == 0 { return false }
-    #endif
-    let prefix = Core.prefix(key)
-    guard !record.isMessage, record.mapCount == key.mapCount, record.keyCount >= prefix.count else { return false }
-    if key.mapCount > 0, !bytesEqual(record.map.baseAddress!, key.map, key.mapCount) { return false }
-    return prefix.isEmpty || bytesEqual(record.key.baseAddress!, prefix.baseAddress!, prefix.count)
-  }
-
-  /// Changes from a number on.
-  private mutating func laterChanges(
-    _ request: ChangePage, _ map: UInt64, _ key: KeyRef, into list: inout RecordList
-  ) -> ChangePage {
-    var page = ChangePage()
-    page.feed = operations.feed.id
-    page.next = request.next
-    var bytes = 0
-    while page.next < operations.feed.next, bytes < Core.pageBytes {
-      let change = operations.feed[page.next]
-      page.next += 1
-      guard change.map == map else { continue }
-      guard let record = shard.store.record(at: change.record) else {
-        // A value that was replaced may be gone: then what replaced it comes. A removal would be missed.
-        if change.record.offset < shard.store.removalsKept(from: change.record.partition).rawValue {
-          return ChangePage()
-        }
-        continue
-      }
-      guard matches(record, key) else { continue }
-      list.append(record)
-      bytes += record.room
-    }
-    page.isWhole = page.next == operations.feed.next
-    if page.isWhole, request.wantsPlaces {
-      page.places = shard.partitions.filter { shard.isSettledOwner(of: $0) }.map {
-        ChangePage.Place($0, operations.feed.seen[$0 - shard.partitions.lowerBound])
-      }
-    }
-    return page
-  }
-
-  /// What came into logs behind these places, and for a reader that knows nothing of one, the keys that there are.
-  private mutating func changes(
-    behind places: [ChangePage.Place], _ key: KeyRef, into list: inout RecordList
-  ) -> ChangePage {
-    var page = ChangePage()
-    page.feed = operations.feed.id
-    page.next = operations.feed.next
-    page.isWhole = true
-    var left = Core.scanBytes
-    var bytes = 0
-    var records = RecordList()
-    var index = 0
-    while index < places.count {
-      let place = places[index]
-      index += 1
-      var asOf: UInt64?
-      if index < places.count, places[index].isAsOf {
-        asOf = places[index].offset
-        index += 1
-      }
-      guard !place.isAsOf, shard.isSettledOwner(of: place.partition) else { continue }
-      let id = PartitionID(UInt16(place.partition))
-      let end = operations.feed.seen[place.partition - shard.partitions.lowerBound]
-      var from = place.offset == ChangePage.Place.end ? end : place.offset
-      // Of removals behind that some may be forgotten, or the log isn't the one that the reader knew. A new owner hears
-      // a little later than readers of the old one how much of its log a majority has.
-      let isForgotten = max(from, asOf ?? 0) + 1 < shard.store.removalsKept(from: id).rawValue
-      let isNew = from == 0 && asOf == nil
-      let resets = !isNew && (isForgotten || from >= shard.store.nextOffset(of: id).rawValue)
-      if resets { (from, asOf) = (0, nil) }
-      // Who reads it for the first time has nothing yet that was removed before.
-      let removalsFrom = asOf ?? (from == 0 ? end : 0)
-      var isDone = left > 0 && bytes < Core.pageBytes
-      if isDone {
-        records.removeAll()
-        let next = shard.store.scan(id, from: Offset(from + 1), maximumBytes: min(left, 64 << 10), into: &records)
-        if let next, next.rawValue <= end { isDone = false }
-        for index in 0..<records.count {
-          let record = records[index]
-          let offset = record.offset.rawValue
-          guard offset <= end else { break }
-          guard bytes < Core.pageBytes else {
-            isDone = false
-            break
-          }
-          left -= record.room
-          from = offset
-          guard matches(record, key), record.isPut || offset > removalsFrom, shard.store.isNeeded(record, of: id) else {
-            continue
-          }
-          list.append(record)
-          bytes += record.room
-        }
-        left -= 64
-      }
-      if isDone { from = max(from, end) } else { page.isWhole = false }
-      page.places.append(ChangePage.Place(place.partition, from, resets: resets))
-      // A log that a new reader has not begun needs no state, which would take most of its memory.
-      if !isDone, from > 0 || asOf != nil || place.offset == ChangePage.Place.end {
-        page.places.append(ChangePage.Place(place.partition, removalsFrom, isAsOf: true))
-      }
-    }
-    return page
+extension Shard {
+  /// Without other nodes nobody needs removals, but for those who watch or take a snapshot.
+  fileprivate mutating func keepRemovals() {
+    guard !isReplicated else { return }
+    for part in partitions { updateTombstoneFloor(of: PartitionID(UInt16(part))) }
   }
 }
 

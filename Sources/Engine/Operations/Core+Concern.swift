@@ -76,14 +76,6 @@ extension Core {
     return WriteConcern(rawValue: UInt16(asked.nodes(copies: wanted)))
   }
 
-  /// Why a write isn't applied whose concern its map's settings have changed.
-  private func check(_ concern: WriteConcern, in operation: UnsafePointer<Operation>) -> Problem? {
-    let asked = operation.pointee.concern
-    if operation.pointee.key.isCached { return asked == .majority || asked == .one ? nil : .cacheConcern }
-    guard let owner = shard.owner(of: operation.pointee.key.partition) else { return nil }
-    return owner.canReach(concern) ? nil : .notInSync
-  }
-
   /// Why an operation isn't executed now; nil if it is.
   mutating func problem(of operation: UnsafePointer<Operation>) -> Problem? {
     let partition = operation.pointee.key.partition
@@ -105,7 +97,7 @@ extension Core {
       }
       let concern = concern(of: operation)
       if let problem = replicator.refusal(of: concern, in: partition, &shard) { return problem }
-      if concern != operation.pointee.concern, let problem = check(concern, in: operation) { return problem }
+      if concern != operation.pointee.concern, let problem = shard.check(concern, in: operation) { return problem }
     }
     guard operations.postponed.count < limits.waitingAnswers else {
       shard.metrics.count(.overloaded)
@@ -117,23 +109,16 @@ extension Core {
       return .makingRoom
     }
     if operation.pointee.kind.isWrite, shard.store.isEvicting, operation.pointee.storesValues,
-      !shard.store.hasRoom(for: body(operation), time: wall)
+      !shard.store.hasRoom(for: shard.body(operation), time: wall)
     {
       return .makingRoom
     }
     if shard.store.victimBytes > Limits.largeValue, operation.pointee.kind.isWrite, operation.pointee.storesValues,
-      shard.store.awaitsCommits(toWrite: body(operation))
+      shard.store.awaitsCommits(toWrite: shard.body(operation))
     {
       return .awaitingCommits
     }
     return nil
-  }
-
-  /// Bytes that an operation will write: an edit writes the old value, too.
-  private func body(_ operation: UnsafePointer<Operation>) -> Int {
-    if operation.pointee.staged != nil { return 0 }
-    let old = operation.pointee.kind == .put ? nil : shard.store.find(operation.pointee.key, now: wall)
-    return operation.pointee.body.count + (old?.room ?? 0)
   }
 
   /// Whether a client has as many operations under way as there is room left for all: then its next one is refused, and
@@ -181,7 +166,8 @@ extension Core {
     if operation.pointee.key.isCached { return waitForCopies(result, operation, target) }
     shard.metrics.count(.parked)
     let token = operations.postponed.add(
-      target, .concern, operation.pointee.kind, operation.pointee.key.partition, deadline: deadline(of: operation),
+      target, .concern, operation.pointee.kind, operation.pointee.key.partition,
+      deadline: shard.deadline(of: operation),
       now: monotonicMilliseconds, result: result)
     if let found = revisionFound(result, operation) { return notify(token, found, .majority) }
     let isGranted = operation.pointee.isRelayed && grantAnswer(result, operation, target)
@@ -218,17 +204,6 @@ extension Core {
     drainReplicator()
   }
 
-  /// Until when an operation may wait, in monotonic milliseconds.
-  func deadline(of operation: UnsafePointer<Operation>) -> UInt64 {
-    // A long value takes time to transfer: to the owner, and from there to each copy. This suffices at 8 Mbit/s.
-    let size = operation.pointee.body.count + (operation.pointee.staged?.filled ?? 0)
-    var patience = UInt64(limits.writeTimeout) + UInt64(size >> 20) * 3000
-    if operation.pointee.hasOptions && operation.pointee.options.timeout > 0 {
-      patience = UInt64(operation.pointee.options.timeout)
-    }
-    return monotonicMilliseconds + patience
-  }
-
   /// Tells those who have waited long enough that the result is unknown.
   mutating func expirePostponed() {
     for token in operations.postponed.expired(now: monotonicMilliseconds) {
@@ -254,42 +229,18 @@ extension Core {
       }
       if [.concern, .read, .copies].contains(answer.reason) { replicator.cancel(token, in: answer.partition, &shard) }
       if answer.kind.isWrite { shard.metrics.count(.unknown) }
-      give(answer, OperationResult(problem(of: answer)))
+      give(answer, OperationResult(shard.problem(of: answer)))
     }
-  }
-
-  /// What is said of an answer whose time is over.
-  private func problem(of answer: PostponedOperation) -> Problem {
-    switch answer.reason {
-    case .concern, .copies: return .concernNotMet
-    case .read: return .readNotConfirmed
-    case .revision: return .revisionNotReached
-    case .message, .worker: preconditionFailure("its answer is that there is none")
-    case .relay where answer.kind.isWrite, .granted: return .noWord
-    // A node that is cut off knows why.
-    case .relay, .copy, .owner: return shard.cluster.hasLease ? .noWordRead : .ownerUnreachableRead
-    }
-  }
-
-  /// An answer that has waited since this time or longer is reported as delayed (monotonic milliseconds).
-  @inline(__always) var latestDelayed: UInt64 {
-    (monotonic &- min(monotonic, shard.activity.threshold / 2)) / 1_000_000
   }
 
   /// Gives an answer that waited, and frees what it kept.
   mutating func give(_ answer: PostponedOperation, _ result: OperationResult, pin: Pin = .none) {
-    if answer.since <= latestDelayed {
+    if answer.since <= shard.latestDelayed {
       deliver(answer.target, result.delayed(by: answer.reason), pin: pin)
     } else {
       deliver(answer.target, result, pin: pin)
     }
-    free(answer)
-  }
-
-  /// Frees what an answer kept that doesn't wait any more.
-  mutating func free(_ answer: PostponedOperation) {
-    answer.pin.kind == .none ? answer.result.value.deallocate() : shard.unpin(answer.pin)
-    answer.request?.deallocate()
+    shard.free(answer)
   }
 
   /// Gives a result to whoever asked: a connection of this core's, or the core that mailed the operation.
@@ -301,7 +252,7 @@ extension Core {
     {
       PlainReply.post(stored: result.status, result.revision, for: id, gap, to: &shard.outboxes[target.core])
     } else {
-      reply(to: target.core, target.reply, result, isShared: pin.kind == .shared)
+      shard.reply(to: target.core, target.reply, result, isShared: pin.kind == .shared)
       connections.release(pin, of: result.value, &shard)
     }
   }
@@ -310,6 +261,58 @@ extension Core {
 extension Operation {
   /// How many nodes must hold the write.
   package var concern: WriteConcern { hasOptions ? options.concern : .majority }
+}
+
+extension Shard {
+  /// Bytes that an operation will write: an edit writes the old value, too.
+  fileprivate func body(_ operation: UnsafePointer<Operation>) -> Int {
+    if operation.pointee.staged != nil { return 0 }
+    let old = operation.pointee.kind == .put ? nil : store.find(operation.pointee.key, now: wall)
+    return operation.pointee.body.count + (old?.room ?? 0)
+  }
+
+  /// An answer that has waited since this time or longer is reported as delayed (monotonic milliseconds).
+  @inline(__always) var latestDelayed: UInt64 {
+    (monotonic &- min(monotonic, activity.threshold / 2)) / 1_000_000
+  }
+
+  /// Why a write isn't applied whose concern its map's settings have changed.
+  fileprivate func check(_ concern: WriteConcern, in operation: UnsafePointer<Operation>) -> Problem? {
+    let asked = operation.pointee.concern
+    if operation.pointee.key.isCached { return asked == .majority || asked == .one ? nil : .cacheConcern }
+    guard let owner = owner(of: operation.pointee.key.partition) else { return nil }
+    return owner.canReach(concern) ? nil : .notInSync
+  }
+
+  /// What is said of an answer whose time is over.
+  fileprivate func problem(of answer: PostponedOperation) -> Problem {
+    switch answer.reason {
+    case .concern, .copies: return .concernNotMet
+    case .read: return .readNotConfirmed
+    case .revision: return .revisionNotReached
+    case .message, .worker: preconditionFailure("its answer is that there is none")
+    case .relay where answer.kind.isWrite, .granted: return .noWord
+    // A node that is cut off knows why.
+    case .relay, .copy, .owner: return cluster.hasLease ? .noWordRead : .ownerUnreachableRead
+    }
+  }
+
+  /// Until when an operation may wait, in monotonic milliseconds.
+  func deadline(of operation: UnsafePointer<Operation>) -> UInt64 {
+    // A long value takes time to transfer: to the owner, and from there to each copy. This suffices at 8 Mbit/s.
+    let size = operation.pointee.body.count + (operation.pointee.staged?.filled ?? 0)
+    var patience = UInt64(limits.writeTimeout) + UInt64(size >> 20) * 3000
+    if operation.pointee.hasOptions && operation.pointee.options.timeout > 0 {
+      patience = UInt64(operation.pointee.options.timeout)
+    }
+    return monotonicMilliseconds + patience
+  }
+
+  /// Frees what an answer kept that doesn't wait any more.
+  mutating func free(_ answer: PostponedOperation) {
+    answer.pin.kind == .none ? answer.result.value.deallocate() : unpin(answer.pin)
+    answer.request?.deallocate()
+  }
 }
 
 extension Problem {

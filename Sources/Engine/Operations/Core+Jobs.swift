@@ -35,7 +35,7 @@ extension Core {
     let topic = JobTopic.check.withUnsafeBytes {
       self.topic(key, type: isCheck ? $0 : operation.pointee.options.pointer)
     }
-    if let problem = isCheck ? checkProblem(of: operation) : formProblem(of: operation) {
+    if let problem = isCheck ? checkProblem(of: operation) : shard.formProblem(of: operation) {
       return OperationResult(problem)
     }
     if let refusal = refusalOfJob(operation) { return holdOrRefuse(refusal, operation, target) }
@@ -50,7 +50,7 @@ extension Core {
       return OperationResult(.tooManyJobs)
     }
     shard.metrics.count(.jobs)
-    let deadline = deadline(of: operation)
+    let deadline = shard.deadline(of: operation)
     var sender = WaitToken.none
     if isCheck || operation.pointee.options.range?.count ?? 0 == 0 {
       sender = operations.postponed.add(
@@ -68,14 +68,6 @@ extension Core {
         isRelayed: operation.pointee.isRelayed && sender != .none, deadline: deadline),
       key: key)
     return sender == .none ? OperationResult(status: .accepted) : nil
-  }
-
-  /// What is wrong with a request whatever the state of its key.
-  private func formProblem(of operation: UnsafePointer<Operation>) -> Problem? {
-    if operation.pointee.key.isCached { return .cacheHasNoJobs }
-    let type = operation.pointee.options.pointer
-    do throws(Problem) { try shard.checkJobType(type.bytes) } catch { return error }
-    return type.elementsEqual(JobTopic.check) ? .checkTypeIsTaken : nil
   }
 
   /// Why this core takes no job of a key now, as a write of it would be refused; nil if it does.
@@ -124,7 +116,7 @@ extension Core {
     let (basis, concern) = (shard.basis(of: result, in: partition), operation.pointee.options.concern)
     guard shard.isReplicated, basis.offset > .none, !replicator.isDurable(basis, concern, &shard) else { return result }
     let token = operations.postponed.add(
-      target(&self), .concern, operation.pointee.kind, partition, deadline: deadline(of: operation),
+      target(&self), .concern, operation.pointee.kind, partition, deadline: shard.deadline(of: operation),
       now: monotonicMilliseconds, result: result)
     notify(token, basis, concern)
     return nil
@@ -349,7 +341,7 @@ extension Core {
       if job.sender == .none {
         move(job, for: Requester(reply: .nobody, core: index))
       } else if let answer = operations.postponed.remove(job.sender) {
-        free(answer)
+        shard.free(answer)
         move(job, for: answer.target)
       }
     }
@@ -370,6 +362,16 @@ extension Core {
       }
     }
     shard.turn.scratch.reset()
+  }
+}
+
+extension Shard {
+  /// What is wrong with a request whatever the state of its key.
+  fileprivate func formProblem(of operation: UnsafePointer<Operation>) -> Problem? {
+    if operation.pointee.key.isCached { return .cacheHasNoJobs }
+    let type = operation.pointee.options.pointer
+    do throws(Problem) { try checkJobType(type.bytes) } catch { return error }
+    return type.elementsEqual(JobTopic.check) ? .checkTypeIsTaken : nil
   }
 }
 

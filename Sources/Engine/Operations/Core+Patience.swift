@@ -31,7 +31,7 @@ extension Core {
   mutating func hold(_ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester) {
     shard.metrics.count(.held)
     let token = operations.postponed.add(
-      target, .owner, operation.pointee.kind, operation.pointee.key.partition, deadline: deadline(of: operation),
+      target, .owner, operation.pointee.kind, operation.pointee.key.partition, deadline: shard.deadline(of: operation),
       now: monotonicMilliseconds, result: result)
     operations.postponed.fixDeadline(token, of: operation)
     var waiter = HeldOperation(
@@ -57,7 +57,7 @@ extension Core {
     let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: head.count, alignment: 16)
     bytes.copyMemory(from: head)
     var waiter = HeldOperation(
-      token: attempt.token, partition: answer.pointee.partition, bytes: bytes, wait: news(attempt.version))
+      token: attempt.token, partition: answer.pointee.partition, bytes: bytes, wait: shard.news(attempt.version))
     if let staged = frame.pointee.staged {
       waiter.value = .staged(staged)
     } else {

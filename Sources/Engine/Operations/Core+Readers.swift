@@ -50,7 +50,7 @@ extension Core {
     if operation.pointee.options.readLevel == .local, shard.cluster.routes.table[Int(partition.rawValue)].isReadable {
       return operations.pacer.admitsMessages ? execute(operation) : OperationResult(.overloaded)
     }
-    if let problem = refusalOfReading(partition) {
+    if let problem = shard.refusalOfReading(partition) {
       let refusal = operation.pointee.isRelayed ? shard.wrongOwner(partition) : OperationResult(problem)
       guard mayHold(refusal, operation) else { return refusal }
       hold(refusal, operation, target(&self))
@@ -59,7 +59,7 @@ extension Core {
     if operation.pointee.options.range?.from == .max {
       return withUnsafePointer(to: keyspace.readingOn(operation, shard)) { readOrWait($0, target) }
     }
-    guard let awaited = messagesUnderWay(operation) else {
+    guard let awaited = shard.messagesUnderWay(operation) else {
       if !operations.pacer.admitsMessages {
         guard operations.pacer.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
         let target = target(&self)
@@ -73,27 +73,6 @@ extension Core {
       return wait(operation, for: nil, result, target)
     }
     return wait(operation, for: awaited, OperationResult(.readNotConfirmed), target)
-  }
-
-  /// Whoever was told that a message is there finds it: a reader waits until a majority has all that were appended when
-  /// it asked. The last of these, if a majority may not have it.
-  private func messagesUnderWay(_ operation: UnsafePointer<Operation>) -> Revision? {
-    let partition = operation.pointee.key.partition
-    #if DEBUG
-      if shard.configuration.mutation == .showsUncommitted { return nil }
-    #endif
-    guard shard.isReplicated, shard.store.uncommitted(partition) > 0 else { return nil }
-    if operation.pointee.options.hasMinRevision {
-      let awaited = operation.pointee.options.minRevision
-      return shard.store.isCommitted(awaited.offset, in: partition) ? nil : awaited
-    }
-    // The log's settings count too: they say whether it was removed.
-    var last = shard.store.lastMessage(of: operation.pointee.key.name, in: partition)
-    if let settings = shard.store.peek(operation.pointee.key), settings.offset > last?.offset ?? Offset(0) {
-      last = settings
-    }
-    guard let last, !shard.store.isCommitted(last.offset, in: partition) else { return nil }
-    return last.revision(in: partition)
   }
 
   /// Keeps a reader until a majority has a revision, or there are messages.
@@ -126,19 +105,42 @@ extension Core {
     return nil
   }
 
-  private func refusalOfReading(_ partition: PartitionID) -> Problem? {
-    guard shard.isReplicated else { return nil }
-    guard shard.cluster.hasLease else { return .readOnlyRead }
-    guard let owner = shard.owner(of: partition), owner.isActive, owner.successor == nil else {
-      return shard.cluster.isStalled(partition) ? .stalledRead : .noOwnerRead
-    }
-    return nil
-  }
-
   /// A partition has messages that nobody can take back any more: those who wait for some look again.
   @inline(__always)
   mutating func wakeReaders(_ partition: PartitionID) {
     if operations.readers.isWaiting { operations.readers.wakeChanged(in: partition, shard.store) }
     noteChange(of: partition)
+  }
+}
+
+extension Shard {
+  /// Whoever was told that a message is there finds it: a reader waits until a majority has all that were appended when
+  /// it asked. The last of these, if a majority may not have it.
+  fileprivate func messagesUnderWay(_ operation: UnsafePointer<Operation>) -> Revision? {
+    let partition = operation.pointee.key.partition
+    #if DEBUG
+      if configuration.mutation == .showsUncommitted { return nil }
+    #endif
+    guard isReplicated, store.uncommitted(partition) > 0 else { return nil }
+    if operation.pointee.options.hasMinRevision {
+      let awaited = operation.pointee.options.minRevision
+      return store.isCommitted(awaited.offset, in: partition) ? nil : awaited
+    }
+    // The log's settings count too: they say whether it was removed.
+    var last = store.lastMessage(of: operation.pointee.key.name, in: partition)
+    if let settings = store.peek(operation.pointee.key), settings.offset > last?.offset ?? Offset(0) {
+      last = settings
+    }
+    guard let last, !store.isCommitted(last.offset, in: partition) else { return nil }
+    return last.revision(in: partition)
+  }
+
+  fileprivate func refusalOfReading(_ partition: PartitionID) -> Problem? {
+    guard isReplicated else { return nil }
+    guard cluster.hasLease else { return .readOnlyRead }
+    guard let owner = owner(of: partition), owner.isActive, owner.successor == nil else {
+      return cluster.isStalled(partition) ? .stalledRead : .noOwnerRead
+    }
+    return nil
   }
 }

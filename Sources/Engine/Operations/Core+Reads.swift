@@ -11,23 +11,11 @@ import Wire
 //
 // An answer that waits keeps its value by a pin on the log's segment, so nothing is copied.
 extension Core {
-  /// Whether the answer to an operation may have to wait for other nodes; `isReplicated` holds.
-  @inline(__always)
-  func mayWait(_ operation: UnsafePointer<Operation>) -> Bool {
-    operation.pointee.kind.isWrite || (operation.pointee.hasOptions && isDemanding(operation))
-      || (!shard.cluster.hasLease && operation.pointee.key.isCached)
-  }
-
-  @inline(never)
-  private func isDemanding(_ operation: UnsafePointer<Operation>) -> Bool {
-    operation.pointee.options.readLevel != .local || operation.pointee.options.hasMinRevision
-  }
-
   /// Reads, unless the level can't be had here.
   mutating func executeRead(_ operation: UnsafePointer<Operation>) -> OperationResult {
     guard operation.pointee.hasOptions else { return execute(operation) }
     let options = operation.pointee.options
-    if mustWaitForRevision(operation) {
+    if shard.mustWaitForRevision(operation) {
       // A replica may lag for long, and the node that relayed the read can ask the owner instead.
       let returns = operation.pointee.isRelayed && !shard.cluster.routes.owns(operation.pointee.key.partition)
       return returns ? shard.wrongOwner(operation.pointee.key.partition) : OperationResult(.revisionNotReached)
@@ -42,7 +30,7 @@ extension Core {
       guard options.readLevel == .committed else { return OperationResult(.notConfirmable) }
       // The owner can't be asked; what this copy knows that a majority has is as good.
       let result = execute(operation)
-      if seen(result, partition) <= shard.replicas![part].replica.committed { return result }
+      if shard.seen(result, partition) <= shard.replicas![part].replica.committed { return result }
       return OperationResult(.notKnownCommitted(isTransient: !shard.cluster.isStalled(partition)))
     }
     if options.readLevel == .linearizable {
@@ -54,27 +42,10 @@ extension Core {
     return result
   }
 
-  /// What a majority must have before an answer may be given: the record that it shows, or if it shows that there is
-  /// none, all that the log has.
-  private func seen(_ result: OperationResult, _ partition: PartitionID) -> Offset {
-    result.hasRevision ? result.revision.offset : shard.store.nextOffset(of: partition).previous
-  }
-
-  /// The same at an owner; nothing of a cached value, which no other node is to hold.
-  private func shown(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Offset {
-    operation.pointee.key.isCached ? Offset(0) : seen(result, operation.pointee.key.partition)
-  }
-
-  private func mustWaitForRevision(_ operation: UnsafePointer<Operation>) -> Bool {
-    let options = operation.pointee.options
-    guard options.hasMinRevision, options.minRevision.partition == operation.pointee.key.partition else { return false }
-    return !shard.forgetsRevision && !shard.hasReached(options.minRevision)
-  }
-
   /// Whether the result of a read has to wait.
   mutating func mustWait(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Bool {
     guard operation.pointee.hasOptions else { return false }
-    if mustWaitForRevision(operation) { return result.status == .unavailable }
+    if shard.mustWaitForRevision(operation) { return result.status == .unavailable }
     return !mayShow(result, operation)
   }
 
@@ -83,13 +54,14 @@ extension Core {
     // A refusal for its form shows nothing of the key.
     guard level != .local, !result.status.isError || result.status == .notFound else { return true }
     return replicator.mayShow(
-      shown(result, operation), in: operation.pointee.key.partition, isLinearizable: level == .linearizable, &shard)
+      shard.shown(result, operation), in: operation.pointee.key.partition, isLinearizable: level == .linearizable,
+      &shard)
   }
 
   /// Keeps the result of a read until it may be shown, or the operation until it can be executed.
   mutating func wait(_ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester) {
     let partition = operation.pointee.key.partition
-    guard !mustWaitForRevision(operation) else { return waitForRevision(operation, target) }
+    guard !shard.mustWaitForRevision(operation) else { return waitForRevision(operation, target) }
     shard.metrics.count(.readsParked)
     var result = result
     if target.reply.wantsRecord && operation.pointee.kind == .get {
@@ -101,14 +73,16 @@ extension Core {
     }
     let isLinearizable = operation.pointee.options.readLevel == .linearizable
     let token = operations.postponed.add(
-      target, .read, operation.pointee.kind, partition, deadline: deadline(of: operation), now: monotonicMilliseconds,
+      target, .read, operation.pointee.kind, partition, deadline: shard.deadline(of: operation),
+      now: monotonicMilliseconds,
       result: result, pin: pin)
     // A snapshot asks again by itself, and writes must not wait behind it.
     let mayRepeat =
       operation.pointee.kind != .readPartition
       && (operation.pointee.isRelayed || operations.postponed.keepRequest(token, operation))
     replicator.notifyReader(
-      token, shown(result, operation), in: partition, isLinearizable: isLinearizable, mayRepeat: mayRepeat, &shard)
+      token, shard.shown(result, operation), in: partition, isLinearizable: isLinearizable, mayRepeat: mayRepeat, &shard
+    )
   }
 
   /// Discards the unconfirmed result of a read whose owner has stepped down, and routes the read again.
@@ -125,7 +99,7 @@ extension Core {
       request.deallocate()
       return give(read, moved)
     }
-    free(read)
+    shard.free(read)
     shard.metrics.count(.held)
     let token = operations.postponed.add(
       read.target, .owner, read.kind, read.partition, deadline: read.deadline, now: monotonicMilliseconds, result: moved
@@ -142,12 +116,44 @@ extension Core {
   private mutating func waitForRevision(_ operation: UnsafePointer<Operation>, _ target: Requester) {
     shard.metrics.count(.readsParked)
     let token = operations.postponed.add(
-      target, .revision, operation.pointee.kind, operation.pointee.key.partition, deadline: deadline(of: operation),
+      target, .revision, operation.pointee.kind, operation.pointee.key.partition,
+      deadline: shard.deadline(of: operation),
       now: monotonicMilliseconds, result: OperationResult(.revisionNotReached))
     operations.readers.awaitingRevision.append(
       HeldOperation(
         token: token, partition: operation.pointee.key.partition, isRelayed: operation.pointee.isRelayed,
         bytes: RequestForm(operation).copy(), wait: .revision(operation.pointee.options.minRevision)))
+  }
+}
+
+extension Shard {
+  /// Whether the answer to an operation may have to wait for other nodes; `isReplicated` holds.
+  @inline(__always)
+  func mayWait(_ operation: UnsafePointer<Operation>) -> Bool {
+    operation.pointee.kind.isWrite || (operation.pointee.hasOptions && isDemanding(operation))
+      || (!cluster.hasLease && operation.pointee.key.isCached)
+  }
+
+  @inline(never)
+  fileprivate func isDemanding(_ operation: UnsafePointer<Operation>) -> Bool {
+    operation.pointee.options.readLevel != .local || operation.pointee.options.hasMinRevision
+  }
+
+  /// What a majority must have before an answer may be given: the record that it shows, or if it shows that there is
+  /// none, all that the log has.
+  fileprivate func seen(_ result: OperationResult, _ partition: PartitionID) -> Offset {
+    result.hasRevision ? result.revision.offset : store.nextOffset(of: partition).previous
+  }
+
+  /// The same at an owner; nothing of a cached value, which no other node is to hold.
+  fileprivate func shown(_ result: OperationResult, _ operation: UnsafePointer<Operation>) -> Offset {
+    operation.pointee.key.isCached ? Offset(0) : seen(result, operation.pointee.key.partition)
+  }
+
+  fileprivate func mustWaitForRevision(_ operation: UnsafePointer<Operation>) -> Bool {
+    let options = operation.pointee.options
+    guard options.hasMinRevision, options.minRevision.partition == operation.pointee.key.partition else { return false }
+    return !forgetsRevision && !hasReached(options.minRevision)
   }
 }
 

@@ -24,7 +24,7 @@ extension Core {
       place = Destination(rawValue: destination(of: operation))
     }
     var core = place.rawValue
-    if operations.postponed.count > 0, let connection, core < 0 || mayWait(operation), hasItsShare(connection) {
+    if operations.postponed.count > 0, let connection, core < 0 || shard.mayWait(operation), hasItsShare(connection) {
       return refuse(operation, .tooManyWaiting)
     }
     if operations.queue.backlog.mayDefer, core == index || core < 0 && shard.keepsOrder(of: operation),
@@ -46,7 +46,7 @@ extension Core {
       shard.metrics.count(.overloaded)
       return refuse(operation, .overloaded)
     }
-    forward(operation, to: core, target(&self))
+    shard.forward(operation, to: core, target(&self))
     return nil
   }
 
@@ -58,7 +58,7 @@ extension Core {
   ) -> OperationResult? {
     if operation.pointee.mayLongPoll { return readPatiently(operation, target) }
     if keyspace.maps.requiresSync(operation) { return performSynced(operation, target) }
-    guard shard.isReplicated && mayWait(operation) else { return execute(operation) }
+    guard shard.isReplicated && shard.mayWait(operation) else { return execute(operation) }
     let result = executeReplicated(operation)
     guard mustPark(result, operation) else { return result }
     park(result, operation, target(&self))
@@ -72,7 +72,7 @@ extension Core {
       return shard.cluster.mayWrite(key.partition) ? executeHere(operation) : refuseWrite(operation)
     }
     guard shard.isReplicated else { return executeHere(operation) }
-    if key.isCached, let problem = cacheRefusal(key.partition) { return OperationResult(problem) }
+    if key.isCached, let problem = shard.cacheRefusal(key.partition) { return OperationResult(problem) }
     var result = executeHere(operation)
     result.staleness = shard.staleness(of: key.partition)
     guard key.isCached else { return result }

@@ -31,7 +31,7 @@ extension Core {
     shard.metrics.count(.parked)
     let partition = operation.pointee.key.partition
     let token = operations.postponed.add(
-      target, .concern, operation.pointee.kind, partition, deadline: deadline(of: operation),
+      target, .concern, operation.pointee.kind, partition, deadline: shard.deadline(of: operation),
       now: monotonicMilliseconds, result: result)
     awaitSync(token, of: operation)
   }

@@ -107,12 +107,12 @@ extension Shard {
   var noLease: Problem { isShuttingDown ? .goingDown : cluster.isLeaving ? .leaving : .readOnly }
 
   /// Why a request is refused while the gate is closed.
-  var noCluster: Problem {
+  package var noCluster: Problem {
     isShuttingDown ? .goingDown : cluster.isRestoring ? .restoring : cluster.isClosing ? .closing : .seeking
   }
 
   /// The name of a node, or its short id if it isn't a member.
-  func label(of node: NodeID) -> String {
+  package func label(of node: NodeID) -> String {
     node == cluster.node ? configuration.name : cluster.view?.topology?.member(node).map(\.label) ?? node.short
   }
 }

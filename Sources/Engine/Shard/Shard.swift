@@ -51,7 +51,7 @@ package struct Shard: ~Copyable {
 
   /// This core's number, and the number of cores of the node.
   @inline(__always) var index: Int { configuration.index }
-  @inline(__always) var coreCount: Int { configuration.count }
+  @inline(__always) package var coreCount: Int { configuration.count }
   @inline(__always) var limits: Limits { configuration.limits }
   /// Whether every request is logged.
   @inline(__always) var logsRequests: Bool { logLevel <= .debug }
@@ -74,7 +74,7 @@ package struct Shard: ~Copyable {
   }
 
   /// The core that has a partition.
-  @inline(__always) func core(of partition: PartitionID) -> Int {
+  @inline(__always) package func core(of partition: PartitionID) -> Int {
     ((Int(partition.rawValue) &+ 1) &* configuration.shardCount &- 1) / partitionCount
   }
 
@@ -89,7 +89,7 @@ package struct Shard: ~Copyable {
 
   /// Whether so much mail waits for a core that it takes no more operations. A single turn can receive many times what
   /// a mailbox holds.
-  @inline(__always) func isOverloaded(_ core: Int) -> Bool { outboxes[core].count > 16 &* limits.mailbox }
+  @inline(__always) package func isOverloaded(_ core: Int) -> Bool { outboxes[core].count > 16 &* limits.mailbox }
 
   /// Whether more than so many bytes of mail wait for any core.
   @inline(never) func hasMail(beyond bytes: Int) -> Bool { outboxes.contains { $0.count > bytes } }
@@ -97,14 +97,14 @@ package struct Shard: ~Copyable {
   // MARK: Memory of the store
 
   /// Prefetches the slots of those keys that this core has, and then their records.
-  func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) {
+  package func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) {
     for hash in hashes where isHere(hash) { store.prefetchHome(of: hash) }
     for hash in hashes where isHere(hash) { store.prefetchValue(of: hash, isWrite: isWrite) }
   }
 
   /// Keeps a value in this core's log from being reused until `unpin`.
   @inline(__always)
-  mutating func pin(_ value: UnsafeRawBufferPointer) -> Pin {
+  package mutating func pin(_ value: UnsafeRawBufferPointer) -> Pin {
     Pin(kind: .segment, core: UInt16(index), segment: store.pin(value))
   }
 
@@ -135,7 +135,7 @@ package struct Shard: ~Copyable {
   // MARK: Names and log lines
 
   /// Names of maps and logs appear in paths, metrics and records, so they are limited to a few characters.
-  func checkMapName(_ map: RawSpan) throws(Problem) {
+  package func checkMapName(_ map: RawSpan) throws(Problem) {
     guard !map.isEmpty else { return }
     guard map.byteCount <= min(200, limits.mapName) else { throw .badMapName }
     // One bit for each ASCII code that is a letter, a digit, "-", "." or "_".
@@ -161,14 +161,14 @@ package struct Shard: ~Copyable {
   }
 
   /// Logs a line, given the members of its JSON object.
-  mutating func log(_ level: LogLevel, _ fields: [UInt8]) {
+  package mutating func log(_ level: LogLevel, _ fields: [UInt8]) {
     guard logLevel <= level else { return }
     let text = turn.messages.copy(fields)
     effects.append(.log(level, text.baseAddress!, count: text.count))
   }
 
   /// Proposes a change of the topology to the cluster.
-  mutating func propose(_ command: TopologyCommand) {
+  package mutating func propose(_ command: TopologyCommand) {
     let bytes = turn.messages.copy(command.encoded())
     effects.append(.setMap(bytes.baseAddress!, count: bytes.count))
   }

@@ -27,7 +27,7 @@ extension Core {
     do throws(Problem) {
       try KeyRequest.prepare(head, bytes, map: map, key: key, maps: keyspace.maps, into: operation, &shard)
       let limit = bodyLimit(.send)
-      guard body.count <= limit.bytes else { throw tooLong(limit) }
+      guard body.count <= limit.bytes else { throw shard.tooLong(limit) }
     } catch {
       shard.metrics.count(.badRequests)
       return respond(connection, entry, OperationResult(error))

@@ -64,7 +64,7 @@ extension Core {
       entry.route = endpoint.route
       guard endpoint.takes(head.pointee.method) else { throw .methodNotAllowed }
       let limit = bodyLimit(endpoint)
-      guard body.count <= limit.bytes else { throw tooLong(limit) }
+      guard body.count <= limit.bytes else { throw shard.tooLong(limit) }
       // A batch has a more helpful message of its own.
       if endpoint.route != .batch { try head.pointee.refuseConditions() }
       try endpoint.serve(&self, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry))

@@ -5,6 +5,15 @@ import Wire
 
 /// What a task can see and do. `Core` provides it; tests provide their own.
 package protocol TaskContext: ~Copyable {
+  // MARK: The parts of the core
+
+  /// The partitions, the log and the way to the control plane.
+  var shard: Shard { get set }
+  /// Schedules the tasks.
+  var tasks: Tasks { get set }
+  /// The clients and their output.
+  var connections: Connections { get set }
+
   // MARK: Time and memory
 
   /// The clocks, random numbers and scratch memory of the current turn.
@@ -21,29 +30,16 @@ package protocol TaskContext: ~Copyable {
   /// The settings of this core.
   var configuration: CoreConfiguration { get }
   var limits: Limits { get }
-  /// This core's number, and the number of cores.
+  /// This core's number.
   var index: Int { get }
-  var coreCount: Int { get }
   /// Whether the node is stopping.
   var isShuttingDown: Bool { get }
   /// The settings of the maps.
   var maps: MapTable { get }
-  /// The access rules.
-  var access: AccessState { get }
   /// Faults that this core knows of.
   var health: CoreHealthSample { get }
   /// The state that tasks share.
   var endpoints: any EndpointService { get }
-  /// The core of this node that has a partition.
-  func core(of partition: PartitionID) -> Int
-  /// Whether too much mail is queued for a core.
-  func isOverloaded(_ core: Int) -> Bool
-  /// Loads the records of keys into the CPU cache, given their hashes. Keys of other cores are skipped.
-  func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool)
-  /// Throws if a name is not valid for a map.
-  func checkMapName(_ name: RawSpan) throws(Problem)
-  /// Logs a line, given the members of its JSON object.
-  mutating func log(_ level: LogLevel, _ fields: [UInt8])
 
   // MARK: The cluster
 
@@ -53,61 +49,14 @@ package protocol TaskContext: ~Copyable {
   var peers: [PeerLink] { get }
   /// A link by its index, even if its node is no longer a member.
   func peer(at link: Int) -> PeerLink
-  /// A node's name, for messages.
-  func label(of node: NodeID) -> String
-  /// The error for a request that needs a cluster while there is none.
-  var noCluster: Problem { get }
-  /// Why the node cannot write; nil if it has a lease or expects one soon.
-  var leaseProblem: Problem? { get }
-  /// Sends a command to the control plane.
-  mutating func propose(_ command: TopologyCommand)
-
-  // MARK: Scheduling
-
-  /// Gives a task an id, by which results find it.
-  mutating func register(_ task: any RequestTask)
-  /// Removes a task. Its outstanding results and wake-ups are dropped.
-  mutating func unregister(_ id: UInt32)
-  /// Whether a task has this id.
-  func isRegistered(_ id: UInt32) -> Bool
-  /// Resumes a task in the next turn.
-  mutating func wake(_ id: UInt32)
-  /// Resumes a task at a time (monotonic nanoseconds).
-  mutating func sleep(_ id: UInt32, until time: UInt64)
-  /// Resumes a task within an interval (nanoseconds), together with all others that use it.
-  mutating func retry(_ id: UInt32, within interval: UInt64, now: UInt64)
-  /// Resumes a task whenever the next turn happens, and at `time` at the latest.
-  mutating func waitForView(_ id: UInt32, until time: UInt64)
-  /// The number of tasks in `waitForView`.
-  var tasksWaitingForView: Int { get }
 
   // MARK: Output
 
-  /// Nil if the connection was closed.
-  func findConnection(_ id: ConnectionID) -> UnsafeMutablePointer<Connection>?
-  /// Appends bytes to a connection's output.
-  mutating func write(_ bytes: RawSpan, to connection: UnsafeMutablePointer<Connection>)
-  /// Flushes a connection at the end of the turn.
-  mutating func markDirty(_ connection: UnsafeMutablePointer<Connection>)
-  /// Flushes the connection that was written last before all others.
-  mutating func flushFirst(_ id: ConnectionID)
-  /// Counts a response that a task has written itself.
-  mutating func countResponse(_ route: Route, _ status: Status)
   /// Counts a failed operation of a batch, and lists it in `/v1/top`; the batch itself gets 200.
   mutating func recordFailure(
     _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64)
-  /// Bytes of responses that tasks of this core hold in memory.
-  var collectedBytes: Int { get set }
   /// The memory for large responses.
   var buffers: BufferBudget { get set }
-  /// Whether a response of this size may be built now.
-  func hasCapacity(forResponse count: Int) -> Bool
-  /// Takes ownership of a heap block that several connections may send.
-  mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference
-  /// Returns a new reference to a shared block, if it still exists.
-  mutating func retainShared(_ key: SharedBuffers.Key) -> SharedBuffers.Reference?
-  /// Keeps a value of this core's log in place until `release`.
-  mutating func pin(_ value: UnsafeRawBufferPointer) -> Pin
 
   // MARK: Operations and responses
 
@@ -157,6 +106,17 @@ package protocol TaskContext: ~Copyable {
 package typealias TaskHost = TaskContext & ~Copyable
 
 extension TaskContext where Self: ~Copyable {
+  /// Why the node cannot write; nil if it has a lease or expects one soon.
+  package var leaseProblem: Problem? { shard.cluster.hasLease || shard.awaitsLease() ? nil : shard.noLease }
+
+  /// Counts a response that a task has written itself.
+  package mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
+
+  /// Whether a response of this size may be built now.
+  package func hasCapacity(forResponse count: Int) -> Bool {
+    connections.hasCapacity(forResponse: count, limit: limits.collectedBytes)
+  }
+
   /// Submits an operation of the node itself, which counts against no client's share.
   package mutating func submit(_ operation: Operation, replyTo target: ReplyTarget) -> OperationResult? {
     withUnsafePointer(to: operation) { operation in

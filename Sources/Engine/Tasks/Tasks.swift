@@ -1,5 +1,8 @@
+import Basics
+
 /// The tasks of a core that wait for something, and when they continue.
 package struct Tasks: ~Copyable {
+  private let anchor: Anchor = Anchor()
   private(set) var all: [UInt32: any RequestTask] = [:]
   private var nextID: UInt32 = 1
   /// Those that continue in the next turn.
@@ -8,14 +11,17 @@ package struct Tasks: ~Copyable {
   private var sleeping: [(id: UInt32, until: UInt64)] = []
   private var nextWake = UInt64.max
   /// Those that continue in every turn, since any turn may bring a new view, and their deadlines.
-  private(set) var waitingForView: [(id: UInt32, until: UInt64)] = []
+  package private(set) var waitingForView: [(id: UInt32, until: UInt64)] = []
   /// False only while neither a task nor the `EndpointService` needs a turn, so that requests for keys pay one test.
   var areInUse = false
 
   subscript(id: UInt32) -> (any RequestTask)? { all[id] }
 
+  /// Whether a task has this id.
+  package func contains(_ id: UInt32) -> Bool { all[id] != nil }
+
   /// Gives a task an id, by which results find it until it is removed.
-  mutating func add(_ task: any RequestTask) {
+  package mutating func add(_ task: any RequestTask) {
     precondition(task.id == 0, "a task is registered once")
     // Streams can outlive the 2^32 ids.
     repeat {
@@ -27,28 +33,28 @@ package struct Tasks: ~Copyable {
   }
 
   /// Results and wake-ups that are still to come for it are dropped.
-  mutating func remove(_ id: UInt32) { all[id] = nil }
+  package mutating func remove(_ id: UInt32) { all[id] = nil }
 
   /// Has a task resume in the next turn.
-  mutating func wake(_ id: UInt32) {
+  package mutating func wake(_ id: UInt32) {
     ready.append(id)
     areInUse = true
   }
 
   /// Has a task resume at a time (monotonic nanoseconds).
-  mutating func sleep(_ id: UInt32, until time: UInt64) {
+  package mutating func sleep(_ id: UInt32, until time: UInt64) {
     sleeping.append((id, time))
     nextWake = min(nextWake, time)
     areInUse = true
   }
 
   /// Has a task resume within an interval (nanoseconds), at the same time as all others that do so.
-  mutating func retry(_ id: UInt32, within interval: UInt64, now: UInt64) {
+  package mutating func retry(_ id: UInt32, within interval: UInt64, now: UInt64) {
     sleep(id, until: (now / interval + 1) * interval)
   }
 
   /// Has a task resume in the next turn, whenever that is, but at the latest at a time (monotonic nanoseconds).
-  mutating func waitForView(_ id: UInt32, until time: UInt64) { waitingForView.append((id, time)) }
+  package mutating func waitForView(_ id: UInt32, until time: UInt64) { waitingForView.append((id, time)) }
 
   mutating func takeWaitingForView() -> [UInt32] {
     waitingForView.isEmpty ? [] : exchange(&waitingForView, with: []).map(\.id)

@@ -95,7 +95,7 @@ extension Checker {
     _ cluster: ClusterID, _ now: UInt64
   ) {
     var problems: [(Violation.Invariant, String)] = []
-    core.visitLog(of: partition, from: first) { epoch, offset, digest in
+    core.shard.visitLog(of: partition, from: first) { epoch, offset, digest in
       let place = DataRecords.Place(
         cluster: cluster.low, partition: partition, epoch: epoch.rawValue, offset: offset.rawValue)
       if let other = data.records.updateValue(digest, forKey: place), other != digest {
@@ -138,7 +138,7 @@ extension Checker {
           let number = core.first(where: { hosts[$0].control?.id == id }), let machine = hosts[number].machine
         else { continue }
         let seat = machine.core(of: partition)
-        let digest = machine.cores[seat].liveDigest(of: partition)
+        let digest = machine.cores[seat].shard.liveDigest(of: partition)
         if let first, first.0 != digest {
           return "the copies of partition \(partition) at \(name(of: first.1)) and \(name(of: id)) differ: "
             + "\(first.2) and \(machine.cores[seat].inspect(partition))"

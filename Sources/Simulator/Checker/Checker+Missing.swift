@@ -42,7 +42,8 @@ extension Checker {
       + "epoch \(entry.epoch.rawValue) owner \(entry.owner.map { "\($0)" } ?? "none") "
       + "synced \(entry.synced.map { words($0, topology) }) "
       + "replicas \(entry.replicas) factor \(entry.replicationFactor) fenced at \(entry.fencedAt.rawValue) "
-      + hosts.compactMap { $0.machine.flatMap { $0.cores[$0.core(of: partition)].account(of: partition) } }.joined()
+      + hosts.compactMap { $0.machine.flatMap { $0.cores[$0.core(of: partition)].shard.account(of: partition) } }
+      .joined()
   }
 
   /// Whether these are what is left of a cluster that was never written, and lost its majority to nodes that left for

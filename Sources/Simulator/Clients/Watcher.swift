@@ -145,7 +145,7 @@ extension World {
       for host in hosts.indices where now >= hosts[host].staleLeaseUntil {
         guard let machine = hosts[host].machine, machine.takesWrites(key.partition, hosts[host].clock(now)),
           declaredLoss(of: key.partition, hosts[host].control!.cluster) == nil,
-          let record = machine.cores[machine.core(of: key.partition)].lastingRecord(of: key.name),
+          let record = machine.cores[machine.core(of: key.partition)].shard.lastingRecord(of: key.name),
           record.offset.rawValue <= offsets[key.partition],
           watchers[number].revisions[key.name].flatMap({ Revision(tag: $0) }) != record.revision
         else { continue }

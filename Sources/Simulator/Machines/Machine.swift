@@ -139,7 +139,7 @@ final class Machine {
 
   /// The core that has a partition.
   func core(of partition: Int) -> Int {
-    count == 1 ? 0 : (0..<count).first { cores[$0].executes(partition) }!
+    count == 1 ? 0 : (0..<count).first { cores[$0].shard.executes(partition) }!
   }
 
   /// Whether a partition has an owner, and this node is in its synced set.
@@ -164,7 +164,7 @@ final class Machine {
   /// Notes what a core takes writes of.
   func noteOwned(_ core: Int) {
     for partition in Core.partitions(of: core, count: shards) {
-      if cores[core].takesWrites(partition) { owned.insert(partition) } else { owned.remove(partition) }
+      if cores[core].shard.takesWrites(partition) { owned.insert(partition) } else { owned.remove(partition) }
     }
   }
 
@@ -172,7 +172,7 @@ final class Machine {
   /// yet hears it before it does anything else.
   func takesWrites(_ partition: Int, _ clock: UInt64) -> Bool {
     let core = core(of: partition)
-    return clock < leaseEnd && seats[core].adopted == viewNumber && cores[core].takesWrites(partition)
+    return clock < leaseEnd && seats[core].adopted == viewNumber && cores[core].shard.takesWrites(partition)
   }
 
   // MARK: Sockets
