@@ -127,7 +127,12 @@ package struct Store: ~Copyable {
   /// When a copy was short of memory last, in milliseconds.
   var copyWasShort: UInt64 = 0
   /// The cluster doesn't evict, whatever this node's own setting is: not all of its nodes are to.
-  package var isEvictionVetoed = false { didSet { updateIsEvicting() } }
+  package var isEvictionVetoed = false {
+    didSet {
+      if isEvictionVetoed != oldValue { policies.areLimitsStale = true }
+      updateIsEvicting()
+    }
+  }
   /// Whether writes leave a 32nd of the memory free. A restore fills the store in another order, and so may need a
   /// little more for the same data.
   var keepsRestoreMargin = false

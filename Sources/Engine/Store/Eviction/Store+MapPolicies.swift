@@ -8,7 +8,29 @@ struct MapPolicies {
   /// The smallest quota of a map that evicts.
   fileprivate(set) var smallestQuota = Int.max
 
+  /// The maps that may exceed their quota, so that a turn need not look at the others.
+  fileprivate var overQuota: [(name: [UInt8], usage: UnsafeMutablePointer<MapUsage>)] = []
+  /// Bytes of the maps that always evict, and of those that never do.
+  fileprivate var bytes: (evictable: Int, protected: Int) = (0, 0)
+  fileprivate var hasEvictingMap: Bool = false
+
   var isEmpty: Bool { maps.isEmpty }
+
+  /// Records a change in the size of a map.
+  fileprivate mutating func count(
+    _ change: Int, of name: UnsafeRawBufferPointer, _ usage: UnsafeMutablePointer<MapUsage>
+  ) {
+    if usage.pointee.policy.evicts == true { bytes.evictable += change }
+    if usage.pointee.policy.evicts == false { bytes.protected += change }
+    if usage.pointee.ownedBytes > usage.pointee.limit, !exchange(&usage.pointee.isQueued, with: true) {
+      overQuota.append((Array(name), usage))
+    }
+  }
+
+  fileprivate mutating func recount() {
+    bytes = (0, 0)
+    for (name, usage) in maps { name.withUnsafeBytes { count(usage.pointee.bytes, of: $0, usage) } }
+  }
 }
 
 // A map's quota is divided equally among its partitions. Each core enforces the sum for those that it owns, so no
@@ -21,7 +43,7 @@ extension Store {
   mutating func setPolicies(_ new: [(name: [UInt8], policy: MapPolicy)]) {
     guard partitionTotal > 0 else { return }
     for (name, usage) in policies.maps {
-      usage.pointee.limit = .max
+      (usage.pointee.limit, usage.pointee.isQueued) = (.max, false)
       name.withUnsafeBytes { mapCounts.setPolicy(MapPolicy(), of: $0) }
     }
     policies = MapPolicies()
@@ -33,7 +55,8 @@ extension Store {
       }
       if policy.quota > 0, policy.evicts != false { policies.smallestQuota = min(policies.smallestQuota, policy.quota) }
     }
-    evicts = isEvictionEnabled || new.contains { $0.policy.evicts == true }
+    policies.hasEvictingMap = new.contains { $0.policy.evicts == true }
+    evicts = isEvictionEnabled || policies.hasEvictingMap
     hasQuotas = new.contains { $0.policy.quota > 0 }
     hand.barrenAt = nil
     updateIsEvicting()
@@ -41,12 +64,9 @@ extension Store {
 
   /// A store with hardly anything to evict behaves like one that doesn't evict: when it is full, it refuses writes.
   mutating func updateIsEvicting() {
-    var (bytes, isEnabled) = (evictsByDefault ? liveBytes - victimBytes : 0, evictsByDefault)
-    for (_, usage) in policies.maps where usage.pointee.policy.evicts == !evictsByDefault {
-      bytes += evictsByDefault ? -usage.pointee.bytes : usage.pointee.bytes
-      isEnabled = true
-    }
-    isEvicting = isEnabled && bytes >= (liveBytes - victimBytes) / 64
+    if policies.areLimitsStale { policies.recount() }
+    let bytes: Int = evictsByDefault ? liveBytes - victimBytes - policies.bytes.protected : policies.bytes.evictable
+    isEvicting = (evictsByDefault || policies.hasEvictingMap) && bytes >= (liveBytes - victimBytes) / 64
   }
 
   /// Whether the keys of a map may be evicted.
@@ -56,8 +76,11 @@ extension Store {
 
   /// Counts a change in the size of a map's records.
   @inline(never)
-  func countBytes(_ change: Int, of map: UnsafeRawBufferPointer, _ p: UnsafeMutablePointer<Partition>) {
-    mapCounts.usage(of: map)?.pointee.add(change, partition: p - partitions, isOwned: !p.pointee.isPassive)
+  mutating func countBytes(_ change: Int, of map: UnsafeRawBufferPointer, _ p: UnsafeMutablePointer<Partition>) {
+    guard let usage: UnsafeMutablePointer<MapUsage> = mapCounts.usage(of: map) else { return }
+    let before: Int = usage.pointee.bytes
+    usage.pointee.add(change, partition: p - partitions, isOwned: !p.pointee.isPassive)
+    if !policies.isEmpty { policies.count(usage.pointee.bytes - before, of: map, usage) }
   }
 
   /// Throws if a map may not grow by so many bytes. One that evicts makes room at the end of the turn.
@@ -76,24 +99,26 @@ extension Store {
       usage.pointee.ownedBytes = owned.reduce(0) { $0 + usage.pointee.bytes(partition: $1) }
       usage.pointee.limit = name.first == KeyRef.atomicMark ? quota : quota * owned.count / partitionCount
     }
+    policies.recount()
   }
 
   /// Evicts from maps that exceed their quota. Returns whether more work waits.
   @inline(never)
   mutating func enforcePolicies(time: UInt64) -> Bool {
     updateIsEvicting()
-    guard hasQuotas, !isPassive else { return false }
+    guard !isPassive else { return false }
     if policies.areLimitsStale { updateLimits() }
     var steps = 1024
-    for (name, usage) in policies.maps where usage.pointee.policy.evicts ?? evictsByDefault {
+    while let (name, usage) = policies.overQuota.first {
       var laps = 0
       // Two whole laps evict everything that can be evicted.
-      while usage.pointee.ownedBytes > usage.pointee.limit, laps < 3 {
+      while usage.pointee.ownedBytes > usage.pointee.limit, usage.pointee.policy.evicts ?? evictsByDefault, laps < 3 {
         guard steps > 0 else { return true }
         name.withUnsafeBytes { evictForQuota($0, usage, time: time) }
         steps -= 1
         if usage.pointee.cursor == nil { laps += 1 }
       }
+      policies.overQuota.removeFirst().usage.pointee.isQueued = false
     }
     return false
   }

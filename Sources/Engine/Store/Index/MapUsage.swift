@@ -18,6 +18,8 @@ struct MapUsage {
   var policy = MapPolicy()
   /// The part of the quota for the partitions that this node owns.
   var limit = Int.max
+  /// Whether it is among the maps that exceed their quota.
+  var isQueued: Bool = false
   /// Where eviction for the quota continues.
   var cursor: ListCursor?
 

@@ -9,6 +9,9 @@ struct MessageLog {
   let name: UnsafeMutableRawBufferPointer
   /// The partition's next log.
   var next: UnsafeMutablePointer<MessageLog>?
+  /// The partition's logs also form a digital search tree by the hashes of their names, which never needs a rebuild.
+  let hash: UInt64
+  var children: InlineArray<4, UnsafeMutablePointer<MessageLog>?> = InlineArray(repeating: nil)
   /// The position of the first message that is there, and the one that comes next.
   private(set) var first: UInt64
   private(set) var end: UInt64
@@ -32,10 +35,13 @@ struct MessageLog {
   init(name: UnsafeRawBufferPointer, at position: UInt64) {
     self.name = .allocate(byteCount: name.count, alignment: 1)
     self.name.copyMemory(from: name)
+    hash = Self.hash(of: name)
     first = position
     end = position
     start = position
   }
+
+  static func hash(of name: UnsafeRawBufferPointer) -> UInt64 { xxh3(name.baseAddress, count: name.count, seed: 1) }
 
   /// How many messages there are.
   var count: Int { Int(end - first) }
@@ -99,5 +105,35 @@ struct MessageLog {
   mutating func restart(at position: UInt64) {
     precondition(first == end && pageCount == 0, "messages are left")
     (first, end, start) = (position, position, position)
+  }
+}
+
+extension UnsafeMutablePointer where Pointee == MessageLog {
+  /// Searches the tree of which this is the root. Most partitions have one log, which is found without hashing.
+  @inline(__always)
+  func find(_ name: UnsafeRawBufferPointer) -> Self? { has(name) ? self : findDescendant(name) }
+
+  /// Adds a log to the tree and the list of which this is the root.
+  func insert(_ log: Self) {
+    var (parent, path): (Self, UInt64) = (self, log.pointee.hash)
+    while let child: Self = parent.pointee.children[Int(path & 3)] { (parent, path) = (child, path >> 2) }
+    parent.pointee.children[Int(path & 3)] = log
+    log.pointee.next = exchange(&pointee.next, with: log)
+  }
+
+  @inline(never)
+  private func findDescendant(_ name: UnsafeRawBufferPointer) -> Self? {
+    let hash: UInt64 = MessageLog.hash(of: name)
+    var (parent, path): (Self, UInt64) = (self, hash)
+    while let child: Self = parent.pointee.children[Int(path & 3)] {
+      if child.pointee.hash == hash, child.has(name) { return child }
+      (parent, path) = (child, path >> 2)
+    }
+    return nil
+  }
+
+  @inline(__always)
+  private func has(_ name: UnsafeRawBufferPointer) -> Bool {
+    pointee.name.count == name.count && bytesEqual(pointee.name.baseAddress!, name.baseAddress!, name.count)
   }
 }

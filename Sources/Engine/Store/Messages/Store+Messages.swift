@@ -13,16 +13,7 @@ extension Store {
   private func find(
     _ name: UnsafeRawBufferPointer, _ p: UnsafeMutablePointer<Partition>
   ) -> UnsafeMutablePointer<MessageLog>? {
-    var log = p.pointee.logs
-    while let found = log {
-      if found.pointee.name.count == name.count,
-        bytesEqual(found.pointee.name.baseAddress!, name.baseAddress!, name.count)
-      {
-        return found
-      }
-      log = found.pointee.next
-    }
-    return nil
+    p.pointee.logs?.find(name)
   }
 
   /// The first log of a partition; each names the next one.
@@ -186,8 +177,7 @@ extension Store {
   ) -> UnsafeMutablePointer<MessageLog> {
     let log = UnsafeMutablePointer<MessageLog>.allocate(capacity: 1)
     log.initialize(to: MessageLog(name: name, at: place))
-    log.pointee.next = p.pointee.logs
-    p.pointee.logs = log
+    if let root = p.pointee.logs { root.insert(log) } else { p.pointee.logs = log }
     return log
   }
 
