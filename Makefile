@@ -28,7 +28,7 @@ PYTEST := cd Tests && ../.build/venv/bin/python -m pytest
 export SWIFT FUZZ_SECONDS
 
 .PHONY: help build install deb release publish-image publish run test test-all test-rest unit lint \
-  documentation format sanitize fuzz e2e conformance contract simulate models soak histories joins faults acceptance null bench micro clean
+  documentation format sanitize fuzz e2e conformance contract simulate models soak histories joins faults acceptance null bench costs micro clean
 .DEFAULT_GOAL := help
 
 help: ## show this list
@@ -152,6 +152,10 @@ bench: build null ## compare with C servers, Valkey, memcached, etcd and NATS; C
 	@.ci/install bench
 	@for product in micro replica; do .ci/swift-build $(RELEASE) --product $$product || exit; done
 	@python3 Benchmarks/bench.py $(if $(CASE),--case $(CASE)) $(if $(QUICK),--quick) $(ARGS)
+
+costs: $(if $(KVD_BINARY),,build) ## check that no request pays for unrelated keys, logs or clients; one column: ARGS="--columns logs"
+	@.ci/install costs
+	@PYTHONPATH=Benchmarks:Tests/Support .build/venv/bin/python -m independence $(ARGS)
 
 micro: ## the hot leaves alone; fails if one costs more than 1.5 times its budget
 	@.ci/install build

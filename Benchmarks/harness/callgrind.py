@@ -26,12 +26,12 @@ class Counter:
     def _control(order, pid):
         subprocess.run(["callgrind_control", order, str(pid)], check=True, capture_output=True)
 
-    def functions(self):
-        """What each function took itself, without those that it called."""
+    def functions(self, dump=1):
+        """What each function took itself, without those that it called. Dumps are numbered from 1."""
         # https://valgrind.org/docs/manual/cl-format.html: a name is given once, and called by its number from then on.
         names, spent = {}, Sums()
         function, is_call = None, False
-        for line in Path(f"{self._out}.1").read_text().splitlines():
+        for line in Path(f"{self._out}.{dump}").read_text().splitlines():
             if match := re.match(r"c?fn=(\((\d+)\))(?: (.*))?", line):
                 names.setdefault(match[2], match[3] or match[1])
                 if line.startswith("fn="):

@@ -1,0 +1,1 @@
+"""Checks that the cost of a request is independent of unrelated state."""
