@@ -76,6 +76,8 @@ def document(results, options, seconds):
 
 def disturbance():
     """How much else ran on the server's core."""
+    if not waits:
+        return ""
     disturbed = sum(wait > 0.02 for wait in waits)
     return (f"In {disturbed} of {len(waits)} turns the server waited more than 2 % of the time for its core because "
             f"something else ran there (median {100 * statistics.median(waits):.1f} %).")
