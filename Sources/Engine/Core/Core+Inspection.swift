@@ -100,9 +100,10 @@ extension Shard {
   /// Describes the owner's view of a partition's copies; nil if this node is not the owner.
   package func account(of partition: Int) -> String? {
     guard let owner = owner(of: PartitionID(UInt16(partition))) else { return nil }
+    let last: Offset = store.nextOffset(of: PartitionID(UInt16(partition))).previous
     let followers = owner.followers.map { "\($0.slot) \($0.phase) at \($0.acked.rawValue)" }.joined(separator: ", ")
     return
-      "last \(store.nextOffset(of: PartitionID(UInt16(partition))).previous.rawValue), committed \(owner.committed.rawValue), acknowledged "
+      "last \(last.rawValue), committed \(owner.committed.rawValue), acknowledged "
       + "\(owner.acknowledged.rawValue), \(owner.pending == nil ? "" : "asks for another set, ")"
       + "\(owner.successor.map { "hands over to \($0), " } ?? "")copies: \(followers)"
   }

@@ -23,7 +23,9 @@ extension Core {
     if operation.pointee.kind.isWrite {
       // A node without a majority refuses writes at once instead of waiting for an owner that it can't reach either.
       // One that has left its cluster has no lease either, but still relays for its last clients.
-      let relays = shard.cluster.hasLease || shard.isShuttingDown && shard.cluster.isLeaving
+      // A write from another node is returned like a read. If it waited here, it could overtake a returned read.
+      let relays =
+        shard.cluster.hasLease || operation.pointee.isRelayed || shard.isShuttingDown && shard.cluster.isLeaving
       return relays ? Destination(owner: route.owner).rawValue : shard.core(of: partition)
     }
     if operation.pointee.key.isCached && operation.pointee.kind != .list {
