@@ -12,8 +12,8 @@ struct TokenWatch {
   private let shared: SharedState
   private let path: String
   /// What is in force, and what was found last.
-  private var current: BeaconCode
-  private var found: BeaconCode
+  private var current: [UInt8]
+  private var found: [UInt8]
   private var isMissing = false
 
   /// Microseconds between two looks.
@@ -35,7 +35,7 @@ struct TokenWatch {
   private init(_ shared: SharedState, _ path: String) {
     self.shared = shared
     self.path = path
-    current = shared.settings.access.code(shared.settings.access.content)
+    current = shared.settings.access.content
     found = current
   }
 
@@ -46,16 +46,23 @@ struct TokenWatch {
       return
     }
     isMissing = false
-    let code = shared.settings.access.code(content)
-    defer { found = code }
-    guard code.isEqual(to: found), !code.isEqual(to: current) else { return }
-    current = code
+    guard Self.areEqual(content, found) else {
+      found = content
+      return
+    }
+    guard !Self.areEqual(content, current) else { return }
+    current = content
     do throws(SettingError) {
       shared.publish(try shared.settings.access.table(content))
       tell(.notice, "--token-file was reloaded")
     } catch {
       tell(.error, "the new --token-file is invalid; the previous tokens remain in effect: \(error.sentence)")
     }
+  }
+
+  /// `==` would compare byte by byte.
+  private static func areEqual(_ one: [UInt8], _ other: [UInt8]) -> Bool {
+    one.count == other.count && memcmp(one, other, one.count) == 0
   }
 
   private func tell(_ level: LogLevel, _ message: String) {
