@@ -29,7 +29,7 @@ package struct Problem: Error, @unchecked Sendable {
   }
 
   /// With a message that the caller keeps alive.
-  init(_ status: Status, borrowing message: UnsafeRawBufferPointer) {
+  package init(_ status: Status, borrowing message: UnsafeRawBufferPointer) {
     self.message = message
     self.status = status
     (hasLiteralMessage, isTransient, isCoding, isFull) = (false, false, false, false)

@@ -17,6 +17,8 @@ package struct Turn: ~Copyable {
   package var messages = Scratch(capacity: 1 << 14)
   /// Bytes of large values that streams may still encode in this turn.
   package var streamBudget = 0
+  /// What edits, scans, batches and tasks may still do in this turn.
+  package var budget: TurnBudget = TurnBudget()
   /// The store has more to do than fits into one turn.
   package var hasMaintenance = false
   /// Draws pauses, and numbers that tell one attempt from another.

@@ -8,6 +8,8 @@ import Wire
 final class EndpointState {
   var watches = WatchState()
   var pools = WorkerPools()
+  /// The ids of `BatchResponse` tasks. Only the first runs, since its results take twice their memory meanwhile.
+  var batchResponses: [UInt32] = []
   /// Copies on any core of this node that make no progress.
   var stalledCopies = StalledCopies()
   var removedMembers = RemovedMembers()

@@ -83,9 +83,6 @@ struct AccessOptions {
       try AccessTable.Token.parse(content) + [.init(text: ownToken, role: .admin)], hash: hash, origins: origins)
   }
 
-  /// A code of a file's content, so that it needn't be kept.
-  func code(_ content: [UInt8]) -> BeaconCode { content.withUnsafeBytes { hash.code($0) } }
-
   /// Origins as browsers write them: scheme and host in small letters, and no port if it is the scheme's own.
   private static func origins(_ text: String) throws(SettingError) -> [[UInt8]] {
     var origins: [[UInt8]] = []

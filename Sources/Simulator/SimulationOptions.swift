@@ -92,8 +92,8 @@ package struct SimulationOptions: Sendable {
   package var hasJournals = false
   /// The sizes at which stores split their tables, indexes and segments.
   package var storeGeometry = StoreGeometry.standard
-  /// See `CoreConfiguration.editBudget`; nil for its default.
-  package var editBudget: Int?
+  /// See `CoreConfiguration.turnBudget`; nil for its default.
+  package var turnBudget: Int?
   /// Clients, the milliseconds one of them rests on the mean, and keys that they use.
   package var clients = 4
   package var think: UInt64 = 20

@@ -22,6 +22,68 @@ struct IsolationTests {
     node.checkAtRest()
   }
 
+  @Test("an edit whose timeout passes behind other edits is not applied")
+  func timeoutInBacklog() {
+    let node = TestNode(cores: 1)
+    #expect(node.ask("PUT", "/k", [], bytes(300_000)).status == 201)
+    let editor = node.connect()
+    let appends = (0..<5).flatMap { _ in request("POST", "/k?op=append", body: "x") }
+    editor.send(appends + request("POST", "/k?op=append&timeout=50ms", body: "late") + request("GET", "/k"))
+    node.turn(0)
+    node.tick(nanoseconds: 100_000_000)
+    node.settle()
+    let answers = editor.takeAnswers().suffix(2)
+    #expect(answers.map(\.status) == [503, 200] && answers.last?.body.count == 300_005)
+    node.checkAtRest()
+  }
+
+  @Test("a large batch yields to other clients, but not to its own", arguments: [1, 2], [false, true])
+  func batch(cores: Int, disconnects: Bool) {
+    let node = TestNode(cores: cores)
+    let (client, other) = (node.connect(), node.connect())
+    let value = String(repeating: "v", count: 200)
+    let pairs = (0..<2500).map {
+      #"{"op":"put","key":"k\#($0)","value":"\#(value)\#($0)"},{"op":"get","key":"k\#($0)"}"#
+    }
+    let batch = "[\(pairs.joined(separator: ",")),{\"op\":\"get\",\"key\":\"\"}]"
+    client.send(request("POST", "/v1/batch", body: batch) + request("GET", "/k2499"))
+    for _ in 0..<1000 where node.cores[0].keyCount == 0 { node.turn(0) }
+    other.send(request("GET", "/k2499"))
+    if disconnects { client.reset() }
+    node.settle()
+    #expect(other.takeAnswers().map(\.status) == [404])
+    #expect(node.ask("GET", "/k2499").status == 200)
+    if !disconnects {
+      let answers = client.takeAnswers()
+      #expect(answers.map(\.status) == [200, 200])
+      let results = answers[0].text.split(separator: "}" as Character)
+      #expect(results.count == 5002 && results[5000].hasPrefix(#",{"status":400,"detail":"#) && results[5001] == "]\n")
+      #expect((0..<2500).allSatisfy { results[2 * $0 + 1].hasSuffix("\"\(value)\($0)\"") })
+    }
+    node.checkAtRest()
+  }
+
+  @Test("a write wakes only the long polls of its key, and the others are freed when they end", arguments: [1, 3])
+  func pollsByKey(nodes: Int) {
+    let cluster = TestCluster(nodes, factor: nodes)
+    cluster.settle()
+    let (node, key) = (cluster.nodes[0], cluster.key(of: 0))
+    let neighbour = (0...).lazy.map { "n\($0)" }.first { node.partition(of: $0) == node.partition(of: key) }!
+    let pollers = (0..<300).map { _ in node.connect() }
+    for (index, poller) in pollers.enumerated() {
+      poller.send(request("GET", "/\(index < 150 ? key : neighbour)?wait=1s"))
+    }
+    cluster.settle()
+    node.connect().send(request("PUT", "/\(key)", body: "v"))
+    cluster.advance(1100)
+    let statuses = pollers.flatMap { $0.takeAnswers() }.map(\.status)
+    #expect(statuses == (0..<300).map { $0 < 150 ? 200 : 404 })
+    let (waits, isWaiting) = (
+      node.cores[0].shard.metrics.value(.readsParked), node.cores[0].operations.readers.isWaiting
+    )
+    #expect(waits == 300 && !isWaiting)
+  }
+
   @Test("a long poll of a missing key outlasts an uncommitted write to its partition")
   func longPoll() {
     let cluster = TestCluster(3, factor: 3)

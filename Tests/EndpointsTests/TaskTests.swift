@@ -59,6 +59,7 @@ private struct FakeContext: TaskContext, ~Copyable {
     _read { yield connections.budget }
     _modify { yield &connections.budget }
   }
+  mutating func setHeld(_ isHeld: Bool, _ client: ConnectionID) {}
   var mayPostpone: Bool { true }
 
   func destination(of operation: UnsafePointer<Operation>) -> Int { 0 }

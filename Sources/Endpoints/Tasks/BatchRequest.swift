@@ -44,6 +44,7 @@ struct BatchRequest {
         }
         guard hasNext else { break }
         guard index < limits.batchOperations else { throw .tooManyOperations }
+        if index == items.capacity { items.reserveCapacity(min(body.count / 20, limits.batchOperations)) }
         items.append(blank)
         var given = BatchOperation(options: options)
         try given.read(from: &reader, scratch: &context.turn.scratch)

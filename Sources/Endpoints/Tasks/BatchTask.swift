@@ -23,6 +23,9 @@ final class BatchTask: HTTPTask, RequestTask {
   /// Values beyond that, which stay pinned in their logs until there is memory.
   private var deferred: [(result: OperationResult, pin: Pin, index: Int)] = []
 
+  /// The cores that had too much mail at the start. Refusing only half of a batch would help nobody.
+  private var overloaded: [Int] = []
+
   /// Operations whose records are prefetched together.
   private static var groupSize: Int { 16 }
 
@@ -45,26 +48,35 @@ final class BatchTask: HTTPTask, RequestTask {
     capacity = readsValues ? granted : min(granted, BufferBudget.overhead(ofBatch: bodyBytes))
     context.buffers.adjust(.batches, by: capacity - granted)
     reservation = (.batches, capacity)
-    request.items.withUnsafeBufferPointer { submit($0, &context) }
+    overloaded = (0..<context.shard.coreCount).filter { $0 != context.index && context.shard.isOverloaded($0) }
+    let next: Int = request.items.withUnsafeBufferPointer { submit($0, from: 0, &context) }
+    guard next < request.items.count else { return }
+    suspend(&context)
+    results.reserveCapacity(limit: byteLimits.response)
+    BatchRemainder(of: self, exchange(&request.items, with: []), from: next, bodyBytes: bodyBytes).start(&context)
   }
 
-  private func submit(_ items: UnsafeBufferPointer<BatchRequest.Item>, _ context: inout some TaskHost) {
-    // Checked once: the batch is bounded, and refusing half of it would help nobody.
-    let overloaded = (0..<context.shard.coreCount).filter { $0 != context.index && context.shard.isOverloaded($0) }
-    let hashes = items.indices.map { items[$0].operation.key.hash }
-    let fastLimit: Int = min(byteLimits.response, capacity)
-    for index in items.indices {
-      if index % Self.groupSize == 0 {
-        context.shard.prefetchKeys(
-          hashes[index...].prefix(Self.groupSize), isWrite: items[index].operation.kind.isWrite)
+  /// Submits one turn's operations, and returns the index of the next one.
+  func submit(_ items: UnsafeBufferPointer<BatchRequest.Item>, from start: Int, _ context: inout some TaskHost) -> Int {
+    let budget: Int = context.configuration.turnBudget
+    let slice: Range<Int> = start..<min(items.count, start + 1 + budget / TurnBudget.operationCost)
+    let hashes: [UInt64] = slice.map { items[$0].operation.key.hash }
+    let (fastLimit, lastByte): (Int, Int) = (min(byteLimits.response, capacity), results.byteCount + budget)
+    let client: UnsafeMutablePointer<Connection>? = context.connections.find(connection)
+    for index in slice {
+      if (index - start) % Self.groupSize == 0 {
+        let group: ArraySlice<UInt64> = hashes[(index - start)...].prefix(Self.groupSize)
+        context.shard.prefetchKeys(group, isWrite: items[index].operation.kind.isWrite)
       }
+      guard results.byteCount <= lastByte else { return index }
       let offset = MemoryLayout<BatchRequest.Item>.offset(of: \.operation)!
       let operation = (UnsafeRawPointer(items.baseAddress! + index) + offset).assumingMemoryBound(to: Operation.self)
       if let problem = items[index].problem {
         add(OperationResult(problem), index, &context)
-      } else if context.tryFastPath(operation, from: entry.connection, addingTo: &results, at: index, limit: fastLimit)
+      } else if let client,
+        context.tryFastPath(operation, from: client, addingTo: &results, at: index, limit: fastLimit)
       {
-        if index == items.count - 1, results.isComplete { respond(results.finish(context.configuration), &context) }
+        if index == items.count - 1, results.isComplete { complete(&context) }
       } else if !overloaded.isEmpty, overloaded.contains(context.destination(of: operation)) {
         add(OperationResult(.overloaded), index, &context)
       } else if let result = submit(operation, element: index, &context) {
@@ -73,6 +85,7 @@ final class BatchTask: HTTPTask, RequestTask {
         }
       }
     }
+    return slice.upperBound
   }
 
   func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
@@ -106,7 +119,7 @@ final class BatchTask: HTTPTask, RequestTask {
     }
     switch results.collect(result, at: index, limits: byteLimits, &context) {
     case .added: break
-    case .complete: respond(results.finish(context.configuration), &context)
+    case .complete: complete(&context)
     case .needsMemory:
       if mayDefer, mustDefer(result, &context) { return false }
       let fits: Bool = mayDefer || extendReservation(for: result, tolerance: context.limits.batchAnswer, &context)
@@ -150,6 +163,16 @@ final class BatchTask: HTTPTask, RequestTask {
     capacity += added
     reservation = (.batches, capacity)
     return true
+  }
+
+  /// Responds with all results.
+  private func complete(_ context: inout some TaskHost) {
+    guard results.responseCount > Limits.largeValue, results.responseCount > context.configuration.turnBudget else {
+      return respond(results.finish(context.configuration), &context)
+    }
+    if readsValues { context.buffers.recordBatch(body: bodyBytes, response: results.responseCount) }
+    suspend(&context)
+    BatchResponse(of: self, exchange(&results, with: BatchResults(count: 0))).start(&context)
   }
 
   private func respond(_ response: consuming [UInt8], _ context: inout some TaskHost) {

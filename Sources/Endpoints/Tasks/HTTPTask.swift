@@ -121,6 +121,11 @@ extension RequestTask where Self: HTTPTask {
     result.value = body.withUnsafeBytes { $0.heapCopy() }
     _ = consume body
     context.connections.collectedBytes += result.value.count
+    finish(block: result, in: pool, &context)
+  }
+
+  /// Responds with a heap block that counts in `collectedBytes`. It takes its part of the reservation along.
+  func finish(block result: OperationResult, in pool: BufferPool, _ context: inout some TaskHost) {
     reservation?.bytes -= result.value.count
     finish(result, pin: Pin(reservedIn: pool), &context)
   }

@@ -20,7 +20,7 @@ struct WatchState {
   private var nextSweep: UInt64 = .max
 
   /// Clients that get events at a time, so that other requests are served too.
-  private static var clientsPerTurn: Int { 256 }
+  private static var clientsPerTurn: Int { Turn.responses }
   /// Up to this many clients receive a change before its author gets the response.
   private static var urgentClients: Int { 4 }
   /// Readers that continue in one turn: each may scan all logs.

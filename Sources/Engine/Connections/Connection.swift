@@ -58,7 +58,7 @@ package struct Connection {
   var wasLent = false
   /// Parsing stopped with complete requests perhaps still in `input`.
   var isBlocked = false
-  /// It stays blocked until `BufferBudget` or `PipelineQueue` resumes it.
+  /// It stays blocked until `BufferBudget`, `PipelineQueue` or a task resumes it.
   var isQueued: Bool = false
   /// Monotonic milliseconds: the last byte received or taken by the client, and the start of the current phase.
   var activity: UInt64

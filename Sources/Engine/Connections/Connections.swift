@@ -19,6 +19,8 @@ package struct Connections: ~Copyable {
   var borrowers: [UInt32] = []
   /// Connections that stopped parsing because of back-pressure and can now resume.
   var blocked: [UInt32] = []
+  /// Streams that wait for their turn to be closed, since thousands may end at once.
+  var closing: ArraySlice<ConnectionID> = []
   /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.
@@ -72,7 +74,9 @@ package struct Connections: ~Copyable {
   @inline(__always) var queueDeadline: UInt64 { min(budget.deadline, pipelines.deadline) }
 
   /// When any connection next needs a turn (monotonic nanoseconds).
-  var deadline: UInt64 { !blocked.isEmpty ? 0 : min(queueDeadline, nextSweep == .max ? .max : nextSweep * 1_000_000) }
+  var deadline: UInt64 {
+    !blocked.isEmpty || !closing.isEmpty ? 0 : min(queueDeadline, nextSweep == .max ? .max : nextSweep * 1_000_000)
+  }
 
   /// Describes a violated invariant; nil if all hold.
   func checkInvariants() -> String? {
@@ -98,6 +102,13 @@ package struct Connections: ~Copyable {
     connection.initialize(to: Connection(id: id, now: now))
     open += 1
     return connection
+  }
+
+  /// Has the reactor close the next streams.
+  @inline(never)
+  mutating func closeStreams(_ shard: inout Shard) {
+    for id in closing.prefix(Turn.responses) where find(id) != nil { shard.effects.append(.close(id)) }
+    closing = closing.count > Turn.responses ? closing.dropFirst(Turn.responses) : []
   }
 
   /// Frees the slot of a closed connection.

@@ -88,10 +88,16 @@ extension Core {
       connections.schedule(monotonicMilliseconds + HangUps.interval)
     }
     unlink(connection)
+    let waits: Bool = connection.pointee.stream != 0 && shard.turn.budget.isSpent && !isShuttingDown
+    if connection.pointee.stream != 0 { shard.turn.budget.charge(TurnBudget.stepCost) }
     cancelStream(connection)
     abandonBody(connection)
     connection.pointee.input.removeAll()
-    shard.effects.append(.close(connection.pointee.id))
+    if waits {
+      connections.closing.append(connection.pointee.id)
+    } else {
+      shard.effects.append(.close(connection.pointee.id))
+    }
   }
 
   /// Visits every connection that isn't free.
@@ -110,6 +116,7 @@ extension Core {
   /// Resumes connections that were backed up, and ends those that have timed out.
   mutating func turnConnections() {
     if !connections.blocked.isEmpty { resumeBlocked() }
+    if !connections.closing.isEmpty { connections.closeStreams(&shard) }
     if monotonicMilliseconds >= connections.nextSweep { sweepConnections() }
     if connections.queueDeadline != .max { resumeQueued() }
     guard connections.hangUps.isDue else { return }

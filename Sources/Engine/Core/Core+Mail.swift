@@ -217,6 +217,21 @@ extension MailRequest {
   /// Visits every buffer whose bytes travel with the message, in their order.
   @inline(__always)
   mutating func forEachBuffer(_ body: (inout UnsafeRawBufferPointer) -> Void) {
+    Operation.forEachBuffer(of: &operation, isBoxed: isBoxed, body)
+  }
+}
+
+extension Operation {
+  /// Copies the bytes that it points to, so that it outlives its request.
+  package mutating func copyBytes(to memory: inout Scratch) {
+    Operation.forEachBuffer(of: &self, isBoxed: false) { if !$0.isEmpty { $0 = memory.copy($0) } }
+  }
+
+  /// - Parameter isBoxed: whether to skip the body.
+  @inline(__always)
+  fileprivate static func forEachBuffer(
+    of operation: inout Operation, isBoxed: Bool, _ body: (inout UnsafeRawBufferPointer) -> Void
+  ) {
     var map = UnsafeRawBufferPointer(start: operation.key.map, count: operation.key.mapCount)
     var key = UnsafeRawBufferPointer(start: operation.key.key, count: operation.key.keyCount)
     body(&map)

@@ -7,8 +7,6 @@ extension Core {
   /// can be given by now.
   mutating func turnOperations() {
     if !operations.queue.backlog.isEmpty {
-      // At least one operation, so that new edits cannot starve it.
-      operations.queue.backlog.budget = isShuttingDown ? .max : max(0, operations.queue.backlog.budget)
       while let request: UnsafeMutableRawBufferPointer = operations.takeFromBacklog(&shard) {
         receiveRequest(request.baseAddress!, mayDefer: false)
         request.deallocate()
@@ -67,7 +65,9 @@ extension Core {
   /// Tries the operations of the queue if they are due; at the end of a turn, when the batch is empty.
   @inline(never)
   private mutating func retryHeld() {
-    operations.queue.backlog.budget = isShuttingDown ? .max : max(0, operations.queue.backlog.budget)
+    // They are older than all others, so they have a budget of their own.
+    let budget: TurnBudget = exchange(&shard.turn.budget, with: TurnBudget(size: shard.configuration.turnBudget))
+    defer { shard.turn.budget = budget }
     for operation in operations.queue.takeDue(operations.postponed, now: monotonic) {
       connections.collectedBytes -= operation.valueCount
       if retry(operation) {
@@ -121,7 +121,7 @@ extension Core {
       complete(waiter.token, LogSettings(record.value).startPage(&shard.turn.scratch))
       return false
     }
-    if operations.queue.backlog.budget < 0, operation.pointee.kind.isWrite, Operation.readsWholeValue(operation),
+    if shard.turn.budget.isSpent, !isShuttingDown, operation.pointee.kind.isWrite, Operation.readsWholeValue(operation),
       reason.isTransientFailure
     {
       defer { if !operations.queue.isOpen { operations.queue.nextTry = 0 } }

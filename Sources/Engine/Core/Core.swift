@@ -107,7 +107,7 @@ package struct Core: ~Copyable {
     }
     shard.turn.messages.reset()
     shard.turn.streamBudget = Turn.streamBytes
-    operations.queue.backlog.budget = shard.configuration.editBudget
+    shard.turn.budget.begin(size: shard.configuration.turnBudget)
     shard.metrics.count(.turns)
     shard.metrics.longestTurn = longestTurn
     shard.store.updateQuota()

@@ -155,12 +155,14 @@ extension Core {
         used = used &+ headCount &+ beginBody(connection, requests.head, bytes + used, rest)
         if connection.pointee.isLast { return count }
         if connection.pointee.body != nil { return used }
+        if connection.pointee.isQueued { break }
         continue
       }
       let body = UnsafeRawBufferPointer(start: bytes + (used &+ headCount), count: bodyCount)
       dispatch(connection, requests.head, bytes + used, body, staged: nil, started: monotonic)
       used = used &+ headCount &+ bodyCount
       if connection.pointee.isLast { return count }
+      if connection.pointee.isQueued { break }
     }
     connections.enter(connection, .idle, &shard)
     return used

@@ -22,6 +22,8 @@ package struct BatchResults {
   package var reservedBytes: Int = 0
   private var added = 0
   private var isInOrder = true
+  /// How far `copy` has come.
+  private var copied: (results: Int, bytes: Int) = (0, 1)
   /// The text of the last epoch, which most partitions share.
   private var epoch: (number: Epoch?, digits: SIMD16<UInt8>, count: Int) = (nil, .zero, 0)
 
@@ -62,6 +64,28 @@ package struct BatchResults {
     ranges[index] = start..<text.count
     isInOrder = isInOrder && index == added
     added += 1
+  }
+
+  /// Bytes of the whole response, once it has at least one result.
+  package var responseCount: Int { text.count + 1 }
+
+  /// Allocates for results like those so far, since growing would copy all of them in one turn.
+  package mutating func reserveCapacity(limit: Int) {
+    if added > 0 { text.reserveCapacity(min(limit, text.count / added * ranges.count / 8 * 9)) }
+  }
+
+  /// Copies about `limit` more bytes of the response into a block of `responseCount` bytes. Returns whether it is whole.
+  package mutating func copy(to block: UnsafeMutableRawBufferPointer, limit: Int) -> Bool {
+    let end: Int = copied.bytes + limit
+    while copied.results < ranges.count {
+      guard copied.bytes <= end else { return false }
+      let (range, target) = (ranges[copied.results], block.baseAddress! + copied.bytes)
+      text.withUnsafeBytes { target.copyMemory(from: $0.baseAddress! + range.lowerBound, byteCount: range.count) }
+      copied = (copied.results + 1, copied.bytes + range.count)
+    }
+    (block[0], block[block.count - 2], block[block.count - 1]) = (text[0], UInt8(ascii: "]"), UInt8(ascii: "\n"))
+    text = []
+    return true
   }
 
   /// The response. Nothing can be added afterwards.

@@ -58,10 +58,12 @@ extension Keyspace {
     map: UnsafeRawBufferPointer, prefix: UnsafeRawBufferPointer, _ slice: FrameListing,
     options: UnsafeRawBufferPointer, into text: inout [UInt8], _ shard: inout Shard
   ) -> ListingPage {
-    if let options = ListingTerms(options) {
-      return listRecords(map: map, prefix: prefix, slice, options, into: &text, &shard)
-    }
     var page = ListingPage()
+    defer { shard.turn.budget.charge(Int(page.slots) * TurnBudget.operationCost / 2) }
+    if let options = ListingTerms(options) {
+      page = listRecords(map: map, prefix: prefix, slice, options, into: &text, &shard)
+      return page
+    }
     var cursor: ListCursor? = ListCursor(partition: PartitionID(slice.partition), tag: slice.tag)
     var records = RecordList()
     var sorted = 0

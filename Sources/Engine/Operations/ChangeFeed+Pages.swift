@@ -7,7 +7,7 @@ extension ChangeFeed {
   /// Bytes of records that one answer has, or little more; and of logs that one looks through.
   private static var pageBytes: Int { 12 << 10 }
 
-  private static var scanBytes: Int { 1 << 20 }
+  static var scanBytes: Int { 512 << 10 }
 
   /// What keys begin with that are asked for: it comes behind a mark.
   static func prefix(_ key: KeyRef) -> UnsafeRawBufferPointer {

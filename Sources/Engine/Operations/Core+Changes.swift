@@ -30,6 +30,7 @@ extension Core {
       page = ChangePage()  // the reader says how far it knows the logs
     } else {
       page = operations.feed.changes(behind: request.places, key, into: &records, shard)
+      shard.turn.budget.charge(page.isWhole ? request.places.count * TurnBudget.operationCost : ChangeFeed.scanBytes)
     }
     page.count = records.count
     page.keyspace = key.isAtomic ? 2 : key.isCached ? 3 : 1

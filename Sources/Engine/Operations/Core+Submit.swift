@@ -27,7 +27,8 @@ extension Core {
     if operations.postponed.count > 0, let connection, core < 0 || shard.mayWait(operation), hasItsShare(connection) {
       return refuse(operation, .tooManyWaiting)
     }
-    if operations.queue.backlog.mayDefer, core == index || core < 0 && shard.keepsOrder(of: operation),
+    if operations.queue.backlog.mayDefer(shard.turn.budget),
+      core == index || core < 0 && shard.keepsOrder(of: operation),
       let queue: Backlog.Source = operations.queue.backlog.queue(
         for: operation, from: connection?.pointee.id, on: index)
     {
@@ -88,8 +89,8 @@ extension Core {
   private mutating func executeHere(_ operation: UnsafePointer<Operation>) -> OperationResult {
     if operation.pointee.kind == .lost { return replicator.lost(operation, &shard) }
     if Operation.readsWholeValue(operation) {
-      operations.queue.backlog.budget -=
-        operation.pointee.body.count + (shard.store.peek(operation.pointee.key)?.value.count ?? 0)
+      shard.turn.budget.charge(
+        operation.pointee.body.count + (shard.store.peek(operation.pointee.key)?.value.count ?? 0))
     }
     let result = keyspace.execute(operation, &shard)
     if shard.logsRequests { operation.pointee.logIfRelayed(result, &shard) }

@@ -2,7 +2,7 @@ import Basics
 import Topology
 import Wire
 
-/// Operations that wait for a later turn, because edits of large values have used up the budget of this one.
+/// Operations that wait for a later turn, because they may be expensive and the `TurnBudget` is spent.
 ///
 /// Each client has a queue, and the queues take turns. All later operations of a client join its queue, which keeps
 /// their order; other clients are served at once.
@@ -11,6 +11,8 @@ struct Backlog: ~Copyable {
     case client(core: Int, ConnectionID?)
     /// A link carries many clients, whose order matters only within a partition.
     case relayed(PartitionID)
+    /// Slices of listings and watches. Nothing is ordered behind them.
+    case scans
   }
 
   struct Request {
@@ -30,8 +32,8 @@ struct Backlog: ~Copyable {
   private var queues: [Source: Queue] = [:]
   private var rotation: ArraySlice<Source> = []
   private var bytes: Int = 0
-  /// Bytes of values that edits may still read in this turn.
-  var budget: Int = 0
+  /// Whether it has waited since an earlier turn.
+  private var isOverdue: Bool = false
 
   /// Beyond so many bytes, operations are executed whatever the budget.
   private static var capacity: Int { 4 << 20 }
@@ -40,14 +42,15 @@ struct Backlog: ~Copyable {
 
   /// The fast paths are open only while this holds.
   @inline(__always) var isEmpty: Bool { bytes == 0 }
-  @inline(__always) var mayDefer: Bool { bytes > 0 || budget < 0 }
+  @inline(__always) func mayDefer(_ budget: TurnBudget) -> Bool { bytes > 0 || budget.isSpent }
 
-  /// The queue that an operation has to join; nil if it may be executed now.
+  /// The queue that an operation has to join while `mayDefer` holds; nil if it may be executed now.
   @inline(never)
   func queue(for operation: UnsafePointer<Operation>, from connection: ConnectionID?, on core: Int) -> Source? {
     let partition: PartitionID = operation.pointee.key.partition
     let source: Source = operation.pointee.isRelayed ? .relayed(partition) : .client(core: core, connection)
-    if queues[source] != nil || budget < 0 && Operation.readsWholeValue(operation) { return source }
+    if queues[source] != nil || Operation.readsWholeValue(operation) { return source }
+    if [.list, .listValues, .readChanges].contains(operation.pointee.kind) { return .scans }
     // A job without an answer does not name its client.
     guard connection == nil, operation.pointee.kind.isOrdered else { return nil }
     return rotation.first { queues[$0]!.partitions.contains(Int(partition.rawValue)) }
@@ -69,12 +72,14 @@ struct Backlog: ~Copyable {
   }
 
   /// Removes the next request, which the caller executes and frees. Nil once the budget is spent.
-  mutating func next() -> Request? {
-    guard budget >= 0 || bytes > Self.capacity, let source: Source = rotation.popFirst() else { return nil }
+  fileprivate mutating func next(_ shard: inout Shard) -> Request? {
+    let mayRun: Bool = shard.turn.budget.allowsStep(isFirst: isOverdue) || bytes > Self.capacity || shard.isShuttingDown
+    isOverdue = !mayRun && !isEmpty
+    guard mayRun, let source: Source = rotation.popFirst() else { return nil }
     let request: Request = queues[source]!.requests.removeFirst()
     if queues[source]!.requests.isEmpty { queues[source] = nil } else { rotation.append(source) }
     bytes -= request.bytes.count
-    budget -= request.bytes.count
+    shard.turn.budget.charge(request.bytes.count)
     return request
   }
 }
@@ -83,7 +88,7 @@ extension OperationState {
   /// Queues an operation of another core if it has to wait, and returns whether it did.
   @inline(__always)
   mutating func defers(_ operation: UnsafePointer<Operation>, for target: Requester, _ shard: borrowing Shard) -> Bool {
-    guard queue.backlog.mayDefer,
+    guard queue.backlog.mayDefer(shard.turn.budget),
       let source: Backlog.Source = queue.backlog.queue(for: operation, from: target.reply.connection, on: target.core)
     else { return false }
     addToBacklog(operation, for: target, source, shard)
@@ -106,7 +111,7 @@ extension OperationState {
 
   /// The next request of the backlog that has not timed out, with the rest of its timeout.
   mutating func takeFromBacklog(_ shard: inout Shard) -> UnsafeMutableRawBufferPointer? {
-    while let request: Backlog.Request = queue.backlog.next() {
+    while let request: Backlog.Request = queue.backlog.next(&shard) {
       guard let timer: WaitToken = request.timer else { return request.bytes }
       if let deadline: UInt64 = postponed.remove(timer)?.deadline {
         request.mail.pointee.operation.options.timeout = shard.timeout(until: deadline)

@@ -32,8 +32,8 @@ package struct CoreConfiguration {
   package var bufferLedger: (any SharedBufferLedger)?
   /// Bytes that an empty outbox keeps at most.
   package var outboxBytes: Int = 4 << 20
-  /// Bytes of stored values that the edits of one turn read before the rest joins the `Backlog`.
-  package var editBudget: Int = 256 << 10
+  /// The size of the `TurnBudget`.
+  package var turnBudget: Int = 256 << 10
   /// The sizes at which the store splits its structures.
   package var storeGeometry = StoreGeometry.standard
   /// A random number drawn at start: the node's identity.

@@ -44,6 +44,14 @@ extension Core: TaskContext {
       yield &connections.budget
     }
   }
+  /// Stops or continues parsing a client's later requests.
+  package mutating func setHeld(_ isHeld: Bool, _ client: ConnectionID) {
+    guard let connection = connections.find(client), connection.pointee.state == .open else { return }
+    guard isHeld else { return connections.dequeue(connection) }
+    connections.block(connection, &shard)
+    connection.pointee.isQueued = true
+  }
+
   /// Whether another operation may wait.
   package var mayPostpone: Bool { operations.postponed.count < limits.waitingAnswers }
 

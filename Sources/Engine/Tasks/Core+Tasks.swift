@@ -94,8 +94,13 @@ extension Core {
     defer { endpoints.serveWatchers(&self) }
     let waiting = tasks.takeWaitingForView()
     guard !waiting.isEmpty || tasks.hasDue(now: monotonic) else { return }
-    for id in waiting + tasks.takeDue(now: monotonic) {
+    let due: [UInt32] = waiting + tasks.takeDue(now: monotonic)
+    for (position, id) in due.enumerated() {
+      guard position < waiting.count || shard.turn.budget.allowsStep(isFirst: position == waiting.count) else {
+        return tasks.postpone(due[position...])
+      }
       guard let task = tasks[id] else { continue }
+      if position >= waiting.count { shard.turn.budget.charge(TurnBudget.stepCost) }
       task.resume(&self)
       shard.turn.scratch.reset()
     }

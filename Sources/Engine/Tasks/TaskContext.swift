@@ -52,6 +52,9 @@ package protocol TaskContext: ~Copyable {
 
   // MARK: Output
 
+  /// Stops or continues parsing a client's later requests.
+  mutating func setHeld(_ isHeld: Bool, _ client: ConnectionID)
+
   /// Counts a failed operation of a batch, and lists it in `/v1/top`; the batch itself gets 200.
   mutating func recordFailure(
     _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64)

@@ -73,6 +73,9 @@ package struct Tasks: ~Copyable {
     return due
   }
 
+  /// Has tasks that were due resume first in the next turn.
+  mutating func postpone(_ ids: ArraySlice<UInt32>) { ready.insert(contentsOf: ids, at: 0) }
+
   /// When any of them wants a turn (monotonic nanoseconds). Inlined, since a call would copy the whole table.
   @inline(__always) var deadline: UInt64 {
     guard ready.isEmpty else { return 0 }

@@ -123,7 +123,7 @@ final class Machine {
     for (core, var configuration) in configurations.enumerated() {
       configuration.journalBug = options.node.bug
       configuration.storeGeometry = options.storeGeometry
-      if let budget: Int = options.editBudget { configuration.editBudget = budget }
+      if let budget: Int = options.turnBudget { configuration.turnBudget = budget }
       #if DEBUG
         configuration.mutation = options.replicationMutation
       #endif

@@ -59,7 +59,7 @@ extension SimulationOptions {
     options.drawNetwork(&random)
     if options.has(.disks) { options.features!.formUnion(Feature.draw(Feature.ofDisks, &random).subtracting(disabled)) }
     // Simulated values are too small to use up the default.
-    if random.permille(300) { options.editBudget = -1 }
+    if random.permille(300) { options.turnBudget = 0 }
     return options
   }
 

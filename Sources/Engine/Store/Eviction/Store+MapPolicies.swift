@@ -12,6 +12,8 @@ struct MapPolicies {
   fileprivate var overQuota: [(name: [UInt8], usage: UnsafeMutablePointer<MapUsage>)] = []
   /// Bytes of the maps that always evict, and of those that never do.
   fileprivate var bytes: (evictable: Int, protected: Int) = (0, 0)
+  /// Bytes that were added beyond quotas in this turn. Eviction has to keep up with them.
+  fileprivate var growth: Int = 0
   fileprivate var hasEvictingMap: Bool = false
 
   var isEmpty: Bool { maps.isEmpty }
@@ -80,7 +82,9 @@ extension Store {
     guard let usage: UnsafeMutablePointer<MapUsage> = mapCounts.usage(of: map) else { return }
     let before: Int = usage.pointee.bytes
     usage.pointee.add(change, partition: p - partitions, isOwned: !p.pointee.isPassive)
-    if !policies.isEmpty { policies.count(usage.pointee.bytes - before, of: map, usage) }
+    guard !policies.isEmpty else { return }
+    policies.count(usage.pointee.bytes - before, of: map, usage)
+    if usage.pointee.isQueued { policies.growth += max(0, change) }
   }
 
   /// Throws if a map may not grow by so many bytes. One that evicts makes room at the end of the turn.
@@ -108,7 +112,7 @@ extension Store {
     updateIsEvicting()
     guard !isPassive else { return false }
     if policies.areLimitsStale { updateLimits() }
-    var steps = 1024
+    var steps: Int = min(1024, 64 + exchange(&policies.growth, with: 0) / 64)
     while let (name, usage) = policies.overQuota.first {
       var laps = 0
       // Two whole laps evict everything that can be evicted.
