@@ -125,6 +125,11 @@ extension World {
     guard status == 200 || status == 404 && !run.checksOnlySynced else { return }
     run.deployment.processes[host]!.hasOrigin = status == 200
     if status == 200 { run.deployment.originHosts.insert(host) } else { run.deployment.hasRivalData = true }
+    if run.deployment.processes[host]!.isRival, options.hasJournals {
+      run.deployment.rivalHosts.insert(host)
+    } else {
+      run.deployment.rivalHosts.remove(host)
+    }
     guard status == 404 else { return }
     trace.add(now, name(host), "lacks the origin key")
     // If a node that had the key lacks it too, this is a loss rather than a rival.

@@ -46,6 +46,8 @@ struct Deployment {
   /// The hosts whose disks are known to have the origin key, and whether a rival may have saved data on others.
   var originHosts: Set<Int> = []
   var hasRivalData: Bool = false
+  /// The hosts whose disks a rival has used.
+  var rivalHosts: Set<Int> = []
 
   var running: [Int] { processes.indices.filter { processes[$0] != nil } }
   var spareAddresses: Int { Deployment.addresses - nextAddress }

@@ -87,7 +87,9 @@ extension World {
   mutating func intervene(_ run: MixedRun) {
     let permitsRecovery: Bool = run.ledger.permitsRecovery(size: run.deployment.desired.count)
     let rivals: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.isRival }
-    if run.checksOrigin, !rivals.isEmpty {
+    // A rival that has restarted waits with its diverged data.
+    let hasWaitingRival: Bool = run.deployment.rivalHosts.contains { run.deployment.processes[$0]?.isReady == false }
+    if run.checksOrigin, !rivals.isEmpty || hasWaitingRival {
       // A rival may serve while the older cluster has no leader.
       if !permitsRecovery, !run.ledger.mayRivalBeOlder,
         let host: Int = rivals.first(where: { run.deployment.processes[$0]!.isReady })
@@ -119,6 +121,7 @@ extension World {
       trace.add(now, name(host), "operator: discards this rival")
       stop(host)
       hosts[host].disk = nil
+      run.deployment.rivalHosts.remove(host)
       noteEnd(of: host, wasOrderly: true, run)
     }
   }

@@ -91,5 +91,9 @@ extension SimulationOptions {
     62687,
     // The last survivor waited for a new member that had joined a rival instead.
     82695,
+    // A node without a lease held a relayed write, but returned the read before it.
+    90307,
+    // The simulated operator overlooked a rival that had restarted.
+    92280,
   ]
 }
