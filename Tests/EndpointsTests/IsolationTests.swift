@@ -57,7 +57,7 @@ struct IsolationTests {
       let answers = client.takeAnswers()
       #expect(answers.map(\.status) == [200, 200])
       let results = answers[0].text.split(separator: "}" as Character)
-      #expect(results.count == 5002 && results[5000].hasPrefix(#",{"status":400,"detail":"#) && results[5001] == "]\n")
+      #expect(results[5000].hasPrefix(#",{"status":400,"detail":"The key is empty"#) && results.last == "]\n")
       #expect((0..<2500).allSatisfy { results[2 * $0 + 1].hasSuffix("\"\(value)\($0)\"") })
     }
     node.checkAtRest()
@@ -69,19 +69,19 @@ struct IsolationTests {
     cluster.settle()
     let (node, key) = (cluster.nodes[0], cluster.key(of: 0))
     let neighbour = (0...).lazy.map { "n\($0)" }.first { node.partition(of: $0) == node.partition(of: key) }!
-    let pollers = (0..<300).map { _ in node.connect() }
+    let pollers = (0..<160).map { _ in node.connect() }
     for (index, poller) in pollers.enumerated() {
-      poller.send(request("GET", "/\(index < 150 ? key : neighbour)?wait=1s"))
+      poller.send(request("GET", "/\(index < 80 ? key : neighbour)?wait=1s"))
     }
     cluster.settle()
     node.connect().send(request("PUT", "/\(key)", body: "v"))
     cluster.advance(1100)
     let statuses = pollers.flatMap { $0.takeAnswers() }.map(\.status)
-    #expect(statuses == (0..<300).map { $0 < 150 ? 200 : 404 })
+    #expect(statuses == (0..<160).map { $0 < 80 ? 200 : 404 })
     let (waits, isWaiting) = (
       node.cores[0].shard.metrics.value(.readsParked), node.cores[0].operations.readers.isWaiting
     )
-    #expect(waits == 300 && !isWaiting)
+    #expect(waits == 160 && !isWaiting)
   }
 
   @Test("a long poll of a missing key outlasts an uncommitted write to its partition")

@@ -72,7 +72,7 @@ struct OrderingTests {
       case .recovery:
         for other in [1, 2] { cluster.hold(0, other, false) }
         cluster.govern()
-      case .timeout: break
+      case .timeout: cluster.holdsNew = true
       case .disconnect: client.reset()
       case .shutdown: for core in 0..<node.count { node.turn(core) { $0.beginShutdown() } }
       }

@@ -78,7 +78,9 @@ extension Core {
     if keyspace.maps.replace(with: topology.maps) { resetFeed() }
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)
-    operations.queue.adopt(topology, changed: changed, links, operations.postponed, shard)
+    operations.queue.adopt(
+      changed: changed, relayed: { [all = links.all] in all.flatMap { $0.unansweredOperations(in: topology) } },
+      operations.postponed, shard)
     operations.zoneReads.adopt(
       topology, own: own, changed: changed, linkOfSlot: shard.cluster.routes.linkOfSlot, now: monotonicMilliseconds)
     tellRing()

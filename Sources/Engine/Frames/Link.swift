@@ -1,4 +1,5 @@
 import Basics
+import Topology
 import Wire
 
 /// One core's way to another node: a connection that this core or the other node has opened, over which it sends
@@ -138,10 +139,13 @@ extension UnsafeMutablePointer where Pointee == Link {
   var pendingFrames: [UnsafeMutablePointer<LinkFrame>] { pointee.flight.compactMap { $0 } + pointee.queue }
 
   /// The operations in those frames that have no result yet.
-  var unansweredOperations: [(token: WaitToken, view: OperationView)] {
-    pendingFrames.flatMap { (frame: UnsafeMutablePointer<LinkFrame>) -> [(token: WaitToken, view: OperationView)] in
+  func unansweredOperations(in topology: Topology) -> [RelayedOperation] {
+    let isDown: Bool = topology.member(pointee.node)?.state == .down
+    return pendingFrames.flatMap { (frame: UnsafeMutablePointer<LinkFrame>) -> [RelayedOperation] in
       let entries: [LinkFrame.Entry] = (0..<frame.pointee.count).map { frame.pointee.entries[$0] }
-      return entries.filter { !$0.isDone }.map { ($0.token, OperationView(frame.pointee.base + Int($0.offset))) }
+      return entries.filter { !$0.isDone }.map {
+        ($0.token, OperationView(frame.pointee.base + Int($0.offset)), isDown)
+      }
     }
   }
 

@@ -74,7 +74,7 @@ package struct BatchResults {
     if added > 0 { text.reserveCapacity(min(limit, text.count / added * ranges.count / 8 * 9)) }
   }
 
-  /// Copies about `limit` more bytes of the response into a block of `responseCount` bytes. Returns whether it is whole.
+  /// Copies about `limit` more bytes of the response into a block of `responseCount` bytes. Returns true at its end.
   package mutating func copy(to block: UnsafeMutableRawBufferPointer, limit: Int) -> Bool {
     let end: Int = copied.bytes + limit
     while copied.results < ranges.count {

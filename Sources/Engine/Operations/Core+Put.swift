@@ -22,7 +22,10 @@ extension Core {
   private mutating func admitsReplicatedPut(
     _ operation: UnsafePointer<Operation>, over connection: UnsafeMutablePointer<Connection>?
   ) -> Bool {
-    if let connection, hasItsShare(connection) { return false }
+    if let connection {
+      if hasItsShare(connection) { return false }
+      connection.noteWrite(operation, shard)
+    }
     guard keyspace.maps.replicatesByDefault(operation.pointee.key), !operation.pointee.key.isCached,
       operations.postponed.count < limits.waitingAnswers
     else { return false }

@@ -49,8 +49,9 @@ package struct Shard: ~Copyable {
     for outbox in outboxes { outbox.deallocate() }
   }
 
-  /// This core's number, and the number of cores of the node.
+  /// This core's number.
   @inline(__always) var index: Int { configuration.index }
+  /// The number of cores of the node.
   @inline(__always) package var coreCount: Int { configuration.count }
   @inline(__always) var limits: Limits { configuration.limits }
   /// Whether every request is logged.

@@ -2,6 +2,9 @@ import Basics
 import Topology
 import Wire
 
+/// An operation that another node has yet to answer.
+typealias RelayedOperation = (token: WaitToken, view: OperationView, isNodeDown: Bool)
+
 /// Orders all operations of a core that are not executed at once, whichever protocol they came by.
 ///
 /// An operation passes two stages: its client's queue in the `Backlog` while the turn's budget is spent, and its
@@ -85,7 +88,7 @@ struct OperationQueue: ~Copyable {
 
   /// Blocks the partitions that have a new owner behind their operations in flight.
   mutating func adopt(
-    _ topology: Topology, changed: [Int], _ links: borrowing LinkTable, _ postponed: borrowing PostponedOperations,
+    changed: [Int], relayed: () -> [RelayedOperation], _ postponed: borrowing PostponedOperations,
     _ shard: borrowing Shard
   ) {
     let table = shard.cluster.routes.table
@@ -98,18 +101,15 @@ struct OperationQueue: ~Copyable {
     unconfirmedUntil = now + UInt64(limits.linkRefresh)
     let movedSet: PartitionSet = PartitionSet(moved)
     var inFlight: [Int: [WaitToken]] = [:]
-    for link in links.all {
+    for (token, view, isDown) in relayed() {
+      guard let pending: PostponedOperation = postponed.find(token)?.pointee, pending.kind.isOrdered,
+        case let index = Int(pending.partition.rawValue), movedSet.contains(index)
+      else { continue }
       // Draining an owner that is down would only delay its failover.
-      let isDown: Bool = topology.member(link.pointee.node)?.state == .down
-      for (token, view) in link.unansweredOperations {
-        guard let pending: PostponedOperation = postponed.find(token)?.pointee, pending.kind.isOrdered,
-          case let index = Int(pending.partition.rawValue), movedSet.contains(index)
-        else { continue }
-        if !isDown, !pending.isRelayedPoll { inFlight[index, default: []].append(token) }
-        guard pending.kind.isWrite, pending.kind != .send else { continue }
-        let key: KeyRef = KeyRef(view.record, hash: view.record.hash)
-        partitions[index].strand(token, key, until: now + UInt64(limits.linkSilence + limits.linkGrace))
-      }
+      if !isDown, !pending.isRelayedPoll { inFlight[index, default: []].append(token) }
+      guard pending.kind.isWrite, pending.kind != .send else { continue }
+      let key: KeyRef = KeyRef(view.record, hash: view.record.hash)
+      partitions[index].strand(token, key, until: now + UInt64(limits.linkSilence + limits.linkGrace))
     }
     for index in moved {
       partitions[index].ownerChanged(inFlight: inFlight[index] ?? [], until: now + UInt64(limits.linkGrace))
