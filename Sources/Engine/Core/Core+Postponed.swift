@@ -56,6 +56,7 @@ extension Core {
 
   @inline(never)
   private mutating func retryWoken() {
+    operations.pacer.prepareForWokenReads(isThrottled: shard.pressure > .normal)
     for _ in 0..<Turn.responses {
       guard let reader: HeldOperation = operations.readers.takeWoken() else { return }
       if !retry(reader) { reader.deallocate() }

@@ -49,6 +49,11 @@ struct ReadPacer: ~Copyable {
 
   mutating func charge(messages bytes: Int) { messageBytes += bytes }
 
+  /// Sends the further reads of this turn to the queue if that is in use or throttled, so that they cannot bypass it.
+  mutating func prepareForWokenReads(isThrottled: Bool) {
+    if isThrottled || !messageReads.isEmpty { messageBytes = max(messageBytes, Self.turnBytes) }
+  }
+
   /// Whether a page of changes with a value of this size may be made now. If so, it is charged.
   mutating func admitChanges(_ bytes: Int, now: UInt64) -> Bool {
     guard now >= nextChangeRead, changeReads.isEmpty || isDraining else { return false }
