@@ -107,8 +107,10 @@ package struct Connections: ~Copyable {
   /// Has the reactor close the next streams.
   @inline(never)
   mutating func closeStreams(_ shard: inout Shard) {
-    for id in closing.prefix(Turn.responses) where find(id) != nil { shard.effects.append(.close(id)) }
-    closing = closing.count > Turn.responses ? closing.dropFirst(Turn.responses) : []
+    // Other clients' requests may be queued behind further disconnects, so reading those comes first.
+    let count: Int = (shard.turn.budget.isSpent ? 4 : Turn.responses) + closing.count / 256
+    for id in closing.prefix(count) where find(id) != nil { shard.effects.append(.close(id)) }
+    closing = closing.count > count ? closing.dropFirst(count) : []
   }
 
   /// Frees the slot of a closed connection.

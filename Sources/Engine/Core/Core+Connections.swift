@@ -88,7 +88,8 @@ extension Core {
       connections.schedule(monotonicMilliseconds + HangUps.interval)
     }
     unlink(connection)
-    let waits: Bool = connection.pointee.stream != 0 && shard.turn.budget.isSpent && !isShuttingDown
+    let waits: Bool =
+      connection.pointee.stream != 0 && (shard.turn.budget.isSpent || !connections.closing.isEmpty) && !isShuttingDown
     if connection.pointee.stream != 0 { shard.turn.budget.charge(TurnBudget.stepCost) }
     cancelStream(connection)
     abandonBody(connection)
