@@ -34,7 +34,7 @@ package struct BatchResults {
   /// Whether every operation has its result.
   @inline(__always) package var isComplete: Bool { added == ranges.count }
   /// Bytes of the elements, without separators.
-  @inline(__always) package var byteCount: Int { text.count - added - 1 }
+  package private(set) var byteCount: Int = 0
 
   /// Adds an operation's result, unless its JSON is longer than `capacity`.
   @discardableResult
@@ -64,6 +64,7 @@ package struct BatchResults {
     ranges[index] = start..<text.count
     isInOrder = isInOrder && index == added
     added += 1
+    byteCount = text.count - added - 1
   }
 
   /// Bytes of the whole response, once it has at least one result.
