@@ -7,7 +7,8 @@ struct SpaceReserve {
   private var pending: [JournalSegment] = []
   /// Of the bytes that were unneeded when the last compaction began, those that it has not removed.
   private var leftover: Int = 0
-  private var retryAt: UInt64 = 0
+  /// When the segments that could not be rewritten are tried again, unless further images are replaced first.
+  private var retryAt: UInt64 = .max
 
   /// Nanoseconds after which a compaction that has failed is repeated.
   private static var retryDelay: UInt64 { 2_000_000_000 }
@@ -18,7 +19,8 @@ struct SpaceReserve {
   /// Rewrites one segment if a compaction is under way or worth starting. Returns whether it has tried to.
   mutating func compact(_ files: JournalFiles, mayStart: Bool, now: UInt64) -> Bool {
     if pending.isEmpty {
-      guard mayStart, now >= retryAt else { return false }
+      guard mayStart else { return false }
+      if now >= retryAt { (leftover, retryAt) = (0, .max) }
       leftover = min(leftover, files.unneededBytes)
       // With little space left, waiting for a larger gain would leave too little for a segment.
       let (reserved, free): (Int, Int) = (Self.bytes(forJournal: files.bytes), files.freeBytes ?? .max)
@@ -29,7 +31,7 @@ struct SpaceReserve {
     let before: Int = files.bytes
     // Other segments may fit, and make space for this one.
     do { try files.compact(segment) } catch { retryAt = now + Self.retryDelay }
-    leftover = now < retryAt ? 0 : max(0, leftover - (before - files.bytes))
+    leftover = max(0, leftover - (before - files.bytes))
     return true
   }
 

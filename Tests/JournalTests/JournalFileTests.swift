@@ -120,6 +120,24 @@ import Wire
     #expect(writer.compactableSegments.allSatisfy { $0.length < 400 })
   }
 
+  @Test("a compaction that has failed does not delay the next one, since new images use up its space")
+  func failedCompaction() throws {
+    let writer = scan().files
+    for sequence in 0..<3 as Range<UInt32> {
+      try commit(sequence, to: writer)
+      writer.closeSegment()
+    }
+    var reserve = SpaceReserve()
+    disk.operationsLeft = 0
+    while reserve.compact(writer, mayStart: true, now: 0) {}
+    disk.repair()
+    var buffers: [[UInt8]] = [[]]
+    for partition in 0..<4 { EntryHeader(.release, partition: partition).append(to: &buffers[0]) }
+    try writer.commit(&buffers, keepsTimes: true)
+    while reserve.compact(writer, mayStart: true, now: 0) {}
+    #expect(writer.compactableSegments.allSatisfy { $0.length < 400 })
+  }
+
   @Test("a promise survives a power failure")
   func promise() throws {
     var chance = Chance(seed: 1)
