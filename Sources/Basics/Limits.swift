@@ -39,11 +39,11 @@ package struct Limits: Sendable, Equatable {
   /// Bytes of answers one connection may have waiting; its requests wait beyond.
   package var unsentBytes = 1 << 20
 
-  /// Bytes outside `--memory`, per node, for each `BufferPool` and for small responses; a 64th of `--memory` is added.
-  /// Together they take what the program and the saved results leave of a headroom of 64 MiB plus 15 %.
-  package static var bufferBytes: Int { 6 << 20 }
-  /// Chunks of output that a connection may have when that is used up, and when it is exceeded by half. Fewer than the
-  /// first cost many sends; the second lets a request follow a long poll.
+  /// 1 if the resident memory is sampled, so that the ledger also covers the heap's fragmentation and TLS.
+  package var sampleMemory: Int = 1
+
+  /// Chunks of output that a connection may have when its account is used up, and when it is exceeded by half.
+  /// Fewer than the first cost many sends; the second lets a request follow a long poll.
   package static var throttledChunks: Int { 8 }
   package static var minimumChunks: Int { 2 }
   /// Values above this size are shared by the streams that send them, and encoded as their sockets drain. It is what a
@@ -298,6 +298,7 @@ extension Limits {
     Limit("longRecordBytes", \.longRecordBytes, 1 << 16...1 << 40),
     Limit("cacheBytes", \.cacheBytes, 1 << 16...1 << 40),
     Limit("cacheLease", \.cacheLease, 100...60_000),
+    Limit("sampleMemory", \.sampleMemory, 0...1),
     Limit("mailbox", \.mailbox, 1 << 18...1 << 28),
   ]
 }

@@ -8,6 +8,7 @@ import Wire
 final class EndpointState {
   var watches = WatchState()
   var pools = WorkerPools()
+  let streamMemory: StreamMemory = StreamMemory()
   /// The ids of `BatchResponse` tasks. Only the first runs, since its results take twice their memory meanwhile.
   var batchResponses: [UInt32] = []
   /// Copies on any core of this node that make no progress.
@@ -62,6 +63,11 @@ extension EndpointState: EndpointService {
   func serveWatchers(_ core: inout Core) { if core.monotonic >= watches.deadline { WatchState.turn(&core) } }
 
   func serveWorkers(_ core: inout Core) { if !pools.isEmpty { WorkerPools.turn(&core) } }
+
+  func addMemory(to usage: inout MemoryUsage) {
+    usage[.history] += watches.budget.used
+    usage[.clients] += streamMemory.bytes + watches.catchingUp.count * WatchReader.footprint
+  }
 
   func viewChanged(from old: ClusterView?, to new: ClusterView, now: UInt64) {
     removedMembers.update(from: old, to: new, now: now)

@@ -1,3 +1,4 @@
+import Basics
 import ServerWire
 import Topology
 import Wire
@@ -145,7 +146,7 @@ package struct JournalQueue: Sendable {
   /// - Parameter memory: the node's memory limit. The queue uses a part of the headroom above it.
   package init(shards: Int, memory: Int) {
     lanes = Array(repeating: Lane(), count: shards)
-    capacity = min(max(memory / 64, 4 << 20), 64 << 20)
+    capacity = BudgetPlan.journalQueue(memory: memory)
   }
 
   /// Who has to be woken after an update.

@@ -183,8 +183,12 @@ struct CoreDriver: ~Copyable {
 
   @inline(never)
   private mutating func checkMemory(_ now: UInt64) {
-    let sample: MemoryMonitor.Sample = shared.memoryMonitor.sample(now: now)
-    if sample.number != memorySample.number { core.relieve(sample.pressure) }
+    core.reportMemory()
+    let sample: MemoryMonitor.Sample = shared.memoryMonitor.sample(core.configuration.ledger!, now: now)
+    if sample.number != memorySample.number {
+      core.relieve(sample.pressure)
+      core.reportMemory()
+    }
     memorySample = (sample.number, sample.expiry)
   }
 

@@ -3,7 +3,7 @@ import Logging
 import Reactor
 import Synchronization
 
-/// Samples the resident memory of the process for all cores, and trims the heap under `MemoryPressure`.
+/// Derives the `MemoryPressure` of all cores from the ledger, and trims the heap when it is high.
 ///
 /// It has no thread. Busy cores call it, since an idle node does not grow.
 final class MemoryMonitor: Sendable {
@@ -25,20 +25,26 @@ final class MemoryMonitor: Sendable {
   }
 
   private let memory: Int
+  /// Whether the ledger is compared with the resident memory.
+  private let asksKernel: Bool
   private let state: Mutex<State>
 
-  init(memory: Int) {
-    self.memory = memory
+  init(memory: Int, asksKernel: Bool) {
+    (self.memory, self.asksKernel) = (memory, asksKernel)
     state = Mutex(State(sample: Sample(pressure: MemoryPressure(resident: 0, memory: memory))))
   }
 
   /// The current sample, which is taken first if it is due.
   ///
   /// No system call runs under the lock. The other cores would keep growing unchecked if its holder were preempted.
-  func sample(now: UInt64) -> Sample {
+  func sample(_ ledger: any SharedLedger, now: UInt64) -> Sample {
     let current: Sample = state.withLock { $0.sample }
     guard now >= current.expiry else { return current }
-    let resident: Int = residentBytesOfProcess()
+    var resident: Int = asksKernel ? residentBytesOfProcess() : 0
+    ledger.update {
+      $0.noteResident(resident)
+      resident = $0.usedBytes
+    }
     let (sample, trims, warns) = state.withLock { update(&$0, resident: resident, now: now) }
     if warns {
       Logger(label: "kvd").warning(

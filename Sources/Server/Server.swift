@@ -25,7 +25,7 @@ struct Server {
     let logger = Logger(label: "kvd")
     for warning in settings.warnings { logger.warning("\(warning)", metadata: ["type": "SETTING"]) }
     SignalSource.ignoreBrokenPipes()
-    Heap.returnBlocks(from: BufferPlan(memory: settings.memory, settings.layout).largeBlockBytes)
+    Heap.returnBlocks(from: settings.budgetPlan.largeBlockBytes)
     let signals = try StopRequest.signals()
     let backend = try ReactorProbe.choose(settings.io)
     let descriptors = DescriptorLimit.raise()
@@ -119,6 +119,11 @@ struct PeerSockets: ~Copyable {
 extension Server {
   /// Says what will happen if the node may take more memory than the kernel gives it.
   private func warnOfMemory(_ logger: Logger) {
+    if settings.budgetPlan.committed > settings.budgetPlan.bound {
+      logger.warning(
+        "--memory is too small for so many shards: the node may exceed it by more than 15 %; lower --shards",
+        metadata: ["type": "MEMORY", "memory": "\(settings.memory)", "needs": "\(settings.budgetPlan.committed)"])
+    }
     let bound = MemoryBound.current()
     guard MachineShare.whole(memory: settings.memory) > bound.bytes else { return }
     logger.warning(

@@ -47,3 +47,7 @@ extension ServerSettings {
     return settings
   }
 }
+
+extension ServerSettings {
+  var budgetPlan: BudgetPlan { BudgetPlan(memory: memory, layout, hasJournal: dataDirectory != nil) }
+}

@@ -14,7 +14,7 @@ import Wire
 final class SharedState: @unchecked Sendable {
   let settings: ServerSettings
   let makeEndpoints: @Sendable () -> any EndpointService
-  let buffers: BufferPlan
+  let buffers: BudgetPlan
   let memoryMonitor: MemoryMonitor
   let log: LogSink
   let backend: Backend
@@ -59,8 +59,8 @@ final class SharedState: @unchecked Sendable {
   ) {
     self.settings = settings
     self.makeEndpoints = makeEndpoints
-    buffers = BufferPlan(memory: settings.memory, settings.layout)
-    memoryMonitor = MemoryMonitor(memory: settings.memory)
+    buffers = settings.budgetPlan
+    memoryMonitor = MemoryMonitor(memory: settings.memory, asksKernel: settings.limits.sampleMemory != 0)
     self.log = log
     tls = TLSState(settings.tls.certificates?.context)
     self.backend = backend
@@ -103,7 +103,7 @@ final class SharedState: @unchecked Sendable {
       memory: settings.memory, eviction: settings.eviction, logLevel: settings.logLevel, keys: keys, journal: journal)
     let cores: [CoreConfiguration] = engine.cores(
       plan, base: base, makeBudget: { AtomicMemoryBudget(bytes: $0) },
-      makeLedger: { LockedBufferLedger(memory: settings.memory, data: $0, wakers: wakers) })
+      ledger: LockedLedger(buffers, wakers: wakers))
     for var configuration in cores {
       configuration.page = page
       configuration.residentBytes = { residentBytesOfProcess() }

@@ -55,10 +55,7 @@ private struct FakeContext: TaskContext, ~Copyable {
   mutating func recordFailure(
     _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64
   ) {}
-  var buffers: BufferBudget {
-    _read { yield connections.budget }
-    _modify { yield &connections.budget }
-  }
+
   mutating func setHeld(_ isHeld: Bool, _ client: ConnectionID) {}
   var mayPostpone: Bool { true }
 

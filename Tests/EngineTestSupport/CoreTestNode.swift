@@ -422,7 +422,7 @@ final class TestNode {
       #expect(cores[core].connections.chunks.used == 0)
       #expect(cores[core].tasks.requestCount == 0)
       #expect(cores[core].connections.collectedBytes == 0)
-      #expect(cores[core].connections.budget.local.isEmpty)
+      #expect(cores[core].holdsNoBuffers)
       #expect(cores[core].responses.logged.count == 0)
       #expect(cores[core].hasMail == false)
       #expect(cores[core].operations.postponed.count == 0)

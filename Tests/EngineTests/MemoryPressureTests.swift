@@ -41,7 +41,7 @@ import Testing
     let recent: [TestClient] = connect(200, to: node, sending: upload.dropLast())
     node.turn(0) { $0.relieve(Self.critical) }
     node.settle()
-    let kept: Int = BufferLedger.allowance(memory: Self.memory) / 30_000
+    let kept: Int = node.cores[0].configuration.plan.minimum(of: .clients) / 30_000
     #expect(old.flatMap { $0.takeAnswers().map(\.status) } == Array(repeating: 503, count: 500 - kept))
     for client in recent { client.send(upload.suffix(1)) }
     node.settle()

@@ -44,9 +44,9 @@ final class BatchTask: HTTPTask, RequestTask {
     byteLimits = (context.limits.batchAnswer, context.limits.collectedBytes)
     if let atomic = request.atomic { request.items = [BatchRequest.Item(operation: atomic)] }
     if request.items.isEmpty { return finish(results.finish(context.configuration), &context) }
-    let granted: Int = context.buffers.takeGrant(in: .batches, for: .connection(connection))
-    capacity = readsValues ? granted : min(granted, BufferBudget.overhead(ofBatch: bodyBytes))
-    context.buffers.adjust(.batches, by: capacity - granted)
+    let granted: Int = context.connections.memory.takeGrant(in: .batches, for: .connection(connection))
+    capacity = readsValues ? granted : min(granted, CoreLedger.overhead(ofBatch: bodyBytes))
+    context.connections.memory.adjust(.batches, by: capacity - granted)
     reservation = (.batches, capacity)
     overloaded = (0..<context.shard.coreCount).filter { $0 != context.index && context.shard.isOverloaded($0) }
     let next: Int = request.items.withUnsafeBufferPointer { submit($0, from: 0, &context) }
@@ -136,13 +136,13 @@ final class BatchTask: HTTPTask, RequestTask {
     if extendReservation(for: result, tolerance: 0, &context) { return false }
     suspend(&context)
     let (now, limits): (UInt64, Limits) = (context.monotonicMilliseconds, context.limits)
-    context.buffers.wait(for: limits.batchAnswer, in: .pages, as: .task(id), now: now, limits)
+    context.connections.memory.wait(for: limits.batchAnswer, in: .pages, as: .task(id), now: now, limits)
     return true
   }
 
   /// Adds the deferred values, or refuses them if the wait has timed out.
   func resume(_ context: inout some TaskHost) {
-    let granted: Int = context.buffers.takeGrant(in: .pages, for: .task(id))
+    let granted: Int = context.connections.memory.takeGrant(in: .pages, for: .task(id))
     if granted > 0 {
       releaseReservation(&context)
       (reservation, capacity) = ((.pages, granted), .max)
@@ -157,9 +157,9 @@ final class BatchTask: HTTPTask, RequestTask {
   @inline(never)
   private func extendReservation(for result: OperationResult, tolerance: Int, _ context: inout some TaskHost) -> Bool {
     let (needed, limit): (Int, Int) = (results.byteCount + result.value.count, context.limits.batchAnswer)
-    context.buffers.recordBatch(body: bodyBytes, response: limit / 2)
+    context.connections.memory.recordBatch(body: bodyBytes, response: limit / 2)
     let added: Int = needed + needed / 8 - capacity
-    guard context.buffers.extend(.batches, by: added, tolerance: tolerance) else { return false }
+    guard context.connections.memory.extend(.batches, by: added, tolerance: tolerance) else { return false }
     capacity += added
     reservation = (.batches, capacity)
     return true
@@ -170,13 +170,13 @@ final class BatchTask: HTTPTask, RequestTask {
     guard results.responseCount > Limits.largeValue, results.responseCount > context.configuration.turnBudget else {
       return respond(results.finish(context.configuration), &context)
     }
-    if readsValues { context.buffers.recordBatch(body: bodyBytes, response: results.responseCount) }
+    if readsValues { context.connections.memory.recordBatch(body: bodyBytes, response: results.responseCount) }
     suspend(&context)
     BatchResponse(of: self, exchange(&results, with: BatchResults(count: 0))).start(&context)
   }
 
   private func respond(_ response: consuming [UInt8], _ context: inout some TaskHost) {
-    if readsValues { context.buffers.recordBatch(body: bodyBytes, response: response.count) }
+    if readsValues { context.connections.memory.recordBatch(body: bodyBytes, response: response.count) }
     finish(response, &context)
   }
 }

@@ -72,17 +72,17 @@ extension RequestTask where Self: HTTPTask {
   /// Reserves memory for a page, unless the task has some. If it returns false, the task resumes later.
   func reservePage(bytes: Int, _ context: inout some TaskHost) -> Bool {
     guard reservation == nil else { return true }
-    if context.buffers.request(bytes, in: .pages, for: .task(id)) { return takePage(&context) }
+    if context.connections.memory.request(bytes, in: .pages, for: .task(id)) { return takePage(&context) }
     suspend(&context)
     let (now, limits): (UInt64, Limits) = (context.monotonicMilliseconds, context.limits)
-    context.buffers.wait(for: bytes, in: .pages, as: .task(id), now: now, limits)
+    context.connections.memory.wait(for: bytes, in: .pages, as: .task(id), now: now, limits)
     awaitsMemory = true
     return false
   }
 
   /// Takes the memory that the task has waited for. Without it, or without a client, it finishes and returns false.
   func takePage(_ context: inout some TaskHost) -> Bool {
-    let bytes: Int = context.buffers.takeGrant(in: .pages, for: .task(id))
+    let bytes: Int = context.connections.memory.takeGrant(in: .pages, for: .task(id))
     let isAbandoned: Bool = awaitsMemory && context.connections.find(connection) == nil
     (reservation, awaitsMemory) = ((.pages, bytes), false)
     if bytes > 0, !isAbandoned { return true }
@@ -91,7 +91,7 @@ extension RequestTask where Self: HTTPTask {
   }
 
   func releaseReservation(_ context: inout some TaskHost) {
-    if let (pool, bytes) = reservation.take() { context.buffers.adjust(pool, by: -bytes) }
+    if let (pool, bytes) = reservation.take() { context.connections.memory.adjust(pool, by: -bytes) }
   }
 
   /// Responds, and ends the task.

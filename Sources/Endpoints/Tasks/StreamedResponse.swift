@@ -3,6 +3,11 @@ import Engine
 import ServerWire
 import Wire
 
+/// The sum of `StreamedResponse.unsharedBytes` on one core.
+final class StreamMemory {
+  fileprivate(set) var bytes: Int = 0
+}
+
 /// A response that ends with its connection. Only a bounded part of it is in the connection's output, so a client that
 /// stops reading costs little.
 final class StreamedResponse {
@@ -16,6 +21,9 @@ final class StreamedResponse {
   /// Whether its task resumes in the next turn, because this turn's budget was spent.
   var isYielding = false
   private var framing = StreamFraming()
+  /// Memory that only this stream keeps alive, until `rest` has been written.
+  var unsharedBytes: Int = 0 { didSet { memory.bytes += unsharedBytes - oldValue } }
+  private let memory: StreamMemory
 
   /// Bytes that wait for a client at most.
   private static var unsentBytes: Int { 32 << 10 }
@@ -29,6 +37,7 @@ final class StreamedResponse {
     _ entry: BatchEntry, for owner: any RequestTask, hasEvents: Bool = true, defersHead: Bool = false,
     _ context: inout some TaskHost
   ) {
+    memory = context.state.streamMemory
     let client = entry.connection
     // Without the charset, Python's `requests` decodes text as Latin-1.
     let type: StaticString = hasEvents ? "text/event-stream; charset=utf-8" : "application/octet-stream"
@@ -57,6 +66,8 @@ final class StreamedResponse {
     client.pointee.output.gaps += 1
   }
 
+  deinit { memory.bytes -= unsharedBytes }
+
   /// The connection, while it is open and carries this stream.
   func client(_ context: inout some TaskHost) -> UnsafeMutablePointer<Connection>? {
     guard let client = context.connections.find(connection), client.pointee.state == .open else { return nil }
@@ -80,7 +91,10 @@ final class StreamedResponse {
       wroteAt = context.monotonic
     }
     context.turn.streamBudget = budget
-    if rest.isEmpty { return true }
+    if rest.isEmpty {
+      unsharedBytes = 0
+      return true
+    }
     // Otherwise it continues when a send completes.
     if client.pointee.output.isEmpty, !isYielding {
       isYielding = true

@@ -1,3 +1,4 @@
+import Basics
 import Engine
 
 /// Accounts for the events that all channels of a core retain. The largest channel gives up events first, so that a
@@ -45,7 +46,7 @@ final class EventBudget {
   /// Discards events until the rest fits.
   func enforce(_ context: inout some TaskHost) {
     guard used > Self.reserve else { return }
-    let limit: Int = Self.largestHistory(&context) + Self.reserve
+    let limit: Int = context.connections.memory.limits[.history]
     while used > limit, let largest: WatchChannel = heap.first {
       let oldest: UInt64 = largest.events.first
       // One chunk may exceed the limit until its delivery ends. Otherwise a large value would detach most clients.

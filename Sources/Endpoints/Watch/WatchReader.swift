@@ -28,6 +28,8 @@ final class WatchReader: RequestTask {
   private static var retryInterval: UInt64 { 100_000_000 }
   /// Bytes that a subscription reads from a source without catching up before it is split: about ten round trips.
   private static var maximumBacklog: Int { 128 << 10 }
+  /// Bytes of its offsets and sources.
+  static var footprint: Int { 12 << 10 }
 
   init(_ watch: Watch, client: WatchTask?, markedAt: UInt64) {
     (self.watch, self.client, self.markedAt) = (watch, client, markedAt)
@@ -250,6 +252,7 @@ final class WatchReader: RequestTask {
       context.state.watches.catchingUp.pause(afterBytes: chunk.text.bytes.count, cores: cores, now: now)
     }
     stream.rest.append(chunk.text)
+    stream.unsharedBytes += chunk.text.bytes.count + Self.footprint
     stream.flush(&context)
   }
 

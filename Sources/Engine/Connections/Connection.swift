@@ -58,7 +58,7 @@ package struct Connection {
   var wasLent = false
   /// Parsing stopped with complete requests perhaps still in `input`.
   var isBlocked = false
-  /// It stays blocked until `BufferBudget`, `PipelineQueue` or a task resumes it.
+  /// It stays blocked until `CoreLedger`, `PipelineQueue` or a task resumes it.
   var isQueued: Bool = false
   /// Monotonic milliseconds: the last byte received or taken by the client, and the start of the current phase.
   var activity: UInt64
@@ -81,6 +81,8 @@ package struct Connection {
   /// What is queued for sending.
   package var output = Output()
   var input = ByteQueue()
+  /// Its part of `Connections.inputBytes`.
+  var countedInput: Int = 0
   var client = ClientProtocol.http
   /// What its client may do, once it has shown a token; owned.
   package var credential: UnsafeMutablePointer<Credential>?

@@ -10,17 +10,18 @@ extension Connections {
     _ connection: UnsafeMutablePointer<Connection>, forFrame bytes: UnsafeRawPointer, _ count: Int, _ shard: inout Shard
   ) -> Bool {
     let peer: UnsafeMutablePointer<PeerState> = connection.pointee.peer!
-    guard collectedBytes > throttle.limit || budget.hasWaiters(for: .frames), count >= 8, peer.pointee.reserved == 0,
+    guard collectedBytes > memory.limits[.input] || memory.hasWaiters(for: .frames), count >= 8,
+      peer.pointee.reserved == 0,
       !peer.pointee.isOfNode,
       case let length = FrameView(bytes).length, length > Limits.largeValue
     else { return false }
     if mustWait(connection, for: length, in: .frames, &shard) { return true }
-    peer.pointee.reserved = budget.takeGrant(in: .frames, for: .connection(connection.pointee.id))
+    peer.pointee.reserved = memory.takeGrant(in: .frames, for: .connection(connection.pointee.id))
     return false
   }
 
   @inline(never)
   mutating func releaseFrame(of peer: UnsafeMutablePointer<PeerState>) {
-    budget.adjust(.frames, by: -exchange(&peer.pointee.reserved, with: 0))
+    memory.adjust(.frames, by: -exchange(&peer.pointee.reserved, with: 0))
   }
 }

@@ -119,8 +119,10 @@ extension Connections {
   /// Bounds unparsed input by pausing reads from a blocked connection.
   @inline(__always)
   mutating func boundInput(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {
+    guard connection.pointee.input.count | connection.pointee.countedInput != 0 else { return }
+    countInput(connection)
     guard connection.pointee.isBlocked else { return }
-    throttle.noteKept(connection.pointee.input.count)
+    throttle.noteKept(connection.pointee.input.count, limit: memory.limits[.input])
     if connection.pointee.input.count > shard.limits.head + (64 << 10), !connection.pointee.isPaused {
       connection.pointee.isPaused = true
       shard.effects.append(.pause(connection.pointee.id))

@@ -115,7 +115,7 @@ extension Connections {
   @inline(never)
   private mutating func uncount(_ bytes: Int, _ pin: Pin) {
     collectedBytes -= bytes
-    if let pool = pin.pool { budget.adjust(pool, by: -bytes) }
+    if let pool = pin.pool { memory.adjust(pool, by: -bytes) }
   }
 
   /// Releases a value that won't be sent.
@@ -158,7 +158,7 @@ extension Connections {
     precondition(connection.pointee.output.isEmpty, "output is still to be sent")
     connection.pointee.state = .draining
     connection.pointee.phaseStart = shard.monotonicMilliseconds
-    connection.pointee.input.removeAll()
+    discardInput(connection)
     if connection.pointee.isPaused {
       connection.pointee.isPaused = false
       shard.effects.append(.resume(connection.pointee.id))

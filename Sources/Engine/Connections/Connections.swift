@@ -25,10 +25,14 @@ package struct Connections: ~Copyable {
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.
   package var collectedBytes = 0
-  var budget = BufferBudget()
-  var transit: TransitBudget = TransitBudget()
-  var windows: FrameWindows = FrameWindows()
-  var pipelines: PipelineQueue = PipelineQueue()
+  /// Bytes of jobs and queued operations, as of the last turn.
+  var queuedBytes: Int = 0
+  /// Bytes of unparsed input.
+  var inputBytes: Int = 0
+  /// The core's access to the node's `MemoryLedger`.
+  package var memory: CoreLedger
+  var windows: FrameWindows
+  var pipelines: PipelineQueue
   /// Bounds the unparsed input of blocked connections.
   package var throttle: InputThrottle = InputThrottle()
   /// Large responses and values that several connections send.
@@ -44,7 +48,10 @@ package struct Connections: ~Copyable {
   /// Link frames that output no longer references. The core releases each one.
   var releasedFrames = EventQueue<UnsafeMutablePointer<LinkFrame>>()
 
-  init(capacity: Int) {
+  init(capacity: Int, memory: CoreLedger = CoreLedger(BudgetPlan(memory: 0, CoreLayout(cores: 1)))) {
+    self.memory = memory
+    windows = FrameWindows(limit: memory.limits[.output])
+    pipelines = PipelineQueue(chunkLimit: memory.limits[.output] / Chunk.pageCount)
     self.capacity = capacity
     slots = .allocate(capacity: capacity)
   }
@@ -60,18 +67,8 @@ package struct Connections: ~Copyable {
     slots.deallocate()
   }
 
-  /// Sizes the limits on buffers for the node's memory.
-  mutating func setBudgets(_ configuration: CoreConfiguration) {
-    let memory: Int = configuration.nodeMemory
-    let share: Int = BufferLedger.allowance(memory: memory) / configuration.count
-    budget = BufferBudget(core: configuration.index, memory: memory, shared: configuration.bufferLedger)
-    pipelines = PipelineQueue(chunkLimit: share / Chunk.pageCount)
-    throttle = InputThrottle(limit: share / 2)
-    windows = FrameWindows(limit: share)
-  }
-
   /// When the requests that wait for memory need a turn (monotonic nanoseconds).
-  @inline(__always) var queueDeadline: UInt64 { min(budget.deadline, pipelines.deadline) }
+  @inline(__always) var queueDeadline: UInt64 { min(memory.deadline, pipelines.deadline) }
 
   /// When any connection next needs a turn (monotonic nanoseconds).
   var deadline: UInt64 {
@@ -115,7 +112,7 @@ package struct Connections: ~Copyable {
 
   /// Frees the slot of a closed connection.
   mutating func release(_ connection: UnsafeMutablePointer<Connection>) {
-    connection.pointee.input.removeAll()
+    discardInput(connection)
     connection.pointee.forgetCredential()
     connection.pointee.state = .free
     open -= 1

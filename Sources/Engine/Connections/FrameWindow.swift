@@ -24,11 +24,11 @@ struct FrameWindow {
 /// What the `FrameWindow`s of a core share.
 struct FrameWindows {
   /// Bytes for all of them.
-  let limit: Int
+  var limit: Int
   /// Connections with operations in progress.
   private var busy: Int = 0
 
-  init(limit: Int = 1 << 30) { self.limit = limit }
+  init(limit: Int) { self.limit = limit }
 
   @inline(__always) mutating func begin(_ window: inout FrameWindow, valueBytes: Int) {
     if window.pending == 0 { busy &+= 1 }

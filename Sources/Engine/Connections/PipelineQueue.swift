@@ -6,7 +6,7 @@ import Basics
 /// shallow ones, so throughput holds under overload. A connection with one request at a time never waits here.
 struct PipelineQueue {
   /// Chunks in use beyond which pipelines are shallow.
-  let chunkLimit: Int
+  var chunkLimit: Int { didSet { if threshold >= 0 { threshold = chunkLimit } } }
   /// The same, but -1 while connections wait, so that no other pipeline overtakes them.
   fileprivate var threshold: Int
   fileprivate var waiting: ArraySlice<ConnectionID> = []
@@ -19,7 +19,7 @@ struct PipelineQueue {
   fileprivate static var minimumActive: Int { 8 }
   fileprivate static var turnNanoseconds: UInt64 { 20_000_000 }
 
-  init(chunkLimit: Int = .max) { (self.chunkLimit, threshold) = (chunkLimit, chunkLimit) }
+  init(chunkLimit: Int) { (self.chunkLimit, threshold) = (chunkLimit, chunkLimit) }
 }
 
 extension Connections {

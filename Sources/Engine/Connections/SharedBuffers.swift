@@ -59,12 +59,12 @@ package struct SharedBuffers: ~Copyable {
   }
 
   /// Returns the number of bytes that were freed.
-  fileprivate mutating func release(_ id: UInt32, _ budget: inout BufferBudget) -> Int {
+  fileprivate mutating func release(_ id: UInt32, _ memory: inout CoreLedger) -> Int {
     entries[id]!.references -= 1
     guard let entry = entries[id], entry.references == 0 else { return 0 }
     entries[id] = nil
     ids[entry.key] = nil
-    if let pool = entry.key.pool { budget.adjust(pool, by: -entry.bytes.count) }
+    if let pool = entry.key.pool { memory.adjust(pool, by: -entry.bytes.count) }
     entry.bytes.deallocate()
     return entry.bytes.count
   }
@@ -78,13 +78,13 @@ extension Connections {
       return existing
     }
     collectedBytes += block.count
-    if let pool = key.pool { budget.adjust(pool, by: block.count) }
+    if let pool = key.pool { memory.adjust(pool, by: block.count) }
     return shared.insert(key, block)
   }
 
   /// Ends one reference to a shared buffer.
   @inline(never)
-  mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment, &budget) }
+  mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment, &memory) }
 
   /// Whether a response of this size may be built in memory. Small ones always may: `Limits.unsentBytes` bounds them.
   func hasCapacity(forResponse count: Int, limit: Int) -> Bool {

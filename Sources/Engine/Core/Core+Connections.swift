@@ -93,7 +93,7 @@ extension Core {
     if connection.pointee.stream != 0 { shard.turn.budget.charge(TurnBudget.stepCost) }
     cancelStream(connection)
     abandonBody(connection)
-    connection.pointee.input.removeAll()
+    connections.discardInput(connection)
     if waits {
       connections.closing.append(connection.pointee.id)
     } else {
@@ -133,7 +133,7 @@ extension Core {
     forEachConnection { core, connection in
       if let since = core.connections.stalledSince(connection) {
         let end = since + Limits.stallTimeout
-        if now >= end, shortage == nil { shortage = core.connections.shortage(core.shard) }
+        if now >= end, shortage == nil { shortage = core.connections.memory.inspect(\.shortage) }
         if now >= end, core.connections.relieves(shortage!, connection) { return core.shed(connection, .stalledUpload) }
         next = min(next, now < end ? end : now + Limits.stallTimeout / 5)
       }
@@ -159,7 +159,7 @@ extension Core {
       return close(connection)
     }
     fail(connection, problem, route: .other)
-    if connection.pointee.isLast { connection.pointee.input.removeAll() }
+    if connection.pointee.isLast { connections.discardInput(connection) }
   }
 
   /// The client had its time: an unfinished request is answered with 408, anything else is closed.

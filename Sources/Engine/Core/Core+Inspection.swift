@@ -7,6 +7,10 @@ extension Core {
   package var storedBytes: Int { shard.store.usedBytes }
   /// The tasks that are waiting, in no particular order.
   package var registeredTasks: [any RequestTask] { Array(tasks.all.values) }
+  /// Whether all reservations and all bytes in transit have been returned.
+  package var holdsNoBuffers: Bool {
+    connections.collectedBytes == 0 && connections.inputBytes == 0 && connections.memory.inspect(\.isEmpty)
+  }
   /// The number of keys on this core.
   package var keyCount: Int { shard.store.count }
 

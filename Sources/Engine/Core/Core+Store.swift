@@ -17,14 +17,31 @@ extension Core {
     let limit = shard.store.isReturningMemory ? 0 : shard.configuration.surplusLimit
     if shard.store.isReturningMemory || shard.store.hasSurplus(beyond: limit) { discardSurplus(beyond: limit) }
     shard.store.updateQuota()
-    connections.publishTransit(queuedBytes: operations.jobs.bytes &+ operations.queue.bytes, shard)
+    connections.queuedBytes = operations.jobs.bytes &+ operations.queue.bytes
+    if connections.isReportDue(shard.store) { reportMemory() }
     if shard.store.hasExcess { shard.discardExcess() }
     if let range = shard.store.takeWanted() { shard.effects.append(.populate(range)) }
   }
 
+  /// Tells the ledger what this core holds. Its owner calls this at least once in each `MemoryPressure.sampleInterval`
+  /// in which the core has a turn.
+  @inline(never)
+  package mutating func reportMemory() {
+    var usage: MemoryUsage = MemoryUsage()
+    usage[.data] = shard.store.pages.residentPages << PageAllocator.pageShift
+    usage.pinned = shard.store.pinnedDeadPages << PageAllocator.pageShift
+    usage[.metadata] = shard.store.metadataBytes
+    usage[.results] = keyspace.results.footprint
+    usage[.cachedCopies] = keyspace.cachedCopies.bytes
+    usage[.output] = shard.outboxes.reduce(shard.pages.footprint) { $0 + $1.count }
+    usage[.clients] = operations.footprint + tasks.all.count * Tasks.bytesPerTask
+    endpoints.addMemory(to: &usage)
+    connections.report(adding: usage, shard)
+  }
+
   /// Frees this core's part of the memory that the process has too much.
   package mutating func relieve(_ pressure: MemoryPressure) {
-    let allowance: Int = BufferLedger.allowance(memory: shard.configuration.nodeMemory)
+    let allowance: Int = shard.configuration.plan.minimum(of: .clients)
     shard.store.trim.isUrgent = pressure.level > .normal
     (shard.pressure, shard.longPollLimit) = (pressure.level, .max)
     guard pressure.level > .normal else { return }
@@ -72,7 +89,8 @@ extension Shard {
   @inline(never)
   fileprivate mutating func discardExcess() {
     var (steps, bytes) = (0, 0)
-    while steps < 128, bytes < 16 << 20, store.hasExcess {
+    let slices: Int = pressure > .normal ? 8 : 1
+    while steps < 16 * slices, bytes < slices * (2 << 20), store.hasExcess {
       steps += 1
       guard let range = store.takeExcess() else { continue }
       effects.append(.discard(range))

@@ -42,9 +42,10 @@ package struct Core: ~Copyable {
     endpointTable = endpoints.table
     shard = Shard(configuration)
     journal = ShardJournal(shard)
-    connections = Connections(capacity: configuration.limits.connections + 1024)
+    connections = Connections(
+      capacity: configuration.limits.connections + 1024,
+      memory: CoreLedger(configuration.plan, core: configuration.index, shared: configuration.ledger))
     connections.access = AccessState(configuration.access)
-    connections.setBudgets(configuration)
     frames = FrameBatch(frame: configuration.limits.frame)
   }
 

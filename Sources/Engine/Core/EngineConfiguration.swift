@@ -30,19 +30,18 @@ package struct EngineConfiguration {
   /// - Parameters:
   ///   - base: a reservation of `plan.count` bytes that outlives the cores.
   ///   - makeBudget: creates a budget of the given number of bytes.
-  ///   - makeLedger: creates the buffer ledger, given the budget for data.
+  ///   - ledger: an empty ledger of the node.
   package func cores(
     _ plan: MemoryPlan, base: UnsafeMutableRawPointer, makeBudget: (Int) -> any MemoryBudget,
-    makeLedger: (any MemoryBudget) -> any SharedBufferLedger
+    ledger: any SharedLedger
   ) -> [CoreConfiguration] {
     let (count, shards): (Int, Int) = (layout.cores, layout.shards)
     let budget: any MemoryBudget = makeBudget(memory)
-    let ledger: any SharedBufferLedger = makeLedger(budget)
+    let budgets: BudgetPlan = BudgetPlan(memory: memory, layout, hasJournal: journal != nil)
     let quota: MemoryQuota = MemoryQuota(budget, cores: shards, share: memory / shards, ceiling: plan.mostPerCore)
-    let staging: StagingBudget = StagingBudget(
-      beyond: eviction == .none ? budget : makeBudget(0), memory: memory, largestValue: limits.value)
     let stagingQuota: MemoryQuota = MemoryQuota(
-      staging, cores: max(1, count - shards), share: memory / count, ceiling: plan.mostPerCore)
+      eviction == .none ? budget : makeBudget(0), cores: max(1, count - shards), share: memory / count,
+      ceiling: plan.mostPerCore, allowance: budgets.stagingAllowance(largestValue: limits.value))
     return (0..<count).map { (core: Int) -> CoreConfiguration in
       let isShard: Bool = core < shards
       var configuration: CoreConfiguration = CoreConfiguration(
@@ -52,9 +51,9 @@ package struct EngineConfiguration {
       configuration.shardCount = shards
       configuration.extentEnds = (0..<count).map { plan.extents($0).upperBound }
       configuration.memoryQuota = count == 1 ? nil : isShard ? quota : stagingQuota
-      configuration.nodeMemory = memory
-      configuration.bufferLedger = count == 1 ? nil : ledger
-      configuration.outboxBytes = min(configuration.outboxBytes, BufferPlan(memory: memory, layout).mailBytes)
+      configuration.plan = budgets
+      configuration.ledger = ledger
+      configuration.outboxBytes = min(configuration.outboxBytes, budgets.mailBytes)
       configuration.keys = keys
       configuration.journal = journal
       return configuration

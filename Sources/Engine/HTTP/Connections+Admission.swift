@@ -14,12 +14,12 @@ extension Connections {
     let length: Int = head.pointee.contentLength
     if length <= count - Int(head.pointee.headCount) {
       return endpoints.isBatch(head, bytes)
-        && mustWait(connection, for: budget.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
+        && mustWait(connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
     }
     // A shard receives values straight into its store.
     let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
     return length > Limits.largeValue && !isStored
-      && mustWait(connection, for: min(length, budget.largestBodyClaim), in: .bodies, &shard)
+      && mustWait(connection, for: min(length, memory.largestBodyClaim), in: .bodies, &shard)
   }
 
   /// For the next `count` bytes of a body.
@@ -30,13 +30,13 @@ extension Connections {
     let isChunked: Bool = body.pointee.head.chunked
     let length: Int = isChunked ? body.pointee.received + count : body.pointee.head.contentLength
     if length > Limits.largeValue, body.pointee.reserved == 0, body.pointee.staged == nil || shard.partitions.isEmpty {
-      let bytes: Int = min(isChunked ? min(body.pointee.limit.bytes, 1 << 20) : length, budget.largestBodyClaim)
+      let bytes: Int = min(isChunked ? min(body.pointee.limit.bytes, 1 << 20) : length, memory.largestBodyClaim)
       if mustWait(connection, for: bytes, in: .bodies, &shard) { return true }
-      body.pointee.reserved = budget.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
+      body.pointee.reserved = memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
     }
     return (isChunked || count >= body.pointee.remaining)
       && endpoints.isBatch(&body.pointee.head, body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
-      && mustWait(connection, for: budget.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
+      && mustWait(connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
   }
 }
 

@@ -2,14 +2,13 @@ import Basics
 import ServerWire
 import Wire
 
-// Batches and large bodies wait, unread, until `BufferBudget` has memory for them.
+// Batches and large bodies wait, unread, until `CoreLedger` has memory for them.
 extension Core {
   /// Continues or refuses the requests that have waited.
   @inline(never)
   mutating func resumeQueued() {
     while connections.resumeNextPipeline(now: monotonic) { resumeBlocked() }
-    connections.budget.noteFreeMemory(of: shard.store)
-    while let (owner, pool, isLate) = connections.budget.takeNext(now: monotonicMilliseconds) {
+    while let (owner, pool, isLate) = connections.memory.takeNext(now: monotonicMilliseconds) {
       if isLate { shard.metrics.count(.overloaded) }
       switch owner {
       case .task(let id):

@@ -28,7 +28,7 @@ extension Core {
       to: BodyState(
         head: head.pointee, headBytes: headBytes, staged: plan.staged, limit: plan.limit,
         remaining: head.pointee.chunked ? 0 : head.pointee.contentLength, started: monotonic))
-    body.pointee.reserved = connections.budget.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
+    body.pointee.reserved = connections.memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
     connection.pointee.body = body
     connections.enter(connection, .body, &shard)
     if head.pointee.expectContinue { writeContinue(connection) }
@@ -146,7 +146,7 @@ extension Core {
     _ body: UnsafeMutablePointer<BodyState>, of connection: UnsafeMutablePointer<Connection>
   ) {
     connections.collectedBytes -= body.pointee.collected.count
-    connections.budget.adjust(.bodies, by: -body.pointee.reserved)
+    connections.memory.adjust(.bodies, by: -body.pointee.reserved)
     body.pointee.collected.removeAll()
     if let staged = body.pointee.staged { connections.discard(staged, of: connection, &shard) }
     body.pointee.headBytes.deallocate()

@@ -177,6 +177,7 @@ extension Core {
       guard connection.pointee.state == .open, !connection.pointee.isBlocked else { continue }
       receiveFromInput(connection)
       runBatch()
+      connections.countInput(connection)
       if connection.pointee.hasHungUp { connections.schedule(monotonicMilliseconds + HangUps.interval) }
       if connection.pointee.hasEnded {
         connections.markDirty(connection)

@@ -4,7 +4,7 @@ import Wire
 /// The results of writes that carried an Idempotency-Key, so that a retry is answered with the first result
 /// (draft-ietf-httpapi-idempotency-key-header).
 ///
-/// A result is always kept for `Limits.guaranteedRetryWindow`; `ResultBudget` refuses new writes if those don't fit.
+/// A result is always kept for `Limits.guaranteedRetryWindow`; new writes are refused if those don't fit.
 /// Older results stay until `limits.idempotencyWindow` is over, or until `trim` needs their memory.
 struct Dedup: ~Copyable {
   /// Bytes of a partition beyond which only guaranteed results are kept, since a new stream sends all of them.

@@ -228,11 +228,9 @@ extension Keyspace {
   @discardableResult
   mutating func put(_ settings: LogSettings, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> PutResult {
     let value = shard.turn.scratch.copy(settings.encoded())
-    // This write eventually frees memory, so it may use the reserve.
-    shard.store.isUrgent = true
-    defer { shard.store.isUrgent = false }
     shard.store.noteSettings(key)
-    return try shard.store.put(key, value, time: shard.wall)
+    // This write eventually frees memory, so it may use the reserve.
+    return try shard.store.put(key, value, time: shard.wall, claim: .removal)
   }
 
   /// Advances the log's first position to enforce its limits, if enough messages are dropped to justify a record.

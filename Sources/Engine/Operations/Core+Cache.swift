@@ -40,7 +40,7 @@ extension Core {
       shard.core(of: partition) == index, shard.cluster.hasLease
     else { return }
     let lease = UInt64(limits.cacheLease) * 1_000_000
-    let share = BufferLedger.allowance(memory: shard.configuration.nodeMemory) / shard.configuration.shardCount
+    let share = connections.memory.limits[.cachedCopies]
     keyspace.cachedCopies.keep(
       prefix, value, record.hash, asked: since, until: since * 1_000_000 + lease - lease / 8,
       limit: min(limits.cacheBytes, share),

@@ -43,7 +43,7 @@ extension Core {
     guard operations.jobs.hasWorkers(topic) else { return OperationResult(isCheck ? .noChecker : .noWorker) }
     guard operations.jobs.count < limits.jobs, operations.jobs.bytes + operation.pointee.body.count <= limits.jobBytes,
       // The other half is for the replies.
-      operations.jobs.bytes < TransitBudget.granularity || connections.isBelow(percent: 50),
+      operations.jobs.bytes < CoreLedger.granularity || connections.isBelow(percent: 50),
       operations.postponed.count < limits.waitingAnswers
     else {
       shard.metrics.count(.overloaded)

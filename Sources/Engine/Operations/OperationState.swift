@@ -114,4 +114,9 @@ struct OperationState: ~Copyable {
     retried.deallocate()
     for operation in feed.all { operation.deallocate() }
   }
+
+  /// Bytes of the pending operations that are not in the transit account.
+  var footprint: Int {
+    postponed.count * MemoryLayout<PostponedOperation>.stride + readers.bytes + queue.backlog.bytes
+  }
 }

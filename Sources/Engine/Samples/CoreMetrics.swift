@@ -62,16 +62,11 @@ package struct CoreMetrics {
   mutating func setMemory(_ store: borrowing Store, _ connections: borrowing Connections, results: Int) {
     set(.storeBytes, store.pages.usedPages << PageAllocator.pageShift)
     set(.idleBytes, store.idlePages << PageAllocator.pageShift)
-    // Each page has a segment number and two bytes of the allocator's tree.
-    let mappedPages = store.pages.dirtyAreas << PageAllocator.areaShift
-    let descriptors = Int(store.segmentCount) * MemoryLayout<Segment>.stride
-    set(.metadataBytes, 6 * mappedPages + descriptors + store.mapCounts.footprint)
+    set(.metadataBytes, store.metadataBytes)
     set(.resultBytes, results)
     set(.outputBytes, connections.chunks.footprint)
     set(.collectedBytes, connections.collectedBytes)
-    let slots = connections.slots
-    let kept = (0..<connections.high).reduce(0) { $0 + slots[$1].input.count - (slots[$1].peer?.pointee.counted ?? 0) }
-    set(.inputBytes, connections.high * MemoryLayout<Connection>.stride + max(0, kept))
+    set(.inputBytes, connections.high * MemoryLayout<Connection>.stride + connections.inputBytes)
   }
 
   /// The value of a gauge.

@@ -27,9 +27,9 @@ package struct CoreConfiguration {
   /// Bytes of it that are this core's share, and what lets it use the memory that others leave.
   package var memoryLimit: Int
   package var memoryQuota: MemoryQuota?
-  /// The node's `--memory`, and the buffers that its cores have reserved. Without a ledger each core has its own.
-  package var nodeMemory: Int
-  package var bufferLedger: (any SharedBufferLedger)?
+  /// The node's memory, and what its cores use of it. Without a ledger each core has its own.
+  package var plan: BudgetPlan
+  package var ledger: (any SharedLedger)?
   /// Bytes that an empty outbox keeps at most.
   package var outboxBytes: Int = 4 << 20
   /// The size of the `TurnBudget`.
@@ -80,7 +80,7 @@ package struct CoreConfiguration {
     self.extents = extents
     self.memoryRange = memoryRange
     self.memoryLimit = memoryLimit
-    nodeMemory = memoryLimit * count
+    plan = BudgetPlan(memory: memoryLimit * count, CoreLayout(cores: count, shards: count))
     self.nodeID = nodeID
     keys = KeyRing([key])
   }

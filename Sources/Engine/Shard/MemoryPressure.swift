@@ -1,7 +1,7 @@
-/// How close the process is to its bound of 1.15 × `--memory` + 64 MiB, judged by its resident memory.
+/// How close the process is to its bound of 1.15 × `--memory` + 64 MiB, according to the `MemoryLedger`.
 ///
-/// Each kind of buffer has its own limit. This covers what those limits cannot see: their sum, the fragmentation of the
-/// heap, and the minimum that each of many connections needs.
+/// The ledger admits no large buffers near the bound. It is still approached by the minimum that each of many clients
+/// needs, and by accounts that take back what they had lent.
 package struct MemoryPressure: Sendable {
   /// What the cores do about it.
   package enum Level: Comparable, Sendable {
@@ -21,10 +21,14 @@ package struct MemoryPressure: Sendable {
 
   /// Both arguments are in bytes. The margin below the bound covers the growth between two samples.
   package init(resident: Int, memory: Int) {
-    excess = resident - (memory + memory / 7 + 44 << 20)
+    excess = resident - Self.criticalBytes(memory: memory)
     isEmergency = excess > 6 << 20 + memory / 512
-    level = excess > 0 ? .critical : -excess < 12 << 20 + memory / 64 ? .high : .normal
+    level = excess > 0 ? .critical : -excess < Self.highMargin(memory: memory) ? .high : .normal
   }
+
+  /// Where the critical level begins, and how far below that the high one does.
+  static func criticalBytes(memory: Int) -> Int { memory + memory / 7 + 44 << 20 }
+  static func highMargin(memory: Int) -> Int { 12 << 20 + memory / 64 }
 
   /// Nanoseconds until the next sample: the time to reach the critical level at 4 GB/s.
   package var sampleInterval: UInt64 { UInt64(min(max(-excess / 4, 2_000_000), 100_000_000)) }

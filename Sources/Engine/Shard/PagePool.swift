@@ -11,6 +11,9 @@ struct PagePool: ~Copyable {
     for page in free { page.deallocate() }
   }
 
+  /// Bytes of all pages, used or not.
+  var footprint: Int { (used + free.count) * Self.pageBytes }
+
   /// Frees the pages that are kept for reuse.
   mutating func releaseFree() {
     while let page = free.popLast() { page.deallocate() }

@@ -18,7 +18,7 @@ extension Store {
   /// Returns the claim of a put, or throws if it is refused whatever free space the log has.
   @inline(never)
   mutating func admit(_ key: KeyRef, room: Int, value: Int) throws(StoreError) -> Claim {
-    if isUrgent || isInRun { return .removal }
+    if isInRun { return .removal }
     guard checksWrites || !fits(PageAllocator.pages(room + 2 << 20)) else { return .write }
     let old = peek(key).map { (room: $0.room, value: $0.value.count) } ?? (room: 0, value: 0)
     return try admit(Store.claim(room: room, value: value, replacing: old), key, growth: room - old.room)

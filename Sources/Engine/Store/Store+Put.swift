@@ -35,12 +35,14 @@ extension Store {
   ///   - expiry: milliseconds since 1970 from which on the key counts as absent; 0 for never.
   ///   - flags: within `RecordLayout.flagMask`, kept with the record.
   ///   - time: now, in milliseconds since 1970.
+  ///   - claim: its priority; by default it depends on how the write changes the size of the data.
   package mutating func put(
     _ key: KeyRef, _ a: UnsafeRawBufferPointer,
     _ b: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
-    contentType: RecordContentType = RecordContentType(), expiry: UInt64 = 0, flags: UInt8 = 0, time: UInt64
+    contentType: RecordContentType = RecordContentType(), expiry: UInt64 = 0, flags: UInt8 = 0, time: UInt64,
+    claim: Claim? = nil
   ) throws(StoreError) -> PutResult {
-    try put(key, a, b, contentType: contentType, expiry: expiry, flags: flags, time: time, hint: nil)
+    try put(key, a, b, contentType: contentType, expiry: expiry, flags: flags, time: time, hint: nil, claim: claim)
   }
 
   /// The same.
@@ -51,7 +53,8 @@ extension Store {
   @inline(always)
   mutating func put(
     _ key: KeyRef, _ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer, contentType: RecordContentType,
-    expiry: UInt64, flags: UInt8, time: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil
+    expiry: UInt64, flags: UInt8, time: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil,
+    claim: Claim? = nil
   ) throws(StoreError) -> PutResult {
     let p = partition(key.hash)
     var head = nextHead(p, contentType: contentType, expiry: expiry, flags: flags, time: time)
@@ -59,7 +62,7 @@ extension Store {
     var held = HeldSegments()
     defer { if !held.isEmpty { release(held) } }
     if !isPrepared(p, key, room: room) || (expiry != 0 && p.pointee.heap.isFull) {
-      let claim = try admit(key, room: room, value: a.count &+ b.count)
+      let claim: Claim = if let claim { claim } else { try admit(key, room: room, value: a.count &+ b.count) }
       held = try prepare(
         p, key, room: room, expires: expiry != 0, time: time,
         holding: (a.baseAddress, b.baseAddress, contentType.literal), for: claim)

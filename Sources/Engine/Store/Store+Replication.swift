@@ -366,7 +366,9 @@ extension Store {
       free(p, segment, forgets: false)
       segment = next
     }
-    for page in removeLogs(p) { pages.free(page, count: 1) }
+    let logs: (pages: [Int], bytes: Int) = removeLogs(p)
+    countLogs(bytes: -logs.bytes)
+    for page in logs.pages { pages.free(page, count: 1) }
     countVictim(p, -p.pointee.victimBytes)
     clearTable(p)
     clearIndex(p)

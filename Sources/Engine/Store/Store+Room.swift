@@ -36,7 +36,8 @@ extension Store {
       return reservePages &+ (isReplicated ? copyPages : 0) &- overdraft
     case .write: break
     }
-    var kept = reservePages &+ marginPages
+    // A restore must accept all that an earlier version has stored.
+    var kept = reservePages &+ marginPages &+ (restoreLimit == .max ? excessLogPages : 0)
     if !isEvicting {
       if isReplicated { kept &+= copyPages }
       if keepsRestoreMargin { kept &+= sharePages / 32 &+ partitionTotal }

@@ -207,8 +207,9 @@ package struct Store: ~Copyable {
   /// Even writes that add no data should be refused.
   var isExhausted = false
   var trims: TrimSchedule = TrimSchedule()
-  /// What is put gives memory back in the end: it may take from the reserve.
-  var isUrgent = false
+  /// Bytes of the logs' descriptors, and the pages that new data leaves to those beyond their allowance.
+  var logBytes: Int = 0
+  var excessLogPages: Int = 0
   /// Flags of every record that is written, beside its own: see `Replicator.unsafelyAnswered`.
   var writeFlags: UInt8 = 0
   /// Partitions that got records since `takeTouched`, by index.
@@ -252,7 +253,8 @@ package struct Store: ~Copyable {
     maximumSegment = min(max(floorPowerOfTwo(settings.memory / 256), 4 << 10), settings.geometry.maximumSegment)
     largestShared = max(maximumSegment / 8, 4 << 10)
     reservePages = min(limitPages / 8, owned.count + 2 * PageAllocator.pages(maximumSegment))
-    overdraftPages = min(limitPages / 8, limitPages / 16 + PageAllocator.pages(4 << 10) * owned.count)
+    overdraftPages = MemoryQuota.pages(
+      bytes: BudgetPlan.overdraft(share: limitPages << PageAllocator.pageShift, partitions: owned.count))
     copyPages = min(limitPages / 16, PageAllocator.pages(8 << 20))
     // Each partition has a segment that is partly empty, and a page's rest here and there.
     let usable = (limitPages - reservePages - copyPages) << PageAllocator.pageShift - owned.count * 1536

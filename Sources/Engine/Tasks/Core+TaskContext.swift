@@ -36,14 +36,6 @@ extension Core: TaskContext {
       target
     }
   }
-  /// The memory for large responses.
-  package var buffers: BufferBudget {
-    _read { yield connections.budget }
-    _modify {
-      connections.budget.noteFreeMemory(of: shard.store)
-      yield &connections.budget
-    }
-  }
   /// Stops or continues parsing a client's later requests.
   package mutating func setHeld(_ isHeld: Bool, _ client: ConnectionID) {
     guard let connection = connections.find(client), connection.pointee.state == .open else { return }

@@ -32,6 +32,9 @@ package protocol EndpointService: AnyObject {
   /// Hands jobs to waiting workers; once per turn while it is busy.
   func serveWorkers(_ core: inout Core)
 
+  /// Adds the memory of watchers and other streams.
+  func addMemory(to usage: inout MemoryUsage)
+
   /// Notifies it of a new view.
   func viewChanged(from old: ClusterView?, to new: ClusterView, now: UInt64)
   /// Records a core's stalled copies. Returns whether they differ from its previous report.

@@ -58,8 +58,6 @@ package protocol TaskContext: ~Copyable {
   /// Counts a failed operation of a batch, and lists it in `/v1/top`; the batch itself gets 200.
   mutating func recordFailure(
     _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64)
-  /// The memory for large responses.
-  var buffers: BufferBudget { get set }
 
   // MARK: Operations and responses
 

@@ -85,4 +85,7 @@ package struct Tasks: ~Copyable {
   func checkInvariants() -> String? {
     all.contains { $0.key != $0.value.id } ? "a task has another id" : nil
   }
+
+  /// About what a task takes without its buffers.
+  static var bytesPerTask: Int { 2 << 10 }
 }

@@ -11,6 +11,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case noLeaseWithoutQuorum = "no lease without quorum"
     case boundedTraffic = "traffic is bounded"
     case boundedQueues = "queues are bounded"
+    case returnsMemory = "requests return the memory that they reserve"
     case oneFounding = "a node founds one cluster"
     case ignoresStrangers = "a misdirected datagram changes nothing"
     case takesOnce = "a datagram is taken once, and only from its sender"

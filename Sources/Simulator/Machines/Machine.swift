@@ -75,7 +75,7 @@ final class Machine {
   private let memory: MemoryBlock
   private let pool: MemoryPool
   /// Nil with a single core.
-  let ledger: SimulatedLedger?
+  let ledger: SimulatedLedger
 
   /// Partitions that its cores took writes of when they adopted the view last.
   var owned = PartitionSet()
@@ -116,10 +116,10 @@ final class Machine {
       name: control.identity.name, version: "0.0.0", nodeID: (control.id.high, control.id.low), layout: layout,
       limits: limits, memory: options.memory, eviction: options.eviction, logLevel: .error,
       keys: KeyRing([key]), journal: disk?.journal)
+    ledger = SimulatedLedger(BudgetPlan(memory: options.memory, layout, hasJournal: disk?.journal != nil))
     let configurations: [CoreConfiguration] = engine.cores(
       plan, base: memory.base, makeBudget: { SimulatedBudget(bytes: $0) },
-      makeLedger: { SimulatedLedger(memory: options.memory, data: $0) })
-    ledger = configurations[0].bufferLedger as? SimulatedLedger
+      ledger: ledger)
     for (core, var configuration) in configurations.enumerated() {
       configuration.journalBug = options.node.bug
       configuration.storeGeometry = options.storeGeometry

@@ -1,3 +1,4 @@
+import Basics
 import Engine
 
 /// The memory reservation of one process. Its pages cost nothing until they are touched.
@@ -31,16 +32,14 @@ final class SimulatedBudget: MemoryBudget, @unchecked Sendable {
   }
 }
 
-/// The server's `LockedBufferLedger`, for cores that share one thread.
-final class SimulatedLedger: SharedBufferLedger, @unchecked Sendable {
-  private var ledger: BufferLedger
-  private let data: any MemoryBudget
+/// The server's `LockedLedger`, for cores that share one thread.
+final class SimulatedLedger: SharedLedger, @unchecked Sendable {
+  private var ledger: MemoryLedger
   private var readyCores: [Int] = []
 
-  init(memory: Int, data: any MemoryBudget) { (ledger, self.data) = (BufferLedger(memory: memory), data) }
+  init(_ plan: BudgetPlan) { ledger = MemoryLedger(plan) }
 
-  func update(_ body: (inout BufferLedger) -> Void) {
-    ledger.freeBytes = MemoryQuota.bytes(pages: data.unclaimed)
+  func update(_ body: (inout MemoryLedger) -> Void) {
     body(&ledger)
     readyCores += BufferPool.allCases.compactMap { ledger.readyCore(for: $0) }
   }

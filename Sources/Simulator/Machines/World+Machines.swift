@@ -65,6 +65,7 @@ extension World {
       sendMail(number, core, machine)
     }
     if machine.isStopping { stop(machine, core) }
+    if clock >= machine.seats[core].monitor.earliest { machine.cores[core].reportMemory() }
     if let pressure: MemoryPressure = machine.seats[core].pressure.take() { machine.cores[core].relieve(pressure) }
     machine.cores[core].endTurn(hasMoreInput: options.corksLinks && chance.permille(500))
     if isNews {
@@ -82,7 +83,7 @@ extension World {
     continueMoves(number, core, machine)
     deliverJournalWakeUps(number)
     departure = 0
-    while let ready: Int = machine.ledger?.takeReadyCore() { wake(number, ready, at: now + 1_000) }
+    while let ready: Int = machine.ledger.takeReadyCore() { wake(number, ready, at: now + 1_000) }
     if abs(machine.cores[core].storedBytes - machine.seats[core].storedBytes) >= 1 << 20 {
       machine.seats[core].storedBytes = machine.cores[core].storedBytes
       machine.report(.storedBytes(machine.seats[core].storedBytes), core: core)

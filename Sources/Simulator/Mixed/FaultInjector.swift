@@ -174,6 +174,7 @@ extension World {
 
   private mutating func setResidentMemory(of host: Int, to bytes: Int) {
     guard let machine: Machine = hosts[host].machine else { return }
+    machine.ledger.update { $0.noteResident(bytes) }
     for core in 0..<machine.count {
       machine.seats[core].pressure = MemoryPressure(resident: bytes, memory: options.memory)
       wake(host, core, at: now + 1_000)

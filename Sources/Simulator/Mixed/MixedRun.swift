@@ -68,6 +68,7 @@ extension World {
     settle(run)
     auditReadyNodes(run)
     finishWorkload(run)
+    expectReturnedMemory()
     if isRunning { report.convergence = now - run.unhinderedSince }
   }
 
@@ -135,6 +136,16 @@ extension World {
         && world.libraries.allSatisfy { $0.calls.allSatisfy { $0?.time ?? .max > exceededAt } }
     }
     history.truncate(at: exceededAt)
+  }
+
+  private mutating func expectReturnedMemory() {
+    for host in hosts.indices {
+      let isReturned: Bool = wait(seconds: 60) { world in
+        guard let machine: Machine = world.hosts[host].machine else { return true }
+        return (0..<machine.count).allSatisfy { machine.cores[$0].holdsNoBuffers }
+      }
+      if isRunning, !isReturned { checker.violate(.returnsMemory, "\(name(host)) holds buffers without load", now) }
+    }
   }
 
   // MARK: Each tick

@@ -31,7 +31,7 @@ struct Backlog: ~Copyable {
 
   private var queues: [Source: Queue] = [:]
   private var rotation: ArraySlice<Source> = []
-  private var bytes: Int = 0
+  private(set) var bytes: Int = 0
   /// Whether it has waited since an earlier turn.
   private var isOverdue: Bool = false
 

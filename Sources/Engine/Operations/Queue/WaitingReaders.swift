@@ -24,6 +24,8 @@ struct WaitingReaders: ~Copyable {
   private var woken: ArraySlice<HeldOperation> = []
   /// Those that wait until this core's copy has a revision.
   var awaitingRevision: [HeldOperation] = []
+  /// The memory of those that wait for a key or a log, or were woken.
+  private(set) var bytes: Int = 0
 
   /// Bytes of log that cost as much to examine as a reader costs to wake.
   private static var bytesPerReader: Int { 4 << 10 }
@@ -43,10 +45,14 @@ struct WaitingReaders: ~Copyable {
     let committed: UInt64 = store.committedOffset(of: reader.partition)
     groups[reader.partition, default: Group(seen: committed)].readers[key, default: []].append(reader)
     groups[reader.partition]!.count += 1
+    bytes += reader.footprint
   }
 
   /// Wakes a reader that has waited elsewhere.
-  mutating func wake(_ reader: HeldOperation) { woken.append(reader) }
+  mutating func wake(_ reader: HeldOperation) {
+    woken.append(reader)
+    bytes += reader.footprint
+  }
 
   mutating func wakeAll(of partition: PartitionID) { woken += groups.removeValue(forKey: partition)?.all ?? [] }
 
@@ -78,6 +84,7 @@ struct WaitingReaders: ~Copyable {
 
   mutating func takeWoken() -> HeldOperation? {
     defer { if woken.isEmpty { woken = [] } }
+    bytes -= woken.first?.footprint ?? 0
     return woken.popFirst()
   }
 
@@ -89,6 +96,7 @@ struct WaitingReaders: ~Copyable {
     for (key, readers) in old.readers {
       for reader in readers {
         guard postponed.find(reader.token) != nil else {
+          bytes -= reader.footprint
           reader.deallocate()
           continue
         }
@@ -98,4 +106,8 @@ struct WaitingReaders: ~Copyable {
     }
     groups[partition] = group.count > 0 ? group : nil
   }
+}
+
+extension HeldOperation {
+  fileprivate var footprint: Int { MemoryLayout<Self>.stride + bytes.count }
 }

@@ -18,6 +18,8 @@ package struct MemoryQuota: Sendable {
   /// Pages of an equal share, and the most that the core's address range can hold.
   private let share: Int
   private let ceiling: Int
+  /// Pages by which the core may overdraw the budget.
+  private let allowance: Int
   private var claimed = 0
   private var unclaimed: Int
 
@@ -27,16 +29,14 @@ package struct MemoryQuota: Sendable {
   /// The pages that a budget for so many bytes begins with.
   package static func pages(bytes: Int) -> Int { bytes >> PageAllocator.pageShift }
 
-  /// The inverse of `pages(bytes:)`.
-  package static func bytes(pages: Int) -> Int { pages << PageAllocator.pageShift }
-
-  /// `share` and `ceiling` are in bytes.
-  package init(_ budget: any MemoryBudget, cores: Int, share: Int, ceiling: Int) {
+  /// `share`, `ceiling` and `allowance` are in bytes.
+  package init(_ budget: any MemoryBudget, cores: Int, share: Int, ceiling: Int, allowance: Int = 0) {
+    self.allowance = MemoryQuota.pages(bytes: allowance)
     self.budget = budget
     self.cores = cores
     self.share = MemoryQuota.pages(bytes: share)
     self.ceiling = MemoryQuota.pages(bytes: max(share, ceiling))
-    unclaimed = budget.unclaimed
+    unclaimed = budget.unclaimed + self.allowance
   }
 
   /// Pages that the core may use.
@@ -60,7 +60,7 @@ package struct MemoryQuota: Sendable {
   /// Adjusts the claim to the pages that are in use and those that are resident, and reads what is left.
   mutating func update(used: Int, resident: Int) {
     let wanted = MemoryQuota.rounded(max(used, min(claimed, resident)))
-    unclaimed = wanted == claimed ? budget.unclaimed : budget.claim(wanted - claimed)
+    unclaimed = (wanted == claimed ? budget.unclaimed : budget.claim(wanted - claimed)) &+ allowance
     claimed = wanted
   }
 
@@ -68,11 +68,11 @@ package struct MemoryQuota: Sendable {
   mutating func extend(to pages: Int, leaving spare: Int) {
     let more = MemoryQuota.rounded(pages) - claimed
     guard more > 0, pages + spare <= ceiling, unclaimed - more >= spare * cores else { return }
-    unclaimed = budget.claim(more)
+    unclaimed = budget.claim(more) + allowance
     if unclaimed >= spare * cores {
       claimed += more
     } else {
-      unclaimed = budget.claim(-more)
+      unclaimed = budget.claim(-more) + allowance
     }
   }
 }

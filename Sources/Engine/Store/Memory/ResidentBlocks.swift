@@ -41,6 +41,12 @@ extension Store {
   /// Pages that are resident but not in use.
   var idlePages: Int { pages.residentPages &- pages.usedPages }
 
+  /// Bytes on the heap. Each page has a segment number and two bytes of the allocator's tree.
+  var metadataBytes: Int {
+    let descriptors: Int = Int(segmentCount) * MemoryLayout<Segment>.stride
+    return 6 * (pages.dirtyAreas << PageAllocator.areaShift) + descriptors + mapCounts.footprint + logBytes
+  }
+
   /// Whether `takeExcess` has work to do.
   @inline(__always) var hasExcess: Bool {
     // A replicated cache keeps these pages free for bursts, so they need not be resident.

@@ -43,6 +43,8 @@ struct MessageLog {
 
   static func hash(of name: UnsafeRawBufferPointer) -> UInt64 { xxh3(name.baseAddress, count: name.count, seed: 1) }
 
+  /// Bytes on the heap, including the allocator's headers and a short list of pages.
+  var footprint: Int { MemoryLayout<Self>.stride + name.count + 96 }
   /// How many messages there are.
   var count: Int { Int(end - first) }
   /// The fewest messages whose removal is worth a settings record.

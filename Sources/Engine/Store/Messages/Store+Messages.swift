@@ -177,6 +177,7 @@ extension Store {
   ) -> UnsafeMutablePointer<MessageLog> {
     let log = UnsafeMutablePointer<MessageLog>.allocate(capacity: 1)
     log.initialize(to: MessageLog(name: name, at: place))
+    countLogs(bytes: log.pointee.footprint)
     if let root = p.pointee.logs { root.insert(log) } else { p.pointee.logs = log }
     return log
   }
@@ -237,12 +238,21 @@ extension Store {
     liveBytes &-= message.room
   }
 
-  /// Forgets the logs of a partition whose records are gone.
-  func removeLogs(_ p: UnsafeMutablePointer<Partition>) -> [Int] {
-    var freed: [Int] = []
+  /// Records a change of `logBytes`.
+  mutating func countLogs(bytes: Int) {
+    let allowance: Int = BudgetPlan.logAllowance(
+      share: sharePages << PageAllocator.pageShift, partitions: partitionTotal)
+    logBytes += bytes
+    excessLogPages = PageAllocator.pages(max(0, logBytes - allowance))
+  }
+
+  /// Forgets the logs of a partition whose records are gone. Returns their pages and the bytes of their descriptors.
+  func removeLogs(_ p: UnsafeMutablePointer<Partition>) -> (pages: [Int], bytes: Int) {
+    var freed: (pages: [Int], bytes: Int) = ([], 0)
     while let log = p.pointee.logs {
       p.pointee.logs = log.pointee.next
-      freed += log.pointee.removePages()
+      freed.pages += log.pointee.removePages()
+      freed.bytes += log.pointee.footprint
       log.pointee.name.deallocate()
       log.deinitialize(count: 1)
       log.deallocate()

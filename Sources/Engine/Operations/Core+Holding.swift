@@ -24,7 +24,7 @@ extension Core {
       return connections.collectedBytes + staged.value.count <= limits.collectedBytes
     }
     return operations.queue.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= limits.linkBytes
-      && (operations.queue.bytes < TransitBudget.granularity || connections.isBelow(percent: 100))
+      && (operations.queue.bytes < CoreLedger.granularity || connections.isBelow(percent: 100))
   }
 
   /// Keeps an operation that `mayHold`, until it can be executed or its time is over.

@@ -1,35 +1,40 @@
 import Basics
 
-/// A core's share in the node's limit on bytes in transit: bodies, responses and jobs on the heap. See the article on
-/// buffers.
-struct TransitBudget {
-  /// Bytes of jobs and of operations that wait for an owner, as of the last turn.
-  fileprivate var queuedBytes: Int = 0
-  /// What the ledger knows of this core.
-  fileprivate var published: (held: Int, pinned: Int) = (0, 0)
-
-  /// Smaller changes are not published, so that ordinary requests take no lock.
-  static var granularity: Int { 64 << 10 }
-}
-
+// The memory that connections hold. See the article on buffers.
 extension Connections {
-  private var heldBytes: Int { collectedBytes &+ transit.queuedBytes }
+  /// This core's part of the transit account.
+  var transitBytes: Int { collectedBytes &+ queuedBytes }
 
-  /// Tells the ledger what this core holds at the end of a turn.
-  @inline(__always)
-  mutating func publishTransit(queuedBytes: Int, _ shard: borrowing Shard) {
-    transit.queuedBytes = queuedBytes
-    let held: Int = heldBytes & -TransitBudget.granularity
-    let pinned: Int = (shard.store.pinnedDeadPages &<< PageAllocator.pageShift) & -TransitBudget.granularity
-    if held != transit.published.held || pinned != transit.published.pinned { publish(held, pinned: pinned, shard) }
+  /// Whether so much has changed that the ledger must know before the next periodic report.
+  @inline(__always) func isReportDue(_ store: borrowing Store) -> Bool {
+    let pinned: Int = store.pinnedDeadPages &<< PageAllocator.pageShift
+    return (transitBytes ^ memory.reported[.transit]) | (pinned ^ memory.reported.pinned) >= CoreLedger.granularity
   }
 
+  /// Adds the connections' memory to that of the rest of the core, reports it, and applies the new limits.
+  mutating func report(adding others: MemoryUsage, _ shard: borrowing Shard) {
+    var usage: MemoryUsage = others
+    usage[.transit] = transitBytes & -CoreLedger.granularity
+    usage[.output] += chunks.footprint
+    usage[.input] = inputBytes
+    usage[.clients] += high * MemoryLayout<Connection>.stride
+    memory.report(usage)
+    pipelines.chunkLimit = memory.limits[.output] / Chunk.pageCount
+    windows.limit = memory.limits[.output]
+    if usage[.transit] > 0 { schedule(shard.monotonicMilliseconds + Limits.stallTimeout) }
+  }
+
+  /// Updates `inputBytes` after a connection's input has changed. An incomplete frame counts as in transit.
   @inline(never)
-  private mutating func publish(_ held: Int, pinned: Int, _ shard: borrowing Shard) {
-    let old = exchange(&transit.published, with: (held, pinned))
-    budget.noteFreeMemory(of: shard.store)
-    budget.adjustTransit(held: held - old.held, pinned: pinned - old.pinned)
-    if held > 0 { schedule(shard.monotonicMilliseconds + Limits.stallTimeout) }
+  mutating func countInput(_ connection: UnsafeMutablePointer<Connection>) {
+    let bytes: Int = max(0, connection.pointee.input.count - (connection.pointee.peer?.pointee.counted ?? 0))
+    inputBytes += bytes - exchange(&connection.pointee.countedInput, with: bytes)
+  }
+
+  /// Frees the input of a connection that takes no further requests.
+  mutating func discardInput(_ connection: UnsafeMutablePointer<Connection>) {
+    connection.pointee.input.removeAll()
+    inputBytes -= exchange(&connection.pointee.countedInput, with: 0)
   }
 
   /// Whether the node may keep another buffer of this size. Small ones have other bounds, and the last large one may
@@ -40,12 +45,7 @@ extension Connections {
 
   /// Whether the node holds less than this part of its limit.
   func isBelow(percent: Int) -> Bool {
-    budget.inspect { ($0.heldBytes + heldBytes - transit.published.held) * 100 < $0.heldLimit * percent }
-  }
-
-  mutating func shortage(_ shard: borrowing Shard) -> BufferShortage {
-    budget.noteFreeMemory(of: shard.store)
-    return budget.inspect(\.shortage)
+    memory.inspect { ($0.usage[.transit] + transitBytes - memory.reported[.transit]) * 100 < $0.transitLimit * percent }
   }
 
   /// Whether closing a stalled connection would relieve a shortage.

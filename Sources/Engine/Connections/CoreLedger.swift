@@ -1,7 +1,7 @@
 import Basics
 
-/// A core's access to the node's `BufferLedger`, and its requests that wait for memory.
-package struct BufferBudget {
+/// A core's access to the node's `MemoryLedger`, and its requests that wait for memory.
+package struct CoreLedger {
   /// Who needs memory: the next request of a connection, or a task by its id.
   package enum Owner: Equatable {
     case connection(ConnectionID)
@@ -17,9 +17,9 @@ package struct BufferBudget {
   }
 
   private let core: Int
-  private let shared: (any SharedBufferLedger)?
+  private let shared: (any SharedLedger)?
   /// Used if there is no shared ledger.
-  private(set) var local: BufferLedger
+  private var local: MemoryLedger
   /// By pool, oldest first.
   private var waiting: [ArraySlice<Claim>] = BufferPool.allCases.map { _ in [] }
   /// Memory that is reserved, but that its owner has not taken yet. It is released unless that happens at once.
@@ -31,36 +31,45 @@ package struct BufferBudget {
   /// The most that one body reserves, so that a few slow uploads cannot block all others.
   let largestBodyClaim: Int
 
-  init(core: Int = 0, memory: Int = 0, shared: (any SharedBufferLedger)? = nil) {
+  /// What the ledger knows of this core, and the limits that it has answered with.
+  private(set) var reported: MemoryUsage = MemoryUsage()
+  package private(set) var limits: MemoryUsage
+
+  /// Smaller changes of the transit account are not reported, so that ordinary requests take no lock.
+  static var granularity: Int { 64 << 10 }
+
+  init(_ plan: BudgetPlan, core: Int = 0, shared: (any SharedLedger)? = nil) {
     self.core = core
     self.shared = shared
-    local = BufferLedger(memory: memory)
-    largestBodyClaim = BufferLedger.allowance(memory: memory) / 4
+    local = MemoryLedger(plan)
+    limits = local.limits(forCoreUsing: reported)
+    largestBodyClaim = plan.pool / 4
   }
 
   @inline(__always)
-  private mutating func update(_ body: (inout BufferLedger) -> Void) {
+  private mutating func update(_ body: (inout MemoryLedger) -> Void) {
     if let shared { shared.update(body) } else { body(&local) }
   }
 
   func hasWaiters(for pool: BufferPool) -> Bool { !waiting[pool.rawValue].isEmpty }
 
-  func inspect<Value>(_ read: (BufferLedger) -> Value) -> Value {
+  func inspect<Value>(_ read: (MemoryLedger) -> Value) -> Value {
     guard let shared else { return read(local) }
     var result: Value?
     shared.update { result = read($0) }
     return result!
   }
 
-  /// Changes this core's part of `BufferLedger.heldBytes` and `pinnedBytes`.
-  mutating func adjustTransit(held: Int, pinned: Int) {
-    update { ($0.heldBytes, $0.pinnedBytes) = ($0.heldBytes + held, $0.pinnedBytes + pinned) }
-    if held < 0, deadline != .max { deadline = 0 }
-  }
-
-  /// Lets a core without a shared ledger use the free memory of its store.
-  mutating func noteFreeMemory(of store: borrowing Store) {
-    if shared == nil { local.freeBytes = (store.freePages - store.idlePages) << PageAllocator.pageShift }
+  /// Replaces this core's part of the ledger, and updates `limits`.
+  mutating func report(_ usage: MemoryUsage) {
+    let old: MemoryUsage = exchange(&reported, with: usage)
+    var granted: MemoryUsage = limits
+    update {
+      $0.usage.replace(old, with: usage)
+      granted = $0.limits(forCoreUsing: usage)
+    }
+    limits = granted
+    if usage.total < old.total, deadline != .max { deadline = 0 }
   }
 
   /// Reserves bytes for `takeGrant`. If it returns false, the caller must `wait`.
@@ -138,7 +147,7 @@ package struct BufferBudget {
 }
 
 // The size of a batch's response is unknown until it has run, so it is estimated from the batches before it.
-extension BufferBudget {
+extension CoreLedger {
   /// Bytes that the operations of a batch take while they are pending.
   package static func overhead(ofBatch body: Int) -> Int { 8 * body }
 
@@ -158,10 +167,9 @@ extension Connections {
   mutating func mustWait(
     _ connection: UnsafeMutablePointer<Connection>, for bytes: Int, in pool: BufferPool, _ shard: inout Shard
   ) -> Bool {
-    let owner: BufferBudget.Owner = .connection(connection.pointee.id)
-    budget.noteFreeMemory(of: shard.store)
-    if budget.request(bytes, in: pool, for: owner) { return false }
-    budget.wait(for: bytes, in: pool, as: owner, now: shard.monotonicMilliseconds, shard.limits)
+    let owner: CoreLedger.Owner = .connection(connection.pointee.id)
+    if memory.request(bytes, in: pool, for: owner) { return false }
+    memory.wait(for: bytes, in: pool, as: owner, now: shard.monotonicMilliseconds, shard.limits)
     if connection.pointee.body == nil { enter(connection, .idle, &shard) }
     block(connection, &shard)
     connection.pointee.isQueued = true

@@ -1,20 +1,18 @@
 import Basics
 import Wire
 
-/// The memory for a core's saved results: an allowance outside the store's limit, and pages that the store lends.
-struct ResultBudget {
-  /// Bytes that results may take even in a full store.
-  let allowance: Int
-  /// Bytes that they may take now.
-  let limit: Int
+extension Store {
+  /// Bytes that saved results may take even in a full store.
+  @inline(__always) fileprivate var resultAllowance: Int {
+    BudgetPlan.resultAllowance(share: sharePages << PageAllocator.pageShift, partitions: partitionTotal)
+  }
 
-  @inline(__always)
-  init(_ store: borrowing Store) {
-    let share = store.sharePages << PageAllocator.pageShift
-    allowance = Limits.resultBytesPerPartition &* store.partitionTotal &+ share / 64
+  /// Bytes that they may take now, including pages that the store lends.
+  @inline(__always) fileprivate var resultLimit: Int {
+    let share: Int = sharePages << PageAllocator.pageShift
     // The margin lets clients get 503, which ends by itself, before results make the store refuse them with 507.
-    let lendable = (store.chargedPages &+ store.freePages) << PageAllocator.pageShift &- share / 16
-    limit = allowance &+ min(share / 2, max(lendable, store.isEvicting ? share / 4 : 0))
+    let lendable: Int = (chargedPages &+ freePages) << PageAllocator.pageShift &- share / 16
+    return resultAllowance &+ min(share / 2, max(lendable, isEvicting ? share / 4 : 0))
   }
 }
 
@@ -26,22 +24,22 @@ extension Keyspace {
   /// copied when it grows.
   @inline(__always)
   func hasCapacityForResult(in partition: PartitionID, _ shard: borrowing Shard) -> Bool {
-    let limit = ResultBudget(shard.store).limit
+    let limit = shard.store.resultLimit
     return results.footprint < limit && results.footprint(of: partition) < min(limit / 2, Limits.partitionResultBytes)
   }
 
   /// Forgets old results if they take much memory, and charges the store for the rest.
   @inline(never)
   mutating func balanceResults(_ shard: inout Shard) {
-    let budget = ResultBudget(shard.store)
-    if results.footprint < min(budget.allowance / 2, Limits.partitionResultBytes) {
+    let allowance: Int = shard.store.resultAllowance
+    if results.footprint < min(allowance / 2, Limits.partitionResultBytes) {
       nextResultTrim = .max
     } else if nextResultTrim == .max || shard.monotonic >= nextResultTrim {
-      let share = results.footprint > budget.limit / 8 * 7 ? 0 : shard.limits.idempotencyKeys
+      let share = results.footprint > shard.store.resultLimit / 8 * 7 ? 0 : shard.limits.idempotencyKeys
       let isDone = results.trim(to: share, now: shard.wall, limits: shard.limits)
       nextResultTrim = shard.monotonic + (isDone ? Self.resultTrimInterval : 0)
     }
-    shard.store.charge(bytes: max(0, results.footprint - budget.allowance))
+    shard.store.charge(bytes: max(0, results.footprint - allowance))
   }
 }
 
