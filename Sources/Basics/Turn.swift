@@ -19,6 +19,8 @@ package struct Turn: ~Copyable {
   package var streamBudget = 0
   /// What edits, scans, batches and tasks may still do in this turn.
   package var budget: TurnBudget = TurnBudget()
+  /// The same for pipelined requests. It is separate, so that a busy node still serves its watchers and listings.
+  package var inputBudget: TurnBudget = TurnBudget()
   /// The store has more to do than fits into one turn.
   package var hasMaintenance = false
   /// Draws pauses, and numbers that tell one attempt from another.

@@ -49,10 +49,6 @@ extension Endpoint {
     path: "v1/batch", route: .batch, takesPost: true, concernsKeys: true, bodyLimit: { $0.batchBody },
     serve: { (core, request) throws(Problem) in
       let batch = try BatchRequest(request, &core)
-      core.shard.sample(batch.items.count) { index in
-        guard batch.items[index].problem == nil else { return nil }
-        return withUnsafePointer(to: batch.items[index].operation) { SampledRequest($0, on: request.entry.connection) }
-      }
       BatchTask(request.entry, batch, bodyBytes: request.body.count).start(&core)
     })
 

@@ -6,7 +6,7 @@ import Wire
 
 /// The operations of `POST /v1/batch`. The request's query parameters and Idempotency-Key apply to each of them.
 ///
-/// They point into the request and into scratch memory, so they are only valid in the turn in which it arrived.
+/// They point into the request and into scratch memory, so they are only valid in the turn in which they were read.
 struct BatchRequest {
   struct Item {
     var operation: Operation
@@ -21,13 +21,40 @@ struct BatchRequest {
   private var common = OperationOptions()
   private var isAtomic = false
 
-  /// Reads the whole batch, so that a malformed one does nothing.
-  init(_ request: Endpoint.Request, _ context: inout some TaskHost)
+  /// Nil once all operations were read. None is executed before that, so that a malformed batch does nothing.
+  private var reader: JSONObjectReader?
+  /// With an idempotency key, the number of writes by partition.
+  private var writeCounts: [PartitionID: Int] = [:]
+
+  var isComplete: Bool { reader == nil }
+
+  /// The operations that one turn reads or submits.
+  static func sliceCount(_ context: inout some TaskHost) -> Int {
+    1 + context.configuration.turnBudget / (TurnBudget.pendingCost + TurnBudget.parsingCost)
+  }
+
+  /// Reads the head and the first slice.
+  init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
+    try readHead(request, &context)
+    reader = try operations(in: context.turn.scratch.plainJSON(request.body))
+    items.reserveCapacity(min(request.body.count / 24, 128))
+    try readSlice(from: request.entry.connection, &context)
+  }
+
+  /// Copies what `readSlice` needs in later turns.
+  mutating func copyText(to memory: inout Scratch) {
+    guard let text: UnsafeRawBufferPointer = reader?.bytes else { return }
+    reader!.move(to: memory.copy(text))
+    common.idempotencyKey = memory.copy(common.idempotencyKey)
+  }
+
+  /// Reads the next operations.
+  mutating func readSlice(from connection: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost)
     throws(Problem)
   {
-    try readHead(request, &context)
-    let body = context.turn.scratch.plainJSON(request.body)
-    guard var reader = try operations(in: body) else { return }
+    guard var reader = self.reader.take() else { return }
+    let body: UnsafeRawBufferPointer = reader.bytes
+    let (start, end): (Int, Int) = (items.count, items.count + Self.sliceCount(&context))
     var options = OperationOptions()
     if !isAtomic {
       (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
@@ -35,8 +62,7 @@ struct BatchRequest {
     }
     let (limits, access) = (context.limits, context.connections.access)
     let blank = Item(operation: Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0))))
-    items.reserveCapacity(min(body.count / 24, 128))
-    while true {
+    while items.count < end {
       let index = items.count
       do throws(Problem) {
         guard let hasNext = try? reader.nextObject() else {
@@ -48,17 +74,23 @@ struct BatchRequest {
         items.append(blank)
         var given = BatchOperation(options: options)
         try given.read(from: &reader, scratch: &context.turn.scratch)
-        try Self.fill(&items[index], from: given, request.entry.connection, access, keyLimit: limits.key, &context)
+        try Self.fill(&items[index], from: given, connection, access, keyLimit: limits.key, &context)
       } catch {
         guard (try? JSONValue(validating: body)) != nil else { throw .batchNotJSON }
         throw index < limits.batchOperations ? context.turn.problem(error, inOperation: index) : .tooManyOperations
       }
     }
-    if isAtomic && !items.isEmpty {
-      atomic = try combine(&context)
-      return
+    if items.count == end { self.reader = reader }
+    if isAtomic {
+      if isComplete, !items.isEmpty { atomic = try combine(&context) }
+    } else if !common.idempotencyKey.isEmpty {
+      try nameWrites(from: start, &context)
     }
-    if !common.idempotencyKey.isEmpty { try nameWrites(&context) }
+    guard isComplete else { return }
+    context.shard.sample(items.count) { index in
+      guard items[index].problem == nil else { return nil }
+      return withUnsafePointer(to: items[index].operation) { SampledRequest($0, on: connection) }
+    }
   }
 
   /// One of the keys, if all valid operations are in the same map.
@@ -157,19 +189,18 @@ struct BatchRequest {
 
   /// Gives each write an idempotency key of its own, so that a batch can be repeated after only a part of it was
   /// executed. The key is the batch's, a character that no header field can have, and the write's index.
-  private mutating func nameWrites(_ context: inout some TaskHost) throws(Problem) {
+  private mutating func nameWrites(from start: Int, _ context: inout some TaskHost) throws(Problem) {
     let (key, most) = (common.idempotencyKey, context.limits.idempotencyKeys)
     guard key.count + 7 <= context.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
-    var counts: [PartitionID: Int] = [:]
-    for index in items.indices where items[index].operation.kind.isWrite && items[index].problem == nil {
-      counts[items[index].operation.key.partition, default: 0] += 1
+    for index in start..<items.count where items[index].operation.kind.isWrite && items[index].problem == nil {
+      writeCounts[items[index].operation.key.partition, default: 0] += 1
       items[index].operation.options.idempotencyKey = context.turn.scratch.copy(
         [UInt8](key) + [0x1F] + String(index).utf8)
       items[index].operation.hasOptions = true
       Fingerprint.assign(to: &items[index].operation)
     }
     // Writes beyond what a partition remembers would be applied again.
-    guard counts.values.allSatisfy({ $0 <= most }) else {
+    guard writeCounts.values.allSatisfy({ $0 <= most }) else {
       throw Problem(
         .tooLarge,
         "With an Idempotency-Key, a batch is limited to limits.idempotencyKeys writes per partition. Split it.")

@@ -2,39 +2,64 @@ import Basics
 import Engine
 import Wire
 
-/// Submits the operations of a batch that did not fit into its first turn. The client's later requests wait meanwhile.
+/// Reads and submits the operations of a batch that did not fit into its first turn. The client's later requests wait
+/// meanwhile.
 final class BatchRemainder: RequestTask {
   var id: UInt32 = 0
   private let batch: BatchTask
-  private var items: [BatchRequest.Item]
+  private var request: BatchRequest
+  /// The next operation to submit.
   private var next: Int
-  /// The keys and values of `items`.
+  /// The request's text, and the keys and values of its operations.
   private var memory: Scratch
 
-  init(of batch: BatchTask, _ items: consuming [BatchRequest.Item], from next: Int, bodyBytes: Int) {
+  init(of batch: BatchTask, _ request: consuming BatchRequest, from next: Int, bodyBytes: Int) {
     (self.batch, self.next) = (batch, next)
-    memory = Scratch(capacity: 2 * bodyBytes)
-    self.items = items
+    memory = Scratch(capacity: 3 * bodyBytes)
+    self.request = request
   }
 
   func start(_ context: inout some TaskHost) {
-    for index in next..<items.count {
-      if let problem: Problem = items[index].problem {
-        items[index].problem = Problem(problem.status, borrowing: memory.copy(problem.message))
-      } else {
-        items[index].operation.copyBytes(to: &memory)
-      }
-    }
+    request.copyText(to: &memory)
+    copyItems(from: next)
     context.setHeld(true, batch.connection)
     context.tasks.add(self)
     yieldTurn(&context)
   }
 
+  private func copyItems(from start: Int) {
+    for index in start..<request.items.count {
+      if let problem: Problem = request.items[index].problem {
+        request.items[index].problem = Problem(problem.status, borrowing: memory.copy(problem.message))
+      } else {
+        request.items[index].operation.copyBytes(to: &memory)
+      }
+    }
+  }
+
   func resume(_ context: inout some TaskHost) {
-    next = items.withUnsafeBufferPointer { batch.submit($0, from: next, &context) }
-    guard next == items.count else { return yieldTurn(&context) }
+    do {
+      try advance(&context)
+      guard next == request.items.count else { return yieldTurn(&context) }
+    } catch {
+      batch.finish(OperationResult(error), &context)
+    }
     context.setHeld(false, batch.connection)
     context.tasks.remove(id)
+  }
+
+  private func advance(_ context: inout some TaskHost) throws(Problem) {
+    if request.isComplete {
+      next = request.items.withUnsafeBufferPointer { batch.submit($0, from: next, &context) }
+      return
+    }
+    guard let client = context.connections.find(batch.connection) else {
+      throw Problem(.unavailable, "Not applied: the connection was closed.")
+    }
+    let start: Int = request.items.count
+    try request.readSlice(from: client, &context)
+    copyItems(from: start)
+    if request.isComplete { next = batch.begin(&request, &context) }
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
@@ -82,7 +107,7 @@ final class BatchResponse: RequestTask {
 
 extension RequestTask {
   /// Continues in a later turn, after a slice of work that has used up this one's budget.
-  fileprivate func yieldTurn(_ context: inout some TaskHost) {
+  func yieldTurn(_ context: inout some TaskHost) {
     let cost: Int = context.configuration.turnBudget + TurnBudget.stepCost
     context.turn.budget.charge(cost)
     context.tasks.wake(id)

@@ -5,14 +5,14 @@ import Engine
 final class BatchTask: HTTPTask, RequestTask {
   /// Until `start`.
   private var request: BatchRequest?
-  private let isAtomic: Bool
+  private var isAtomic: Bool = false
   /// Its bytes are counted in `Connections.collectedBytes`.
-  private var results: BatchResults
+  private var results: BatchResults = BatchResults(count: 0)
   private let bodyBytes: Int
   /// What `/v1/top` shows of failed operations. Copying their keys would cost too much.
-  private let map: RequestTarget
+  private var map: RequestTarget = RequestTarget(mapOf: nil)
   /// Whether its results can be much larger than its body.
-  private let readsValues: Bool
+  private var readsValues: Bool = false
   /// `Limits.batchAnswer` and `Limits.collectedBytes`. Reading one from the context copies all limits.
   private var byteLimits = (response: 0, core: 0)
   /// Bytes of results that its reservation covers.
@@ -31,35 +31,48 @@ final class BatchTask: HTTPTask, RequestTask {
 
   init(_ entry: BatchEntry, _ request: BatchRequest, bodyBytes: Int) {
     self.bodyBytes = bodyBytes
-    readsValues = request.items.contains { !$0.operation.kind.isWrite || $0.operation.kind == .touch }
-    map = RequestTarget(mapOf: request.keyInCommonMap)
     self.request = request
-    isAtomic = request.atomic != nil
-    results = BatchResults(count: isAtomic ? 0 : request.items.count)
     super.init(entry)
   }
 
   func start(_ context: inout some TaskHost) {
     guard var request = request.take() else { preconditionFailure("a batch starts once") }
+    reservation = (.batches, context.connections.memory.takeGrant(in: .batches, for: .connection(connection)))
+    let cost: Int = request.items.count * (TurnBudget.parsingCost + TurnBudget.pendingCost)
+    context.turn.inputBudget.charge(cost)
+    entry.connection.pointee.isBulk = cost > TurnBudget.stepCost
+    let next: Int = request.isComplete ? begin(&request, &context) : 0
+    guard next < request.items.count else { return }
+    suspend(&context)
+    BatchRemainder(of: self, consume request, from: next, bodyBytes: bodyBytes).start(&context)
+  }
+
+  /// Submits the first operations of a batch that was read completely, and returns the index of the next one.
+  func begin(_ request: inout BatchRequest, _ context: inout some TaskHost) -> Int {
+    readsValues = request.items.contains { !$0.operation.kind.isWrite || $0.operation.kind == .touch }
+    map = RequestTarget(mapOf: request.keyInCommonMap)
+    isAtomic = request.atomic != nil
+    results = BatchResults(count: isAtomic ? 0 : request.items.count)
     byteLimits = (context.limits.batchAnswer, context.limits.collectedBytes)
     if let atomic = request.atomic { request.items = [BatchRequest.Item(operation: atomic)] }
-    if request.items.isEmpty { return finish(results.finish(context.configuration), &context) }
-    let granted: Int = context.connections.memory.takeGrant(in: .batches, for: .connection(connection))
+    guard !request.items.isEmpty else {
+      finish(results.finish(context.configuration), &context)
+      return 0
+    }
+    let granted: Int = reservation!.bytes
     capacity = readsValues ? granted : min(granted, CoreLedger.overhead(ofBatch: bodyBytes))
     context.connections.memory.adjust(.batches, by: capacity - granted)
     reservation = (.batches, capacity)
     overloaded = (0..<context.shard.coreCount).filter { $0 != context.index && context.shard.isOverloaded($0) }
     let next: Int = request.items.withUnsafeBufferPointer { submit($0, from: 0, &context) }
-    guard next < request.items.count else { return }
-    suspend(&context)
-    results.reserveCapacity(limit: byteLimits.response)
-    BatchRemainder(of: self, exchange(&request.items, with: []), from: next, bodyBytes: bodyBytes).start(&context)
+    if next < request.items.count { results.reserveCapacity(limit: byteLimits.response) }
+    return next
   }
 
   /// Submits one turn's operations, and returns the index of the next one.
   func submit(_ items: UnsafeBufferPointer<BatchRequest.Item>, from start: Int, _ context: inout some TaskHost) -> Int {
     let budget: Int = context.configuration.turnBudget
-    let slice: Range<Int> = start..<min(items.count, start + 1 + budget / TurnBudget.operationCost)
+    let slice: Range<Int> = start..<min(items.count, start + BatchRequest.sliceCount(&context))
     let hashes: [UInt64] = slice.map { items[$0].operation.key.hash }
     let (fastLimit, lastByte): (Int, Int) = (min(byteLimits.response, capacity), results.byteCount + budget)
     let client: UnsafeMutablePointer<Connection>? = context.connections.find(connection)

@@ -61,6 +61,7 @@ final class ListingTask: HTTPTask, RequestTask {
   /// Asks for the next slice.
   func resume(_ context: inout some TaskHost) {
     if awaitsMemory, !takePage(&context) { return }
+    if sorted?.isEmitting == true { return emit(&context) }
     slice.slots = UInt32(min(Keyspace.sliceSlots, slotsLeft))
     slice.end = UInt16(scope.upperBound)
     let options = sorted?.options.bytes ?? []
@@ -125,9 +126,11 @@ final class ListingTask: HTTPTask, RequestTask {
     }
     let hasOrder = sorted?.hasOrder ?? false
     if !hasOrder { slice.keys -= min(slice.keys, head.keys) }
-    var next = head.partition < scope.upperBound ? (partition: head.partition, tag: head.tag) : nil
-    if next == nil, hasOrder, slotsLeft >= slotBudget - slotsLeft, sorted!.goOn(maximumBytes: Self.valuesBytes) {
-      next = (UInt16(scope.lowerBound), 0)
+    let next = head.partition < scope.upperBound ? (partition: head.partition, tag: head.tag) : nil
+    if next == nil, hasOrder {
+      sorted!.endRound(mayContinue: slotsLeft >= slotBudget - slotsLeft, maximumBytes: Self.valuesBytes)
+      (slice.partition, slice.tag) = (UInt16(scope.lowerBound), 0)
+      return emit(&context)
     }
     guard let next, slice.keys > 0, slotsLeft > 0, keys.count < (sorted == nil ? Keyspace.pageBytes : Self.valuesBytes)
     else { return finishPage(next: next, &context) }
@@ -136,6 +139,14 @@ final class ListingTask: HTTPTask, RequestTask {
     if isElsewhere, !context.cluster.routes.isRouted { return resume(&context) }
     suspend(&context)
     context.tasks.wake(id)
+  }
+
+  /// Writes the next keys of a round in their order.
+  private func emit(_ context: inout some TaskHost) {
+    sorted!.emit(count: 1 + context.configuration.turnBudget / TurnBudget.stepCost)
+    guard sorted!.isEmitting || sorted!.hasNextRound else { return finishPage(next: nil, &context) }
+    suspend(&context)
+    yieldTurn(&context)
   }
 
   private func append(_ elements: some Collection<UInt8>) {
@@ -189,7 +200,7 @@ final class ListingTask: HTTPTask, RequestTask {
   private func finishPage(next: (partition: UInt16, tag: UInt32)?, _ context: inout some TaskHost) {
     var cursor = next.map { Array(ListingQuery.text(ofCursor: $0.partition, $0.tag).utf8) }
     if let sorted, sorted.hasOrder {
-      for item in sorted.items { append(item.text) }
+      keys = sorted.text
       cursor = sorted.next
     }
     let settings = map.withUnsafeBytes { context.maps.settings(of: $0) }

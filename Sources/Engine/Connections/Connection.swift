@@ -60,6 +60,8 @@ package struct Connection {
   var isBlocked = false
   /// It stays blocked until `CoreLedger`, `PipelineQueue` or a task resumes it.
   var isQueued: Bool = false
+  /// Its last input was much work, so the next does not start in a turn whose budget is spent.
+  package var isBulk: Bool = false
   /// Monotonic milliseconds: the last byte received or taken by the client, and the start of the current phase.
   var activity: UInt64
   var pendingWrites: PendingWrites = PendingWrites()

@@ -21,6 +21,11 @@ package struct Connections: ~Copyable {
   var blocked: [UInt32] = []
   /// Streams that wait for their turn to be closed, since thousands may end at once.
   var closing: ArraySlice<ConnectionID> = []
+  /// Clients that wait for their turn to be parsed, and to be flushed.
+  var parked: ArraySlice<ConnectionID> = []
+  var largeSends: ArraySlice<ConnectionID> = []
+  /// Whether any of these three queues may have entries.
+  var hasTurnsDue: Bool = false
   /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.
@@ -72,7 +77,7 @@ package struct Connections: ~Copyable {
 
   /// When any connection next needs a turn (monotonic nanoseconds).
   var deadline: UInt64 {
-    !blocked.isEmpty || !closing.isEmpty ? 0 : min(queueDeadline, nextSweep == .max ? .max : nextSweep * 1_000_000)
+    !blocked.isEmpty || hasTurnsDue ? 0 : min(queueDeadline, nextSweep == .max ? .max : nextSweep * 1_000_000)
   }
 
   /// Describes a violated invariant; nil if all hold.

@@ -96,6 +96,7 @@ extension Core {
     connections.discardInput(connection)
     if waits {
       connections.closing.append(connection.pointee.id)
+      connections.hasTurnsDue = true
     } else {
       shard.effects.append(.close(connection.pointee.id))
     }
@@ -117,7 +118,10 @@ extension Core {
   /// Resumes connections that were backed up, and ends those that have timed out.
   mutating func turnConnections() {
     if !connections.blocked.isEmpty { resumeBlocked() }
-    if !connections.closing.isEmpty { connections.closeStreams(&shard) }
+    if connections.hasTurnsDue {
+      resumeParked()
+      connections.closeStreams(&shard)
+    }
     if monotonicMilliseconds >= connections.nextSweep { sweepConnections() }
     if connections.queueDeadline != .max { resumeQueued() }
     guard connections.hangUps.isDue else { return }
@@ -189,10 +193,12 @@ extension Core {
       position += 1
       connection.pointee.isDirty = false
       guard connection.pointee.state == .open else { continue }
+      if connection.pointee.output.unsent >= Connections.largeSend, connections.queueSend(connection) { continue }
       if connection.pointee.output.isEmpty { finishIfLast(connection) } else { connections.flush(connection, &shard) }
     }
     // `removeAll` takes 60 instructions, and a light load has one connection per turn.
     if position > 1 { connections.dirty.removeAll(keepingCapacity: true) } else { _ = connections.dirty.popLast() }
+    if connections.hasTurnsDue { connections.startLargeSends(&shard) }
   }
 
   /// The reactor has delivered the connection's send to the kernel.

@@ -109,6 +109,7 @@ package struct Core: ~Copyable {
     shard.turn.messages.reset()
     shard.turn.streamBudget = Turn.streamBytes
     shard.turn.budget.begin(size: shard.configuration.turnBudget)
+    shard.turn.inputBudget.begin(size: shard.configuration.turnBudget)
     shard.metrics.count(.turns)
     shard.metrics.longestTurn = longestTurn
     shard.store.updateQuota()

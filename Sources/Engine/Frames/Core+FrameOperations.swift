@@ -17,10 +17,11 @@ extension Core {
         || connections.isShortOfPages(shard))
     let capacity = isTight ? FrameWindow.minimum : RequestBatch.capacity
     while position < count {
-      if frames.count == 0 && position > peer.pointee.resumeIndex && connections.isBackedUp(connection, shard) {
+      if frames.count == 0 && position > peer.pointee.resumeIndex
+        && connections.mustStop(connection, unparsed: frame.base + frame.length - at, &shard)
+      {
         peer.pointee.resumeOffset = at - frame.base
         peer.pointee.resumeIndex = position
-        connections.block(connection, &shard)
         return false
       }
       let view = OperationView(at)
@@ -133,6 +134,7 @@ extension Core {
   mutating func runFrameBatch() {
     let count = frames.count
     frames.count = 0
+    let pending: Int = operations.postponed.count
     shard.sample(count) { [batch = frames.operations, entries = frames.entries] in
       SampledRequest(batch + $0, on: entries[$0].connection)
     }
@@ -167,6 +169,7 @@ extension Core {
       position &+= 1
     }
     shard.metrics.answered(.get, .ok, times: gets)
+    shard.turn.inputBudget.charge(requests: count, pending: operations.postponed.count &- pending)
     replies.sealReply(&connections, &shard)
     shard.turn.scratch.reset()
   }

@@ -180,6 +180,9 @@ extension Core {
         connections.block(connection, &shard)
         break
       }
+      if shard.turn.inputBudget.isSpent, used > 0, connections.park(connection, unparsed: count &- used, shard) {
+        break
+      }
       let limit = frameLimit(peer)
       switch FrameView.read(bytes + used, count &- used, limit: limit) {
       case .incomplete:

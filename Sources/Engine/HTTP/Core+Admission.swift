@@ -4,6 +4,23 @@ import Wire
 
 // Batches and large bodies wait, unread, until `CoreLedger` has memory for them.
 extension Core {
+  /// Parses the input of parked connections, in their order.
+  @inline(never)
+  mutating func resumeParked() {
+    let budget: TurnBudget = shard.turn.inputBudget
+    guard !budget.isResting else { return }
+    // New input must not starve them.
+    if budget.isSpent { shard.turn.inputBudget = TurnBudget(size: shard.configuration.turnBudget / 4) }
+    while !shard.turn.inputBudget.isSpent, let id: ConnectionID = connections.parked.popFirst() {
+      guard let connection = connections.find(id) else { continue }
+      let before: Int = shard.turn.inputBudget.remaining
+      connections.dequeue(connection)
+      resumeBlocked()
+      connection.pointee.isBulk = before - shard.turn.inputBudget.remaining > TurnBudget.stepCost
+    }
+    if budget.isSpent { shard.turn.inputBudget = budget }
+  }
+
   /// Continues or refuses the requests that have waited.
   @inline(never)
   mutating func resumeQueued() {

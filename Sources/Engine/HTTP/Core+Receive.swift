@@ -37,6 +37,12 @@ extension Core {
     guard connection.pointee.state == .open else { return }
     connection.pointee.activity = monotonicMilliseconds
     guard !connection.pointee.isLast else { return }  // what follows the last request is nobody's
+    if shard.turn.inputBudget.isSpent, connection.pointee.isBulk, connection.pointee.peer?.pointee.isInValue != true,
+      !connection.pointee.isBlocked, connections.park(connection, unparsed: count, shard)
+    {
+      connection.pointee.input.append(bytes, count)
+      return connections.boundInput(connection, &shard)
+    }
     switch connection.pointee.client {
     case .frames: receiveFrames(connection, bytes, count)
     case .http
@@ -95,12 +101,17 @@ extension Core {
     var used = 0
     parsing: while used < count {
       // Requests count against their connection only once they have run.
-      let capacity: Int =
+      var capacity: Int =
         connections.isShortOfChunks ? connections.batchCapacity(isFirst: used == 0) : RequestBatch.capacity
       if requests.count >= capacity { runBatch() }
       if connections.isBackedUp(connection, shard) {
         connections.block(connection, &shard)
         break
+      }
+      if shard.turn.inputBudget.isSpent {
+        // The first request runs in any case: it may be the only one.
+        if used > 0, connections.park(connection, unparsed: count &- used, shard) { break }
+        capacity = 0
       }
       // Plain requests only join the batch, so the checks above hold until it is full.
       while shard.cluster.gate == .open, connection.pointee.mayMatchTemplate {
@@ -145,6 +156,7 @@ extension Core {
         return used
       }
       learn(connection, requests.head, bytes + used)
+      shard.turn.inputBudget.charge(TurnBudget.parsingCost)
       let headCount = Int(requests.head.pointee.headCount)
       let bodyCount = requests.head.pointee.contentLength
       let rest = count &- used &- headCount

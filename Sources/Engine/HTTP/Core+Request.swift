@@ -99,6 +99,7 @@ extension Core {
   mutating func runFullBatch() {
     let count = requests.count
     requests.count = 0
+    let pending: Int = operations.postponed.count
     shard.sample(count) { [batch = requests.operations, entries = requests.entries] in
       SampledRequest(batch + $0, on: entries[$0].connection)
     }
@@ -128,6 +129,7 @@ extension Core {
       position &+= 1
     }
     finishAll(&place)
+    shard.turn.inputBudget.charge(requests: count, pending: operations.postponed.count &- pending)
     shard.turn.scratch.reset()
   }
 

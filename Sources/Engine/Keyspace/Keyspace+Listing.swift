@@ -13,6 +13,10 @@ struct ListingPage {
   var staleness = Staleness.none
   /// For sorted listings: whether more keys follow the last one.
   var isCut = false
+  /// Work beyond `slots`, in the same unit. It ends a slice, but does not count toward the limit of a page.
+  var extraWork: Int = 0
+
+  var work: Int { Int(slots) + extraWork }
 
   /// The page's head as a `FrameListing`, followed by its keys or records.
   func result(_ body: [UInt8], _ scratch: inout Scratch) -> OperationResult {
@@ -30,8 +34,12 @@ extension Keyspace {
   /// Maximum bytes of keys that one core adds to a page; keeps the message well within a mailbox.
   package static var pageBytes: Int { 128 << 10 }
 
-  /// Slots that one core scans before yielding; takes tens of microseconds.
+  /// Slots that one core scans before yielding.
   package static var sliceSlots: Int { 4_096 }
+
+  /// What a key costs beyond its slot, in slots: if it matches, and if it also has to be sorted.
+  private static var matchCost: Int { 2 }
+  private static var sortCost: Int { 16 }
 
   /// Maximum size in bytes of a value included in a listing.
   private static var longestValue: Int { 64 << 10 }
@@ -59,15 +67,14 @@ extension Keyspace {
     options: UnsafeRawBufferPointer, into text: inout [UInt8], _ shard: inout Shard
   ) -> ListingPage {
     var page = ListingPage()
-    defer { shard.turn.budget.charge(Int(page.slots) * TurnBudget.operationCost / 2) }
+    defer { shard.turn.budget.charge(page.work * TurnBudget.operationCost / 2) }
     if let options = ListingTerms(options) {
       page = listRecords(map: map, prefix: prefix, slice, options, into: &text, &shard)
       return page
     }
     var cursor: ListCursor? = ListCursor(partition: PartitionID(slice.partition), tag: slice.tag)
     var records = RecordList()
-    var sorted = 0
-    while let from = cursor, page.keys < slice.keys, Int(page.slots) + sorted < slice.slots,
+    while let from = cursor, page.keys < slice.keys, page.work < slice.slots,
       text.count < Keyspace.pageBytes
     {
       // Scan in small steps so that long keys cannot overfill the page, even if JSON escapes one byte as six.
@@ -77,7 +84,7 @@ extension Keyspace {
         map: map, prefix: prefix, from: from, maximumKeys: keys, maximumSlots: 512,
         maximumBytes: (Keyspace.pageBytes - text.count) / 6, before: slice.end, now: shard.wall, into: &records)
       page.slots += UInt32(max(1, records.slots))
-      sorted += records.sortedSlots
+      page.extraWork += records.sortedSlots + records.count * Self.matchCost
       for index in 0..<records.count {
         guard isListed(records[index], in: PartitionID(hash: records[index].hash), shard) else { continue }
         if !text.isEmpty { text.append(UInt8(ascii: ",")) }
@@ -132,8 +139,7 @@ extension Keyspace {
     records.showsValues = options.showsValues
     var first = FirstRecords(options, limit: Int(slice.keys))
     let isSorted = options.order != .place
-    var sorted = 0
-    while let from = cursor, Int(page.slots) + sorted < slice.slots,
+    while let from = cursor, page.work < slice.slots,
       isSorted || (page.keys < slice.keys && bytes.count < shard.limits.listedBytes)
     {
       records.removeAll()
@@ -143,12 +149,12 @@ extension Keyspace {
         now: shard.wall,
         into: &records)
       page.slots += UInt32(max(1, records.slots))
-      sorted += records.sortedSlots
+      page.extraWork += records.sortedSlots + records.count * Self.matchCost
       for index in 0..<records.count {
         let record = records[index]
         guard isListed(record, in: PartitionID(hash: record.hash), shard) else { continue }
         if isSorted {
-          first.add(record)
+          if first.add(record) { page.extraWork += Self.sortCost }
         } else {
           append(record, withValue: options.showsValues, to: &bytes, &shard)
           page.keys += 1
@@ -218,7 +224,7 @@ struct FirstRecords {
 
   let options: ListingTerms
   let limit: Int
-  private var heap: [Item] = []
+  private var heap: MaxHeap<Item> = MaxHeap()
   /// Whether any records were dropped because of the limit.
   private(set) var isCut = false
 
@@ -227,44 +233,32 @@ struct FirstRecords {
     self.limit = limit
   }
 
-  /// Adds a record if it is among the first `limit`.
-  mutating func add(_ record: RecordView) {
+  /// Adds a record if it is among the first `limit`. Returns whether it is.
+  @discardableResult
+  mutating func add(_ record: RecordView) -> Bool {
     var number = ListingNumber(0)
     if options.order == .number {
-      guard let value = ListingNumber(record.value) else { return }
+      guard let value = ListingNumber(record.value) else { return false }
       number = value
     }
-    guard options.isWithin(number, record.key) else { return }
+    guard options.isWithin(number, record.key) else { return false }
     let item = Item(number: number, record: record)
-    if heap.count < limit {
-      heap.append(item)
-      var index = heap.count - 1
-      while index > 0, isBefore(heap[(index - 1) / 2], heap[index]) {
-        heap.swapAt(index, (index - 1) / 2)
-        index = (index - 1) / 2
-      }
-      return
+    if heap.count >= limit {
+      isCut = true
+      guard let last: Item = heap.max, options.isBefore(item, last) else { return false }
+      _ = heap.popMax(by: options.isBefore)
     }
-    isCut = true
-    guard isBefore(item, heap[0]) else { return }
-    heap[0] = item
-    var index = 0
-    while true {
-      var last = index
-      for child in [2 * index + 1, 2 * index + 2] where child < heap.count && isBefore(heap[last], heap[child]) {
-        last = child
-      }
-      if last == index { break }
-      heap.swapAt(last, index)
-      index = last
-    }
+    heap.insert(item, by: options.isBefore)
+    return true
   }
 
   /// The records in order.
-  var sorted: [Item] { heap.sorted { isBefore($0, $1) } }
+  var sorted: [Item] { heap.elements.sorted(by: options.isBefore) }
+}
 
-  private func isBefore(_ a: Item, _ b: Item) -> Bool {
-    options.isBefore(a.number, a.record.key, b.number, b.record.key)
+extension ListingTerms {
+  fileprivate func isBefore(_ a: FirstRecords.Item, _ b: FirstRecords.Item) -> Bool {
+    isBefore(a.number, a.record.key, b.number, b.record.key)
   }
 }
 

@@ -26,8 +26,8 @@ struct LargestKeys {
   /// Whether `advance` has work.
   private(set) var isScanning = false
 
-  /// Keys per turn, as for `DataDigests`.
-  private static var slice: Int { 4096 }
+  /// Keys per turn.
+  private static var slice: Int { 1024 }
   /// Nanoseconds between two scans, per key: about a hundred times what scanning a key takes.
   private static var pause: UInt64 { 3000 }
 

@@ -24,7 +24,7 @@ package struct JSONObjectReader {
     package var value: JSONValue { JSONValue(valid: bytes) }
   }
 
-  private let text: UnsafePointer<UInt8>
+  private var text: UnsafePointer<UInt8>
   private let end: Int
   private var position = 0
   private var isValidated: Bool
@@ -36,6 +36,15 @@ package struct JSONObjectReader {
     guard let start = bytes.baseAddress else { return nil }
     (text, end, self.isValidated) = (start.assumingMemoryBound(to: UInt8.self), bytes.count, isValidated)
     guard take("[") else { return nil }
+  }
+
+  /// All of its text.
+  package var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: text, count: end) }
+
+  /// Continues in a copy of `bytes`.
+  package mutating func move(to copy: UnsafeRawBufferPointer) {
+    precondition(copy.count == end, "the copy has another length")
+    text = copy.baseAddress!.assumingMemoryBound(to: UInt8.self)
   }
 
   /// Enters the next object, after all members of the previous one. Returns false at the end of the text.

@@ -1,0 +1,56 @@
+import Basics
+
+// Connections with much input or output take turns, so that they do not delay a client with a single request.
+extension Connections {
+  /// Input of this size is a few requests, which cost less to execute than to keep.
+  private static var smallInput: Int { 512 }
+  /// A client's send of this size waits for its turn, and each turn starts such sends up to the second size.
+  static var largeSend: Int { 128 << 10 }
+  private static var sendBudget: Int { 1 << 20 }
+
+  /// Leaves a client's input to a later turn, unless it is small. Returns whether parsing has to stop.
+  ///
+  /// The socket is not paused until much input has gathered, since the wait is short.
+  @inline(never)
+  mutating func park(_ connection: UnsafeMutablePointer<Connection>, unparsed: Int, _ shard: borrowing Shard) -> Bool {
+    guard unparsed > Self.smallInput, connection.pointee.peer?.pointee.isOfNode != true, !shard.isShuttingDown,
+      connection.pointee.body?.pointee.staged == nil
+    else { return false }
+    if !connection.pointee.isQueued { parked.append(connection.pointee.id) }
+    (connection.pointee.isBlocked, connection.pointee.isQueued, hasTurnsDue) = (true, true, true)
+    return true
+  }
+
+  /// Blocks a connection that is backed up, or parks it if the turn's budget is spent. Returns whether it did either.
+  @inline(__always)
+  mutating func mustStop(_ connection: UnsafeMutablePointer<Connection>, unparsed: Int, _ shard: inout Shard) -> Bool {
+    guard isBackedUp(connection, shard) else {
+      return shard.turn.inputBudget.isSpent && park(connection, unparsed: unparsed, shard)
+    }
+    block(connection, &shard)
+    return true
+  }
+
+  /// Queues a client with much output for `startLargeSends`. It stays dirty meanwhile, and so is queued only once.
+  @inline(never)
+  mutating func queueSend(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+    guard connection.pointee.peer?.pointee.isOfNode != true else { return false }
+    (connection.pointee.isDirty, hasTurnsDue) = (true, true)
+    largeSends.append(connection.pointee.id)
+    return true
+  }
+
+  /// Flushes the next clients with much output. The kernel copies their bytes on this thread.
+  @inline(never)
+  mutating func startLargeSends(_ shard: inout Shard) {
+    var left: Int = Self.sendBudget
+    while left > 0, let id: ConnectionID = largeSends.popFirst() {
+      guard let connection = find(id), connection.pointee.state == .open else { continue }
+      connection.pointee.isDirty = false
+      let before: Int = connection.pointee.output.unsent
+      flush(connection, &shard)
+      left -= before - connection.pointee.output.unsent
+    }
+    hasTurnsDue = !parked.isEmpty || !largeSends.isEmpty || !closing.isEmpty
+  }
+}
