@@ -9,7 +9,7 @@ import pytest
 from buffers import PATHS, full_node, peak_bytes, send_until_stalled
 from http1 import request
 from node import until
-from pipelines import get_all
+from pipelines import get_all, statuses
 
 BOUND = int(1.15 * (128 << 20)) + (64 << 20)
 
@@ -69,3 +69,14 @@ def test_one_message_for_many_long_polls_stays_within_the_bound(start):
         statuses = Counter(client.response().status for client in clients)
         assert statuses[200] > 2000 and set(statuses) <= {200, 503}
         assert peak_bytes(node) < BOUND
+
+
+@pytest.mark.extended
+def test_a_node_that_is_full_of_small_logs_stays_within_the_bound(start):
+    node = start("--cores", "2", memory="256MiB")
+    for first in range(0, 1_000_000, 1000):
+        appends = (request("POST", f"/v1/logs/{number:0200}", b"m") for number in range(first, first + 1000))
+        if set(statuses(node, appends)) == {507}:
+            break
+    assert 100_000 < first < 900_000
+    assert peak_bytes(node) < int(1.15 * (256 << 20)) + (44 << 20)

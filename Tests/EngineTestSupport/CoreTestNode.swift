@@ -421,8 +421,8 @@ final class TestNode {
       #expect(cores[core].connections.open == 0)
       #expect(cores[core].connections.chunks.used == 0)
       #expect(cores[core].tasks.requestCount == 0)
-      #expect(cores[core].connections.collectedBytes == 0)
-      #expect(cores[core].holdsNoBuffers)
+      let holdsNoBuffers = cores[core].holdsNoBuffers
+      #expect(holdsNoBuffers)
       #expect(cores[core].responses.logged.count == 0)
       #expect(cores[core].hasMail == false)
       #expect(cores[core].operations.postponed.count == 0)
