@@ -86,8 +86,8 @@ package struct BudgetPlan: Sendable {
     Limits.resultBytesPerPartition &* partitions &+ share / 64
   }
 
-  /// For the descriptors of logs. Further descriptors count as data.
-  package static func logAllowance(share: Int, partitions: Int) -> Int { (16 << 10) * partitions + share / 16 }
+  /// For the descriptors of logs and maps; see `Store.balanceDescriptors`.
+  package static func descriptorAllowance(share: Int, partitions: Int) -> Int { (16 << 10) * partitions + share / 32 }
 
   /// For the values that cores without partitions receive. A shard makes room only when a whole value has arrived.
   package func stagingAllowance(largestValue: Int) -> Int {
@@ -96,9 +96,9 @@ package struct BudgetPlan: Sendable {
 
   // MARK: Fixed buffers
 
-  /// The program, and the buffers that are sized once.
+  /// The program, the free blocks of its heap, and the buffers that are sized once.
   package var fixedBytes: Int {
-    let program: Int = 10 << 20 + layout.cores * (384 << 10)
+    let program: Int = 20 << 20 + layout.cores * (384 << 10)
     return program + memory / 128 + receiveBytes * layout.cores + (hasJournal ? Self.journalQueue(memory: memory) : 0)
   }
 

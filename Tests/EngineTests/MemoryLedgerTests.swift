@@ -111,6 +111,7 @@ extension CoreLedger {
   @Test("bytes in transit hold up bodies, but reservations alone never reach their limit")
   func transit() {
     var ledger: MemoryLedger = MemoryLedger(smallPlan)
+    ledger.noteResident(0)
     ledger.usage[.transit] = 3 * smallPlan.pool
     #expect(ledger.excess(of: .bodies) == 0 && ledger.excess(of: .pages) < 0 && ledger.shortage.isHeapShort)
     ledger.adjust(.batches, by: 3 * smallPlan.pool)

@@ -41,6 +41,8 @@ final class BatchTask: HTTPTask, RequestTask {
     let cost: Int = request.items.count * (TurnBudget.parsingCost + TurnBudget.pendingCost)
     context.turn.inputBudget.charge(cost)
     entry.connection.pointee.isBulk = cost > TurnBudget.stepCost
+    // Once the batch is pending itself, earlier writes would seem to be.
+    if !request.isComplete { entry.connection.expireWrites() }
     let next: Int = request.isComplete ? begin(&request, &context) : 0
     guard next < request.items.count else { return }
     suspend(&context)

@@ -252,7 +252,7 @@ final class WatchReader: RequestTask {
       context.state.watches.catchingUp.pause(afterBytes: chunk.text.bytes.count, cores: cores, now: now)
     }
     stream.rest.append(chunk.text)
-    stream.unsharedBytes += chunk.text.bytes.count + Self.footprint
+    if !chunk.text.isEmpty { stream.unsharedBytes += chunk.text.bytes.capacity + Self.footprint }
     stream.flush(&context)
   }
 

@@ -88,7 +88,7 @@ struct WatchState {
     }
     let isThrottled: Bool = context.memoryPressure > .normal
     context.state.watches.catchingUp.isThrottled = isThrottled
-    for _ in 0..<(isThrottled ? 1 : readersPerTurn) {
+    for step in 0..<(isThrottled ? 1 : readersPerTurn) where context.turn.budget.allowsStep(isFirst: step == 0) {
       let now: UInt64 = context.monotonic
       guard let reader: WatchReader = context.state.watches.catchingUp.next(now: now) else { break }
       // Another source may have answered meanwhile. The reader is queued again when its client has taken that.

@@ -40,6 +40,23 @@ extension Connections {
     return true
   }
 
+  /// Queues a stream that has ended, unless it is the only one. Returns whether it did.
+  mutating func defersClosing(_ id: ConnectionID) -> Bool {
+    (endedStreams, hasTurnsDue) = (endedStreams + 1, true)
+    guard endedStreams > 1 || !closing.isEmpty else { return false }
+    closing.append(id)
+    return true
+  }
+
+  /// The streams to close in this turn. While more keep ending, other clients' requests are queued behind those in
+  /// the kernel, so reading comes first.
+  mutating func takeClosingStreams() -> [ConnectionID] {
+    let ended: Int = exchange(&endedStreams, with: 0)
+    let count: Int = ended > 1 && closing.count < capacity / 4 ? 1 : 16 + ended
+    defer { closing = closing.dropFirst(count) }
+    return Array(closing.prefix(count))
+  }
+
   /// Flushes the next clients with much output. The kernel copies their bytes on this thread.
   @inline(never)
   mutating func startLargeSends(_ shard: inout Shard) {

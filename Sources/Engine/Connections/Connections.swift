@@ -21,10 +21,12 @@ package struct Connections: ~Copyable {
   var blocked: [UInt32] = []
   /// Streams that wait for their turn to be closed, since thousands may end at once.
   var closing: ArraySlice<ConnectionID> = []
+  /// How many streams have ended in this turn.
+  var endedStreams: Int = 0
   /// Clients that wait for their turn to be parsed, and to be flushed.
   var parked: ArraySlice<ConnectionID> = []
   var largeSends: ArraySlice<ConnectionID> = []
-  /// Whether any of these three queues may have entries.
+  /// Whether any of these may be in use.
   var hasTurnsDue: Bool = false
   /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
@@ -104,15 +106,6 @@ package struct Connections: ~Copyable {
     connection.initialize(to: Connection(id: id, now: now))
     open += 1
     return connection
-  }
-
-  /// Has the reactor close the next streams.
-  @inline(never)
-  mutating func closeStreams(_ shard: inout Shard) {
-    // Other clients' requests may be queued behind further disconnects, so reading those comes first.
-    let count: Int = (shard.turn.budget.isSpent ? 4 : Turn.responses) + closing.count / 256
-    for id in closing.prefix(count) where find(id) != nil { shard.effects.append(.close(id)) }
-    closing = closing.count > count ? closing.dropFirst(count) : []
   }
 
   /// Frees the slot of a closed connection.

@@ -31,8 +31,9 @@ package struct CoreLedger {
   /// The most that one body reserves, so that a few slow uploads cannot block all others.
   let largestBodyClaim: Int
 
-  /// What the ledger knows of this core, and the limits that it has answered with.
+  /// What the ledger knows of this core.
   private(set) var reported: MemoryUsage = MemoryUsage()
+  /// Its limits as of that report.
   package private(set) var limits: MemoryUsage
 
   /// Smaller changes of the transit account are not reported, so that ordinary requests take no lock.

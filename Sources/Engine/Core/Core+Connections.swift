@@ -58,6 +58,7 @@ extension Core {
   package mutating func closed(_ id: ConnectionID) {
     guard let connection = connections.find(id) else { return }
     runBatch()
+    cancelStream(connection)
     connections.endLoan(connection, &shard)
     responses.forgetGaps(of: connection)
     connections.releaseOutput(connection, &shard)
@@ -89,17 +90,11 @@ extension Core {
     }
     unlink(connection)
     let waits: Bool =
-      connection.pointee.stream != 0 && (shard.turn.budget.isSpent || !connections.closing.isEmpty) && !isShuttingDown
-    if connection.pointee.stream != 0 { shard.turn.budget.charge(TurnBudget.stepCost) }
-    cancelStream(connection)
+      connection.pointee.stream != 0 && !isShuttingDown && connections.defersClosing(connection.pointee.id)
+    if !waits { cancelStream(connection) }
     abandonBody(connection)
     connections.discardInput(connection)
-    if waits {
-      connections.closing.append(connection.pointee.id)
-      connections.hasTurnsDue = true
-    } else {
-      shard.effects.append(.close(connection.pointee.id))
-    }
+    if !waits { shard.effects.append(.close(connection.pointee.id)) }
   }
 
   /// Visits every connection that isn't free.
@@ -120,7 +115,11 @@ extension Core {
     if !connections.blocked.isEmpty { resumeBlocked() }
     if connections.hasTurnsDue {
       resumeParked()
-      connections.closeStreams(&shard)
+      for id in connections.takeClosingStreams() {
+        guard let connection = connections.find(id) else { continue }
+        cancelStream(connection)
+        shard.effects.append(.close(id))
+      }
     }
     if monotonicMilliseconds >= connections.nextSweep { sweepConnections() }
     if connections.queueDeadline != .max { resumeQueued() }

@@ -20,7 +20,7 @@ extension Core {
     if operations.postponed.count > 0 { expirePostponed() }
     if !operations.queue.isOpen { retryHeld() }
     if !operations.readers.awaitingRevision.isEmpty {
-      for read in exchange(&operations.readers.awaitingRevision, with: []) where !retry(read) { read.deallocate() }
+      for read in operations.readers.takeAwaitingRevision(now: monotonic) where !retry(read) { read.deallocate() }
     }
     if operations.pacer.isActive { executePacedReads() }
     if !operations.copyRequests.isEmpty { settleCopies() }

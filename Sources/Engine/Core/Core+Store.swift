@@ -27,6 +27,7 @@ extension Core {
   /// in which the core has a turn.
   @inline(never)
   package mutating func reportMemory() {
+    shard.store.balanceDescriptors()
     var usage: MemoryUsage = MemoryUsage()
     usage[.data] = shard.store.pages.residentPages << PageAllocator.pageShift
     usage.pinned = shard.store.pinnedDeadPages << PageAllocator.pageShift

@@ -59,6 +59,8 @@ extension Core {
     }
     boundKept(connection, peer)
     guard peer.pointee.isNode else { return }
+    // Other nodes never wait, but leave less of the turn to pipelines.
+    shard.turn.inputBudget.charge(count)
     peer.pointee.uncountedBytes &+= count
     peer.pointee.traffic.received &+= count
     if peer.pointee.uncountedBytes >= LinkHealth.progressBytes { noteProgress(connection, peer) }

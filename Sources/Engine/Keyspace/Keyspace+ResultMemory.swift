@@ -4,7 +4,9 @@ import Wire
 extension Store {
   /// Bytes that saved results may take even in a full store.
   @inline(__always) fileprivate var resultAllowance: Int {
-    BudgetPlan.resultAllowance(share: sharePages << PageAllocator.pageShift, partitions: partitionTotal)
+    let whole: Int = BudgetPlan.resultAllowance(
+      share: sharePages << PageAllocator.pageShift, partitions: partitionTotal)
+    return max(whole / 4, whole &- excessMapBytes)
   }
 
   /// Bytes that they may take now, including pages that the store lends.

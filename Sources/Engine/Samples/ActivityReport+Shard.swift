@@ -39,6 +39,7 @@ extension ActivityReport {
     // If the oldest samples were overwritten, the others represent the whole window.
     let covered = isComplete ? window : max(now - (samples.last?.sample.time ?? 0), 1_000_000_000)
     var byClient: [PeerAddress: UInt64] = [:]
+    hotKeys.reserveCapacity(samples.count)
     for (sample, target) in samples where target.isVisible(to: prefixes) {
       let weight = UInt64((Double(sample.weight) * Double(window) / Double(covered)).rounded())
       var row = Traffic(
@@ -49,7 +50,13 @@ extension ActivityReport {
       if !target.key.isEmpty { hotKeys.append(row) }
       row.target = target.container
       row.hash = target.name.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: target.isLog ? 1 : 0) }
-      maps.append(row)
+      // Consecutive samples are mostly of one map and client.
+      if let last: Int = maps.indices.last, maps[last].hash == row.hash, maps[last].client == row.client {
+        maps[last].add(row)
+        maps[last].clientRequests = maps[last].requests
+      } else {
+        maps.append(row)
+      }
     }
     hotKeys = Self.combine(Self.combine(hotKeys, byClient: true))
     maps = Self.combine(Self.combine(maps, byClient: true))

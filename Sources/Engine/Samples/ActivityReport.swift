@@ -23,7 +23,7 @@ package struct ActivityReport {
     /// Whether the count is exact, or has too many samples to be a coincidence.
     package var isSignificant: Bool { samples >= 4 || samples == requests }
 
-    fileprivate mutating func add(_ other: Traffic) {
+    mutating func add(_ other: Traffic) {
       reads &+= other.reads
       writes &+= other.writes
       writtenBytes &+= other.writtenBytes
@@ -119,10 +119,12 @@ package struct ActivityReport {
 
   /// Adds up the rows of each target; with `byClient`, those of each target and client.
   static func combine(_ rows: [Traffic], byClient: Bool = false) -> [Traffic] {
-    var indices: [SIMD4<UInt64>: Int] = [:]
+    var indices: [UInt64: Int] = Dictionary(minimumCapacity: rows.count)
     var sums: [Traffic] = []
+    sums.reserveCapacity(rows.count)
     for row in rows {
-      let identity = SIMD4(row.hash, byClient ? row.client.high : 0, byClient ? row.client.low : 0, 0)
+      let host: UInt64 = row.client.high &* 0x9E37_79B9_7F4A_7C15 &+ row.client.low
+      let identity: UInt64 = byClient ? row.hash ^ host : row.hash
       if let index = indices[identity] {
         sums[index].add(row)
         if byClient { sums[index].clientRequests = sums[index].requests }

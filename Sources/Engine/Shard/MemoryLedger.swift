@@ -50,7 +50,7 @@ package struct MemoryUsage: Sendable {
 package struct MemoryLedger: Sendable {
   let plan: BudgetPlan
   var usage: MemoryUsage = MemoryUsage()
-  /// Resident bytes that no account explained at the last sample.
+  /// By how much the resident memory differed from the accounts at the last sample.
   private var untracked: Int = 0
   private var reserved: SIMD4<Int> = .zero
   /// By pool, in the order of their turns.
@@ -64,8 +64,8 @@ package struct MemoryLedger: Sendable {
   /// The memory of the whole process.
   package var usedBytes: Int { plan.fixedBytes + usage.total + untracked }
 
-  /// Adds what the kernel counts beyond the accounts.
-  package mutating func noteResident(_ bytes: Int) { untracked = max(0, bytes - plan.fixedBytes - usage.total) }
+  /// Corrects the total by the kernel's count.
+  package mutating func noteResident(_ bytes: Int) { untracked = bytes - plan.fixedBytes - usage.total }
 
   /// What is neither used nor reserved. Discardable accounts stop growing at high `MemoryPressure`, and the others
   /// halfway between that and the critical level.

@@ -367,7 +367,7 @@ extension Store {
       segment = next
     }
     let logs: (pages: [Int], bytes: Int) = removeLogs(p)
-    countLogs(bytes: -logs.bytes)
+    logBytes -= logs.bytes
     for page in logs.pages { pages.free(page, count: 1) }
     countVictim(p, -p.pointee.victimBytes)
     clearTable(p)

@@ -207,9 +207,11 @@ package struct Store: ~Copyable {
   /// Even writes that add no data should be refused.
   var isExhausted = false
   var trims: TrimSchedule = TrimSchedule()
-  /// Bytes of the logs' descriptors, and the pages that new data leaves to those beyond their allowance.
+  /// Bytes of the logs' descriptors.
   var logBytes: Int = 0
+  /// What descriptors beyond their allowance take from new data and from saved results; see `balanceDescriptors`.
   var excessLogPages: Int = 0
+  var excessMapBytes: Int = 0
   /// Flags of every record that is written, beside its own: see `Replicator.unsafelyAnswered`.
   var writeFlags: UInt8 = 0
   /// Partitions that got records since `takeTouched`, by index.

@@ -33,9 +33,9 @@ extension UnsafeMutablePointer where Pointee == Connection {
     return pointee.pendingWrites.contains(key.hash) || key.isAtomic && pointee.pendingWrites.contains(key.atomicMapHash)
   }
 
-  /// HTTP requests are not numbered, so they count as one.
+  /// Forgets the writes that were answered. HTTP requests are not numbered, so they count as one.
   @inline(never)
-  private func expireWrites() {
+  package func expireWrites() {
     switch pointee.client {
     case .http: pointee.pendingWrites.expire(pending: pointee.output.gaps > 0 ? 0...0 : nil)
     case .frames(let peer): pointee.pendingWrites.expire(pending: peer.pointee.pending.writingRequests())

@@ -24,6 +24,8 @@ struct WaitingReaders: ~Copyable {
   private var woken: ArraySlice<HeldOperation> = []
   /// Those that wait until this core's copy has a revision.
   var awaitingRevision: [HeldOperation] = []
+  /// They are not tried before this time (monotonic nanoseconds).
+  private var nextRevisionCheck: UInt64 = 0
   /// The memory of those that wait for a key or a log, or were woken.
   private(set) var bytes: Int = 0
 
@@ -80,6 +82,14 @@ struct WaitingReaders: ~Copyable {
     }
     (group.count, group.seen) = (group.count - (woken.count - before), committed)
     if group.count > 0 { groups[partition] = group }
+  }
+
+  /// The readers that wait for a revision. A few are tried in every turn, and many less often, so that the cost of a
+  /// turn does not depend on their number.
+  mutating func takeAwaitingRevision(now: UInt64) -> [HeldOperation] {
+    guard now >= nextRevisionCheck else { return [] }
+    nextRevisionCheck = now + UInt64(awaitingRevision.count / 32) * 100_000
+    return exchange(&awaitingRevision, with: [])
   }
 
   mutating func takeWoken() -> HeldOperation? {

@@ -112,7 +112,7 @@ extension Store {
     updateIsEvicting()
     guard !isPassive else { return false }
     if policies.areLimitsStale { updateLimits() }
-    var steps: Int = min(1024, 64 + exchange(&policies.growth, with: 0) / 64)
+    var steps: Int = min(1024, 16 + exchange(&policies.growth, with: 0) / 64)
     while let (name, usage) = policies.overQuota.first {
       var laps = 0
       // Two whole laps evict everything that can be evicted.

@@ -1,3 +1,5 @@
+import Basics
+
 /// Which 4-KiB blocks of a zone have been handed out since they were last returned to the kernel: one bit each.
 struct ResidentBlocks {
   private static var pagesPerBlock: Int { 8 }
@@ -45,6 +47,17 @@ extension Store {
   var metadataBytes: Int {
     let descriptors: Int = Int(segmentCount) * MemoryLayout<Segment>.stride
     return 6 * (pages.dirtyAreas << PageAllocator.areaShift) + descriptors + mapCounts.footprint + logBytes
+  }
+
+  /// Charges the descriptors beyond their allowance to other accounts. Those of maps are bounded, and displace saved
+  /// results, so that as much data fits as without them. Those of logs are not, and count as data.
+  mutating func balanceDescriptors() {
+    let allowance: Int = BudgetPlan.descriptorAllowance(
+      share: sharePages << PageAllocator.pageShift, partitions: partitionTotal)
+    // A cache makes room for its maps instead.
+    let mapBytes: Int = isEvicting ? 0 : mapCounts.footprint
+    excessMapBytes = max(0, mapBytes - allowance)
+    excessLogPages = PageAllocator.pages(max(0, logBytes - max(0, allowance - mapBytes)))
   }
 
   /// Whether `takeExcess` has work to do.

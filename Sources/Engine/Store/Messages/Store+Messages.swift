@@ -177,7 +177,7 @@ extension Store {
   ) -> UnsafeMutablePointer<MessageLog> {
     let log = UnsafeMutablePointer<MessageLog>.allocate(capacity: 1)
     log.initialize(to: MessageLog(name: name, at: place))
-    countLogs(bytes: log.pointee.footprint)
+    logBytes += log.pointee.footprint
     if let root = p.pointee.logs { root.insert(log) } else { p.pointee.logs = log }
     return log
   }
@@ -236,14 +236,6 @@ extension Store {
     }
     log.pointee.removeLast(room: message.room)
     liveBytes &-= message.room
-  }
-
-  /// Records a change of `logBytes`.
-  mutating func countLogs(bytes: Int) {
-    let allowance: Int = BudgetPlan.logAllowance(
-      share: sharePages << PageAllocator.pageShift, partitions: partitionTotal)
-    logBytes += bytes
-    excessLogPages = PageAllocator.pages(max(0, logBytes - allowance))
   }
 
   /// Forgets the logs of a partition whose records are gone. Returns their pages and the bytes of their descriptors.
