@@ -658,13 +658,56 @@ paths:
       tags: [maps]
       summary: Replace the map's settings
       description: |
-        Omitted settings are reset to their defaults. A map needs no settings to exist. Settings are cluster-wide; the
+        Omitted settings are reset to their defaults, but the modes `atomic` and `cache` stay unless another is named.
+        A map needs no settings to exist. Settings are cluster-wide; the
         response is sent once this node has them. `ttl` is the time to live of values created without one. `replicas`,
         at most the cluster's, is the number of nodes that the write concerns `majority` and `all` refer to. `history`
         is the number of bytes of changes kept for watchers that are slow or reconnect.
         In `mode` `cache`, a value is stored only on its owner, and briefly on nodes that read it. In `atomic`, all keys
         are in one partition, which allows atomic batches. Switching to or from these two modes hides the values written
         in another mode. In `checked`, a worker must accept each write. The map `default` is always replicated.
+      parameters:
+        - $ref: '#/components/parameters/sync'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/MapSettings'
+      responses:
+        '200':
+          description: The new settings.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [map, settings]
+                properties:
+                  map:
+                    type: string
+                  settings:
+                    $ref: '#/components/schemas/MapSettingsShown'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '409':
+          $ref: '#/components/responses/Conflict'
+        '413':
+          $ref: '#/components/responses/ContentTooLarge'
+        '503':
+          $ref: '#/components/responses/Unavailable'
+        '504':
+          $ref: '#/components/responses/Unknown'
+        '507':
+          $ref: '#/components/responses/Full'
+    patch:
+      operationId: patchMapSettings
+      tags: [maps]
+      summary: Change some of the map's settings
+      description: Omitted settings are kept, and `null` restores a default. Otherwise it works like `PUT`.
       parameters:
         - $ref: '#/components/parameters/sync'
       requestBody:

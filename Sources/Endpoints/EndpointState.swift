@@ -28,7 +28,9 @@ extension EndpointState: EndpointService {
   func configureMap(_ name: UnsafeRawBufferPointer, sync: SyncMode, _ request: Endpoint.Request, _ core: inout Core)
     throws(Problem)
   {
-    let task = try MapSettingsTask(name, MapSettings(core.turn.scratch.plainJSON(request.body)), sync: sync, &core)
+    let json: [UInt8] = [UInt8](core.turn.scratch.plainJSON(request.body))
+    let change: SettingsChange = request.entry.method == .patch ? .merge(json) : .replace(json)
+    let task = try MapSettingsTask(name, change, sync: sync, &core)
     task.replyTo = core.openGap(request.entry)
     task.start(&core)
   }

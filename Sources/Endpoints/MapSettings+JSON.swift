@@ -20,9 +20,9 @@ extension Problem {
 }
 
 extension MapSettings {
-  /// Reads the body of `PUT /v1/maps/{map}`: an object of settings, each optional.
-  init(_ body: UnsafeRawBufferPointer) throws(Problem) {
-    self.init()
+  /// Reads a JSON object of settings, each optional. Omitted ones are taken from `base`.
+  init(_ body: UnsafeRawBufferPointer, over base: MapSettings = MapSettings()) throws(Problem) {
+    self = base
     let document: JSONValue
     do {
       document = try JSONValue(validating: body)
@@ -36,9 +36,18 @@ extension MapSettings {
     if syncs, mode == .cache { throw .cacheSync }
   }
 
+  /// Gives a setting its default. Returns false if there is none of that name.
+  private mutating func reset(_ name: JSONValue) -> Bool {
+    let resets: [(name: StaticString, apply: (inout MapSettings) -> Void)] = [
+      ("replicas", { $0.replicas = 0 }), ("mode", { $0.mode = $0.mode.whenOmitted }), ("ttl", { $0.timeToLive = 0 }),
+      ("history", { $0.history = 0 }), ("evict", { $0.evicts = nil }), ("quota", { $0.quota = 0 }),
+      ("sync", { $0.syncs = false }),
+    ]
+    return resets.first { name.isString($0.name) }?.apply(&self) != nil
+  }
+
   private mutating func read(_ member: JSONMember) throws(Problem) {
-    let names: [StaticString] = ["replicas", "mode", "ttl", "history", "evict", "quota", "sync"]
-    if member.value.kind == .null, names.contains(where: member.name.isString) { return }
+    if member.value.kind == .null, reset(member.name) { return }
     if member.name.isString("replicas") {
       guard let count = member.value.wholeNumber, count >= 1, count <= 64 else {
         throw Problem(.invalid, "replicas must be an integer from 1 to 64.")

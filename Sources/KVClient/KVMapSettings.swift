@@ -61,6 +61,43 @@ extension KVMap {
     let body = SettingsDocument(settings).bytes
     _ = try await client.call(.setMapSettings, map: map, key: "-", value: body, terms: ClientTerms())
   }
+
+  /// Changes some settings of the map, and keeps the others. It requires nodes of version 0.5.0 or later.
+  ///
+  /// ```swift
+  /// try await locks.updateSettings(.evict(false), .ttl(nil))
+  /// ```
+  public func updateSettings(_ changes: KVMapSettings.Change...) async throws {
+    let members: [String: String] = Dictionary(changes.map(\.member)) { $1 }
+    let body: String = #"{"patch":{\#(members.map { "\"\($0)\":\($1)" }.sorted().joined(separator: ","))}}"#
+    _ = try await client.call(.setMapSettings, map: map, key: "-", value: Array(body.utf8), terms: ClientTerms())
+  }
+}
+
+extension KVMapSettings {
+  /// A new value for the property of the same name.
+  public enum Change: Hashable, Sendable {
+    case mode(Mode)
+    case ttl(Duration?)
+    case replicas(Int?)
+    case history(Int)
+    case evict(Bool?)
+    case quota(Int?)
+    case sync(Bool)
+
+    /// Its name, and its value as JSON.
+    fileprivate var member: (String, String) {
+      switch self {
+      case .mode(let mode): ("mode", #""\#(mode.rawValue)""#)
+      case .ttl(let ttl): ("ttl", #""\#(SettingsDocument(KVMapSettings(ttl: ttl)).ttl)""#)
+      case .replicas(let count): ("replicas", count?.description ?? "null")
+      case .history(let bytes): ("history", bytes.description)
+      case .evict(let evicts): ("evict", evicts?.description ?? "null")
+      case .quota(let bytes): ("quota", bytes?.description ?? "null")
+      case .sync(let syncs): ("sync", syncs.description)
+      }
+    }
+  }
 }
 
 /// Map settings as nodes send and receive them.

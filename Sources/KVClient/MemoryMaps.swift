@@ -38,9 +38,23 @@ struct MemoryMaps: Sendable {
     return ClientAnswer(status: 200, bytes: Array(#"{"settings":"#.utf8) + document + [UInt8(ascii: "}")])
   }
 
+  /// All settings after a request, which may have the form `{"patch":{…}}`.
+  private func resolvingPatch(_ body: [UInt8], of map: [UInt8]) throws -> [UInt8] {
+    let prefix: String.UTF8View = #"{"patch":"#.utf8
+    guard body.starts(with: prefix) else { return body }
+    var merged: [UInt8] = []
+    try SettingsDocument(settings[map] ?? KVMapSettings()).bytes.withUnsafeBytes { current in
+      try body.dropFirst(prefix.count).dropLast().withUnsafeBytes {
+        try JSONMergePatch.apply($0, to: current, limits: JSONLimits(), into: &merged)
+      }
+    }
+    return merged
+  }
+
   /// Executes `setMapSettings`.
   mutating func set(_ map: [UInt8], _ body: [UInt8]) -> ClientAnswer {
-    guard let document = try? KVCoding.json(body, as: SettingsDocument.self), let new = KVMapSettings(document),
+    guard let document = try? KVCoding.json(resolvingPatch(body, of: map), as: SettingsDocument.self),
+      let new = KVMapSettings(document),
       new.history >= 0
     else { return ClientAnswer(error: 400, "history must not be negative.") }
     guard (1...MemoryLimits.replicas).contains(new.replicas ?? 1) else {

@@ -14,6 +14,11 @@ extension Checks {
     }()
     try await accounts.configure(settings)
     expect(try await accounts.settings() == settings)
+    try await accounts.updateSettings(.ttl(.seconds(7)), .quota(nil))
+    var patched = settings
+    (patched.ttl, patched.quota) = (.seconds(7), nil)
+    expect(try await accounts.settings() == patched)
+    try await accounts.updateSettings(.ttl(settings.ttl), .quota(settings.quota))
     _ = try await accounts.batch([.increment("ann", by: 5)])
     expect(try await accounts["ann"] == 5)
     expect(try await accounts["before"] == nil)

@@ -223,12 +223,24 @@ export class KVMap<T> {
     return this.dispatcher.call(() => this.operation(Code.settings, "-").withBytes(EMPTY), toSettings, options);
   }
 
-  /** Replaces all settings of the map. Omitted settings get their defaults. */
+  /** Replaces all settings of the map. Omitted settings get their defaults, but an atomic map or cache stays one. */
   configure(settings: Partial<MapSettings>, options?: CallOptions): Promise<MapSettings> {
     const ttl = settings.ttl ? `${settings.ttl}ms` : undefined;
+    return this.sendSettings({ ...settings, ttl }, options);
+  }
+
+  /** Changes the given settings, and keeps the others. `null` restores a default. Requires nodes of version 0.5.0. */
+  updateSettings(
+    changes: { [Name in keyof MapSettings]?: MapSettings[Name] | null }, options?: CallOptions,
+  ): Promise<MapSettings> {
+    const ttl = typeof changes.ttl === "number" ? `${changes.ttl}ms` : changes.ttl;
+    return this.sendSettings({ patch: { ...changes, ttl } }, options);
+  }
+
+  private sendSettings(body: object, options: CallOptions | undefined): Promise<MapSettings> {
     const make = (): Operation => {
       checkOptions(options, CALL_OPTIONS);
-      return this.operation(Code.configure, "-").withValue(json, { ...settings, ttl });
+      return this.operation(Code.configure, "-").withValue(json, body);
     };
     return this.dispatcher.call(make, toSettings, options);
   }

@@ -131,6 +131,8 @@ test("maps of every mode are configured, written and read", async (t) => {
     const settings = { mode, ttl: 3600000, replicas: null, history: 0 };
     assert.deepEqual(await map.configure({ mode, ttl: 3600000 }), settings);
     assert.deepEqual(await map.settings(), settings);
+    assert.deepEqual(await map.updateSettings({ history: 4096 }), { ...settings, history: 4096 });
+    assert.deepEqual(await map.updateSettings({ history: null, ttl: 60000 }), { ...settings, ttl: 60000 });
     await map.setMany({ a: 1, b: 2, c: 3, d: 4 });
     for (const reader of [map, kv.map(map.name)]) assert.deepEqual(await reader.getMany([..."abcd"]), [1, 2, 3, 4]);
   }

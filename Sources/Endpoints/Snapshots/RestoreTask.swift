@@ -141,7 +141,7 @@ final class RestoreTask: HTTPTask, RequestTask {
   private func set(_ map: [UInt8], _ settings: MapSettings, _ context: inout some TaskHost) {
     let (name, change): (UnsafeRawBufferPointer, MapSettingsTask)
     name = context.turn.scratch.copy(map)
-    do { change = try MapSettingsTask(name, settings, sync: .waived, &context) } catch {
+    do { change = try MapSettingsTask(name, .restore(settings), sync: .waived, &context) } catch {
       return finish(OperationResult(error), &context)
     }
     pending += 1

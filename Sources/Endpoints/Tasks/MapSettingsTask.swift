@@ -27,14 +27,20 @@ final class MapSettingsTask: RequestTask {
   /// While it is proposed, the entry has the version that it replaces.
   private var entry: MapEntry
   private var phase: Phase
+  /// Nil if another node makes the change.
+  private var change: SettingsChange?
+  /// The mode that the proposal replaces.
+  private var previousMode: MapSettings.Mode = .replicated
   /// Whether the response waits until the settings are on the disks.
   private var awaitsDisks: Bool = false
 
   /// - Parameter sync: the client's request. A map that has or had the setting `sync` needs none.
-  init(_ name: UnsafeRawBufferPointer, _ settings: MapSettings, sync: SyncMode, _ context: inout some TaskHost)
+  init(_ name: UnsafeRawBufferPointer, _ change: SettingsChange, sync: SyncMode, _ context: inout some TaskHost)
     throws(Problem)
   {
     let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
+    let current: MapSettings = context.maps.settings(of: map)
+    let settings: MapSettings = try change.applied(to: current, &context.turn.scratch)
     guard context.maps.hasRoom(for: map) else {
       throw Problem(.outOfMemory, "Too many maps have settings. There is no limit on maps without settings.")
     }
@@ -58,9 +64,9 @@ final class MapSettingsTask: RequestTask {
       throw context.cluster.permits(.diskSets) ? .syncWithoutJournal : .needs(.diskSets)
     }
     awaitsDisks =
-      hasDisks && sync != .waived && (sync == .required || settings.syncs || context.maps.settings(of: map).syncs)
+      hasDisks && sync != .waived && (sync == .required || settings.syncs || current.syncs)
     entry = MapEntry(name: [UInt8](map), settings: settings)
-    entry.settings.version = context.maps.settings(of: map).version
+    self.change = change
     phase = .initial
     deadline = context.monotonic + UInt64(context.limits.writeTimeout) * 1_000_000
   }
@@ -85,7 +91,8 @@ final class MapSettingsTask: RequestTask {
     do {
       if operation.pointee.kind == .setMapSettings {
         let sync: SyncMode = operation.pointee.hasOptions ? operation.pointee.options.sync : .inherited
-        task = try MapSettingsTask(map, MapSettings(context.turn.scratch.plainJSON(body)), sync: sync, &context)
+        task = try MapSettingsTask(
+          map, SettingsChange(frame: context.turn.scratch.plainJSON(body)), sync: sync, &context)
       } else if operation.pointee.isRelayed, body.count == 8 {
         task = try MapSettingsTask(map, awaiting: UInt64(littleEndian: body.loadUnaligned(as: UInt64.self)), &context)
       } else {
@@ -112,13 +119,18 @@ final class MapSettingsTask: RequestTask {
 
   func resume(_ context: inout some TaskHost) {
     let current = entry.name.withUnsafeBytes { context.maps.settings(of: $0) }
+    if case .initial = phase {
+      do { entry.settings = try change!.applied(to: current, &context.turn.scratch) } catch {
+        return finish(OperationResult(error), &context)
+      }
+      previousMode = current.mode
+    }
     switch phase {
     case .initial where context.cluster.view == nil:
       entry.settings.version = context.maps.nextVersion(on: context.index)
       distribute(toOtherNodes: false, &context)
     case .initial:
       phase = .proposed
-      entry.settings.version = current.version
       context.tasks.waitForView(id, until: deadline)
       context.shard.propose(.setMap(entry))
       if awaitsDisks { context.shard.propose(.markWritten) }
@@ -130,12 +142,30 @@ final class MapSettingsTask: RequestTask {
     case .proposed:
       // Several instances of a program may set the same settings at once. That is not a conflict.
       entry.settings.version = current.version
-      guard current == entry.settings else { return finish(OperationResult(.settingsConflict), &context) }
+      guard current == entry.settings else { return resolveConflict(&context) }
+      if current.mode.hidesKeys(of: previousMode) { logHiddenKeys(&context) }
       distribute(toOtherNodes: context.cluster.permits(.confirmedSettings), &context)
     case .following:
       entry.settings = current
       distribute(toOtherNodes: false, &context)
     case .confirming: preconditionFailure("only results continue it")
+    }
+  }
+
+  /// Another change has come first. A patch is merged into that one, since it may concern other settings.
+  private func resolveConflict(_ context: inout some TaskHost) {
+    guard case .merge = change, context.monotonic < deadline else {
+      return finish(OperationResult(.settingsConflict), &context)
+    }
+    phase = .initial
+    resume(&context)
+  }
+
+  private func logHiddenKeys(_ context: inout some TaskHost) {
+    context.shard.log(.notice, "the map's mode has changed: any keys of its previous mode are hidden", type: "MAP") {
+      $0.add("map", String(decoding: entry.name, as: UTF8.self))
+      $0.add("from", previousMode.name.description)
+      $0.add("to", entry.settings.mode.name.description)
     }
   }
 

@@ -151,7 +151,7 @@ package struct Shard: ~Copyable {
 
   /// Logs a line with the given fields, if the level is enabled.
   @inline(never)
-  mutating func log(_ level: LogLevel, _ message: String, type: String, _ fields: (inout JSONWriter) -> Void) {
+  package mutating func log(_ level: LogLevel, _ message: String, type: String, _ fields: (inout JSONWriter) -> Void) {
     guard logLevel <= level else { return }
     var json = JSONWriter()
     json.add("message", message)

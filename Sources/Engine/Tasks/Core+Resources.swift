@@ -80,7 +80,7 @@ extension Core {
         shard.sample(1) { _ in SampledRequest(.wholeMap(name), .list, writing: nil, on: entry.connection) }
         try head.pointee.refuseConditions()
         try endpoints.listMap(name, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
-      } else if head.pointee.method == .put {
+      } else if head.pointee.method == .put || head.pointee.method == .patch {
         entry.route = .settings
         try checkPlain(head)
         let sync: SyncMode = try shard.readSyncMode(head, bytes)

@@ -11,7 +11,7 @@ package protocol EndpointService: AnyObject {
 
   /// Serves `GET /v1/maps/{map}`.
   func listMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
-  /// Serves `PUT /v1/maps/{map}`.
+  /// Serves `PUT` and `PATCH /v1/maps/{map}`.
   func configureMap(_ name: UnsafeRawBufferPointer, sync: SyncMode, _ request: Endpoint.Request, _ core: inout Core)
     throws(Problem)
   /// Serves a frame's operation that involves all cores. Returns the result, or nil if that goes to `target` later.

@@ -54,7 +54,8 @@
   case summarize = 28
   /// Reads the settings of a map. The key is ignored. From a node, the value is the version to wait for.
   case readMapSettings = 29
-  /// Replaces the settings of a map with the JSON object in the value. The key is ignored.
+  /// Replaces the settings of a map with the JSON object in the value, or since 0.5.0 changes those in `{"patch":{…}}`.
+  /// The key is ignored.
   case setMapSettings = 30
 
   /// Whether it is an increment, whose value is a number.

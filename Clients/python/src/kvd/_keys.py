@@ -294,19 +294,31 @@ class KeyOperations(Generic[V]):
         return self._settings(self._core.deadline(timeout))
 
     @operation
-    def configure(self, *, mode: Mode = "replicated", ttl: Duration | None = None, replicas: int | None = None,
+    def configure(self, *, mode: Mode | None = None, ttl: Duration | None = None, replicas: int | None = None,
                   history: int = 0, evict: bool | None = None, quota: int = 0, sync: bool = False,
                   timeout: Duration | None = None) -> Op[Settings]:
-        """Replaces all settings of the map."""
-        fields: dict[str, object] = {"mode": mode, "replicas": replicas, "history": history}
+        """Replaces all settings of the map. Without `mode`, an atomic map or a cache keeps its mode."""
+        fields: dict[str, object] = {"replicas": replicas, "history": history}
+        if mode is not None:
+            fields["mode"] = mode
         if evict is not None or quota:
             fields.update(evict=evict, quota=quota)
         if sync:
             fields["sync"] = True
         if ttl is not None:
             fields["ttl"] = format_duration(ttl)
+        return (yield from self._send_settings("PUT", fields, timeout))
+
+    @operation
+    def update_settings(self, *, timeout: Duration | None = None, **changes: Any) -> Op[Settings]:
+        """Changes the settings that are given, as for `configure`, and keeps the others. None restores a default."""
+        if changes.get("ttl") is not None:
+            changes["ttl"] = format_duration(changes["ttl"])
+        return (yield from self._send_settings("PATCH", changes, timeout))
+
+    def _send_settings(self, method: str, fields: dict[str, object], timeout: Duration | None) -> Op[Settings]:
         return self._parse_settings((yield from self._core.call(
-            "PUT", self._path, "", self._core.deadline(timeout), "settings", body=dumps(fields).encode(),
+            method, self._path, "", self._core.deadline(timeout), "settings", body=dumps(fields).encode(),
             has_timeout=False, wait=2, expected=has_member("settings"))))
 
 
