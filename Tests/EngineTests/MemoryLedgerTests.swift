@@ -86,6 +86,16 @@ extension CoreLedger {
     #expect(shared.ledger.isEmpty && cores.allSatisfy { $0.deadline == .max })
   }
 
+  @Test("a brief request overtakes the long ones that are not overdue")
+  func briefRequests() {
+    var core = CoreLedger(smallPlan, shared: shared)
+    for task: UInt32 in 1...4 {
+      core.wait(for: 1, in: .batches, as: .task(task), isBrief: task > 2, now: task == 1 ? 0 : 8000, Limits())
+    }
+    let owners = (0..<4).map { _ in core.takeNext(now: 8000)?.owner }
+    #expect(owners == [.task(1), .task(3), .task(4), .task(2)])
+  }
+
   @Test("a request that has waited too long is refused, and its core leaves the queue")
   func timeout() {
     var core: CoreLedger = CoreLedger(smallPlan, shared: shared)

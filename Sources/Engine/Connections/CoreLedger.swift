@@ -14,6 +14,7 @@ package struct CoreLedger {
     var bytes: Int
     /// When it is refused (monotonic milliseconds).
     let deadline: UInt64
+    var isBrief: Bool = false
   }
 
   private let core: Int
@@ -86,9 +87,16 @@ package struct CoreLedger {
   }
 
   /// Queues a request. Its owner resumes with a grant, or without one after half of `Limits.bodyTimeout`.
-  package mutating func wait(for bytes: Int, in pool: BufferPool, as owner: Owner, now: UInt64, _ limits: Limits) {
-    let claim: Claim = Claim(owner: owner, pool: pool, bytes: bytes, deadline: now + UInt64(limits.bodyTimeout / 2))
-    waiting[pool.rawValue].append(claim)
+  ///
+  /// - Parameter isBrief: it goes ahead of long requests, unless these have waited for half of their time.
+  package mutating func wait(
+    for bytes: Int, in pool: BufferPool, as owner: Owner, isBrief: Bool = false, now: UInt64, _ limits: Limits
+  ) {
+    let claim: Claim = Claim(
+      owner: owner, pool: pool, bytes: bytes, deadline: now + UInt64(limits.bodyTimeout / 2), isBrief: isBrief)
+    let overdue: UInt64 = now + UInt64(limits.bodyTimeout / 4)
+    let previous: Int? = waiting[pool.rawValue].lastIndex { !isBrief || $0.isBrief || $0.deadline <= overdue }
+    waiting[pool.rawValue].insert(claim, at: previous.map { $0 + 1 } ?? waiting[pool.rawValue].startIndex)
     deadline = 0
   }
 
@@ -166,11 +174,12 @@ extension CoreLedger {
 extension Connections {
   /// Reserves memory for a connection's next request. Returns true if the connection has been blocked instead.
   mutating func mustWait(
-    _ connection: UnsafeMutablePointer<Connection>, for bytes: Int, in pool: BufferPool, _ shard: inout Shard
+    _ connection: UnsafeMutablePointer<Connection>, for bytes: Int, in pool: BufferPool, isBrief: Bool = false,
+    _ shard: inout Shard
   ) -> Bool {
     let owner: CoreLedger.Owner = .connection(connection.pointee.id)
     if memory.request(bytes, in: pool, for: owner) { return false }
-    memory.wait(for: bytes, in: pool, as: owner, now: shard.monotonicMilliseconds, shard.limits)
+    memory.wait(for: bytes, in: pool, as: owner, isBrief: isBrief, now: shard.monotonicMilliseconds, shard.limits)
     if connection.pointee.body == nil { enter(connection, .idle, &shard) }
     block(connection, &shard)
     connection.pointee.isQueued = true

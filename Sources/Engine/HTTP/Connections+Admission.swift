@@ -14,7 +14,9 @@ extension Connections {
     let length: Int = head.pointee.contentLength
     if length <= count - Int(head.pointee.headCount) {
       return endpoints.isBatch(head, bytes)
-        && mustWait(connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
+        && mustWait(
+          connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches,
+          isBrief: length <= Limits.smallBody, &shard)
     }
     // A shard receives values straight into its store.
     let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
@@ -36,7 +38,9 @@ extension Connections {
     }
     return (isChunked || count >= body.pointee.remaining)
       && endpoints.isBatch(&body.pointee.head, body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
-      && mustWait(connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches, &shard)
+      && mustWait(
+        connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches,
+        isBrief: length <= Limits.smallBody, &shard)
   }
 }
 
